@@ -49,7 +49,7 @@ def member(arguments: dict) -> None:
     print(engine.redis_address.rpartition(":")[2], flush=True)
     for _ in sys.stdin:
         leads = engine.try_lease_read() is not None
-        print(json.dumps({"leads": leads, **engine.redis_counters}), flush=True)
+        print(json.dumps({"leads": leads, "term": engine.status().term, **engine.redis_counters}), flush=True)
     engine.close()
 
 

@@ -84,6 +84,9 @@ cdef struct Evaluation:
     # Evaluates a request and returns an EvaluationCode. `ticket` identifies it; tickets increase and are never 0.
     int (*evaluate)(
         void* self, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil
+    # Right after EVALUATION_DONE: undoes that request if it has made an entry too large that earlier requests had begun.
+    # Returns whether it did. The host then closes the entry, and evaluates the request again.
+    bint (*withdraw)(void* self) noexcept nogil
     # Continues the paused request for about a millisecond. With `give_up`, aborts it and undoes its changes.
     int (*resume)(void* self, Vec[char]* answer, bint give_up) noexcept nogil
     # While a request is paused: tries to answer another one that changes nothing and needs no confirmation by the log (it

@@ -16,7 +16,7 @@ long to apply the entry.
 
 One request, such as a long script, may pause. Others are held until it ends, unless the machine can answer them
 independently. It never shares an entry with earlier requests, which would have to wait for it: it is aborted and
-restarted after their entry.
+restarted after their entry. So is a request that has changed so much that their entry would be too large.
 
 Under load, requests are *gathered*, because every entry has a fixed cost on each member. While this leader's entries are
 in flight, new requests are held until there are as many as are in flight:
@@ -54,7 +54,7 @@ from tenure._raft.types cimport ERR_MEMORY, ERR_NOT_LEADER, ERR_OVERLOADED, ERR_
 
 cdef enum:
     HELD_BYTES = 64 << 20
-    ENTRY_BYTES = 1 << 19           # an entry that has grown beyond it is closed
+    ENTRY_BYTES = 1 << 19           # an entry is closed before a request would take it beyond this
     COLLECT_EVERY_NS = 100000000
     CHECK_EVERY_NS = 50000000
     PASS_NS = 1000000
@@ -353,14 +353,24 @@ cdef void park(Evaluator* e, const Request* r) noexcept nogil:
         tell(e, &r.caller, ERR_MEMORY)
 
 
+cdef inline bint undo_for_own_entry(Evaluator* e, int code) noexcept nogil:
+    """Undo the request that was just evaluated if it cannot share the open entry. Returns whether it did."""
+    if code == EVALUATION_PAUSED and e.open != NULL:
+        e.machine.resume(e.member.machine.self, &e.answer, True)
+        return True
+    return code == EVALUATION_DONE and e.machine.withdraw(e.member.machine.self)
+
+
 cdef void evaluate_one(Evaluator* e, const Request* r, int64_t now_ns) noexcept nogil:
     """Takes over its request."""
     cdef void* machine = e.member.machine.self
+    cdef uint64_t bytes = e.machine.entry_bytes(machine)
     cdef int code
+    if bytes and bytes + r.request.size > min(<uint64_t>ENTRY_BYTES, e.member.raft.config.max_entry_bytes // 4):
+        close_batch(e, now_ns)
     e.answer.clear()
     code = e.machine.evaluate(machine, r.ticket, r.request.bytes(), r.request.size, e.now_ms, &e.answer)
-    if code == EVALUATION_PAUSED and e.open != NULL:
-        e.machine.resume(machine, &e.answer, True)
+    if undo_for_own_entry(e, code):
         close_batch(e, now_ns)
         e.answer.clear()
         code = e.machine.evaluate(machine, r.ticket, r.request.bytes(), r.request.size, e.now_ms, &e.answer)
@@ -408,8 +418,6 @@ cdef void serve_woken(Evaluator* e, int64_t now_ns) noexcept nogil:
 cdef void evaluate(Evaluator* e, const Request* r, int64_t now_ns) noexcept nogil:
     evaluate_one(e, r, now_ns)
     serve_woken(e, now_ns)
-    if e.machine.entry_bytes(e.member.machine.self) > ENTRY_BYTES:
-        close_batch(e, now_ns)
 
 
 cdef void hold(Evaluator* e, const Request* r) noexcept nogil:

@@ -5,8 +5,11 @@ evaluating thread. Command functions do not know which. They find keys with `fin
 `changed`, and reply with `reply_...`. A read-only command gives the same reply both ways.
 
 A refusal before the first change needs no rollback. So a command checks its arguments first, as Redis does, then reads,
-then writes. A read that meets an expired key or field must not report it as gone, because another member may still see it.
-It sets `undecided`, and the call runs again as an atomic write, which removes the key first.
+then writes.
+
+Commands skip the keys and fields that have expired by the state's logged time. If only the clock says so, a read must not
+report one as gone, because another member may still see it. The read sets `undecided`, and runs again as an atomic write, which
+logs the time. A command that writes removes the expired items that it names, so applying its effects needs no clock.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
@@ -93,7 +96,18 @@ cdef struct Call:
 
 # ---- looking
 
-# A live key, or null. Counts nothing.
+# Call it before a reply depends on an expiry after the logged time. A read becomes `undecided`; an atomic write logs the time.
+cdef void confirm_time(Call* c) noexcept nogil
+
+cdef inline bint has_expired(Call* c, int64_t expiry_ms) noexcept nogil:
+    """Whether the reply may treat a key or a field with this expiry (0: none) as gone."""
+    if expiry_ms == 0 or expiry_ms > c.now_ms:
+        return False
+    if expiry_ms > <int64_t>c.root.time_ms:
+        confirm_time(c)
+    return True
+
+# A live key, or null. Counts nothing. A hash may have expired fields: see commands/live_fields.pxd.
 cdef Item* peek_key(Call* c, Key key) noexcept nogil
 # The same. In a command that only reads it counts as a hit or a miss, and a miss has the event `keymiss`.
 cdef Item* find_key(Call* c, Key key) noexcept nogil

@@ -9,13 +9,13 @@ from tenure._net.resp cimport (
     emit_array, emit_bulk, emit_error, emit_integer, emit_map, emit_nil, emit_raw, emit_set, emit_simple, resp_format,
     resp_integer, resp_is,
 )
-from tenure._store.effects cimport WHOLE_WRITE, end_of, key_find
+from tenure._store.effects cimport WHOLE_WRITE, key_find, log_time
 from tenure._store.elements cimport (
     TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STREAM, TYPE_STRING, value_bytes,
 )
-from tenure._store.field_ends cimport field_ends_find
+from tenure._store.expired_keys cimport is_expired
+from tenure._store.field_ends cimport has_only_expired_fields
 from tenure._store.keyspace_events cimport NOTIFY_MISS, event_flags_in, put_event
-from tenure._store.node cimport OWN_DATABASE
 from tenure._store.read_log cimport note_read
 from tenure._store.store cimport store_key
 
@@ -45,25 +45,30 @@ cdef extern from *:
 
 # ------------------------------------------------------------------------------------------------------------ looking
 
-cdef inline bint has_ended(const Call* c, const Item* item) noexcept nogil:
-    cdef int64_t end_ms = end_of(item) if item != NULL else 0
-    return end_ms != 0 and end_ms <= c.now_ms
+cdef void confirm_time(Call* c) noexcept nogil:
+    if c.store == NULL:
+        c.undecided = True
+    else:
+        changed(c, log_time(&c.store.head))
 
 
 cdef Item* peek_key(Call* c, Key key) noexcept nogil:
-    cdef Item* item
-    cdef bint room
-    if c.store != NULL:
-        item = store_key(c.store, c.database, key, &room)
-        c.full = c.full or not room
+    cdef Item* item = key_find(c.base, c.root, c.database, key)
+    cdef bint removed
+    if item == NULL:
+        return NULL
+    if is_expired(item, c.now_ms):
+        if c.command.flags & FLAG_READ and is_expired(item, <int64_t>c.root.time_ms):
+            return NULL
+    elif item.type != TYPE_HASH or not has_only_expired_fields(c.base, c.root, c.database, item, c.now_ms):
+        return item
+    # A hash without live fields is always removed: Python's reads know nothing of fields, and must find it gone too.
+    if c.store == NULL:
+        c.undecided = True
     else:
-        item = key_find(c.base, c.root, c.database, key)
-        if item != NULL and (has_ended(c, item) or (
-                item.type == TYPE_HASH and c.database != OWN_DATABASE
-                and has_ended(c, field_ends_find(c.base, c.root, c.database, key)))):
-            c.undecided = True
-            item = NULL
-    return item
+        store_key(c.store, c.database, key, &removed)
+        changed(c, removed)
+    return NULL
 
 
 cdef Item* read_key(Call* c, Key key) noexcept nogil:

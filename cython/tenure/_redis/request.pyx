@@ -17,6 +17,8 @@ from tenure._redis.users.users cimport (
     ALLOWED, REFUSAL_BYTES, REFUSED_COMMAND, Refusal, User, line_of, tell_refusal, user_may, user_read, user_release, users_in,
 )
 from tenure._store.codec cimport NUMBER_BYTES, Reader, number_bytes, put_bytes, put_number, take_bytes, take_number
+from tenure._store.collector cimport collect_fields_of
+from tenure._store.field_ends cimport expired_fields_count, field_ends_find
 from tenure._store.machine cimport LANGUAGE_REDIS, Language, add_language
 from tenure._store.node cimport OWN_DATABASE, Item, Key, Root
 from tenure._store.store cimport Store, store_key, store_undo, store_atomic_write
@@ -255,10 +257,19 @@ cdef int evaluate_command(
 
 # ------------------------------------------------------------------------------------------------ ... a transaction
 
+cdef uint64_t watched_version(Store* store, uint32_t database, Key key, bint* ok) noexcept nogil:
+    """A number that changes with the key, and when one of its fields expires. `ok`: as of `store_key`."""
+    cdef const Item* item = store_key(store, database, key, ok)
+    if item == NULL:
+        return 0
+    cdef const Item* ends = field_ends_find(store.versions.base, &store.versions.head, database, key)
+    # The odd factor keeps the sum away from all versions that the key may get later.
+    return item.birth + expired_fields_count(store.versions.base, ends, store.head.now_ms) * 0x9E3779B97F4A7C15ULL
+
+
 cdef int unchanged(Store* store, Reader* r, uint64_t count, bint* same) noexcept nogil:
     """Whether the watched keys are what they were."""
     cdef uint64_t database, version
-    cdef const Item* item
     cdef bint room
     cdef Key key
     same[0] = True
@@ -268,8 +279,7 @@ cdef int unchanged(Store* store, Reader* r, uint64_t count, bint* same) noexcept
         version = take_number(r)
         if r.bad or database >= OWN_DATABASE:
             return EVALUATION_MALFORMED
-        item = store_key(store, <uint32_t>database, key, &room)
-        same[0] = same[0] and room and version == (item.birth if item != NULL else 0)
+        same[0] = same[0] and version == watched_version(store, <uint32_t>database, key, &room) and room
     return EVALUATION_DONE
 
 
@@ -430,7 +440,6 @@ cdef bint answer_while_paused(Store* store, const char* request, uint32_t size, 
 cdef int tell_versions(Store* store, Reader* r, int64_t now_ms, Vec[char]* answer) noexcept nogil:
     """Answer a WATCH with the versions of its keys."""
     cdef uint64_t database = take_number(r), count = take_number(r)
-    cdef const Item* item
     cdef uint64_t version
     cdef bint room
     cdef Key key
@@ -439,8 +448,8 @@ cdef int tell_versions(Store* store, Reader* r, int64_t now_ms, Vec[char]* answe
         key = take_bytes(r)
         if r.bad or database >= OWN_DATABASE:
             return EVALUATION_MALFORMED
-        item = store_key(store, <uint32_t>database, key, &room)
-        version = item.birth if item != NULL else 0
+        collect_fields_of(store, <uint32_t>database, key)       # their later removal would abort the transaction
+        version = watched_version(store, <uint32_t>database, key, &room)
         if not room or not put_watched(answer, <uint32_t>database, key, version):
             return EVALUATION_NO_MEMORY
     return EVALUATION_DONE

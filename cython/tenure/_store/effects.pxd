@@ -85,6 +85,8 @@ cdef bint copy_key(Head* h, uint32_t database, Key key, uint32_t to_database, Ke
 cdef bint flush_database(Head* h, uint32_t database) noexcept nogil
 cdef bint swap_databases(Head* h, uint32_t one, uint32_t other) noexcept nogil
 
+# Logs the group's time, as the first effect of every atomic write does. All members then agree on what has expired.
+cdef bint log_time(Head* h) noexcept nogil
 # Sets the offset of the date from the group's time. Allowed only once every member knows EFFECT_DATE.
 cdef bint move_date(Head* h, int64_t offset_ms) noexcept nogil
 # Encodes a signed offset as an unsigned number, so that small ones stay short.

@@ -714,6 +714,10 @@ cdef bint swap_databases(Head* h, uint32_t one, uint32_t other) noexcept nogil:
     return True
 
 
+cdef bint log_time(Head* h) noexcept nogil:
+    return ready(h, 0, 0)
+
+
 cdef bint move_date(Head* h, int64_t offset_ms) noexcept nogil:
     if not ready(h, 0, 0):
         return False

@@ -9,7 +9,7 @@ invariants:
     its key's expiry is that of its first member.
 """
 
-from libc.stdint cimport int64_t, uint32_t
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._store.elements cimport Element
 from tenure._store.node cimport Item, Key, Root, field_ends_of
@@ -27,3 +27,8 @@ cdef int64_t field_end(const char* base, const Item* ends, Key field) noexcept n
 # The field that expires first, and when.
 cdef int64_t first_field_end(const char* base, const Item* ends, Key* field) noexcept nogil
 cdef int64_t end_of_member(const Element* member) noexcept nogil
+# How many fields have expired by `time_ms`. They are the first members of `ends`, which may be null.
+cdef uint64_t expired_fields_count(const char* base, const Item* ends, int64_t time_ms) noexcept nogil
+# Whether all fields of this hash have expired by `time_ms`, so that its key no longer exists.
+cdef bint has_only_expired_fields(
+    const char* base, const Root* root, uint32_t database, const Item* hash, int64_t time_ms) noexcept nogil

@@ -13,6 +13,7 @@ from tenure._store.effects cimport end_of
 from tenure._store.elements cimport (
     TYPE_STRING, Element, Walk, elements_count, front_bytes, value_bytes, walk_element, walk_first, walk_next,
 )
+from tenure._store.expired_keys cimport live_between, stored_between
 from tenure._store.node cimport BY_KEY, FRONT_BYTES, Item, Key, Root, item_key
 from tenure._store.reading cimport (
     EXPIRY_PASSED, Held, View, expiry_state_of, held_get, is_ours, key_of, string_of, view_check, view_hold,
@@ -20,13 +21,20 @@ from tenure._store.reading cimport (
 from tenure._store.space cimport swapped64
 from tenure._store.store cimport group_time_ms
 from tenure._store.tree cimport (
-    Cursor, cursor_back, cursor_item, cursor_last, cursor_next, cursor_seek, cursor_select, key_compare, tree_count, tree_rank,
+    Cursor, cursor_back, cursor_item, cursor_last, cursor_next, cursor_seek, cursor_select, key_compare, tree_rank,
 )
 
 cdef enum:
     PAGE_BYTES = 1 << 18
     LOOKED_AT = 10000           # the most keys that one page examines
     ELEMENTS_DESCRIBED = 10
+
+
+cdef const Key* bound_of(bytes end, Key* into) except? NULL:
+    if end is None:
+        return NULL
+    key_of(end, into)
+    return into
 
 
 cdef dict describe_item(const char* base, const Item* item, uint32_t most_bytes):
@@ -109,18 +117,15 @@ cdef class Snapshot:
 
     def count(self, bytes first not None, bytes end, uint32_t database=0) -> int:
         """The number of keys with first <= key < end (None: no upper bound), including expired ones."""
-        cdef const Root* root = self.root(database)
-        cdef uint32_t tree = root.databases[database].keys
-        cdef uint64_t before, behind
-        cdef Key key
-        key_of(first, &key)
-        before = tree_rank(self.base, tree, key)
-        if end is None:
-            behind = tree_count(self.base, tree)
-        else:
-            key_of(end, &key)
-            behind = tree_rank(self.base, tree, key)
-        return behind - min(before, behind)
+        cdef Key low, high
+        key_of(first, &low)
+        return stored_between(self.base, self.root(database), database, low, bound_of(end, &high))
+
+    def count_live(self, bytes first not None, bytes end, uint32_t database=0) -> int:
+        """The same without expired keys."""
+        cdef Key low, high
+        key_of(first, &low)
+        return live_between(self.base, self.root(database), database, low, bound_of(end, &high))
 
     def page(self, bytes first not None, bytes end, bint backwards=False, uint32_t most=1000, uint32_t database=0):
         """Up to `most` strings of first <= key < end (None: to the end), and where the next page begins.

@@ -28,8 +28,6 @@ cdef struct Language:
     bint (*while_paused)(Store* store, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil      # null: never
 
 
-# Removes some keys that have expired by the current atomic write's time. True: there are more, or no `room`.
-cdef bint drop_ended(Store* store, bint* room) noexcept nogil
 
 # Registers a request language, at import.
 cdef int add_language(LanguageName name, const Language* language) except -1

@@ -22,6 +22,7 @@ from tenure._store.blocked_requests cimport (
     blocked_signalled,
 )
 from tenure._store.changes cimport EFFECT_KINDS, MAX_VALUE
+from tenure._store.collector cimport collect_expired, first_expiry_ms
 from tenure._store.dump cimport (
     DUMP_END, DUMP_MALFORMED, DUMP_NO_MEMORY, Dump, Load, dump_free, dump_new, dump_read, load_adopt, load_end,
     load_feed, load_free, load_new,
@@ -35,7 +36,7 @@ from tenure._store.journal cimport (
 )
 from tenure._store.level cimport level_follow, level_load, level_record
 from tenure._store.memory_settings cimport SETTING_DATABASES, SETTING_LIMIT, SETTING_POLICY, drop_outdated_changes
-from tenure._store.node cimport BY_KEY, DATABASES, KEYSPACES, OWN_DATABASE, Item, Key, Root, field_ends_of, item_key
+from tenure._store.node cimport BY_KEY, OWN_DATABASE, Item, Key, Root, item_key
 from tenure._store.old_answers cimport sweep_answers
 from tenure._store.reading cimport (
     View, key_of, local_view, string_of, view_check, view_get, view_get_many, view_root, view_ttl_ms,
@@ -43,9 +44,9 @@ from tenure._store.reading cimport (
 from tenure._store.received cimport received_entry, received_publish
 from tenure._store.store cimport (
     APPLIED, Listener, date_of, store_apply, store_apply_together, store_atomic_write, store_digest, store_entry,
-    store_entry_bytes, store_expire, store_expire_fields, store_follow, store_follow_date, store_follow_settings, store_lead,
-    store_listen, store_listen_no_more, store_logged, store_new, store_refused, store_release, store_replaced, store_retain,
-    store_set_clock, store_time_ms,
+    store_entry_bytes, store_follow, store_follow_date, store_follow_settings, store_lead, store_listen, store_listen_no_more,
+    store_logged, store_new, store_refused, store_release, store_replaced, store_retain, store_set_clock, store_time_ms,
+    store_withdraw,
 )
 from tenure._store.tree cimport Cursor, cursor_first, cursor_item, cursor_next, tree_count
 from tenure._store.uses cimport uses_read
@@ -59,7 +60,6 @@ cdef extern from * nogil:
     void store_word "__atomic_store_n"(uint64_t* word, uint64_t value, int order) noexcept
 
 cdef enum:
-    COLLECTED_KEYS = 200        # expired keys, or fields, removed per atomic write
     TIDIED = 2000               # nodes and items freed at a time
 
 cdef Language languages[LANGUAGES]
@@ -256,10 +256,15 @@ cdef int machine_evaluate(
     cdef int code
     if s.eviction.databases and not s.makes_room:
         evict(s, now_ms)
+    s.request_begins_at, s.can_withdraw = s.entry.size, False
     code = evaluate_in(s, ticket, request, size, now_ms, answer)
     if s.eviction.databases and code == EVALUATION_DONE:
         evict(s, now_ms)
     return code
+
+
+cdef bint machine_withdraw(void* self) noexcept nogil:
+    return store_withdraw(<Store*>self)
 
 
 cdef int machine_resume(void* self, Vec[char]* answer, bint give_up) noexcept nogil:
@@ -372,70 +377,16 @@ cdef void machine_others_reads(void* self, const uint64_t* records, size_t count
 
 # --------------------------------------------------------------------------------------------------------- expiry
 
-cdef inline Item* next_to_end(const Store* s, uint32_t database) noexcept nogil:
-    cdef Cursor c
-    if s.versions.head.databases[database].ends == 0:
-        return NULL
-    cursor_first(&c, s.versions.base, s.versions.head.databases[database].ends)
-    return cursor_item(&c)
-
-
-cdef bint drop_ended(Store* s, bint* room) noexcept nogil:
-    cdef Item* item
-    cdef uint32_t database, count = 0
-    for database in range(<uint32_t>DATABASES):
-        while True:
-            item = next_to_end(s, database)
-            if item == NULL or end_of(item) > s.head.now_ms:
-                break
-            if count == COLLECTED_KEYS:
-                return True
-            room[0] = store_expire(s, database, item_key(item, BY_KEY))
-            if not room[0]:
-                return True
-            count += 1
-    return False
-
-
-cdef bint drop_ended_fields(Store* s, bint* room) noexcept nogil:
-    """As `drop_ended`, for the fields of hashes."""
-    cdef const Item* ends
-    cdef uint32_t database, limit = COLLECTED_KEYS
-    for database in range(<uint32_t>OWN_DATABASE):
-        while True:
-            ends = next_to_end(s, field_ends_of(database))
-            if ends == NULL or end_of(ends) > s.head.now_ms:
-                break
-            if limit == 0:
-                return True
-            room[0] = store_expire_fields(s, database, item_key(ends, BY_KEY), &limit)
-            if not room[0]:
-                return True
-    return False
-
-
 cdef bint machine_collect(void* self, int64_t now_ms) noexcept nogil:
     cdef Store* s = <Store*>self
-    cdef bint room = True, more = evict(s, now_ms)
+    cdef bint more = evict(s, now_ms)
     store_atomic_write(s, now_ms, NULL)
     drop_outdated_changes(&s.head, &s.started)
-    more = drop_ended_fields(s, &room) or more
-    if drop_ended(s, &room) or not room:
-        return room             # without room: later
-    return sweep_answers(s) or more
+    return collect_expired(s) or sweep_answers(s) or more
 
 
 cdef int64_t machine_due_ms(const void* self) noexcept nogil:
-    cdef int64_t due_ms = INT64_MAX
-    cdef const Item* item
-    cdef uint32_t database
-    if has_to_evict(<const Store*>self):
-        return 0
-    for database in range(<uint32_t>KEYSPACES):
-        item = next_to_end(<const Store*>self, database)
-        if item != NULL:
-            due_ms = min(due_ms, end_of(item))
-    return due_ms
+    return 0 if has_to_evict(<const Store*>self) else first_expiry_ms(<const Store*>self)
 
 
 cdef bint machine_tidy(void* self) noexcept nogil:
@@ -461,6 +412,7 @@ evaluation.date = machine_date
 evaluation.lead = machine_lead
 evaluation.follow = machine_follow
 evaluation.evaluate = machine_evaluate
+evaluation.withdraw = machine_withdraw
 evaluation.resume = machine_resume
 evaluation.while_paused = machine_while_paused
 evaluation.woken = machine_woken

@@ -68,6 +68,9 @@ cdef struct Store:
     uint64_t term               # in which this member evaluates; 0 = it does not
     uint64_t last_index         # of the last entry that the log took from here
     size_t write_begins_at      # where the current atomic write begins in it
+    size_t request_begins_at    # ... and the current request
+    bint can_withdraw           # the head can return to `before_request`
+    uint32_t collects_first     # the keyspace at which the next removal of expired keys begins
     uint8_t paused_language     # of the paused request (machine.pyx); 0 = none
     void* paused                # ... and its state, which that language owns
     Deduplication dedup
@@ -82,8 +85,10 @@ cdef struct Store:
     uint64_t keys_found
     uint64_t keys_absent
     uint64_t expired_keys
+    uint64_t expired_fields
     uint64_t evicted_keys
     Uses uses
+    Savepoint before_request
 
 cdef enum ApplyCode:
     APPLIED = 0
@@ -137,12 +142,19 @@ cdef void store_undo(Store* store, const Savepoint* to) noexcept nogil
 cdef bint store_changed(const Store* store) noexcept nogil
 # Whether writes that could make the store larger are refused.
 cdef bint store_is_full(const Store* store) noexcept nogil
-# A live key of the head, or null. Expired keys and fields are removed by effects; `ok` is False if there is no room for that.
+# A live key of the head, or null. It removes an expired key, and a hash whose fields have all expired; `ok` is False if
+# there is no memory for that. A hash that it returns may have expired fields.
 cdef Item* store_key(Store* store, unsigned int database, Key key, bint* ok) noexcept nogil
 # Removes an expired key and emits its event. `key` may point into the item. False: there is no room.
 cdef bint store_expire(Store* store, uint32_t database, Key key) noexcept nogil
-# The same for expired fields of a hash, in at most `limit` steps. It lowers that, which must be above 0.
-cdef bint store_expire_fields(Store* store, uint32_t database, Key key, uint32_t* limit) noexcept nogil
+# The same for one expired field of a hash. Neither name may point into the state.
+cdef bint store_expire_field(Store* store, uint32_t database, Key key, Key field) noexcept nogil
+# The same for the first `count` fields that have expired. If these are all its fields, that takes one step.
+cdef bint store_expire_fields(Store* store, uint32_t database, Key key, uint64_t count) noexcept nogil
+# Logs the time if a key of the database has expired since the logged time, so that the head alone says which keys are live.
+cdef bint store_confirm_expiries(Store* store, uint32_t database) noexcept nogil
+# Undoes the last request if it has made an entry too large that earlier requests had begun. Returns whether it did.
+cdef bint store_withdraw(Store* store) noexcept nogil
 # What was changed since the last entry, for the log; null when that is nothing (`failed` False) or without memory.
 # Call it once, and then `store_logged` or `store_refused`.
 cdef Blob* store_entry(Store* store, bint* failed) noexcept nogil

@@ -19,10 +19,11 @@ from tenure._store.changes cimport (
 from tenure._store.codec cimport Reader, reader_of
 from tenure._store.effects cimport (
     EFFECTS_DONE, EFFECTS_MALFORMED, EffectCode, drop_element, drop_key, effects_apply, end_of, head_release, key_find,
-    move_date, next_message, state_digest,
+    log_time, move_date, next_message, state_digest,
 )
-from tenure._store.elements cimport TYPE_HASH, Element, Walk, elements_count, walk_element, walk_last
-from tenure._store.field_ends cimport end_of_member, field_ends_find, first_field_end
+from tenure._store.elements cimport TYPE_HASH, elements_count
+from tenure._store.expired_keys cimport expired_count
+from tenure._store.field_ends cimport field_ends_find, first_field_end, has_only_expired_fields
 from tenure._store.keyspace_events cimport NOTIFY_EXPIRED, NOTIFY_GENERIC, NOTIFY_HASH, event_flags_in, put_event
 from tenure._store.memory_settings cimport ALL_KEYS_LFU, SETTING_LIMIT, VOLATILE_LFU, eviction_of, memory_settings_in
 from tenure._store.node cimport OWN_DATABASE, Root
@@ -294,17 +295,30 @@ cdef void store_atomic_write(Store* s, int64_t now_ms, Savepoint* into) noexcept
     s.write_begins_at = s.entry.size
     if into != NULL:
         versions_save(s.versions, into)
+        # Only a request with a savepoint can log much more than its own size. Sharing that one spares the others the cost.
+        if s.entry.size and s.entry.size == s.request_begins_at and not s.can_withdraw:
+            s.before_request = into[0]
+            s.can_withdraw = True
 
 
 cdef void store_undo(Store* s, const Savepoint* to) noexcept nogil:
     if s.term == 0:
         return                  # the head was forgotten while the request was paused
     versions_return(s.versions, to)
+    s.can_withdraw = s.can_withdraw and to.floor > s.before_request.root.version    # else that state may change in place
     s.entry.size = s.write_begins_at
     s.head.begun = False
     s.head.changed.clear()
     s.head.event_flags = event_flags_in(s.versions.base, &s.versions.head)      # a transaction may have changed the setting
     store_follow_settings(s)
+
+
+cdef bint store_withdraw(Store* s) noexcept nogil:
+    if not s.can_withdraw or store_entry_bytes(s) <= s.head.most_value:
+        return False
+    s.write_begins_at = s.request_begins_at
+    store_undo(s, &s.before_request)
+    return True
 
 
 cdef bint store_changed(const Store* s) noexcept nogil:
@@ -321,14 +335,16 @@ cdef Item* store_key(Store* s, unsigned int database, Key key, bint* ok) noexcep
     if end_ms != 0 and end_ms <= s.head.now_ms:
         ok[0] = store_expire(s, database, key)
         return NULL
-    if item.type != TYPE_HASH or database == OWN_DATABASE or due_field_ends(s, database, key) == NULL:
-        return item
-    return without_expired_fields(s, database, key, ok)
+    if item.type == TYPE_HASH and has_only_expired_fields(s.versions.base, &s.versions.head, database, item, s.head.now_ms):
+        ok[0] = store_expire_fields(s, database, key, elements_count(s.versions.base, item))
+        return NULL
+    return item
 
 
-cdef inline const Item* due_field_ends(const Store* s, uint32_t database, Key key) noexcept nogil:
-    cdef const Item* ends = field_ends_find(s.versions.base, &s.versions.head, database, key)
-    return ends if ends != NULL and end_of(ends) <= s.head.now_ms else NULL
+cdef bint store_confirm_expiries(Store* s, uint32_t database) noexcept nogil:
+    cdef const Root* head = &s.versions.head
+    cdef uint64_t expired = expired_count(s.versions.base, head, database, s.head.now_ms)
+    return expired == 0 or expired == expired_count(s.versions.base, head, database, <int64_t>head.time_ms) or log_time(&s.head)
 
 
 cdef inline bint copy_into(Vec[char]* copy, Key* bytes) noexcept nogil:
@@ -338,56 +354,46 @@ cdef inline bint copy_into(Vec[char]* copy, Key* bytes) noexcept nogil:
     return True
 
 
-cdef Item* without_expired_fields(Store* s, uint32_t database, Key key, bint* ok) noexcept nogil:
-    cdef uint32_t limit = UINT32_MAX
-    cdef Item* item = NULL
-    cdef Vec[char] copy
-    memset(&copy, 0, sizeof(copy))
-    ok[0] = copy_into(&copy, &key) and store_expire_fields(s, database, key, &limit)
-    if ok[0]:
-        item = key_find(s.versions.base, &s.versions.head, database, key)
-    copy.release()
-    return item
+cdef inline bint put_expiry_event(Store* s, uint32_t event_class, const char* event, uint32_t database, Key key) noexcept nogil:
+    """An expiry has up to four events that repeat its key. Leave them out if the log would refuse the removal with them."""
+    return 5 * <uint64_t>key.size > s.head.most_value or put_event(&s.head, event_class, event, database, key)
 
 
-cdef bint has_only_expired_fields(const Store* s, uint32_t database, Key key, const Item* ends) noexcept nogil:
-    cdef const char* base = s.versions.base
-    cdef Element last
-    cdef Walk w
-    walk_last(&w, base, ends)
-    walk_element(&w, &last)
-    return end_of_member(&last) <= s.head.now_ms and elements_count(base, ends) == elements_count(
-        base, key_find(base, &s.versions.head, database, key))
-
-
-cdef bint store_expire_fields(Store* s, uint32_t database, Key key, uint32_t* limit) noexcept nogil:
+cdef bint store_expire_field(Store* s, uint32_t database, Key key, Key field) noexcept nogil:
     cdef size_t noted = s.head.changed.size
+    cdef bint done = put_expiry_event(s, NOTIFY_HASH, b"hexpired", database, key) and drop_element(
+        &s.head, database, key, field)
+    s.head.changed.size = min(noted, s.head.changed.size)       # these changes already have their events
+    s.expired_fields += done
+    return done
+
+
+cdef bint store_expire_fields(Store* s, uint32_t database, Key key, uint64_t count) noexcept nogil:
+    cdef const char* base = s.versions.base
+    cdef size_t noted = s.head.changed.size
+    cdef uint64_t left = count
     cdef Vec[char] key_copy, field_copy     # each removal may free the items that they are in
     cdef Key field
     memset(&key_copy, 0, sizeof(key_copy))
     memset(&field_copy, 0, sizeof(field_copy))
-    cdef const Item* ends = due_field_ends(s, database, key)
-    cdef bint room = copy_into(&key_copy, &key) and put_event(&s.head, NOTIFY_HASH, b"hexpired", database, key)
-    if room and ends != NULL and has_only_expired_fields(s, database, key, ends):
-        room = drop_key(&s.head, database, key)         # one step, however many they are
-        limit[0] -= 1
-        ends = NULL
-    while room and ends != NULL and limit[0]:
-        first_field_end(s.versions.base, ends, &field)
-        room = copy_into(&field_copy, &field) and drop_element(&s.head, database, key, field)
-        limit[0] -= 1
-        ends = due_field_ends(s, database, key)
-    if room and key_find(s.versions.base, &s.versions.head, database, key) == NULL:
-        room = put_event(&s.head, NOTIFY_GENERIC, b"del", database, key)
+    cdef bint done = copy_into(&key_copy, &key) and put_expiry_event(s, NOTIFY_HASH, b"hexpired", database, key)
+    if done and count == elements_count(base, key_find(base, &s.versions.head, database, key)):
+        done = drop_key(&s.head, database, key) and put_expiry_event(s, NOTIFY_GENERIC, b"del", database, key)
+        left = 0
+    while done and left:
+        first_field_end(base, field_ends_find(base, &s.versions.head, database, key), &field)
+        done = copy_into(&field_copy, &field) and drop_element(&s.head, database, key, field)
+        left -= 1
     s.head.changed.size = min(noted, s.head.changed.size)       # these changes already have their events
+    s.expired_fields += count if done else 0
     key_copy.release()
     field_copy.release()
-    return room
+    return done
 
 
 cdef bint store_expire(Store* s, uint32_t database, Key key) noexcept nogil:
     cdef size_t noted = s.head.changed.size
-    cdef bint room = put_event(&s.head, NOTIFY_EXPIRED, b"expired", database, key) and drop_key(&s.head, database, key)
+    cdef bint room = put_expiry_event(s, NOTIFY_EXPIRED, b"expired", database, key) and drop_key(&s.head, database, key)
     s.head.changed.size = min(noted, s.head.changed.size)       # these changes already have their events
     s.expired_keys += room and database != OWN_DATABASE
     return room

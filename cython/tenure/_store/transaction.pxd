@@ -3,7 +3,7 @@
     request    language u8 = 2, then numbers and strings (codec.pxd):
                database, version of the state that was read,
                how many keys were read, each: key, whether it was there (0, 1)
-               how many ranges, each: first key, how far (0 = to the end, 1 = up to the key that follows), how many keys it had
+               how many ranges, each: first key, how far (0 = to the end, 1 = up to the key that follows), its live keys
                how many writes, each: key, what becomes of it (0 = it goes, 1 = the value that follows),
                                       then, of a value, for how many milliseconds (0 = for ever)
     answer     TransactionAnswer u8, then the version that it made or 0; of ANSWER_CHANGED which of what was read,
@@ -12,6 +12,9 @@
 Everything is written if nothing that was read has changed since; else nothing is. A key has changed when the version that last
 touched it is a later one, so a request need not repeat what it has seen. A version of a committed state names the same state
 on all members for ever.
+
+A key that expires counts as changed, but its later removal does not. Processes of earlier releases include expired keys in a
+range's count. That count is never too low, so it can only cause a needless conflict.
 """
 
 from libc.stdint cimport uint32_t, uint64_t

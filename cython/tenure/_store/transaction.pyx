@@ -9,12 +9,15 @@ from tenure._core.vec cimport Vec
 from tenure._store.codec cimport NUMBER_BYTES, Reader, number_bytes, put_bytes, put_number, take_bytes, take_number
 from tenure._store.effects cimport NEVER, drop_key, key_find, put_string
 from tenure._store.elements cimport value_bytes
+from tenure._store.expired_keys cimport expired_count, live_between
 from tenure._store.keyspace_events cimport NOTIFY_STRING, put_change_events
-from tenure._store.machine cimport LANGUAGE_TRANSACTION, Language, add_language, drop_ended
+from tenure._store.machine cimport LANGUAGE_TRANSACTION, Language, add_language
 from tenure._store.node cimport BY_KEY, DATABASES, FORM_BLOB, Item, Key, item_bytes, item_key
 from tenure._store.reading cimport EXPIRY_PASSED, key_of, expiry_state_of
-from tenure._store.store cimport Store, store_changed, store_is_full, store_undo, store_atomic_write
-from tenure._store.tree cimport Cursor, cursor_item, cursor_next, cursor_seek, key_compare, tree_count, tree_rank
+from tenure._store.store cimport (
+    Store, store_atomic_write, store_changed, store_confirm_expiries, store_is_full, store_key, store_undo,
+)
+from tenure._store.tree cimport Cursor, cursor_item, cursor_next, cursor_seek, key_compare
 from tenure._store.versions cimport Savepoint
 
 cdef enum:
@@ -41,13 +44,11 @@ cdef void skip_what_is_old(Cursor* c, uint64_t version) noexcept nogil:
 cdef bint range_unchanged(
         const char* base, const Root* root, uint32_t database, Key first, const Key* end, uint64_t count,
         uint64_t version) noexcept nogil:
-    """Whether the same `count` keys are there. `end` null: there is no end."""
+    """Whether the same `count` keys are live. `end` null: there is no end."""
     cdef uint32_t tree = root.databases[database].keys
-    cdef uint64_t behind = tree_rank(base, tree, end[0]) if end != NULL else tree_count(base, tree)
-    cdef uint64_t before = tree_rank(base, tree, first)
     cdef const Item* item
     cdef Cursor c
-    if behind - min(before, behind) != count:
+    if live_between(base, root, database, first, end) != count:
         return False
     cursor_seek(&c, base, tree, first)
     while c.depth:
@@ -118,9 +119,12 @@ cdef bint write_all(Store* s, Reader* r, uint32_t database, bint* room) noexcept
     cdef bint may_grow = s.space.in_use + MARGIN_BYTES + 2 * <uint64_t>(r.end - r.at) < s.max_bytes
     cdef bint frees = not may_grow and frees_room(s, r[0], database)
     cdef uint64_t count = take_number(r), ttl_ms
+    cdef bint has_expired_keys = expired_count(s.versions.base, &s.versions.head, database, s.head.now_ms) != 0
     cdef Key key, value
     for _ in range(count):
         key = take_bytes(r)
+        if has_expired_keys and store_key(s, database, key, room) == NULL and not room[0]:
+            return True
         if take_number(r) == GOES:
             if r.bad:
                 return False
@@ -152,7 +156,7 @@ cdef int evaluate_transaction(
     cdef Savepoint savepoint
     cdef Reader r
     cdef uint64_t database, unchanged
-    cdef bint room = True, changed, done
+    cdef bint room, changed = False, done
     r.at = request + 1
     r.end = request + size
     r.bad = False
@@ -161,7 +165,7 @@ cdef int evaluate_transaction(
         return EVALUATION_MALFORMED
     store_atomic_write(s, now_ms, &savepoint)
     s.head.too_large = 0
-    changed = drop_ended(s, &room)
+    room = store_confirm_expiries(s, <uint32_t>database)
     unchanged = count_unchanged(s.versions.base, &s.versions.head, <uint32_t>database, &r, &changed)
     if r.bad:
         store_undo(s, &savepoint)

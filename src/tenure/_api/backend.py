@@ -12,6 +12,7 @@ from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol
 
 from tenure._api.changes import page_of, range_around
+from tenure._api.views import count_keys
 from tenure.errors import Closed, InvalidArgument
 
 if TYPE_CHECKING:
@@ -194,7 +195,7 @@ class Backend(ABC):
     def count(self) -> int:
         """Return the number of keys."""
         view = self.view()
-        return int(self.query([b"DBSIZE"], None)) if view is None else view.count()
+        return int(self.query([b"DBSIZE"], None)) if view is None else count_keys(view)
 
     def state_hash(self) -> int:
         """Return the hash of the member's state."""

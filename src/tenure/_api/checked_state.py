@@ -54,7 +54,7 @@ class CheckedState:
             raise refusal("WRONGTYPE")
         return found[1] if found else None
 
-    def count(self, first: bytes, end: bytes | None, database: int = 0) -> int:
+    def count_live(self, first: bytes, end: bytes | None, database: int = 0) -> int:
         """See `PinnedState`."""
         return 0 if end == b"" else int(self._ask(first, end, b"+", 0)[1])
 

@@ -127,8 +127,8 @@ def mark_evictable(database: int) -> bytes:
     return encode((b"TENURE.EVICTABLE", b"%d" % database))
 
 
-def remove_expired(database: int) -> bytes:
-    """Build an empty transaction with a range: the leader removes all expired keys before it checks a range."""
+def confirm_expiries(database: int) -> bytes:
+    """Build an empty transaction. If a key has expired, the leader logs the time before it checks a transaction."""
     return transaction.encode(database, (1 << 64) - 1, {}, [(b"", b"", 0)], {})
 
 

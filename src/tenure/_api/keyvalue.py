@@ -345,7 +345,7 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
         return True
 
     def __len__(self) -> int:
-        """Return this member's number of keys, without a fence. Expired keys count until they are removed."""
+        """Return this member's number of keys, without a fence. A key that has just expired may still count."""
         return sum(backend.count() for backend in self._groups.backends)
 
     @property

@@ -103,7 +103,7 @@ def newest_state(backend: Backend, timeout: Duration | None, database: int = 0) 
         if (state := pin(view)).is_settled(database):
             return state
         with as_a_read():
-            spans.send(backend, commands.remove_expired(database), left_of(deadline))
+            spans.send(backend, commands.confirm_expiries(database), left_of(deadline))
         if (view := backend.fence(deadline)) is not None:
             return pin(view)
     backend.check()
@@ -117,7 +117,7 @@ async def newest_state_async(backend: Backend, timeout: Duration | None, databas
         if (state := pin(view)).is_settled(database):
             return state
         with as_a_read():
-            await spans.send_async(backend, commands.remove_expired(database), left_of(deadline))
+            await spans.send_async(backend, commands.confirm_expiries(database), left_of(deadline))
         if (view := await backend.fence_async(deadline)) is not None:
             return pin(view)
     if not backend.may_block_a_loop:
@@ -166,7 +166,7 @@ def recent_state(backend: Backend, max_age: Duration | None) -> tuple[PinnedStat
 
 @contextmanager
 def as_a_read() -> Iterator[None]:
-    """Wrap a request that at most removes expired keys. Its caller only reads, so it has no outcome to worry about."""
+    """Wrap a request that at most confirms expiries. Its caller only reads, so it has no outcome to worry about."""
     try:
         yield
     except OutcomeUnknown as unknown:

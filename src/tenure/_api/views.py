@@ -11,12 +11,14 @@ from heapq import merge
 from itertools import islice
 from typing import TYPE_CHECKING, Protocol
 
-from tenure._api.codec import transaction
+from tenure._api.codec import pin, transaction
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-__all__ = ["PinnedState", "ReadView", "WriteBuffer"]
+    from tenure._store.reading import View
+
+__all__ = ["PinnedState", "ReadView", "WriteBuffer", "count_keys"]
 
 FIRST_PAGE, LATER_PAGES = 32, 1000  # a small first page, for callers that want only one key
 
@@ -31,13 +33,18 @@ class PinnedState(Protocol):
     def get(self, key: bytes, database: int = 0) -> bytes | None:
         """Return the value of a key, or None."""
 
-    def count(self, first: bytes, end: bytes | None, database: int = 0) -> int:
-        """Count the keys of a range, including expired keys that were not removed yet."""
+    def count_live(self, first: bytes, end: bytes | None, database: int = 0) -> int:
+        """Count the keys of a range that have not expired."""
 
     def page(
         self, first: bytes, end: bytes | None, backwards: bool = False, most: int = 1000, database: int = 0
     ) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
         """Return some keys and values of a range, and the bound of the next page; None after the last page."""
+
+
+def count_keys(view: View) -> int:
+    """Count the keys of database 0 that have not expired by the logged time, as `DBSIZE` does."""
+    return pin(view).count_live(b"", None)
 
 
 class ReadView:
@@ -172,7 +179,9 @@ class WriteBuffer(ReadView):
     def request(self) -> bytes:
         """Encode the reads and writes as a request for the leader."""
         ranges = [
-            (first, end, self.state.count(first, end, self.database)) for first, end in self._ranges if first != end
+            (first, end, self.state.count_live(first, end, self.database))
+            for first, end in self._ranges
+            if first != end
         ]
         return transaction.encode(self.database, self.state.version, self._keys, ranges, self._writes)
 

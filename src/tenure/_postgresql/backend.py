@@ -10,6 +10,7 @@ from tenure._api.backend import Backend
 from tenure._api.codec import encode
 from tenure._api.commands import left_of, outcome
 from tenure._api.reads import as_a_read
+from tenure._api.views import count_keys
 from tenure._postgresql import report
 from tenure._postgresql.asking import CLOSING_S, ask, ask_async, end
 from tenure._postgresql.calls import MAX_REQUEST_BYTES, late_error, too_large
@@ -197,7 +198,7 @@ class InstanceBackend(Backend):
 
     def count(self) -> int:
         """See `Backend`. It takes a fence, since nothing else keeps the copy recent."""
-        return self.fence(None).count()
+        return count_keys(self.fence(None))
 
     def state_hash(self) -> int:
         """See `count`."""

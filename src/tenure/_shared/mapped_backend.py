@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, cast
 
 from tenure._api.commands import left_of
+from tenure._api.views import count_keys
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._shared.socket_backend import SocketBackend
@@ -106,7 +107,7 @@ class MappedBackend(SocketBackend):
     def count(self) -> int:
         """See `Backend`. It takes a fence, since a new holder begins with an older state."""
         reader = self.fence(None)
-        return int(self.query([b"DBSIZE"], None)) if reader is None else reader.count()
+        return int(self.query([b"DBSIZE"], None)) if reader is None else count_keys(reader)
 
     def state_hash(self) -> int:
         """See `Backend`."""

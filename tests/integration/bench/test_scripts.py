@@ -23,6 +23,7 @@ SCRIPTS = sorted({path.stem for path in FOLDER.glob("*.py") if not path.stem.sta
 ENDS = {
     "apply": r"get of one key, Python, ns +\d",
     "attached": r"holder killed, leader of three +\d",
+    "backlogs": r"elections: \d",
     "checker": r"very high: .* \d",
     "codec": r"append, 100 entries of 64 B +\d",
     "connect": r"against redis.asyncio +\d",
@@ -49,7 +50,9 @@ NEEDS = {
     "resp": "redis-benchmark",
 }
 # These count on a leader that stays, or on answers within a limit.
-DISTURBED_BY_LOAD = {"attached", "failover", "grants", "limits", "long_log", "resp", "snapshots", "web_service"}
+DISTURBED_BY_LOAD = {
+    "attached", "backlogs", "failover", "grants", "limits", "long_log", "resp", "snapshots", "web_service",
+}  # fmt: skip
 
 
 def run(*arguments, cwd):

@@ -16,7 +16,9 @@ from generated_cpp import function_body, generated_file, python_calls
         ("_store.versions", ["versions_pin", "versions_unpin", "versions_commit", "versions_forget", "versions_tidy"]),
         ("_store.native_reads", ["get", "copy_value", "is_recent", "member_is_alive"]),
         ("_store.dump", ["dump_read", "load_feed", "load_adopt"]),
-        ("_store.machine", ["evaluate_in", "drop_ended", "machine_woken"]),
+        ("_store.machine", ["evaluate_in", "machine_woken"]),
+        ("_store.collector", ["collect_expired", "collect_keyspace", "remove_fields"]),
+        ("_store.element_ranges", ["cut_range", "remove_members", "retire_element"]),
         ("_redis.execute", ["check_request", "execute_read", "execute_atomic_write"]),
     ],
 )

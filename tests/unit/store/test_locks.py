@@ -6,7 +6,6 @@ import pytest
 
 from tenure._api.codec_python import locks as portable
 from tenure._api.repetitions import as_repetition
-from tenure._store import transaction
 from tenure._store.deduplication import encode as once
 from tenure._store.locks import GIVE_BACK, KEEP, TAKE, decode, encode
 from tenure._store.machine import KeyValueMachine
@@ -74,7 +73,7 @@ def test_the_withdrawal_of_an_earlier_release_leaves_a_lock_that_a_repetition_go
 
 def test_the_answer_to_a_repetition_is_forgotten_after_a_day(group):
     group.host.propose(as_repetition(encode(TAKE, b"nightly", 1, 1000)), FIRST_MS)
-    group.host.propose(transaction.encode(0, 0, {}, [], {}), FIRST_MS + 86_400_000)  # it removes expired keys
+    group.host.collect(FIRST_MS + 86_400_000)
     assert group.machine.count(16) == 0
 
 

@@ -28,7 +28,7 @@ class Group:
     def judge(self, then, keys=(), ranges=(), writes=None, *, wall_ms=FIRST_MS) -> tuple[int, int]:
         """The answer to a transaction that has read `keys` and `ranges` in the state `then`."""
         seen = {key: then.get(key) is not None for key in keys}
-        counted = [(first, end, then.count(first, end)) for first, end in ranges]
+        counted = [(first, end, then.count_live(first, end)) for first, end in ranges]
         return decode(self.host.propose(encode(0, then.version, seen, counted, writes or {}), wall_ms))
 
 
@@ -106,7 +106,7 @@ def test_an_expired_key_is_in_no_range(group):
     assert group.judge(then, ranges=[(b"", None)], wall_ms=FIRST_MS + 999)[0] == DONE
     assert group.judge(then, keys=[b"short"], wall_ms=FIRST_MS + 999)[0] == DONE
     assert group.judge(then, ranges=[(b"", None)], wall_ms=FIRST_MS + 1000)[0] == CHANGED
-    assert group.machine.count() == 0
+    assert group.machine.get(b"short") is None
     assert group.judge(group.machine.hold(), ranges=[(b"", None)], wall_ms=FIRST_MS + 1000)[0] == DONE
 
 

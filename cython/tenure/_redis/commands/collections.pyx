@@ -2,15 +2,20 @@
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free
+from libc.string cimport memset
 
+from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
     MAX_REPLY, Call, changed, find_typed, is_word, parse_integer, reply_array, reply_bulk, reply_error, reply_integer,
     reply_nil, reply_syntax, take_integer,
 )
+from tenure._redis.commands.live_fields cimport (
+    LiveFields, field_to_write, is_listing_faster, list_live_fields, live_field_at, live_fields_of,
+)
 from tenure._redis.encodings.scored cimport member_of, reply_scored, score_of
 from tenure._redis.random cimport random_below, sample_ranks
-from tenure._store.effects cimport drop_element
-from tenure._store.elements cimport TYPE_SORTED_SET, Element, Walk, element_find, elements_count, walk_element, walk_select
+from tenure._store.effects cimport drop_element, key_find
+from tenure._store.elements cimport TYPE_SORTED_SET, Element
 from tenure._store.node cimport Item
 
 cdef enum:
@@ -28,7 +33,7 @@ cdef void reply_elements_count(Call* c, Type type) noexcept nogil:
     cdef bint refused
     cdef const Item* item = find_typed(c, c.arguments[1], type, &refused)
     if not refused:
-        reply_integer(c, <int64_t>elements_count(c.base, item) if item != NULL else 0)
+        reply_integer(c, <int64_t>live_fields_of(c, item).count)
 
 
 cdef void remove_elements(Call* c, Type type) noexcept nogil:
@@ -37,24 +42,21 @@ cdef void remove_elements(Call* c, Type type) noexcept nogil:
     cdef const Item* item = find_typed(c, c.arguments[1], type, &refused)
     cdef int64_t gone = 0
     cdef uint32_t i
-    if refused:
+    if refused or c.full:
         return
     for i in range(2, c.count):
-        if item != NULL and element_find(c.base, item, c.arguments[i], &element):
+        if i > 2:               # it may have moved, or been deleted with its last element
+            item = key_find(c.base, c.root, c.database, c.arguments[1])
+        if field_to_write(c, item, c.arguments[i], &element):
             if not changed(c, drop_element(&c.store.head, c.database, c.arguments[1], c.arguments[i])):
                 return
             gone += 1
-            # It may have moved, or been deleted with its last element.
-            item = find_typed(c, c.arguments[1], type, &refused)
     reply_integer(c, gone)
 
 
-cdef void reply_element(Call* c, const Item* item, uint64_t rank, bint values) noexcept nogil:
-    cdef Walk w
-    cdef Element element
-    walk_select(&w, c.base, item, rank)
-    walk_element(&w, &element)
-    if item.type == TYPE_SORTED_SET:
+cdef void reply_element(Call* c, const LiveFields* live, const Element* listed, uint64_t number, bint values) noexcept nogil:
+    cdef Element element = listed[number] if listed != NULL else live_field_at(c, live, number)
+    if live.hash.type == TYPE_SORTED_SET:
         reply_scored(c, member_of(&element), score_of(&element), values)
         return
     if values and c.protocol == 3:
@@ -64,12 +66,29 @@ cdef void reply_element(Call* c, const Item* item, uint64_t rank, bint values) n
         reply_bulk(c, element.value)
 
 
+cdef void reply_sample(Call* c, const LiveFields* live, uint64_t count, bint repeats, bint values) noexcept nogil:
+    cdef uint64_t* numbers = NULL
+    cdef uint64_t i = 0
+    cdef Vec[Element] listed
+    memset(&listed, 0, sizeof(listed))
+    if not repeats:
+        numbers = sample_ranks(live.count, count)
+        c.lost = c.lost or numbers == NULL
+    if is_listing_faster(live, count):
+        listed = list_live_fields(c, live)
+    reply_array(c, count * (2 if values and c.protocol == 2 else 1))
+    while i < count and not c.lost:
+        reply_element(c, live, listed.data, random_below(live.count) if repeats else numbers[i], values)
+        i += 1
+    listed.release()
+    free(numbers)
+
+
 cdef void reply_random_elements(Call* c, Type type, const char* with_values) noexcept nogil:
     cdef bint refused, values = c.count == 4
     cdef Item* item
-    cdef int64_t count = 0, i
-    cdef uint64_t all
-    cdef uint64_t* ranks
+    cdef int64_t count = 0
+    cdef LiveFields live
     if c.count > 2 and not take_integer(c, c.arguments[2], &count):
         return
     if c.count > 4 or (values and not is_word(c.arguments[3], with_values)):
@@ -87,27 +106,11 @@ cdef void reply_random_elements(Call* c, Type type, const char* with_values) noe
         else:
             reply_array(c, 0)
         return
-    all = elements_count(c.base, item)
+    live = live_fields_of(c, item)
     if c.count == 2:
-        reply_element(c, item, random_below(all), False)
-        return
-    if count < 0:
-        if not reply_can_hold(c, <uint64_t>-count * (2 if values else 1)):
-            return
-        reply_array(c, <uint64_t>-count * (2 if values and c.protocol == 2 else 1))
-        while count and not c.lost:
-            reply_element(c, item, random_below(all), values)
-            count += 1
-        return
-    ranks = sample_ranks(all, <uint64_t>count)
-    if ranks == NULL:
-        c.lost = True
-        return
-    count = min(count, <int64_t>all)
-    reply_array(c, <uint64_t>count * (2 if values and c.protocol == 2 else 1))
-    for i in range(count):
-        reply_element(c, item, ranks[i], values)
-    free(ranks)
+        reply_element(c, &live, NULL, random_below(live.count), False)
+    elif not c.undecided and (count >= 0 or reply_can_hold(c, <uint64_t>-count * (2 if values else 1))):
+        reply_sample(c, &live, <uint64_t>-count if count < 0 else min(<uint64_t>count, live.count), count < 0, values)
 
 
 cdef uint32_t take_multi_pop(Call* c, const char* one, const char* other, int64_t* count) noexcept nogil:

@@ -4,12 +4,14 @@ from libc.math cimport isnan
 from libc.stdint cimport INT32_MAX, INT64_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
+from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
     FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, changed, date_of_time, find_key, is_word, parse_float,
     reply_bulk, reply_error, reply_nil, reply_ok, reply_syntax, spell_integer, take_integer, time_of_date,
 )
 from tenure._redis.commands.field_expiry cimport latest_field_date, may_expire_fields
 from tenure._redis.commands.lists cimport push_one
+from tenure._redis.commands.live_fields cimport LiveFields, list_live_fields, live_fields_of
 from tenure._redis.encodings.listpacks cimport Piece, listpack_begin, listpack_next, listpack_number, piece_bytes
 from tenure._redis.encodings.rdb cimport (
     FIRST_VALKEY_VERSION, FOOT_BYTES, PAYLOAD_VERSION, TIMED_HASH_VERSION, VALUE_HASH, VALUE_HASH_PACKED, VALUE_INTEGERS,
@@ -22,13 +24,13 @@ from tenure._redis.encodings.rdb_streams cimport stream_read, stream_write
 from tenure._redis.encodings.scored cimport member_of, put_scored, score_of
 from tenure._redis.encodings.stream_records cimport Stream, stream_open
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport NEVER, drop_key, end_of, put_element, put_string, set_end, set_field_end
+from tenure._store.effects cimport NEVER, drop_key, put_element, put_string, set_end, set_field_end
 from tenure._store.elements cimport (
     TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STREAM, TYPE_STRING, Element, Walk, elements_count, value_bytes,
-    walk_element, walk_first, walk_next,
+    walk_element, walk_first, walk_next, walk_select,
 )
 from tenure._store.eviction cimport take_reads
-from tenure._store.field_ends cimport field_end, field_ends_find
+from tenure._store.field_ends cimport end_of_member, field_end
 from tenure._store.node cimport Item, Key
 from tenure._store.read_log cimport use_hash
 from tenure._store.uses cimport MAX_FREQUENCY, uses_set
@@ -72,26 +74,35 @@ cdef void write_elements(Writing* w, Call* c, const Item* item) noexcept nogil:
         walk_next(&walk)
 
 
-cdef void write_timed_hash(Writing* w, Call* c, const Item* item, const Item* ends) noexcept nogil:
-    """The earliest date, and before each field how much later its own is, plus one; 0 without a TTL."""
-    cdef int64_t first_ms = end_of(ends), date_ms = date_of_time(c, first_ms), end_ms
-    cdef Element element
+cdef int64_t first_live_expiry_ms(const Call* c, const LiveFields* live) noexcept nogil:
+    cdef Element member
     cdef Walk walk
-    write_bytes(w, &date_ms, 8)
-    write_length(w, elements_count(c.base, item))
-    walk_first(&walk, c.base, item)
-    while walk_element(&walk, &element):
-        end_ms = field_end(c.base, ends, element.key)
-        write_length(w, 0 if end_ms == NEVER else <uint64_t>(end_ms - first_ms) + 1)
-        write_string(w, element.key)
-        write_string(w, element.value)
-        walk_next(&walk)
+    walk_select(&walk, c.base, live.ends, live.expired)
+    return end_of_member(&member) if walk_element(&walk, &member) else NEVER
+
+
+cdef void write_live_fields(Writing* w, Call* c, const LiveFields* live, int64_t first_ms) noexcept nogil:
+    """With TTLs: the earliest date, and before each field how much later its own is, plus one; 0 without a TTL."""
+    cdef int64_t date_ms = date_of_time(c, first_ms), end_ms
+    cdef Vec[Element] fields = list_live_fields(c, live)
+    cdef size_t i
+    if first_ms != NEVER:
+        write_bytes(w, &date_ms, 8)
+    write_length(w, fields.size)
+    for i in range(fields.size):
+        if first_ms != NEVER:
+            end_ms = field_end(c.base, live.ends, fields.data[i].key)
+            write_length(w, 0 if end_ms == NEVER else <uint64_t>(end_ms - first_ms) + 1)
+        write_string(w, fields.data[i].key)
+        write_string(w, fields.data[i].value)
+    fields.release()
 
 
 cdef void dump(Call* c) noexcept nogil:
     cdef Item* item = find_key(c, c.arguments[1])
-    cdef const Item* ends = field_ends_find(c.base, c.root, c.database, c.arguments[1])
-    cdef uint32_t version = PAYLOAD_VERSION if ends == NULL else TIMED_HASH_VERSION
+    cdef LiveFields live = live_fields_of(c, item if item != NULL and item.type == TYPE_HASH else NULL)
+    cdef int64_t first_ms = NEVER if live.ends == NULL else first_live_expiry_ms(c, &live)
+    cdef uint32_t version = PAYLOAD_VERSION if first_ms == NEVER else TIMED_HASH_VERSION
     cdef uint64_t sum_
     cdef Writing w
     cdef Stream s
@@ -101,10 +112,10 @@ cdef void dump(Call* c) noexcept nogil:
         reply_nil(c)
         return
     memset(&w, 0, sizeof(w))
-    kind = <char>(kind_of(item.type) if ends == NULL else VALUE_TIMED_HASH)
+    kind = <char>(kind_of(item.type) if first_ms == NEVER else VALUE_TIMED_HASH)
     write_bytes(&w, &kind, 1)
-    if ends != NULL:
-        write_timed_hash(&w, c, item, ends)
+    if live.ends != NULL:
+        write_live_fields(&w, c, &live, first_ms)
     elif item.type == TYPE_STRING:
         write_string(&w, value_bytes(c.base, item))
     elif item.type == TYPE_STREAM:

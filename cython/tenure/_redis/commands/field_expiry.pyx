@@ -1,7 +1,4 @@
-"""HEXPIRE and its family, HSETEX, HGETEX and HGETDEL: the commands that name the fields of a hash after FIELDS.
-
-None of them meets an expired field: finding a hash removes those first (`call.pxd`).
-"""
+"""HEXPIRE and its family, HSETEX, HGETEX and HGETDEL: the commands that name the fields of a hash after FIELDS."""
 
 from libc.stdint cimport INT32_MAX, uint32_t
 from libc.stdio cimport snprintf
@@ -14,11 +11,12 @@ from tenure._redis.call cimport (
 from tenure._redis.commands.expiry cimport (
     EXPIRY_EX, EXPIRY_EXAT, EXPIRY_NONE, EXPIRY_PX, EXPIRY_PXAT, ExpiryWord, expiry_word, reply_invalid_expire,
 )
+from tenure._redis.commands.live_fields cimport field_to_write, peek_field
 from tenure._redis.keyspace_events cimport announce, announce_changes
 from tenure._redis.table cimport declare
 from tenure._store.changes cimport EFFECT_FIELD_END
 from tenure._store.effects cimport NEVER, drop_element, key_find, put_element, set_field_end
-from tenure._store.elements cimport TYPE_HASH, Element, element_find
+from tenure._store.elements cimport TYPE_HASH, Element
 from tenure._store.field_ends cimport field_end, field_ends_find
 from tenure._store.keyspace_events cimport NOTIFY_HASH
 from tenure._store.node cimport Item, Key
@@ -189,13 +187,12 @@ cdef inline bint names_hash(Call* c) noexcept nogil:
     """Or nothing. False: the reply has the error."""
     cdef bint refused
     find_typed(c, c.arguments[1], TYPE_HASH, &refused)
-    return not refused and not c.full and not c.undecided
+    return not refused and not c.full
 
 
 cdef bint find_field(Call* c, Key field, Element* element) noexcept nogil:
     """The hash is found anew, since each change may move it."""
-    cdef const Item* item = key_find(c.base, c.root, c.database, c.arguments[1])
-    return item != NULL and element_find(c.base, item, field, element)
+    return field_to_write(c, key_find(c.base, c.root, c.database, c.arguments[1]), field, element)
 
 
 cdef inline int64_t end_of_field(Call* c, Key field) noexcept nogil:
@@ -273,13 +270,17 @@ cdef void reply_ends(Call* c, int64_t unit_ms, bint relative) noexcept nogil:
     cdef int64_t end_ms
     cdef Request r
     cdef uint32_t i
-    if not names_hash(c) or not take_only_fields(c, &r):
+    cdef bint refused
+    cdef const Item* item = find_typed(c, c.arguments[1], TYPE_HASH, &refused)
+    if refused or not take_only_fields(c, &r):
         return
     reply_array(c, r.count)
     for i in range(r.first, c.count):
         end_ms = end_of_field(c, c.arguments[i])
-        if end_ms == NEVER:
-            reply_integer(c, NO_TTL if find_field(c, c.arguments[i], &element) else NO_FIELD)
+        if not peek_field(c, item, c.arguments[i], &element):
+            reply_integer(c, NO_FIELD)
+        elif end_ms == NEVER:
+            reply_integer(c, NO_TTL)
         else:       # rounded up, unlike the TTL of a key
             reply_integer(c, ((end_ms - c.now_ms if relative else date_of_time(c, end_ms)) - 1) // unit_ms + 1)
 
@@ -308,8 +309,10 @@ cdef void hpersist(Call* c) noexcept nogil:
         return
     reply_array(c, r.count)
     for i in range(r.first, c.count):
-        if end_of_field(c, c.arguments[i]) == NEVER:
-            reply_integer(c, NO_TTL if find_field(c, c.arguments[i], &element) else NO_FIELD)
+        if not find_field(c, c.arguments[i], &element):
+            reply_integer(c, NO_FIELD)
+        elif end_of_field(c, c.arguments[i]) == NEVER:
+            reply_integer(c, NO_TTL)
         elif persist_field(c, c.arguments[i]):
             reply_integer(c, CHANGED)
         else:
@@ -365,10 +368,11 @@ cdef void hgetex(Call* c) noexcept nogil:
 
 
 cdef bint fields_are_as_asked(Call* c, const Request* r) noexcept nogil:
+    """It looks for the fields also without a condition, since that removes expired ones with their TTLs."""
     cdef Element element
     cdef uint32_t i
-    for i in range(r.count if r.conditions else 0):
-        if find_field(c, c.arguments[r.first + 2 * i], &element) != (r.conditions == IF_OLD_FIELDS):
+    for i in range(r.count):
+        if find_field(c, c.arguments[r.first + 2 * i], &element) != (r.conditions == IF_OLD_FIELDS) and r.conditions:
             return False
     return True
 

@@ -1,19 +1,19 @@
 """Hashes: an element is a field, its value the field's."""
 
-from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t, uint64_t
+from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t
 
+from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
     FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_HASH, Call, changed, find_typed, parse_integer,
     reply_array, reply_bulk, reply_error, reply_integer, reply_map, reply_nil, reply_ok, reply_wrong_arity, spell_integer,
     take_integer,
 )
 from tenure._redis.commands.collections cimport remove_elements, reply_elements_count, reply_random_elements
+from tenure._redis.commands.live_fields cimport LiveFields, field_to_write, list_live_fields, live_fields_of, peek_field
 from tenure._redis.encodings.floats cimport FLOAT_BYTES, add_floats
 from tenure._redis.table cimport declare
 from tenure._store.effects cimport NEVER, put_element, set_field_end
-from tenure._store.elements cimport (
-    TYPE_HASH, Element, Walk, element_find, elements_count, walk_element, walk_first, walk_next,
-)
+from tenure._store.elements cimport TYPE_HASH, Element, Walk, walk_element, walk_first, walk_next
 from tenure._store.field_ends cimport field_ends_find
 from tenure._store.node cimport Item, Key
 
@@ -22,13 +22,18 @@ cdef inline Item* hash_of(Call* c, bint* refused) noexcept nogil:
     return find_typed(c, c.arguments[1], TYPE_HASH, refused)
 
 
+cdef inline bint put_field(Call* c, Key field, Key value) noexcept nogil:
+    """A call that is `full` may have left an expired field, whose TTL the new value would inherit."""
+    return not c.full and changed(c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_HASH, field, value))
+
+
 cdef void hget(Call* c) noexcept nogil:
     cdef bint refused
     cdef Element element
     cdef Item* item = hash_of(c, &refused)
     if refused:
         return
-    if item != NULL and element_find(c.base, item, c.arguments[2], &element):
+    if peek_field(c, item, c.arguments[2], &element):
         reply_bulk(c, element.value)
     else:
         reply_nil(c)
@@ -43,7 +48,7 @@ cdef void hmget(Call* c) noexcept nogil:
         return
     reply_array(c, c.count - 2)
     for i in range(2, c.count):
-        if item != NULL and element_find(c.base, item, c.arguments[i], &element):
+        if peek_field(c, item, c.arguments[i], &element):
             reply_bulk(c, element.value)
         else:
             reply_nil(c)
@@ -64,9 +69,8 @@ cdef bint put_fields(Call* c, int64_t* added) noexcept nogil:
         return False
     cdef bint has_ttls = item != NULL and field_ends_find(c.base, c.root, c.database, c.arguments[1]) != NULL
     for i in range(2, c.count, 2):
-        added[0] += item == NULL or not element_find(c.base, item, c.arguments[i], &element)
-        if not changed(c, put_element(
-                &c.store.head, c.database, c.arguments[1], TYPE_HASH, c.arguments[i], c.arguments[i + 1])):
+        added[0] += not field_to_write(c, item, c.arguments[i], &element)
+        if not put_field(c, c.arguments[i], c.arguments[i + 1]):
             return False
         if has_ttls and not changed(c, set_field_end(&c.store.head, c.database, c.arguments[1], c.arguments[i], NEVER)):
             return False
@@ -92,9 +96,9 @@ cdef void hsetnx(Call* c) noexcept nogil:
     cdef Item* item = hash_of(c, &refused)
     if refused:
         return
-    if item != NULL and element_find(c.base, item, c.arguments[2], &element):
+    if field_to_write(c, item, c.arguments[2], &element):
         reply_integer(c, 0)
-    elif changed(c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_HASH, c.arguments[2], c.arguments[3])):
+    elif put_field(c, c.arguments[2], c.arguments[3]):
         reply_integer(c, 1)
 
 
@@ -107,7 +111,7 @@ cdef void hexists(Call* c) noexcept nogil:
     cdef Element element
     cdef Item* item = hash_of(c, &refused)
     if not refused:
-        reply_integer(c, item != NULL and element_find(c.base, item, c.arguments[2], &element))
+        reply_integer(c, peek_field(c, item, c.arguments[2], &element))
 
 
 cdef void hlen(Call* c) noexcept nogil:
@@ -119,31 +123,40 @@ cdef void hstrlen(Call* c) noexcept nogil:
     cdef Element element
     cdef Item* item = hash_of(c, &refused)
     if not refused:
-        reply_integer(c, element.value.size if item != NULL and element_find(c.base, item, c.arguments[2], &element) else 0)
+        reply_integer(c, element.value.size if peek_field(c, item, c.arguments[2], &element) else 0)
+
+
+cdef inline void reply_field(Call* c, const Element* field, bint keys, bint values) noexcept nogil:
+    if keys:
+        reply_bulk(c, field.key)
+    if values:
+        reply_bulk(c, field.value)
 
 
 cdef void reply_all(Call* c, bint keys, bint values) noexcept nogil:
     cdef bint refused
+    cdef Vec[Element] fields
     cdef Element element
+    cdef size_t i
     cdef Walk w
-    cdef Item* item = hash_of(c, &refused)
-    cdef uint64_t count
-    if refused:
+    cdef const Item* item = hash_of(c, &refused)
+    cdef LiveFields live = live_fields_of(c, <const Item*>NULL if refused else item)
+    if refused or c.undecided:
         return
-    count = elements_count(c.base, item) if item != NULL else 0
     if keys and values:
-        reply_map(c, count)
+        reply_map(c, live.count)
     else:
-        reply_array(c, count)
-    if item == NULL:
-        return
-    walk_first(&w, c.base, item)
-    while walk_element(&w, &element):
-        if keys:
-            reply_bulk(c, element.key)
-        if values:
-            reply_bulk(c, element.value)
-        walk_next(&w)
+        reply_array(c, live.count)
+    if live.expired:
+        fields = list_live_fields(c, &live)
+        for i in range(fields.size):
+            reply_field(c, &fields.data[i], keys, values)
+        fields.release()
+    elif live.count:
+        walk_first(&w, c.base, live.hash)
+        while walk_element(&w, &element):
+            reply_field(c, &element, keys, values)
+            walk_next(&w)
 
 
 cdef void hgetall(Call* c) noexcept nogil:
@@ -170,7 +183,7 @@ cdef void hincrby(Call* c) noexcept nogil:
     item = hash_of(c, &refused)
     if refused:
         return
-    if item != NULL and element_find(c.base, item, c.arguments[2], &element) and not parse_integer(element.value, &value):
+    if field_to_write(c, item, c.arguments[2], &element) and not parse_integer(element.value, &value):
         reply_error(c, b"ERR hash value is not an integer")
         return
     if (by < 0 and value < INT64_MIN - by) or (by > 0 and value > INT64_MAX - by):
@@ -179,7 +192,7 @@ cdef void hincrby(Call* c) noexcept nogil:
     value += by
     spelled.bytes = text
     spelled.size = spell_integer(value, text)
-    if changed(c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_HASH, c.arguments[2], spelled)):
+    if put_field(c, c.arguments[2], spelled):
         reply_integer(c, value)
 
 
@@ -196,7 +209,7 @@ cdef void hincrbyfloat(Call* c) noexcept nogil:
     item = hash_of(c, &refused)
     if refused:
         return
-    if item != NULL and element_find(c.base, item, c.arguments[2], &element):
+    if field_to_write(c, item, c.arguments[2], &element):
         size = 0 if element.value.size == 0 else add_floats(
             element.value.bytes, element.value.size, c.arguments[3].bytes, c.arguments[3].size, text)
         if size <= 0:
@@ -204,7 +217,7 @@ cdef void hincrbyfloat(Call* c) noexcept nogil:
             return
     spelled.bytes = text
     spelled.size = <uint32_t>size
-    if changed(c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_HASH, c.arguments[2], spelled)):
+    if put_field(c, c.arguments[2], spelled):
         reply_bulk(c, spelled)
 
 

@@ -12,9 +12,9 @@ from tenure._redis.keyspace_events cimport announce
 from tenure._redis.table cimport declare
 from tenure._store.changes cimport ALL_DATABASES
 from tenure._store.effects cimport NEVER, copy_key, drop_key, end_of, flush_database, move_key, set_end, swap_databases
+from tenure._store.expired_keys cimport live_between
 from tenure._store.keyspace_events cimport NOTIFY_GENERIC, NOTIFY_NEW
 from tenure._store.node cimport OWN_DATABASE, Item, Key
-from tenure._store.tree cimport tree_count
 
 
 cdef void type_(Call* c) noexcept nogil:
@@ -43,7 +43,7 @@ cdef void del_(Call* c) noexcept nogil:
 
 
 cdef void dbsize(Call* c) noexcept nogil:
-    reply_integer(c, <int64_t>tree_count(c.base, c.root.databases[c.database].keys))
+    reply_integer(c, <int64_t>live_between(c.base, c.root, c.database, Key(b"", 0), NULL))
 
 
 # --------------------------------------------------------------------------------------------------------------- ends

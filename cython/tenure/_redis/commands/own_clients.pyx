@@ -7,8 +7,8 @@ a lock. If the client is gone when the lock is granted, its member releases it.
 
     TENURE.READ footprint first end order most
         footprint: as a transaction's request without its writes (_store/transaction.pxd); end "": there is none; order: + or -
-        -> keys and values, that of a collection nil; then the version of the state, how many keys there are in this part of it,
-           with those that have expired, and the next key or nil. `most` 0: the version, and how many there are in all
+        -> keys and values, that of a collection nil; then the version of the state, how many live keys this part of it has,
+           and the next key or nil. `most` 0: the version, and how many there are in all
     TENURE.CHANGES version number first end
         -> version, number, key and value (nil: deleted) of the next committed changes after this place; then the place from
            which to continue, and whether there may be more already. The leader answers from its journal, without waiting
@@ -28,8 +28,8 @@ from tenure._host.forwarder cimport REPEATABLE, forwarder_submit
 from tenure._host.waiter cimport Caller
 from tenure._redis.call cimport (
     FLAG_BLOCKING, FLAG_DEDUPLICATED, FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, GROUP_SERVER,
-    GROUP_STRING, Call, Command, is_word, reply_array, reply_array_around, reply_bulk, reply_error, reply_integer, reply_nil,
-    take_integer,
+    GROUP_STRING, Call, Command, has_expired, is_word, reply_array, reply_array_around, reply_bulk, reply_error, reply_integer,
+    reply_nil, take_integer,
 )
 from tenure._redis.table cimport command_of, declare
 from tenure._store.changes cimport EFFECT_DROP, EFFECT_STRING
@@ -37,17 +37,17 @@ from tenure._store.codec cimport Reader, number_bytes, put_number, reader_of, ta
 from tenure._store.deduplication cimport is_padded, offset_of_mark, padded_new, put_padded
 from tenure._store.effects cimport end_of, key_find
 from tenure._store.elements cimport TYPE_STRING, value_bytes
+from tenure._store.expired_keys cimport live_between
 from tenure._store.journal cimport JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, JournalCode
 from tenure._store.locks cimport LOCK_GIVE_BACK
 from tenure._store.machine cimport (
-    LANGUAGE_LOCK, LANGUAGE_DEDUPLICATED, LANGUAGE_REDIS, LANGUAGE_TRANSACTION, drop_ended, evaluate_in, journal_of,
+    LANGUAGE_LOCK, LANGUAGE_DEDUPLICATED, LANGUAGE_REDIS, LANGUAGE_TRANSACTION, evaluate_in, journal_of,
 )
 from tenure._store.node cimport BY_KEY, OWN_DATABASE, Item, Key, Root, item_key
 from tenure._store.space cimport space_at
+from tenure._store.store cimport store_confirm_expiries
 from tenure._store.transaction cimport count_unchanged
-from tenure._store.tree cimport (
-    Cursor, cursor_back, cursor_item, cursor_last, cursor_next, cursor_seek, key_compare, tree_count, tree_rank,
-)
+from tenure._store.tree cimport Cursor, cursor_back, cursor_item, cursor_last, cursor_next, cursor_seek, key_compare
 from tenure._store.watching cimport KeyChange, Watch, watch_next, watch_release
 
 import tenure._store.locks
@@ -55,6 +55,7 @@ import tenure._store.deduplication  # a leader understands every request of thes
 
 cdef enum:
     MAX_WORDS = 64             # of a deduplicated command
+    MAX_SKIPPED = 50000         # expired keys in one page
     PLAIN = 3                   # higher protocol bytes mark transactions and watches (request.pxd)
 
 
@@ -76,13 +77,6 @@ cdef bint is_as_it_was(Call* c, Key footprint) noexcept nogil:
     elif changed:
         reply_error(c, b"CHANGED what was read before has changed since")
     return not r.bad and database == c.database and not changed
-
-
-cdef uint64_t keys_between(Call* c, Key first, Key end) noexcept nogil:
-    cdef uint32_t tree = c.root.databases[c.database].keys
-    cdef uint64_t before = tree_rank(c.base, tree, first)
-    cdef uint64_t behind = tree_rank(c.base, tree, end) if end.size else tree_count(c.base, tree)
-    return behind - min(before, behind)
 
 
 cdef void begin_page(Call* c, Cursor* at, Key first, Key end, bint backwards) noexcept nogil:
@@ -108,15 +102,15 @@ cdef inline bint is_behind(Key key, Key first, Key end, bint backwards) noexcept
 
 cdef void read(Call* c) noexcept nogil:
     cdef Key first = c.arguments[2], end = c.arguments[3], key
-    cdef bint backwards = is_word(c.arguments[4], b"-"), room = True
+    cdef bint backwards = is_word(c.arguments[4], b"-")
     cdef size_t begin = c.reply.size, page
-    cdef uint64_t shown = 0, passed = 0
+    cdef uint64_t shown = 0, skipped = 0
     cdef const Item* item
     cdef int64_t most
     cdef Cursor at
     if not take_integer(c, c.arguments[5], &most):
         return
-    if c.store != NULL and drop_ended(c.store, &room) and not room:
+    if c.store != NULL and not store_confirm_expiries(c.store, c.database):
         c.full = True
         return
     if not is_as_it_was(c, c.arguments[1]):
@@ -124,7 +118,7 @@ cdef void read(Call* c) noexcept nogil:
     if most == 0:
         reply_array(c, 2)
         reply_integer(c, <int64_t>c.root.version)
-        reply_integer(c, <int64_t>keys_between(c, first, end))
+        reply_integer(c, <int64_t>live_between(c.base, c.root, c.database, first, &end if end.size else NULL))
         return
     page = c.reply.size
     begin_page(c, &at, first, end, backwards)
@@ -134,12 +128,12 @@ cdef void read(Call* c) noexcept nogil:
         if is_behind(key, first, end, backwards):
             item = NULL
             break
-        if <int64_t>shown == most or c.reply.size - begin > PAGE_BYTES:
+        if <int64_t>shown == most or skipped == MAX_SKIPPED or c.reply.size - begin > PAGE_BYTES:
             break
-        if end_of(item) != 0 and end_of(item) <= c.now_ms:
-            if c.store == NULL and end_of(item) > <int64_t>c.root.time_ms:
-                c.undecided = True      # the leader settles it
+        if has_expired(c, end_of(item)):
+            if c.undecided:
                 return
+            skipped += 1
         else:
             reply_bulk(c, key)
             if item.type == TYPE_STRING:
@@ -147,14 +141,13 @@ cdef void read(Call* c) noexcept nogil:
             else:
                 reply_nil(c)
             shown += 1
-        passed += 1
         if backwards:
             cursor_back(&at)
         else:
             cursor_next(&at)
         item = cursor_item(&at)
     reply_integer(c, <int64_t>c.root.version)
-    reply_integer(c, <int64_t>passed)
+    reply_integer(c, <int64_t>shown)
     if item == NULL:
         reply_nil(c)
     else:

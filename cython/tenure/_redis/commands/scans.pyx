@@ -9,34 +9,40 @@ from libc.string cimport memcmp, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
-    FLAG_DANGEROUS, FLAG_READ, GROUP_GENERIC, GROUP_HASH, GROUP_SET, GROUP_SORTED_SET, Call, find_typed, is_word,
-    parse_unsigned, peek_key, reply_array, reply_bulk, reply_error, reply_nil, reply_syntax, spell_float, take_integer,
-    type_name,
+    FLAG_DANGEROUS, FLAG_READ, GROUP_GENERIC, GROUP_HASH, GROUP_SET, GROUP_SORTED_SET, Call, confirm_time, find_typed,
+    has_expired, is_word, parse_unsigned, reply_array, reply_bulk, reply_error, reply_nil, reply_syntax, spell_float,
+    take_integer, type_name,
 )
 from tenure._redis.encodings.scan_cursors cimport scan_cursor, scan_seek
 from tenure._redis.encodings.scored cimport member_of, score_of
 from tenure._redis.patterns cimport pattern_fits, pattern_prefix, pattern_refusal
 from tenure._redis.random cimport random_below
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport end_of
+from tenure._store.effects cimport NEVER, end_of
 from tenure._store.elements cimport (
     TYPE_HASH, TYPE_SET, TYPE_SORTED_SET, Element, Type, Walk, elements_tree, front_bytes, value_bytes, walk_element,
     walk_first, walk_next,
 )
+from tenure._store.expired_keys cimport expired_count, is_expired
+from tenure._store.field_ends cimport field_end, field_ends_find
 from tenure._store.node cimport BY_ALL, BY_FRONT, BY_KEY, Item, Key, item_key
-from tenure._store.tree cimport Cursor, cursor_item, cursor_next, cursor_select, tree_count, tree_rank, tree_select
+from tenure._store.tree cimport Cursor, cursor_first, cursor_item, cursor_next, cursor_select, tree_count, tree_select
 
 cdef extern from "<cstdio>" namespace "std" nogil:
     int snprintf(char* into, size_t room, const char* format, ...) noexcept
 
+cdef enum:
+    RANDOM_ATTEMPTS = 100
+
 cdef struct Scan:
     uint64_t place              # the cursor; 0 at the start and at the end
-    uint64_t count              # how many to examine
+    uint64_t count              # how many to examine, including expired ones
     Key pattern
     bint any_name               # there is no pattern
     Key prefix                  # the common prefix of all matches
     Key type                    # null: any
     bint no_values
+    const Item* field_ends      # of the hash; null: no element has a TTL
 
 
 cdef bint take_pattern(Call* c, Scan* s, Key pattern) noexcept nogil:
@@ -69,17 +75,11 @@ cdef inline uint32_t keys_of(const Call* c) noexcept nogil:
     return c.root.databases[c.database].keys
 
 
-cdef inline bint has_ended(const Call* c, const Item* item) noexcept nogil:
-    cdef int64_t end_ms = end_of(item)
-    return end_ms != 0 and end_ms <= c.now_ms
-
-
 cdef bint scan_keys(Call* c, Scan* s, Vec[Key]* found) noexcept nogil:
     """False: a read cannot tell, or there is no room."""
     cdef Cursor cursor
     cdef Item* item
     cdef Key key
-    cdef uint64_t rank
     scan_seek(&cursor, c.base, keys_of(c), BY_KEY, s.place, s.prefix)
     s.place = 0
     while cursor.depth:
@@ -87,20 +87,14 @@ cdef bint scan_keys(Call* c, Scan* s, Vec[Key]* found) noexcept nogil:
         key = item_key(item, BY_KEY)
         if not has_prefix(s, key):
             break
-        if has_ended(c, item):
-            rank = tree_rank(c.base, keys_of(c), key)
-            peek_key(c, key)                # an atomic write removes it
-            if c.undecided or c.full:
-                return False
-            cursor_select(&cursor, c.base, keys_of(c), rank)
-            continue
         if s.count == 0:
             s.place = scan_cursor(c.base, keys_of(c), key)
             break
         s.count -= 1
-        if fits(s, key) and (s.type.bytes == NULL or is_word(s.type, type_name(item.type))) and not found.push(key):
-            c.lost = True
-            return False
+        if fits(s, key) and (s.type.bytes == NULL or is_word(s.type, type_name(item.type))):
+            c.lost = not has_expired(c, end_of(item)) and not found.push(key)
+            if c.lost or c.undecided or c.full:
+                return False
         cursor_next(&cursor)
     return True
 
@@ -123,19 +117,42 @@ cdef void keys(Call* c) noexcept nogil:
     found.release()
 
 
-cdef void randomkey(Call* c) noexcept nogil:
+cdef const Item* any_live_key(Call* c, uint64_t count) noexcept nogil:
+    """For a database in which nearly all `count` keys have expired. Null: all have."""
+    cdef uint32_t ends = c.root.databases[c.database].ends
+    cdef uint64_t expired = expired_count(c.base, c.root, c.database, c.now_ms), with_ttl = tree_count(c.base, ends)
+    cdef Cursor cursor
+    if expired < with_ttl:
+        return tree_select(c.base, ends, expired + random_below(with_ttl - expired))
+    if expired == count:
+        if expired != expired_count(c.base, c.root, c.database, <int64_t>c.root.time_ms):
+            confirm_time(c)
+        return NULL
+    cursor_select(&cursor, c.base, keys_of(c), random_below(count))      # no tree lists the keys without a TTL
+    while end_of(cursor_item(&cursor)) != NEVER:
+        cursor_next(&cursor)
+        if cursor.depth == 0:
+            cursor_first(&cursor, c.base, keys_of(c))
+    return cursor_item(&cursor)
+
+
+cdef const Item* random_live_key(Call* c) noexcept nogil:
     cdef uint64_t count = tree_count(c.base, keys_of(c))
-    cdef Item* item
-    while count:
+    cdef const Item* item
+    cdef int _attempt
+    for _attempt in range(<int>RANDOM_ATTEMPTS if count else 0):
         item = tree_select(c.base, keys_of(c), random_below(count))
-        if not has_ended(c, item):
-            reply_bulk(c, item_key(item, BY_KEY))
-            return
-        peek_key(c, item_key(item, BY_KEY))
-        if c.undecided or c.full:
-            return
-        count = tree_count(c.base, keys_of(c))
-    reply_nil(c)
+        if not is_expired(item, c.now_ms):
+            return item
+    return any_live_key(c, count)
+
+
+cdef void randomkey(Call* c) noexcept nogil:
+    cdef const Item* item = random_live_key(c)
+    if item == NULL:
+        reply_nil(c)
+    else:
+        reply_bulk(c, item_key(item, BY_KEY))
 
 
 # ---------------------------------------------------------------------------------------------------------- arguments
@@ -208,6 +225,10 @@ cdef inline Key name_of(const Item* item, const Element* element) noexcept nogil
     return member_of(element) if item.type == TYPE_SORTED_SET else element.key
 
 
+cdef inline bint is_wanted(Call* c, const Scan* s, Key name) noexcept nogil:
+    return fits(s, name) and (s.field_ends == NULL or not has_expired(c, field_end(c.base, s.field_ends, name)))
+
+
 cdef bint scan_packed(Call* c, const Item* item, Scan* s, Vec[Element]* found) noexcept nogil:
     """All at once, as Redis does."""
     cdef Element element
@@ -215,7 +236,7 @@ cdef bint scan_packed(Call* c, const Item* item, Scan* s, Vec[Element]* found) n
     s.place = 0
     walk_first(&w, c.base, item)
     while walk_element(&w, &element):
-        if fits(s, name_of(item, &element)) and not found.push(element):
+        if is_wanted(c, s, name_of(item, &element)) and not found.push(element):
             return False
         walk_next(&w)
     return True
@@ -240,7 +261,7 @@ cdef bint scan_tree(Call* c, const Item* item, Scan* s, Vec[Element]* found) noe
         s.count -= 1
         element.key = item_key(one, BY_FRONT)
         element.value = value_bytes(c.base, one)
-        if fits(s, key) and not found.push(element):
+        if is_wanted(c, s, key) and not found.push(element):
             return False
         cursor_next(&cursor)
     return True
@@ -273,6 +294,7 @@ cdef void scan_elements(Call* c, Type type) noexcept nogil:
     item = find_typed(c, c.arguments[1], type, &refused)
     if refused or (item != NULL and not take_options(c, 3, False, &s)):
         return
+    s.field_ends = field_ends_find(c.base, c.root, c.database, c.arguments[1])
     if item == NULL:
         s.place = 0
     elif not (scan_tree(c, item, &s, &found) if elements_tree(item) else scan_packed(c, item, &s, &found)):

@@ -14,11 +14,12 @@ from tenure._redis.call cimport (
 )
 from tenure._redis.commands.collections cimport reply_can_hold
 from tenure._redis.commands.lists cimport store_list
+from tenure._redis.commands.live_fields cimport peek_field
 from tenure._redis.encodings.scored cimport member_of
 from tenure._redis.table cimport declare
 from tenure._store.elements cimport (
-    TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STRING, Element, Walk, element_find, value_bytes, walk_element,
-    walk_first, walk_next,
+    TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STRING, Element, Walk, value_bytes, walk_element, walk_first,
+    walk_next,
 )
 from tenure._store.node cimport Item, Key
 from tenure._store.tree cimport key_compare
@@ -106,7 +107,7 @@ cdef Key value_of(Call* c, const Item* item, bint in_hash, Key field) noexcept n
         return none
     if not in_hash:
         return value_bytes(c.base, item)
-    return element.value if element_find(c.base, item, field, &element) else none
+    return element.value if peek_field(c, item, field, &element) else none
 
 
 cdef Key look_up(Call* c, Key pattern, Key element) noexcept nogil:

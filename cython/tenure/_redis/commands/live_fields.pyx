@@ -1,0 +1,136 @@
+"""Finds, counts and lists the live fields of a hash."""
+
+from libc.stdint cimport int64_t, uint32_t
+from libc.string cimport memset
+
+from tenure._redis.call cimport changed, confirm_time, has_expired
+from tenure._store.elements cimport (
+    TYPE_HASH, Walk, element_find, elements_count, elements_tree, walk_element, walk_first, walk_next, walk_select,
+)
+from tenure._store.field_ends cimport expired_fields_count, field_end, field_ends_find
+from tenure._store.node cimport BY_KEY, FRONT_BYTES, field_ends_of, item_key
+from tenure._store.store cimport store_expire_field
+from tenure._store.tree cimport key_compare, tree_rank
+
+cdef extern from "<algorithm>" namespace "std" nogil:
+    void sort(Element* first, Element* last, bint (*is_before)(Element a, Element b) noexcept nogil) noexcept
+
+cdef enum:
+    VISITS_PER_SEARCH = 32      # a walk passes about this many fields while one is found by its number
+
+
+# ------------------------------------------------------------------------------------------------------------ by name
+
+cdef inline const Item* ends_of(const Call* c, const Item* hash) noexcept nogil:
+    return field_ends_find(c.base, c.root, c.database, item_key(hash, BY_KEY))
+
+
+cdef inline bint is_expired_field(Call* c, const Item* hash, Key field) noexcept nogil:
+    return c.root.databases[field_ends_of(c.database)].keys != 0 and has_expired(c, field_end(c.base, ends_of(c, hash), field))
+
+
+cdef bint peek_field(Call* c, const Item* hash, Key field, Element* element) noexcept nogil:
+    return hash != NULL and element_find(c.base, hash, field, element) and not is_expired_field(c, hash, field)
+
+
+cdef bint field_to_write(Call* c, const Item* hash, Key field, Element* element) noexcept nogil:
+    if hash == NULL or not element_find(c.base, hash, field, element):
+        return False
+    if not is_expired_field(c, hash, field):
+        return True
+    changed(c, store_expire_field(c.store, c.database, c.arguments[1], field))
+    return False
+
+
+# ---------------------------------------------------------------------------------------------------------- by number
+
+cdef LiveFields live_fields_of(Call* c, const Item* hash) noexcept nogil:
+    cdef LiveFields live = LiveFields(hash, NULL, 0, 0)
+    if hash == NULL:
+        return live
+    if hash.type == TYPE_HASH:
+        live.ends = ends_of(c, hash)
+        live.expired = expired_fields_count(c.base, live.ends, c.now_ms)
+    if live.expired and live.expired != expired_fields_count(c.base, live.ends, <int64_t>c.root.time_ms):
+        confirm_time(c)
+    live.count = elements_count(c.base, hash) - live.expired
+    return live
+
+
+cdef inline Element element_at(const char* base, const Item* item, uint64_t rank) noexcept nogil:
+    cdef Element element
+    cdef Walk w
+    walk_select(&w, base, item, rank)
+    walk_element(&w, &element)
+    return element
+
+
+cdef inline Key name_in(Element member) noexcept nogil:
+    return Key(member.key.bytes + FRONT_BYTES, member.key.size - FRONT_BYTES)
+
+
+cdef uint64_t ttls_before(const char* base, const Item* ends, Key field) noexcept nogil:
+    """How many fields with a TTL have a lower name."""
+    cdef uint32_t tree = elements_tree(ends)
+    cdef uint64_t count = 0
+    cdef Element member
+    cdef Walk w
+    if tree:
+        return tree_rank(base, tree, field)
+    walk_first(&w, base, ends)
+    while walk_element(&w, &member):
+        count += key_compare(name_in(member), field) < 0
+        walk_next(&w)
+    return count
+
+
+cdef Element lasting_field_at(const char* base, const LiveFields* live, uint64_t number) noexcept nogil:
+    """No tree lists the fields without a TTL. This one is the last field that has `number` of them before it."""
+    cdef uint64_t low = number, high = number + elements_count(base, live.ends), middle
+    while low < high:
+        middle = (low + high + 1) // 2
+        if middle - ttls_before(base, live.ends, element_at(base, live.hash, middle).key) <= number:
+            low = middle
+        else:
+            high = middle - 1
+    return element_at(base, live.hash, low)
+
+
+cdef Element live_field_at(const Call* c, const LiveFields* live, uint64_t number) noexcept nogil:
+    cdef Element element
+    if live.expired == 0:
+        return element_at(c.base, live.hash, number)
+    cdef uint64_t with_ttl = elements_count(c.base, live.ends) - live.expired
+    if number >= with_ttl:
+        return lasting_field_at(c.base, live, number - with_ttl)
+    element_find(c.base, live.hash, name_in(element_at(c.base, live.ends, live.expired + number)), &element)
+    return element
+
+
+cdef bint is_listing_faster(const LiveFields* live, uint64_t wanted) noexcept nogil:
+    return live.expired != 0 and wanted > min(live.count, (live.count + live.expired) // VISITS_PER_SEARCH)
+
+
+cdef bint has_lower_name(Element a, Element b) noexcept nogil:
+    return key_compare(a.key, b.key) < 0
+
+
+cdef Vec[Element] list_live_fields(Call* c, const LiveFields* live) noexcept nogil:
+    cdef Vec[Element] fields
+    cdef Element element
+    cdef uint64_t number
+    cdef Walk w
+    memset(&fields, 0, sizeof(fields))
+    if not fields.reserve(live.count):
+        c.lost = True
+    elif live.count * VISITS_PER_SEARCH < live.expired:
+        for number in range(live.count):
+            fields.push(live_field_at(c, live, number))
+        sort(fields.data, fields.data + fields.size, has_lower_name)
+    else:
+        walk_first(&w, c.base, live.hash)
+        while walk_element(&w, &element):
+            if live.expired == 0 or not 0 < field_end(c.base, live.ends, element.key) <= c.now_ms:
+                fields.push(element)
+            walk_next(&w)
+    return fields
