@@ -33,6 +33,7 @@ from tenure._store.versions cimport blob_of_item, is_fresh, retire_item, retire_
 
 cdef enum:
     PLAIN_BYTES = 1024          # longer values are blobs
+    CUTS_PER_COPY = 8           # a short element is copied while about this many are cut out of their trees
     FIELD_ENDS_STEPS = 2        # any effect that replaces or removes a hash also removes the TTLs of its fields
     WITH_FIELD_ENDS = 64        # steps of an effect that changes those TTLs by further effects, which then find their room
 
@@ -520,6 +521,28 @@ cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcep
     return True
 
 
+cdef bint copy_elements(Head* h, const Item* item, uint64_t first, uint64_t end, Trees* into) noexcept nogil:
+    """Those with first <= rank < end. After False, the caller still stores the trees, so that the rollback frees them."""
+    cdef Element element
+    cdef uint64_t _rank
+    cdef Walk w
+    walk_select(&w, h.versions.base, item, first)
+    for _rank in range(first, end):
+        walk_element(&w, &element)
+        # It includes the key, for the item that will have these trees.
+        if not versions_ready(h.versions, 2 * (<uint64_t>item.key_size + element.key.size) + element.value.size + 4096, 8):
+            return False
+        tree_put_element(h, into, item.type, element.key, element.value)
+        walk_next(&w)
+    return True
+
+
+cdef void put_trees(Head* h, uint32_t database, Key key, const Item* like, const Trees* trees) noexcept nogil:
+    """Replace a key's value by new trees, with the type and the expiry of `like`. The old value is freed in later steps."""
+    put_item(
+        h, database, item_new(h.versions, item_content(like), key, like.type, FORM_TREES, <char*>trees, sizeof(Trees)), True)
+
+
 cdef bint drop_one_by_one(Head* h, uint32_t database, Key key, uint64_t first, uint64_t count) noexcept nogil:
     cdef const Item* item
     cdef Element element
@@ -552,10 +575,16 @@ cdef bint drop_range(Head* h, uint32_t database, Key key, uint64_t first, uint64
         remove_item(h, database, key, True)
         return True
     cdef Trees trees = trees_in(item)
+    cdef bint done
+    if (all - count) * CUTS_PER_COPY < count and trees.bytes < all * PLAIN_BYTES:
+        memset(&trees, 0, sizeof(trees))
+        done = copy_elements(h, item, 0, first, &trees) and copy_elements(h, item, first + count, all, &trees)
+        put_trees(h, database, key, item, &trees)
+        return done
     # The key is copied first, while its memory is reserved. The second call then changes that copy in place.
     put_collection(h, database, key, item, item.type, <char*>&trees, sizeof(trees), FORM_TREES)
     item = find(h, database, key)
-    cdef bint done = cut_range(h.versions, &trees, first, count)
+    done = cut_range(h.versions, &trees, first, count)
     put_collection(h, database, key, item, item.type, <char*>&trees, sizeof(trees), FORM_TREES)
     return done
 
@@ -644,10 +673,6 @@ cdef bint copy_key(Head* h, uint32_t database, Key key, uint32_t to_database, Ke
     cdef Versions* v = h.versions
     cdef Item* item = find(h, database, key)
     cdef Trees trees
-    cdef Element element
-    cdef Walk w
-    cdef uint64_t front
-    cdef bint room = True
     if item == NULL or find(h, to_database, to) == item:
         return True
     if not may_have(h, to_database, value_bytes(v.base, item).size if item.type == TYPE_STRING else 0, 0):
@@ -661,14 +686,8 @@ cdef bint copy_key(Head* h, uint32_t database, Key key, uint32_t to_database, Ke
         return carry_field_ends(h, database, key, to_database, to, True)
     # trees belong to one key: the elements are copied
     memset(&trees, 0, sizeof(trees))
-    walk_first(&w, v.base, item)
-    while room and walk_element(&w, &element):
-        room = versions_ready(v, <uint64_t>element.key.size + element.value.size + 4096, 4)
-        if room:
-            tree_put_element(h, &trees, item.type, element.key, element.value)
-        walk_next(&w)
-    memcpy(&front, item_content(item), FRONT_BYTES)
-    put_item(h, to_database, item_new(v, <char*>&front, to, item.type, FORM_TREES, <char*>&trees, sizeof(trees)), True)
+    cdef bint room = copy_elements(h, item, 0, elements_count(v.base, item), &trees)
+    put_trees(h, to_database, to, item, &trees)
     return room and carry_field_ends(h, database, key, to_database, to, True)
 
 

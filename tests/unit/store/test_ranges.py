@@ -57,7 +57,7 @@ def test_cutting_ranges_gives_the_state_of_single_removals_and_frees_all_memory(
         for leader in leaders:
             fill(leader, kind, added, random.Random(seed))
         length = leaders[0]({"L": "LLEN", "Z": "ZCARD", "X": "XLEN"}[kind], KEY.encode())
-        count = min(length, rng.choice([2, 31, 33, length // 20, length // 2, length - 1, length]))
+        count = min(length, rng.choice([2, 31, 33, length // 20, length // 2, length * 7 // 8, length - 1, length]))
         first = rng.randrange(length - count + 1)
         line = {
             "L": f"LTRIM {KEY} {count // 2} {-1 - count // 2}",
