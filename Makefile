@@ -63,7 +63,7 @@ faults: build
 .PHONY: mixed
 PREVIOUS ?=
 mixed: build
-	TENURE_FAULTS_PREVIOUS=$(PREVIOUS) $(BIN)/python -m pytest tests/faults/test_mixed_versions.py $(PYTEST_ARGS)
+	TENURE_FAULTS_PREVIOUS=$(PREVIOUS) $(BIN)/python -m pytest tests/faults/test_mixed_*.py $(PYTEST_ARGS)
 
 # Every module against the stable ABI, which the wheel for CPython 3.12 and later is built for.
 .PHONY: stable-abi

@@ -355,6 +355,7 @@ cdef bint load_adopt(Load* load, Versions* v) noexcept nogil:
             retire_tree(v, v.head.databases[i].keys)
             v.head.databases[i] = loaded.databases[i]
         memset(loaded.databases, 0, sizeof(loaded.databases))
+        v.head.weights = loaded.weights
         v.head.version = load.version
         v.head.time_ms = loaded.time_ms
         v.head.offset_ms = loaded.offset_ms

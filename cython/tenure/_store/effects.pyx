@@ -20,7 +20,7 @@ from tenure._store.field_ends cimport field_end, field_ends_find, first_field_en
 from tenure._store.item_sums cimport digest_bytes, digest_of_value, tree_bytes, trees_in, weight
 from tenure._store.node cimport (
     BY_ALL, BY_FRONT, BY_KEY, DATABASES, FORM_BLOB, FORM_PLAIN, FORM_TREES, FRONT_BYTES, KEYSPACES, OWN_DATABASE, Blob, Trees,
-    field_ends_of, item_content, item_key, item_value,
+    Weights, field_ends_of, item_content, item_key, item_value, key_class,
 )
 from tenure._store.packed cimport (
     PACKED_BYTES, PACKED_HEAD, PACKED_MOST, Place, packed_change, packed_count, packed_digest, packed_find,
@@ -139,6 +139,14 @@ cdef uint64_t digest_of_key(const char* base, const Item* item) noexcept nogil:
     return digest_bytes(item_content(item), item.key_size, value + item.type)
 
 
+cdef inline void count_item(Versions* v, uint32_t database, const Item* item, int64_t sign) noexcept nogil:
+    """Adds an item's memory to that of its database, or subtracts it."""
+    cdef int64_t bytes = sign * <int64_t>weight(v.base, item)
+    v.head.databases[database].bytes += bytes
+    if database < DATABASES:
+        v.head.weights[database].units[key_class(item)] += <uint32_t>(bytes >> 4)
+
+
 cdef inline bint is_tracked(const Head* h, uint32_t database) noexcept nogil:
     return h.uses != NULL and <uint64_t>h.uses.databases >> database & 1
 
@@ -211,7 +219,8 @@ cdef void put_item(Head* h, uint32_t database, Item* item, bint inside) noexcept
             tree_remove(v, &d.ends, item_key(old, BY_FRONT))
     if end:
         tree_put(v, &d.ends, BY_FRONT, item)
-    d.bytes += tree_bytes(v) - before + weight(v.base, item)
+    d.bytes += tree_bytes(v) - before
+    count_item(v, database, item, 1)
     if hash:
         uses_written(h.uses, hash, old == NULL)
     if old != NULL:
@@ -220,7 +229,7 @@ cdef void put_item(Head* h, uint32_t database, Item* item, bint inside) noexcept
 
 cdef inline void release_item(Head* h, uint32_t database, Item* old, bint inside) noexcept nogil:
     """Retire an item that has left its database."""
-    h.versions.head.databases[database].bytes -= weight(h.versions.base, old)
+    count_item(h.versions, database, old, -1)
     if inside and has_field_ends(h, database, old):
         remove_item(h, field_ends_of(database), item_key(old, BY_KEY), True)
     retire_item(h.versions, old, inside)
@@ -354,11 +363,11 @@ cdef void put_collection(
     cdef uint64_t front = 0
     if old != NULL and is_fresh(v, old.birth) and old.form == form and old.value_size == size:
         d.digest -= digest_of_key(v.base, old)
-        d.bytes -= weight(v.base, old)
+        count_item(v, database, old, -1)
         memcpy(item_value(mine), value, size)       # no other version has this item
         mine.birth = v.head.version
         d.digest += digest_of_key(v.base, mine)
-        d.bytes += weight(v.base, mine)
+        count_item(v, database, mine, 1)
         if is_tracked(h, database):
             uses_written(h.uses, use_hash(database, key), False)
         return
@@ -708,6 +717,7 @@ cdef bint flush_database(Head* h, uint32_t database) noexcept nogil:
     for i in range(<uint32_t>DATABASES):
         if i == database or (database == ALL_DATABASES and i != OWN_DATABASE):
             empty_keyspace(h.versions, i)
+            memset(&h.versions.head.weights[i], 0, sizeof(Weights))
             if i != OWN_DATABASE:
                 empty_keyspace(h.versions, field_ends_of(i))
             if h.blocked.even_gone:
@@ -717,6 +727,7 @@ cdef bint flush_database(Head* h, uint32_t database) noexcept nogil:
 
 cdef bint swap_databases(Head* h, uint32_t one, uint32_t other) noexcept nogil:
     cdef Database* all = h.versions.head.databases
+    cdef Weights* weights = h.versions.head.weights
     if not ready(h, 0, 0):
         return False
     if h.written != NULL:
@@ -726,6 +737,7 @@ cdef bint swap_databases(Head* h, uint32_t one, uint32_t other) noexcept nogil:
         blocked_touch_database(&h.blocked, one)
         blocked_touch_database(&h.blocked, other)
     all[one], all[other] = all[other], all[one]
+    weights[one], weights[other] = weights[other], weights[one]
     if max(one, other) < OWN_DATABASE:
         all[field_ends_of(one)], all[field_ends_of(other)] = all[field_ends_of(other)], all[field_ends_of(one)]
     elif one != other:          # the group's own database has no TTLs of fields

@@ -4,16 +4,17 @@ Samples are short runs of neighbours, which share a descent and the copies of th
 """
 
 from libc.stdint cimport UINT32_MAX, UINT64_MAX, uint32_t
-from libc.string cimport memcmp
 
 from tenure._core.vec cimport Vec
 from tenure._store.effects cimport drop_key, end_of
 from tenure._store.keyspace_events cimport NOTIFY_EVICTED, put_event
 from tenure._store.memory_settings cimport ALL_KEYS_RANDOM, VOLATILE_LRU, VOLATILE_RANDOM, VOLATILE_TTL
-from tenure._store.node cimport BY_KEY, KEYSPACES, OWN_DATABASE, Database, Item, Key, Root, field_ends_of, item_key
+from tenure._store.node cimport (
+    BY_KEY, HAS_TTL, IS_RESERVED, KEY_CLASSES, KEYSPACES, OWN_DATABASE, Database, Item, Key, field_ends_of, item_key, key_class,
+)
 from tenure._store.read_log cimport READ_SLOTS, read_log_drain, use_hash
 from tenure._store.space cimport block_room, fetch
-from tenure._store.store cimport store_atomic_write, store_entry_bytes
+from tenure._store.store cimport store_atomic_write, store_entry_bytes, store_limit
 from tenure._store.tree cimport Cursor, cursor_item, cursor_next, cursor_select, tree_count, tree_rank
 from tenure._store.uses cimport MAX_FREQUENCY, next_random, uses_idle_ms, uses_prefetch, uses_read, uses_set_clock
 from tenure._store.versions cimport Shared
@@ -24,6 +25,7 @@ cdef enum:
     VICTIMS = 48                # of these, at most: about one in five, as with Redis's default
     MAX_RUNS = 512              # of one round, if most keys turn out to be protected
     MAX_ROUNDS = 24             # of one call: about a millisecond
+    MAX_LOGGED_BYTES = 64 << 10     # of one call, and one more removal: keys may be long
     MAX_MARGIN_BYTES = 256 << 10
     EFFECT_BYTES = 128          # more than a removal and its events take, besides the key
 
@@ -52,6 +54,10 @@ cdef extern from *:
     """
     void worst_first(Sample* begin, Sample* middle, Sample* end) noexcept nogil
 
+cdef extern from * nogil:
+    const int RELAXED "__ATOMIC_RELAXED"
+    void store_word "__atomic_store_n"(uint64_t* word, uint64_t value, int order) noexcept
+
 # Rate limits, schedules and the checkpoint of an import have their keys in database 0, between these two.
 cdef Key OWN_RECORDS = Key(b"tenure:", 7)
 cdef Key BEHIND_OWN_RECORDS = Key(b"tenure;", 7)
@@ -59,40 +65,54 @@ cdef Key BEHIND_OWN_RECORDS = Key(b"tenure;", 7)
 
 # ------------------------------------------------------------------------------------------------------------- memory
 
-cdef uint64_t head_bytes(const Store* s) noexcept nogil:
-    """What the store will use once no reader needs an older state. Eviction cannot free what readers keep."""
+cdef uint64_t state_bytes(const Root* root) noexcept nogil:
     cdef uint64_t bytes = block_room(sizeof(Shared)) + 2 * block_room(sizeof(Root))
     cdef uint32_t i
     for i in range(<uint32_t>KEYSPACES):
-        bytes += s.versions.head.databases[i].bytes
-    return min(bytes, s.space.in_use)       # copies of a key count their shared value twice
+        bytes += root.databases[i].bytes
+    return bytes
+
+
+cdef inline uint64_t head_bytes(const Store* s) noexcept nogil:
+    """What the store will use once no reader needs an older state. Eviction cannot free what readers keep."""
+    return min(state_bytes(&s.versions.head), s.space.in_use)       # copies of a key count their shared value twice
 
 
 cdef inline bint is_above_limit(const Store* s) noexcept nogil:
-    return s.space.in_use > s.max_bytes and head_bytes(s) > s.max_bytes
+    cdef uint64_t limit = store_limit(s)
+    return s.space.in_use > limit and head_bytes(s) > limit
 
 
 cdef bint has_to_evict(const Store* s) noexcept nogil:
     return s.makes_room and is_above_limit(s)
 
 
-cdef uint64_t evictable_bytes(const Store* s) noexcept nogil:
-    cdef const Database* all = s.versions.head.databases
+cdef double evictable_share(const Root* root, uint32_t database, bint needs_ttl) noexcept nogil:
+    cdef uint64_t all = 0, evictable = 0
+    cdef uint32_t kind
+    for kind in range(<uint32_t>KEY_CLASSES):
+        all += root.weights[database].units[kind]
+        if (kind & HAS_TTL or not needs_ttl) and (database != 0 or not kind & IS_RESERVED):
+            evictable += root.weights[database].units[kind]
+    return <double>evictable / all if all else 0
+
+
+cdef uint64_t evictable_bytes(const Root* root, Eviction eviction) noexcept nogil:
+    """The items' memory is known exactly. Nodes and the TTLs of fields count in the same proportion."""
     cdef double bytes = 0
     cdef uint32_t i
     for i in range(<uint32_t>OWN_DATABASE):
-        if s.eviction.databases >> i & 1 and all[i].keys:
-            bytes += (
-                <double>(all[i].bytes + all[field_ends_of(i)].bytes) * candidates_of(s, i).count
-                / tree_count(s.versions.base, all[i].keys))
+        if eviction.databases >> i & 1:
+            bytes += evictable_share(root, i, eviction.policy >= VOLATILE_LRU) * (
+                root.databases[i].bytes + root.databases[field_ends_of(i)].bytes)
     return <uint64_t>bytes
 
 
+cdef void expect_eviction(Store* s) noexcept nogil:
+    s.makes_room = evictable_bytes(&s.versions.head, s.eviction) != 0
+
+
 # ----------------------------------------------------------------------------------------------------------- sampling
-
-cdef inline bint is_protected(Key key) noexcept nogil:
-    return key.size >= OWN_RECORDS.size and memcmp(key.bytes, OWN_RECORDS.bytes, OWN_RECORDS.size) == 0
-
 
 cdef Candidates candidates_of(const Store* s, uint32_t database) noexcept nogil:
     cdef const Database* d = &s.versions.head.databases[database]
@@ -123,7 +143,7 @@ cdef uint32_t sample_run(
             cursor_next(&c)
         into[count] = Sample(0, cursor_item(&c), database, 0)
         fetch(into[count].item)
-        count += not candidates.has_protected or not is_protected(item_key(into[count].item, BY_KEY))
+        count += not candidates.has_protected or not key_class(into[count].item) & IS_RESERVED
     return count
 
 
@@ -188,9 +208,10 @@ cdef void rank_samples(Store* s, Sample* samples, uint32_t count) noexcept nogil
 
 # ----------------------------------------------------------------------------------------------------------- evicting
 
-cdef bint remove_victims(Store* s, const Sample* victims, uint32_t count) noexcept nogil:
+cdef bint remove_victims(Store* s, const Sample* victims, uint32_t count, uint64_t max_entry_bytes) noexcept nogil:
     """Stops a little below the limit, so that the next writes need no round. False: this entry can take no more."""
-    cdef uint64_t goal = s.max_bytes - min(s.max_bytes // 64, <uint64_t>MAX_MARGIN_BYTES), bytes = head_bytes(s), before
+    cdef uint64_t goal = store_limit(s) - min(store_limit(s) // 64, <uint64_t>MAX_MARGIN_BYTES)
+    cdef uint64_t bytes = head_bytes(s), before
     cdef const Database* all = s.versions.head.databases
     cdef uint32_t i, database
     cdef Key key
@@ -201,7 +222,9 @@ cdef bint remove_victims(Store* s, const Sample* victims, uint32_t count) noexce
         before = all[database].bytes + all[field_ends_of(database)].bytes
         if not put_event(&s.head, NOTIFY_EVICTED, b"evicted", database, key) or not drop_key(&s.head, database, key):
             return False
-        s.evicted_keys += 1
+        store_word(&s.evicted_keys, s.evicted_keys + 1, RELAXED)        # relaxed: a statistic
+        if store_entry_bytes(s) >= max_entry_bytes:
+            return False
         bytes -= min(bytes, before - min(before, all[database].bytes + all[field_ends_of(database)].bytes))
         if bytes <= goal:
             break
@@ -212,11 +235,15 @@ cdef bint evict(Store* s, int64_t now_ms) noexcept nogil:
     cdef Sample samples[SAMPLES]
     cdef uint32_t count, victims, _round
     cdef bint goes_on
+    cdef uint64_t max_entry_bytes
+    if not s.makes_room and s.eviction.databases:       # a new leader may have loaded far more than its limit
+        store_word(&s.former_bytes, max(s.former_bytes, head_bytes(s)), RELAXED)       # relaxed: others read a statistic
     s.makes_room = s.eviction.databases != 0
     if not has_to_evict(s):
         return False
     store_atomic_write(s, now_ms, NULL)
     take_reads(s, s.head.now_ms)
+    max_entry_bytes = store_entry_bytes(s) + MAX_LOGGED_BYTES
     for _round in range(<uint32_t>MAX_ROUNDS):
         count = sample(s, samples)
         if count == 0:
@@ -225,7 +252,7 @@ cdef bint evict(Store* s, int64_t now_ms) noexcept nogil:
         rank_samples(s, samples, count)
         victims = max(count * VICTIMS // SAMPLES, <uint32_t>1)
         worst_first(samples, samples + victims, samples + count)
-        goes_on = remove_victims(s, samples, victims)
+        goes_on = remove_victims(s, samples, victims, max_entry_bytes)
         s.head.changed.clear()      # these changes already have their events
         if not is_above_limit(s):
             return False

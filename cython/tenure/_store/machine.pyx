@@ -29,7 +29,7 @@ from tenure._store.dump cimport (
 )
 from tenure._store.effects cimport effects_check, end_of, key_find
 from tenure._store.elements cimport TYPE_STRING
-from tenure._store.eviction cimport evict, evictable_bytes, has_to_evict, take_reads
+from tenure._store.eviction cimport evict, has_to_evict, take_reads
 from tenure._store.first_release cimport EarlierMachine
 from tenure._store.journal cimport (
     Journal, journal_add, journal_announce, journal_new, journal_release, journal_restart, journal_retain,
@@ -45,19 +45,15 @@ from tenure._store.received cimport received_entry, received_publish
 from tenure._store.store cimport (
     APPLIED, Listener, date_of, store_apply, store_apply_together, store_atomic_write, store_digest, store_entry,
     store_entry_bytes, store_follow, store_follow_date, store_follow_settings, store_lead, store_listen, store_listen_no_more,
-    store_logged, store_new, store_refused, store_release, store_replaced, store_retain, store_set_clock, store_time_ms,
-    store_withdraw,
+    store_logged, store_new, store_refused, store_release, store_replaced, store_retain, store_set_clock, store_tidy,
+    store_time_ms, store_withdraw,
 )
 from tenure._store.tree cimport Cursor, cursor_first, cursor_item, cursor_next, tree_count
 from tenure._store.uses cimport uses_read
-from tenure._store.versions cimport Shared, versions_pin, versions_tidy, versions_unpin
+from tenure._store.versions cimport Shared, versions_pin, versions_unpin
 
 from tenure._store.held_state import Snapshot
 from tenure.errors import InvalidArgument
-
-cdef extern from * nogil:
-    const int RELAXED "__ATOMIC_RELAXED"
-    void store_word "__atomic_store_n"(uint64_t* word, uint64_t value, int order) noexcept
 
 cdef enum:
     TIDIED = 2000               # nodes and items freed at a time
@@ -361,7 +357,6 @@ cdef size_t machine_own_reads(void* self, const uint64_t** records) noexcept nog
     cdef Store* s = <Store*>self
     cdef size_t count
     store_follow_settings(s)        # a follower learns of their changes here
-    store_word(&s.evictable_bytes, evictable_bytes(s) if s.eviction.databases else 0, RELAXED)      # relaxed: a statistic
     if s.eviction.databases:
         take_reads(s, store_time_ms(s))
     records[0], count = s.unshared_reads.data, s.unshared_reads.size
@@ -390,7 +385,7 @@ cdef int64_t machine_due_ms(const void* self) noexcept nogil:
 
 
 cdef bint machine_tidy(void* self) noexcept nogil:
-    return versions_tidy((<Store*>self).versions, TIDIED)
+    return store_tidy(<Store*>self, TIDIED)
 
 
 cdef Evaluation evaluation

@@ -17,6 +17,7 @@ items are.
 """
 
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t, uint8_t
+from libc.string cimport memcmp
 
 from tenure._store.space cimport space_at
 
@@ -80,6 +81,15 @@ cdef struct Database:
     uint64_t digest             # sum over the keys
     uint64_t bytes              # the memory of its nodes and items, with all that is in them
 
+cdef enum KeyClass:
+    # Bits of what decides whether a policy may evict a key.
+    HAS_TTL = 1
+    IS_RESERVED = 2             # its name begins with "tenure:"
+    KEY_CLASSES = 4
+
+cdef struct Weights:
+    uint32_t units[4]           # by KeyClass: the memory of a database's items with all that is in them, in 16 bytes
+
 cdef struct Root:
     # A whole state.
     uint64_t version            # the number of atomic writes that produced it
@@ -87,6 +97,7 @@ cdef struct Root:
     uint64_t time_ms            # a lower bound on the group's time from now on
     int64_t offset_ms           # the date, which is Unix time as the group sees it, minus the group's time
     Database databases[KEYSPACES]
+    Weights weights[DATABASES]
 
 cdef struct Key:
     const char* bytes
@@ -156,3 +167,9 @@ cdef inline Key item_key(const Item* item, uint32_t shape) noexcept nogil:
     key.bytes = item_content(item) + cut
     key.size = item.key_size - cut
     return key
+
+
+cdef inline uint32_t key_class(const Item* item) noexcept nogil:
+    """For an item of a database, whose sort prefix is its expiry."""
+    cdef bint is_reserved = item.key_size >= FRONT_BYTES + 7 and memcmp(item_content(item) + FRONT_BYTES, b"tenure:", 7) == 0
+    return ((<const uint64_t*>item_content(item))[0] != 0) * HAS_TTL + is_reserved * IS_RESERVED

@@ -1,10 +1,11 @@
 """Drops the bytes of stored answers, for one session or in a sweep over all."""
 
-from libc.stdint cimport int64_t, uint32_t
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
 from tenure._store.effects cimport key_find, put_element
 from tenure._store.elements cimport TYPE_HASH, Element, Walk, walk_element, walk_first, walk_next, walk_seek
+from tenure._store.eviction cimport evictable_bytes
 from tenure._store.node cimport BY_KEY, OWN_DATABASE, Item, Key, item_key
 from tenure._store.store cimport Store, Sweep
 from tenure._store.tree cimport Cursor, cursor_item, cursor_next, cursor_seek, keys_equal
@@ -46,7 +47,8 @@ cdef void drop_answers(Store* s, Key session) noexcept nogil:
 
 
 cdef bint is_due(const Store* s) noexcept nogil:
-    cdef bint nearly_full = s.space.in_use - min(s.evictable_bytes, s.space.in_use) > s.max_bytes - s.max_bytes // 4
+    cdef uint64_t evictable = evictable_bytes(&s.versions.head, s.eviction)
+    cdef bint nearly_full = s.space.in_use - min(evictable, s.space.in_use) > s.max_bytes - s.max_bytes // 4
     return s.head.now_ms - s.sweep.marked_ms >= <int64_t>(IDLE_WHEN_FULL_MS if nearly_full else IDLE_MS)
 
 

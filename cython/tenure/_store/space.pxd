@@ -5,7 +5,7 @@ bytes. They take half the room, and are valid in every process that maps the spa
 
     address of a place p = base + 16 p
 
-Blocks come from slabs of 1 MiB, each for one block size; a larger block takes whole slabs. Only written pages use memory.
+Blocks come from slabs of 1 MiB, each for one block size; a larger block takes whole slabs, and counts by its pages.
 `space_tidy` returns empty slabs to the system, at about 0.2 ms each. Freeing a block requires its size.
 
 One thread allocates and frees. A second thread can build concurrently with its own lists in the same range
@@ -13,7 +13,9 @@ One thread allocates and frees. A second thread can build concurrently with its 
 available in blocks of any size, so a change that has begun always completes.
 """
 
-from libc.stdint cimport uint32_t, uint64_t, uint8_t
+from libc.stdint cimport uint32_t, uint64_t
+
+from tenure._store.slab cimport SLAB_BYTES, Slab
 
 
 cdef extern from "tenure/_store/space.hpp" namespace "tenure" nogil:
@@ -27,18 +29,9 @@ cdef extern from "tenure/_store/space.hpp" namespace "tenure" nogil:
 
 
 cdef enum:
-    SLAB_BYTES = 1 << 20
     EVEN_BYTES = 1024               # up to here sizes grow by 16
-    SIZES = 121                     # of blocks that share a slab
-
-cdef struct Slab:
-    uint32_t free                   # place of a block that was given back, which names the next; 0 = none
-    uint32_t cut                    # bytes of the slab that were ever handed out
-    uint32_t used                   # blocks in use; of slabs that one block takes, how many
-    uint32_t next                   # slab of the same size with room; 0 = none
-    uint32_t previous
-    uint8_t size                    # which of SIZES (emptied: any of them); 0 = free, or taken as a whole
-    bint listed
+    SIZES = 137                     # of blocks that share a slab
+    LARGEST_SHARED = (1 << 19) + 16
 
 cdef struct Region:
     # The addresses, and which slabs are taken.
@@ -50,18 +43,21 @@ cdef struct Region:
     uint32_t search_from            # no slab below it is free
     Slab* slabs
     SlabLock lock                   # of the four fields above, for the few instructions that find or drop slabs
-    uint32_t spaces                 # the number of spaces that share it
+    uint32_t spaces                 # the number of spaces that share it; also under the lock
 
 cdef struct Space:
     char* base                      # the region's
     Slab* slabs
     Region* region
-    uint32_t with_room[SIZES]       # head of the list of slabs, by size
+    uint32_t with_room[SIZES]       # head of the list of slabs, by size; 0: of the draining slabs of all sizes
     uint32_t emptied                # head of the list of empty slabs, which may be returned to the system or reused
     uint64_t in_use                 # bytes handed out, in full blocks
     uint64_t taken                  # blocks that it has ever handed out
     uint64_t given                  # blocks that were ever freed
     uint64_t limit                  # `in_use` does not grow beyond it; by space_ready
+    uint64_t resident               # about the memory of its slabs, with their free blocks, and without the emptied slabs
+    uint64_t addresses              # the bytes of the slabs that `space_ready` lets it take
+    uint64_t unusable               # addresses at the ends of its slabs, where no block fits
 
 
 cdef inline void* space_at(const char* base, uint32_t place) noexcept nogil:
@@ -91,6 +87,19 @@ cdef void space_give(Space* space, void* block, uint64_t bytes) noexcept nogil
 cdef bint space_tidy(Space* space, uint32_t limit) noexcept nogil
 # The memory that a block of `bytes` really takes.
 cdef uint64_t space_room(uint64_t bytes) noexcept nogil
+
+# ---- for compaction.pxd
+
+# The first slab from `number` on that has free blocks, or 0. Always 0 while there is a sibling, whose slabs are among them.
+cdef uint32_t space_next_partial(Space* space, uint32_t number) noexcept nogil
+# The next three take such a slab.
+cdef uint64_t space_block_bytes(const Slab* slab) noexcept nogil
+cdef void space_return_pages(Space* space, uint32_t number) noexcept nogil      # an empty slab then is no longer `listed`
+cdef void space_set_draining(Space* space, uint32_t number, bint draining) noexcept nogil
+
+
+cdef inline bint space_is_draining(const Space* space, const void* block) noexcept nogil:
+    return space.slabs[<uint64_t>(<const char*>block - space.base) // SLAB_BYTES].draining
 
 
 cdef inline uint64_t block_room(uint64_t bytes) noexcept nogil:

@@ -1,8 +1,9 @@
 """The slab allocator of a space. Blocks of one size share a slab.
 
-Sizes grow by 16 up to 1 KiB, then by an eighth of a power of two up to 128 KiB. Of each size the slabs with room form a
-list; the first of them serves. A slab that becomes empty is given back unless it is the only one of its size with room:
-else a store that puts and deletes one key at the border of a slab would ask the machine for memory every time.
+Sizes grow by 16 up to 1 KiB, then by an eighth of a power of two up to 512 KiB. The latter have 16 bytes more, so that a
+value of a round size fits with its header. Of each size the slabs with free blocks form a list; the first of them serves.
+A slab that becomes empty is given back unless it is the only one in that list: else a store that puts and deletes one key
+at the border of a slab would ask the machine for memory every time.
 
 The machine gives memory page by page, each for a fault, unless it is asked for a `STEP` at a time. A slab asks once it has
 filled a step, so it never has twice the memory that it needs, and small stores stay as small as they are.
@@ -14,6 +15,8 @@ from libc.stdint cimport uint32_t, uint64_t, uint8_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memset
 from posix.unistd cimport close
+
+from tenure._store.slab cimport PAGE_BYTES, slab_fill_hole, slab_make_holes, slab_resident_bytes, slab_return_tail
 
 
 cdef extern from "tenure/_store/space.hpp" namespace "tenure" nogil:
@@ -55,7 +58,7 @@ cdef enum:
     MAX_SLABS = 1 << 16            # 64 GiB: as far as places reach
     FEWEST_SLABS = 1 << 8
     EVEN_SIZES = 64
-    LARGEST_SHARED = 1 << 17
+    HEADER_BYTES = 16
     SPARE_SLABS = SIZES + 8         # room that space_ready leaves: each size may begin a slab
 
 
@@ -64,6 +67,7 @@ cdef inline uint32_t size_of(uint64_t bytes) noexcept nogil:
     cdef int top, step
     if bytes <= EVEN_BYTES:
         return <uint32_t>((bytes + 15) >> 4) if bytes else 1
+    bytes = max(bytes - HEADER_BYTES, <uint64_t>EVEN_BYTES + 1)
     top = highest_bit(bytes - 1)            # 2^top < bytes <= 2^(top + 1)
     step = top - 3
     return <uint32_t>(EVEN_SIZES + (top - 10) * 8 + (((bytes - 1) >> step) & 7) + 1)
@@ -74,25 +78,29 @@ cdef inline uint64_t bytes_of(uint32_t size) noexcept nogil:
     if size <= EVEN_SIZES:
         return <uint64_t>size << 4
     above = size - EVEN_SIZES - 1
-    return (<uint64_t>(9 + (above & 7))) << (7 + (above >> 3))
+    return (<uint64_t>(9 + (above & 7)) << (7 + (above >> 3))) + HEADER_BYTES
 
 
 cdef uint64_t space_room(uint64_t bytes) noexcept nogil:
     if bytes > LARGEST_SHARED:
-        return (bytes + SLAB_BYTES - 1) // SLAB_BYTES * SLAB_BYTES
+        return (bytes + PAGE_BYTES - 1) // PAGE_BYTES * PAGE_BYTES
     return bytes_of(size_of(bytes))
 
 
 # ------------------------------------------------------------------------------------------------------------- slabs
 
+cdef inline uint32_t list_of(const Slab* slab) noexcept nogil:
+    return 0 if slab.draining else slab.size
+
+
 cdef inline void list_slab(Space* s, uint32_t number) noexcept nogil:
     cdef Slab* slab = &s.slabs[number]
     slab.listed = True
     slab.previous = 0
-    slab.next = s.with_room[slab.size]
+    slab.next = s.with_room[list_of(slab)]
     if slab.next:
         s.slabs[slab.next].previous = number
-    s.with_room[slab.size] = number
+    s.with_room[list_of(slab)] = number
 
 
 cdef inline void unlist_slab(Space* s, uint32_t number) noexcept nogil:
@@ -101,7 +109,7 @@ cdef inline void unlist_slab(Space* s, uint32_t number) noexcept nogil:
     if slab.previous:
         s.slabs[slab.previous].next = slab.next
     else:
-        s.with_room[slab.size] = slab.next
+        s.with_room[list_of(slab)] = slab.next
     if slab.next:
         s.slabs[slab.next].previous = slab.previous
 
@@ -154,6 +162,19 @@ cdef void empty_slab(Space* s, uint32_t number) noexcept nogil:
         slab.previous = s.slabs[s.emptied].previous
         s.slabs[s.emptied].previous = number
     s.emptied = number
+
+
+cdef void end_slab(Space* s, uint32_t number) noexcept nogil:
+    """Undoes `begin_slab`, for a listed slab without a block in use."""
+    cdef Slab* slab = &s.slabs[number]
+    unlist_slab(s, number)
+    s.resident -= slab_resident_bytes(slab)
+    set_relaxed(&s.unusable, s.unusable - SLAB_BYTES % bytes_of(slab.size))
+    slab.draining = False
+    slab.hole_bytes = 0
+    memset(slab.holes, 0, sizeof(slab.holes))
+    block_taken(s.base + <uint64_t>number * SLAB_BYTES, SLAB_BYTES)
+    empty_slab(s, number)
 
 
 cdef uint32_t take_emptied(Space* s) noexcept nogil:
@@ -222,31 +243,55 @@ cdef bint space_ready(const Space* s, uint64_t bytes) noexcept nogil:
 
 cdef void* take_slabs(Space* s, uint64_t bytes) noexcept nogil:
     cdef uint32_t count = <uint32_t>((bytes + SLAB_BYTES - 1) // SLAB_BYTES)
-    cdef uint32_t first = take_emptied_run(s, count)
+    cdef uint32_t first = take_emptied_run(s, count), i
+    cdef uint64_t counted = space_room(bytes), kept
     if first == 0:
         first = find_slabs(s.region, count, 0)
-    set_relaxed(&s.in_use, s.in_use + <uint64_t>count * SLAB_BYTES)
+    for i in range(count):
+        kept = min(counted - <uint64_t>i * SLAB_BYTES, <uint64_t>SLAB_BYTES)
+        slab_return_tail(&s.slabs[first + i], s.base, first + i, <uint32_t>kept, s.region.fd >= 0)
+    s.resident += counted
+    set_relaxed(&s.in_use, s.in_use + counted)
+    set_relaxed(&s.unusable, s.unusable + <uint64_t>count * SLAB_BYTES - counted)
     block_taken(s.base + <uint64_t>first * SLAB_BYTES, <uint64_t>count * SLAB_BYTES)
     return s.base + <uint64_t>first * SLAB_BYTES
 
 
+cdef void give_slabs(Space* s, uint32_t first, uint64_t bytes) noexcept nogil:
+    cdef uint32_t count = s.slabs[first].used
+    cdef uint64_t counted = space_room(bytes)
+    s.resident -= counted
+    set_relaxed(&s.in_use, s.in_use - counted)
+    set_relaxed(&s.unusable, s.unusable - (<uint64_t>count * SLAB_BYTES - counted))
+    while count:
+        count -= 1
+        empty_slab(s, first + count)
+
+
 cdef uint32_t begin_slab(Space* s, uint32_t size) noexcept nogil:
-    cdef uint32_t number
+    cdef uint32_t number, unusable = <uint32_t>(SLAB_BYTES % bytes_of(size))
     if s.emptied:
         number = take_emptied(s)
         set_size(s.region, number, size)
+        if s.slabs[number].touched > SLAB_BYTES - unusable + STEP:
+            slab_return_tail(&s.slabs[number], s.base, number, SLAB_BYTES - unusable, s.region.fd >= 0)
     else:
         number = find_slabs(s.region, 1, <uint8_t>size)
+    s.resident += s.slabs[number].touched
+    set_relaxed(&s.unusable, s.unusable + unusable)
     list_slab(s, number)
     return number
 
 
-cdef inline void take_memory(char* slab, uint64_t cut, uint64_t end) noexcept nogil:
-    """For a block from `cut` to `end`: whole steps, except for the first of a slab, which comes page by page."""
-    cdef uint64_t first = max((cut + STEP - 1) // STEP, <uint64_t>1) * STEP
-    cdef uint64_t last = (end + STEP - 1) // STEP * STEP
-    if first < last:
-        madvise(slab + first, last - first, POPULATE_WRITE)
+cdef void take_memory(Space* s, uint32_t number, uint64_t block_bytes) noexcept nogil:
+    """For the block at `cut`: whole steps, except for the first of a slab, which comes page by page."""
+    cdef Slab* slab = &s.slabs[number]
+    cdef uint64_t end = slab.cut + block_bytes, first = slab.touched // STEP * STEP
+    if end > STEP:
+        end = min((end + STEP - 1) // STEP * STEP, SLAB_BYTES - SLAB_BYTES % block_bytes)
+        madvise(s.base + <uint64_t>number * SLAB_BYTES + first, end - first, POPULATE_WRITE)
+    s.resident += end - slab.touched
+    slab.touched = <uint32_t>end
 
 
 cdef void* space_take(Space* s, uint64_t bytes) noexcept nogil:
@@ -265,6 +310,10 @@ cdef void* space_take(Space* s, uint64_t bytes) noexcept nogil:
     slab = &s.slabs[number]
     set_relaxed(&s.in_use, s.in_use + room)
     slab.used += 1
+    if slab.free == 0 and slab.hole_bytes:
+        s.resident += slab.hole_bytes
+        slab_fill_hole(slab, s.base, number, <uint32_t>room)
+        s.resident -= slab.hole_bytes
     if slab.free:
         block = <char*>space_at(s.base, slab.free)
         block_taken(block, room)
@@ -273,10 +322,11 @@ cdef void* space_take(Space* s, uint64_t bytes) noexcept nogil:
             fetch_to_write(space_at(s.base, slab.free))     # it is the next to be written
     else:
         block = s.base + <uint64_t>number * SLAB_BYTES + slab.cut
-        take_memory(block - slab.cut, slab.cut, slab.cut + room)
+        if slab.cut + room > slab.touched:
+            take_memory(s, number, room)
         slab.cut += <uint32_t>room
         block_taken(block, room)
-    if slab.free == 0 and slab.cut + room > SLAB_BYTES:
+    if slab.free == 0 and slab.cut + room > SLAB_BYTES and slab.hole_bytes == 0:
         unlist_slab(s, number)
     return block
 
@@ -285,28 +335,53 @@ cdef void space_give(Space* s, void* block, uint64_t bytes) noexcept nogil:
     cdef uint32_t number = <uint32_t>(<uint64_t>(<char*>block - s.base) // SLAB_BYTES)
     cdef Slab* slab = &s.slabs[number]
     cdef uint64_t room
-    cdef uint32_t i
     s.given += 1
     if bytes > LARGEST_SHARED:
-        set_relaxed(&s.in_use, s.in_use - <uint64_t>slab.used * SLAB_BYTES)
-        i = slab.used
-        while i:
-            i -= 1
-            empty_slab(s, number + i)
+        give_slabs(s, number, bytes)
         return
     room = bytes_of(slab.size)
     set_relaxed(&s.in_use, s.in_use - room)
     slab.used -= 1
     if not slab.listed:
         list_slab(s, number)
-    if slab.used == 0 and (slab.next or slab.previous):
-        unlist_slab(s, number)
-        block_taken(s.base + <uint64_t>number * SLAB_BYTES, SLAB_BYTES)
-        empty_slab(s, number)
+    if slab.used == 0 and (slab.next or slab.previous or slab.draining):
+        end_slab(s, number)
         return
     (<uint32_t*>block)[0] = slab.free
     slab.free = space_place(s.base, block)
     block_given(block, room)
+
+
+# -------------------------------------------------------------------------------------------------------- compaction
+
+cdef uint32_t space_next_partial(Space* s, uint32_t number) noexcept nogil:
+    cdef Region* r = s.region
+    r.lock.lock()
+    cdef uint32_t end = r.slabs_cut if r.spaces == 1 else 0
+    while number < end and not r.slabs[number].listed:
+        number += 1
+    r.lock.unlock()
+    return number if number < end else 0
+
+
+cdef uint64_t space_block_bytes(const Slab* slab) noexcept nogil:
+    return bytes_of(slab.size)
+
+
+cdef void space_return_pages(Space* s, uint32_t number) noexcept nogil:
+    cdef Slab* slab = &s.slabs[number]
+    if slab.used == 0:
+        end_slab(s, number)
+        return
+    s.resident -= slab_resident_bytes(slab)
+    slab_make_holes(slab, s.base, number, <uint32_t>bytes_of(slab.size), s.region.fd >= 0)
+    s.resident += slab_resident_bytes(slab)
+
+
+cdef void space_set_draining(Space* s, uint32_t number, bint draining) noexcept nogil:
+    unlist_slab(s, number)
+    s.slabs[number].draining = draining
+    list_slab(s, number)
 
 
 # ------------------------------------------------------------------------------------------------------------- whole
@@ -350,7 +425,10 @@ cdef Space* space_of(Region* region) noexcept nogil:
         s.region = region
         s.base = region.base
         s.slabs = region.slabs
+        s.addresses = <uint64_t>(region.slabs_count - SPARE_SLABS) * SLAB_BYTES
+        region.lock.lock()
         region.spaces += 1
+        region.lock.unlock()
     return s
 
 
@@ -384,17 +462,39 @@ cdef void space_merge(Space* s, Space* other) noexcept nogil:
     while other.emptied:
         empty_slab(s, take_emptied(other))
     set_relaxed(&s.in_use, s.in_use + other.in_use)
+    set_relaxed(&s.unusable, s.unusable + other.unusable)
+    s.resident += other.resident
     space_free(other)
+
+
+cdef void leave_region(Space* s) noexcept nogil:
+    """Returns the empty slabs, and leaves no slab listed that the remaining space could take for its own."""
+    cdef uint32_t size
+    for size in range(<uint32_t>SIZES):
+        while s.with_room[size]:
+            if s.slabs[s.with_room[size]].used:
+                unlist_slab(s, s.with_room[size])
+            else:
+                end_slab(s, s.with_room[size])
+    space_tidy(s, s.region.slabs_count)
+
+
+cdef bint drop_share(Region* r, uint32_t count) noexcept nogil:
+    """Subtracts from the region's spaces. Returns whether there was only one before."""
+    r.lock.lock()
+    cdef bint is_last = r.spaces == 1
+    r.spaces -= count
+    r.lock.unlock()
+    return is_last
 
 
 cdef void space_free(Space* s) noexcept nogil:
     if s == NULL:
         return
-    s.region.spaces -= 1
-    if s.region.spaces == 0:
+    if not drop_share(s.region, 0):     # the last space returns nothing: other processes may still read (A8)
+        leave_region(s)
+    if drop_share(s.region, 1):
         region_free(s.region)
-    else:
-        space_tidy(s, s.region.slabs_count)
     free(s)
 
 

@@ -14,6 +14,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
 from tenure._core.blob cimport Blob
 from tenure._core.evaluation cimport Committed
 from tenure._core.vec cimport Vec
+from tenure._store.compaction cimport Compaction
 from tenure._store.effects cimport Head
 from tenure._store.memory_settings cimport Eviction, MemorySettings
 from tenure._store.node cimport Item, Key, Root
@@ -62,7 +63,7 @@ cdef struct Store:
     uint64_t max_bytes          # the limit in force; see `store_is_full`
     Eviction eviction           # in force
     bint makes_room             # when eviction last ran, it met the limit or had keys left
-    uint64_t evictable_bytes    # as of the last `own_reads`; a statistic that any thread reads
+    uint64_t former_bytes       # the store's size when the limit took effect; it shrinks with the memory in use
     ReadLog* reads              # of this process
     Vec[uint64_t] unshared_reads    # its records that the other members have not been sent
     uint64_t term               # in which this member evaluates; 0 = it does not
@@ -86,8 +87,9 @@ cdef struct Store:
     uint64_t keys_absent
     uint64_t expired_keys
     uint64_t expired_fields
-    uint64_t evicted_keys
+    uint64_t evicted_keys       # any thread reads it
     Uses uses
+    Compaction compaction
     Savepoint before_request
 
 cdef enum ApplyCode:
@@ -120,6 +122,18 @@ cdef inline int64_t date_of(const Root* root, int64_t time_ms) noexcept nogil:
 
 # Takes the memory settings in force from the head. False: it has changes that do not hold for this member.
 cdef bint store_follow_settings(Store* store) noexcept nogil
+
+# The limit in force, or less where large values would exhaust the addresses first: they take up to twice their size of those.
+cdef inline uint64_t reachable_limit(uint64_t max_bytes, uint64_t addresses, uint64_t unusable) noexcept nogil:
+    return min(max_bytes, max(max_bytes, addresses // 8 * 7, unusable + 1) - unusable)
+
+cdef inline uint64_t store_limit(const Store* s) noexcept nogil:
+    return reachable_limit(s.max_bytes, s.space.addresses, s.space.unusable)
+
+# Beyond this much memory in use, the old states that readers keep make even an evicting store full.
+cdef uint64_t kept_states_limit(uint64_t max_bytes, uint64_t former_bytes) noexcept nogil
+# A bounded step of freeing and of returning memory to the system. True: there is more to do.
+cdef bint store_tidy(Store* store, uint32_t limit) noexcept nogil
 
 cdef bint store_listen(Store* store, const Listener* listener) noexcept nogil
 cdef void store_listen_no_more(Store* store, const void* self) noexcept nogil

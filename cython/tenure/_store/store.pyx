@@ -17,6 +17,7 @@ from tenure._store.changes cimport (
     MAX_VALUE, Change, take_change,
 )
 from tenure._store.codec cimport Reader, reader_of
+from tenure._store.compaction cimport compaction_relocate, compaction_sweep
 from tenure._store.effects cimport (
     EFFECTS_DONE, EFFECTS_MALFORMED, EffectCode, drop_element, drop_key, effects_apply, end_of, head_release, key_find,
     log_time, move_date, next_message, state_digest,
@@ -28,11 +29,12 @@ from tenure._store.keyspace_events cimport NOTIFY_EXPIRED, NOTIFY_GENERIC, NOTIF
 from tenure._store.memory_settings cimport ALL_KEYS_LFU, SETTING_LIMIT, VOLATILE_LFU, eviction_of, memory_settings_in
 from tenure._store.node cimport OWN_DATABASE, Root
 from tenure._store.read_log cimport read_log_follow, read_log_free, read_log_new
+from tenure._store.relocation cimport relocation_reset
 from tenure._store.space cimport fetch, space_at, space_free, space_new
 from tenure._store.tree cimport keys_equal
 from tenure._store.uses cimport uses_release, uses_track
 from tenure._store.versions cimport (
-    versions_commit, versions_forget, versions_free, versions_new, versions_return, versions_save, versions_seal,
+    versions_commit, versions_forget, versions_free, versions_new, versions_return, versions_save, versions_seal, versions_tidy,
 )
 
 cdef extern from *:
@@ -55,7 +57,7 @@ cdef enum:
     LARGE_ENTRY_BYTES = 65536   # a smaller entry is copied faster than a new buffer grows
     DATE_TOLERANCE_MS = 200     # how far the median wall clock may differ before the date follows it
     DATE_PATIENCE_MS = 60000    # ... and for how long, so that a clock that is soon corrected moves nothing
-    # Beyond this many times the limit and these bytes, old states that readers keep make even an evicting store full.
+    # `kept_states_limit` is this many times the limit, and these bytes.
     KEPT_STATES = 3
     KEPT_BYTES = 128 << 20
 
@@ -94,6 +96,7 @@ cdef void store_release(Store* s) noexcept nogil:
     s.listeners.release()
     s.unshared_reads.release()
     uses_release(&s.uses)
+    relocation_reset(&s.compaction.relocation)
     read_log_free(s.reads)
     free(s)
 
@@ -106,6 +109,7 @@ cdef bint store_follow_settings(Store* s) noexcept nogil:
     cdef Eviction eviction = eviction_of(&current)
     cdef uint64_t limit = current.values[<int>SETTING_LIMIT]
     if limit != s.max_bytes or eviction.policy != s.eviction.policy or eviction.databases != s.eviction.databases:
+        set_limit(&s.former_bytes, s.space.in_use)
         set_limit(&s.max_bytes, limit)
         s.eviction = eviction
         s.makes_room = False
@@ -115,11 +119,28 @@ cdef bint store_follow_settings(Store* s) noexcept nogil:
     return is_current
 
 
+cdef uint64_t kept_states_limit(uint64_t max_bytes, uint64_t former_bytes) noexcept nogil:
+    return KEPT_STATES * min(max(max_bytes, former_bytes), UINT64_MAX // (KEPT_STATES + 1)) + KEPT_BYTES
+
+
 cdef bint store_is_full(const Store* s) noexcept nogil:
     cdef uint64_t in_use = s.space.in_use
-    if in_use <= s.max_bytes:
+    if in_use + s.space.unusable <= s.max_bytes or in_use <= store_limit(s):
         return False
-    return not s.makes_room or in_use > KEPT_STATES * s.max_bytes + KEPT_BYTES
+    return not s.makes_room or in_use > kept_states_limit(s.max_bytes, s.former_bytes)
+
+
+cdef bint store_tidy(Store* s, uint32_t limit) noexcept nogil:
+    cdef bint more = versions_tidy(s.versions, limit)
+    if s.space.in_use < s.former_bytes:
+        set_limit(&s.former_bytes, s.space.in_use)
+    return compaction_sweep(&s.compaction, s.versions, s.max_bytes) or more
+
+
+cdef inline bint seal(Store* s, uint64_t index) noexcept nogil:
+    if s.compaction.relocates:
+        compaction_relocate(&s.compaction, s.versions, UINT64_MAX if s.makes_room or s.term == 0 else store_limit(s))
+    return versions_seal(s.versions, index)
 
 
 # --------------------------------------------------------------------------------------------------------------- time
@@ -229,7 +250,7 @@ cdef ApplyCode store_apply(Store* s, uint64_t index, uint64_t term, const char* 
     if s.term != 0:
         store_follow(s)         # another leader's entry, so this member no longer leads
     code = effects_apply(&s.head, entry, size)
-    if code != EFFECTS_DONE or not versions_seal(s.versions, index):
+    if code != EFFECTS_DONE or not seal(s, index):
         versions_forget(s.versions, 0)
         return APPLY_UNKNOWN if code == EFFECTS_MALFORMED else APPLY_FULL
     versions_commit(s.versions, index)
@@ -251,7 +272,7 @@ cdef size_t store_apply_together(
         whole = effects_apply(&s.head, entries[done].bytes, entries[done].size) == EFFECTS_DONE
         versions[done] = s.versions.head.version
         done += 1
-    if not whole or not versions_seal(s.versions, entries[done - 1].index):
+    if not whole or not seal(s, entries[done - 1].index):
         versions_forget(s.versions, 0)
         return 0
     versions_commit(s.versions, entries[done - 1].index)
@@ -420,7 +441,7 @@ cdef Blob* store_entry(Store* s, bint* failed) noexcept nogil:
 cdef bint store_logged(Store* s, uint64_t index) noexcept nogil:
     s.entry.clear()
     s.last_index = index
-    return versions_seal(s.versions, index)
+    return seal(s, index)
 
 
 cdef void store_refused(Store* s) noexcept nogil:

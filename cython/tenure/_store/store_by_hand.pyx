@@ -18,10 +18,10 @@ from tenure._store.node cimport BY_KEY, DATABASES, Item, Key, Root, item_key
 from tenure._store.pieces cimport Loading, Pieces, loading_into, pieces_of
 from tenure._store.store cimport (
     Store, store_apply, store_apply_together, store_atomic_write, store_changed, store_digest, store_entry, store_follow,
-    store_key, store_lead, store_logged, store_new, store_refused, store_release, store_retain, store_undo,
+    store_key, store_lead, store_logged, store_new, store_refused, store_release, store_retain, store_tidy, store_undo,
 )
 from tenure._store.tree cimport Cursor, cursor_first, cursor_item, cursor_next
-from tenure._store.versions cimport Savepoint, versions_pin, versions_tidy, versions_unpin
+from tenure._store.versions cimport Savepoint, versions_pin, versions_unpin
 
 from tenure._store.host_by_hand import HostByHand  # no-cython-lint: callers find it here
 
@@ -187,7 +187,7 @@ cdef class StoreByHand:
 
     def tidy(self, uint32_t limit=1000) -> bool:
         """Free what was dropped as a whole, in steps; whether more is left."""
-        return versions_tidy(self.store.versions, limit)
+        return store_tidy(self.store, limit)
 
     def dump(self, size_t goal_bytes=65536) -> Pieces:
         """The committed state as it is now."""
@@ -250,6 +250,10 @@ cdef class StoreByHand:
     def offset_ms(self) -> int: return self.store.versions.head.offset_ms
     @property
     def bytes_in_use(self) -> int: return self.store.space.in_use
+    @property
+    def resident_bytes(self) -> int: return self.store.space.resident
+    @property
+    def moved_bytes(self) -> int: return self.store.compaction.relocation.moved_bytes
 
 
 def is_entry(bytes entry not None) -> bool:

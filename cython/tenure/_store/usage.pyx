@@ -1,10 +1,14 @@
 """How much memory a store uses, and how much it may. Any thread."""
 
-from libc.stdint cimport uint64_t
+from libc.stdint cimport int32_t, uint64_t
 
+from tenure._store.eviction cimport evictable_bytes, state_bytes
 from tenure._store.machine cimport KeyValueMachine
-from tenure._store.space cimport SIZES, SLAB_BYTES
-from tenure._store.store cimport Store
+from tenure._store.memory_settings cimport SETTING_LIMIT, Eviction, MemorySettings, eviction_of, memory_settings_in
+from tenure._store.node cimport Root
+from tenure._store.reading cimport View, is_ours
+from tenure._store.store cimport Store, kept_states_limit, reachable_limit
+from tenure._store.versions cimport versions_pin, versions_unpin
 
 
 cdef extern from * nogil:
@@ -16,12 +20,52 @@ cdef uint64_t bytes_in_use(const Store* store) noexcept nogil:
     return load(&store.space.in_use, RELAXED)       # relaxed: a statistic
 
 
+cdef struct Committed:
+    uint64_t limit
+    uint64_t bytes
+    uint64_t evictable
+    bint evicts
+
+
+cdef Committed committed_of(KeyValueMachine machine):
+    """Settings and sizes of one state, so they agree even before the member's loop has looked at that state."""
+    cdef Store* s = machine.store
+    cdef MemorySettings settings
+    cdef int32_t slot
+    if not is_ours(<View>machine.view):     # a forked child has no access to the states
+        return Committed(s.max_bytes, 0, 0, False)
+    cdef const Root* root = versions_pin(s.versions, &slot)
+    memory_settings_in(s.versions.base, root, &s.started, &settings)
+    cdef Eviction eviction = eviction_of(&settings)
+    cdef Committed found = Committed(
+        settings.values[<int>SETTING_LIMIT], state_bytes(root), evictable_bytes(root, eviction), eviction.databases != 0)
+    versions_unpin(s.versions, slot)
+    return found
+
+
 def memory_of(KeyValueMachine machine not None) -> tuple[int, int, int]:
     """The bytes in use, the memory limit, and the bytes that the store's addresses can hold."""
-    cdef uint64_t slabs = machine.store.space.region.slabs_count - SIZES      # each size of blocks may have begun one
-    return bytes_in_use(machine.store), load(&machine.store.max_bytes, RELAXED), slabs * SLAB_BYTES    # relaxed: a statistic
+    cdef uint64_t limit = committed_of(machine).limit, addresses = machine.store.space.addresses
+    cdef uint64_t unusable = load(&machine.store.space.unusable, RELAXED)       # relaxed: a statistic
+    cdef uint64_t reachable = reachable_limit(min(limit, addresses), addresses, unusable)
+    return bytes_in_use(machine.store), limit, reachable if reachable < limit else addresses - unusable
 
 
 def evictable_bytes_of(KeyValueMachine machine not None) -> int:
-    """About how many of the bytes in use eviction could free."""
-    return load(&machine.store.evictable_bytes, RELAXED)        # relaxed: a statistic
+    """About how many bytes of the committed state eviction could free."""
+    return committed_of(machine).evictable
+
+
+def lasting_bytes_of(KeyValueMachine machine not None) -> int:
+    """The bytes that decide whether writes are refused: in a cache, neither evictable keys nor a snapshot's older state."""
+    cdef Committed state = committed_of(machine)
+    cdef uint64_t used = bytes_in_use(machine.store)
+    cdef uint64_t former = max(load(&machine.store.former_bytes, RELAXED), state.bytes)      # relaxed: a statistic
+    if not state.evicts or used > kept_states_limit(state.limit, former):
+        return used
+    return min(state.bytes - state.evictable, used)
+
+
+def evicted_keys_of(KeyValueMachine machine not None) -> int:
+    """How many keys this member has evicted as the leader."""
+    return load(&machine.store.evicted_keys, RELAXED)       # relaxed: a statistic

@@ -124,10 +124,15 @@ cdef void versions_free(Versions* v) noexcept nogil            # once there are 
 cdef bint versions_ready(Versions* v, uint64_t bytes, uint32_t steps) noexcept nogil
 cdef inline bint is_fresh(const Versions* v, uint64_t birth) noexcept nogil:
     return birth >= v.floor
+# Everything that was taken or buried so far: each commit frees as much as has come since the last one.
+cdef inline uint64_t changes_made(const Versions* v) noexcept nogil:
+    return v.space.taken + v.buried.end
 # Retires what the head no longer uses. For an item, `inside` also retires the contents of its trees.
 cdef void retire_node(Versions* v, Node* node) noexcept nogil
 cdef void retire_item(Versions* v, Item* item, bint inside) noexcept nogil
 cdef void retire_tree(Versions* v, uint32_t root) noexcept nogil
+# Announces a new item of the head that has the birth of the item which it replaces, so that a rollback frees it all the same.
+cdef void versions_note_copy(Versions* v, Item* copy) noexcept nogil
 # From here on the head can return to what it is now.
 cdef void versions_save(Versions* v, Savepoint* into) noexcept nogil
 cdef void versions_return(Versions* v, const Savepoint* to) noexcept nogil

@@ -40,6 +40,7 @@ cdef enum Kind:
     ITEM = 1
     ITEM_INSIDE = 2             # and the trees in it
     TREE = 3
+    COPY = 4                    # not buried: an item that is younger than its birth says
 
 cdef enum:
     FREED_BESIDES = 64          # blocks that a commit frees in addition to as many as it changed
@@ -128,8 +129,8 @@ cdef void dispose(Versions* v, uint64_t buried, uint64_t gone, uint64_t spare) n
     cdef uint64_t kind = buried >> 32, birth
     cdef void* at = space_at(v.base, <uint32_t>buried)
     cdef Hold* keeper
-    if at == v.base:
-        return                  # an empty tree
+    if at == v.base or kind == COPY:
+        return                  # an empty tree, or only a note
     birth = (<uint64_t*>at)[0]
     if birth <= spare:
         return
@@ -316,6 +317,11 @@ cdef void retire_tree(Versions* v, uint32_t root) noexcept nogil:
         bury(v, root | <uint64_t>TREE << 32)
 
 
+cdef void versions_note_copy(Versions* v, Item* copy) noexcept nogil:
+    if not is_fresh(v, copy.birth):
+        bury(v, buried_of(v, copy, COPY))
+
+
 cdef bint versions_ready(Versions* v, uint64_t bytes, uint32_t steps) noexcept nogil:
     if v.failed or not space_ready(v.space, bytes + <uint64_t>steps * STEP_BYTES + sizeof(Root)):
         return False
@@ -337,6 +343,10 @@ cdef void go_back(Versions* v, const Root* to, uint64_t buried_to) noexcept nogi
     cdef size_t floor = v.chores.size
     cdef const Database* now
     cdef int32_t d
+    cdef uint64_t i
+    for i in range(buried_to, v.buried.end):
+        if v.buried[i] >> 32 == COPY:       # never fresh, so not freed yet; never published, so no reader sees this
+            (<Item*>space_at(v.base, <uint32_t>v.buried[i])).birth = v.head.version
     for d in range(KEYSPACES):
         now = &v.head.databases[d]
         if now.keys:
@@ -392,11 +402,6 @@ cdef void versions_forget(Versions* v, uint64_t index) noexcept nogil:
 
 
 # -------------------------------------------------------------------------------------------------------- publishing
-
-cdef inline uint64_t changes_made(const Versions* v) noexcept nogil:
-    """Everything that was taken or buried so far: each commit frees as much as has come since the last one."""
-    return v.space.taken + v.buried.end
-
 
 cdef bint versions_commit(Versions* v, uint64_t index) noexcept nogil:
     cdef uint32_t before = v.shared.published.load(memory_order_relaxed)    # relaxed: our own word

@@ -11,7 +11,7 @@ TEST_RUNNER = "tenure.django.testing.Runner"
 
 CACHES = {
     "default": {"BACKEND": "tenure.django.cache.TenureCache", "OPTIONS": {"max_age": 0.5}},
-    "sessions": {"BACKEND": "tenure.django.cache.TenureCache", "OPTIONS": {"database": 2}},
+    "sessions": {"BACKEND": "tenure.django.cache.TenureCache", "OPTIONS": {"database": 2, "evictable": False}},
 }
 SESSION_ENGINE = "django.contrib.sessions.backends.cache"
 SESSION_CACHE_ALIAS = "sessions"

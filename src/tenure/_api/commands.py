@@ -122,9 +122,9 @@ def persist(key: Key) -> bytes:
     return encode((b"PERSIST", key_bytes(key)))
 
 
-def mark_evictable(database: int) -> bytes:
-    """Build the request that adds a database to the evictable ones, whatever settings the members were started with."""
-    return encode((b"TENURE.EVICTABLE", b"%d" % database))
+def mark_evictable(database: int, *choice: bytes) -> bytes:
+    """Build the request that says whether a database is evictable. Release 01a181e4 takes it only without a choice."""
+    return encode((b"TENURE.EVICTABLE", b"%d" % database, *choice))
 
 
 def confirm_expiries(database: int) -> bytes:

@@ -6,15 +6,12 @@ Reads follow the rules of `reads.py`. `Backend.query` knows only database 0, so 
 
 from __future__ import annotations
 
-import math
 from typing import TYPE_CHECKING, Any
-from weakref import WeakKeyDictionary
 
 from tenure._api import commands, reads, spans
 from tenure._api.codec import UNDECIDED, LeaseReads, encode, transaction
 from tenure._api.commands import deadline_of, left_of, outcome
-from tenure._process.clock import now_s
-from tenure.errors import InvalidArgument, Timeout
+from tenure.errors import Timeout
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -29,9 +26,6 @@ DATABASES = 16
 PAGE = b"1000"
 SLOWEST_CLOCK = 7 / 8
 MAX_ATTEMPTS = 10_000  # each removes 200 expired keys
-ASK_AGAIN_S = 60.0
-
-allowing_at: WeakKeyDictionary[Backend, dict[int, float]] = WeakKeyDictionary()  # when `allow_eviction` next asks
 
 
 class Database:
@@ -95,16 +89,6 @@ class Database:
         return outcome(spans.query(self._backend, [b"TENURE.CALL", encode(command, self._number)], timeout_s))
 
     # ---------------------------------------------------------------------------------------------------------- writes
-
-    def allow_eviction(self) -> None:
-        """Tell the group that this database is a cache: once in a process, or until a leader knows the command."""
-        due = allowing_at.setdefault(self._backend, {})
-        if due.get(self._number, 0) <= now_s():
-            try:
-                outcome(spans.send(self._backend, commands.mark_evictable(self._number), self._timeout_s))
-                due[self._number] = math.inf
-            except InvalidArgument:  # the leader runs release 3757888
-                due[self._number] = now_s() + ASK_AGAIN_S
 
     def write(self, *command: bytes) -> Any:
         """Send a Redis command on strings or keys, and return its reply."""

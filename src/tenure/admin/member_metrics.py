@@ -57,7 +57,7 @@ DISK = {
 }
 STORE = {
     "used_bytes": "memory that the items of the store take; with several groups, of the fullest",
-    "evictable_bytes": "about how much of that memory eviction could free",
+    "evictable_bytes": "about how much of that memory eviction could free, or a cache's snapshots keep",
     "limit_bytes": "above it, writes are refused: max_memory_bytes, or what the store's addresses can hold",
 }
 FENCES = {
@@ -119,6 +119,9 @@ def resource_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
         yield single(f"memory_{name}", "gauge", meaning, value)
     for name, value in report.get("store", {}).items():
         yield single(f"store_{name}", "gauge", STORE[name], value)
+    if "evicted_keys" in report:
+        meaning = "keys that this member evicted as the leader of any group"
+        yield single("store_evicted_keys_total", "counter", meaning, report["evicted_keys"])
     for name, value in report.get("disk", {}).items():
         yield single(f"disk_{name}", "gauge", DISK[name], value)
     if expiries := report.get("certificates"):

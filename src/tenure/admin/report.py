@@ -22,7 +22,7 @@ from tenure.admin.disk import disk_usage
 from tenure.admin.latency import LeaseReadProbe
 from tenure.admin.member_metrics import STORE, member_metrics
 from tenure.admin.sentences import LAPSE_REASONS
-from tenure.engine._runtime.full_store import fullest
+from tenure.engine._runtime.full_store import evicted_keys, fullest
 from tenure.engine._runtime.memory_limit import limit_bytes, resident_bytes
 from tenure.engine.native import NativeEngine
 from tenure.engine.protocol import Notice, healthy
@@ -109,6 +109,7 @@ class MemberReport:
         found: dict[str, Any] = {"certificates": dict(engine.certificate_expiries)}
         if (use := fullest(group.state_machine for group in engine.groups)) is not None:
             found["store"] = {name: getattr(use, name) for name in STORE}
+            found["evicted_keys"] = evicted_keys(group.state_machine for group in engine.groups)
         with contextlib.suppress(OSError):  # the report is needed most when the disk has failed
             found["disk"] = disk_usage(engine.directory)
         with contextlib.suppress(TenureError):  # the member was closed, or has no key-value store

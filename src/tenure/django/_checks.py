@@ -9,14 +9,13 @@ from typing import Any
 from django.conf import settings
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
-from django.utils.module_loading import import_string
 
 import tenure
 from tenure._api import stand_in
 from tenure._configuration.values import Directory, SettingsFile, location_of
 from tenure._installation import require_compiled_core
 from tenure.django._stores import options, project_value
-from tenure.django.cache import TenureCache
+from tenure.django.cache import configured_caches, has_sessions
 from tenure.engine._arguments import MemberArguments, fields_of
 from tenure.errors import TenureError
 
@@ -70,13 +69,7 @@ def check_caches(**_: object) -> list[Any]:
     """Check the caches whose backend is tenure's."""
     found: list[Any] = []
     owners: dict[object, str] = {}
-    for alias, params in settings.CACHES.items():
-        try:
-            backend = import_string(params.get("BACKEND", ""))
-        except ImportError:  # Django reports it
-            continue
-        if not (isinstance(backend, type) and issubclass(backend, TenureCache)):
-            continue
+    for alias, backend, params in configured_caches():
         try:
             cache = backend(params.get("LOCATION", ""), params)
         except ImproperlyConfigured as error:
@@ -85,10 +78,14 @@ def check_caches(**_: object) -> list[Any]:
         if (owner := owners.setdefault((params.get("LOCATION") or None, cache.database), alias)) != alias:
             message = f"The caches {owner!r} and {alias!r} share database {cache.database}, so clear() empties both."
             found.append(checks.Warning(message, hint='Give one another "database" in OPTIONS.', id="tenure.W003"))
-        has_sessions = settings.SESSION_ENGINE in CACHED_SESSIONS and alias == settings.SESSION_CACHE_ALIAS
-        if has_sessions and cache.max_age_s:
+        reads_sessions = settings.SESSION_ENGINE in CACHED_SESSIONS and alias == settings.SESSION_CACHE_ALIAS
+        if reads_sessions and cache.max_age_s:
             message = (
                 f"The cache {alias!r} has sessions and a max_age, so another machine may miss a login or a logout."
             )
             found.append(checks.Warning(message, hint="Give sessions a cache of their own.", id="tenure.W004"))
+        if alias == "default" and cache.evictable is None and has_sessions(alias):
+            message = "The default cache has the sessions, so none of its entries is evicted at a memory limit."
+            hint = 'Give sessions a cache of their own, or set "evictable" in OPTIONS.'
+            found.append(checks.Info(message, hint=hint, id="tenure.I001"))
     return found

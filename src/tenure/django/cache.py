@@ -2,28 +2,57 @@
 
 from __future__ import annotations
 
+import contextlib
 import pickle
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
+from django.conf import settings
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string
 
-from tenure._api import commands
+from tenure._api import commands, eviction_marks
 from tenure._api.codec import UNDECIDED
 from tenure._api.databases import DATABASES, Database
 from tenure.config import timeout_seconds
 from tenure.django._stores import opened, store_of
-from tenure.errors import InvalidArgument
+from tenure.errors import InvalidArgument, StoreFull
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Callable, Iterable, Iterator, Mapping
+
+    from tenure._api.backend import Backend
 
 __all__ = ["TenureCache"]
 
 OPTIONS = ("database", "evictable", "max_age", "timeout", "serializer")
 PICKLED = pickle.PROTO[0]
+CACHE_SESSIONS = "django.contrib.sessions.backends.cache"
+
+T = TypeVar("T")
+
+
+def has_sessions(alias: str) -> bool:
+    """Whether this cache has the only copy of the project's sessions."""
+    if alias != settings.SESSION_CACHE_ALIAS:
+        return False
+    with contextlib.suppress(ImportError):  # Django reports it
+        return any(
+            one.__module__ == CACHE_SESSIONS for one in import_string(f"{settings.SESSION_ENGINE}.SessionStore").__mro__
+        )
+    return False
+
+
+def configured_caches() -> Iterator[tuple[str, type[TenureCache], Mapping[str, Any]]]:
+    """The alias, the backend and the parameters of each of the project's caches whose backend is tenure's."""
+    for alias, params in settings.CACHES.items() if settings.configured else ():
+        try:
+            backend = import_string(params.get("BACKEND", ""))
+        except ImportError:  # Django reports it
+            continue
+        if isinstance(backend, type) and issubclass(backend, TenureCache):
+            yield alias, backend, params
 
 
 class Serializer:
@@ -41,6 +70,7 @@ class TenureCache(BaseCache):
 
     Attributes:
         database: the option "database", 1 by default. Database 0 has the project's keys, flags and limits.
+        evictable: the option "evictable", or None without it: then entries are evicted, unless they are sessions.
         max_age_s: the option "max_age": `get` and `get_many` may miss the writes of so many seconds.
     """
 
@@ -61,17 +91,41 @@ class TenureCache(BaseCache):
             raise ImproperlyConfigured(str(error)) from None
         self._serializer = serializer() if callable(serializer) else serializer
         self._location = location or None
-        self._is_evictable = bool(options.get("evictable", True))
+        self.evictable = bool(options["evictable"]) if "evictable" in options else None
+
+    @cached_property
+    def _backend(self) -> Backend:
+        backend: Backend = store_of(self._location)._backend
+        return backend
 
     @cached_property
     def _data(self) -> Database:
-        return Database(store_of(self._location)._backend, self.database, self._timeout_s)
+        return Database(self._backend, self.database, self._timeout_s)
 
-    def _growing(self) -> Database:
-        """Return the database for a write that adds keys."""
-        if self._is_evictable:
-            self._data.allow_eviction()
-        return self._data
+    @cached_property
+    def _marks(self) -> dict[int, bool | None]:
+        """By database. Those of the store's protected caches come first, since this one's writes could evict them."""
+        marks: dict[int, bool | None] = {}
+        for alias, backend, params in configured_caches():
+            with contextlib.suppress(ImproperlyConfigured):  # raised where that cache is used
+                other = backend(params.get("LOCATION", ""), params)
+                is_protected = has_sessions(alias) if other.evictable is None else not other.evictable
+                if is_protected and other._location == self._location:
+                    marks[other.database] = False
+        marks.setdefault(self.database, self.evictable)
+        return marks
+
+    def _grow(self, write: Callable[..., T], *arguments: object) -> T:
+        """Make a write that adds keys."""
+        for database, evictable in self._marks.items():
+            eviction_marks.mark(self._backend, database, evictable, self._timeout_s)
+        try:
+            return write(*arguments)
+        except StoreFull:
+            is_protected = self._marks[self.database] is False
+            if is_protected or not eviction_marks.mark_for_older_leader(self._backend, self.database, self._timeout_s):
+                raise
+        return write(*arguments)
 
     def _key(self, key: object, version: int | None) -> bytes:
         return commands.key_bytes(self.make_and_validate_key(key, version=version))
@@ -121,12 +175,12 @@ class TenureCache(BaseCache):
         name, data, ttl = self._key(key, version), self._dumps(value), self._ttl(timeout)
         if ttl is None:
             return self._data.ttl_ms(name) is None
-        return bool(self._growing().write(b"SET", name, data, b"NX", *ttl))
+        return bool(self._grow(self._data.write, b"SET", name, data, b"NX", *ttl))
 
     def set(self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
         """See `BaseCache`."""
         name, data, ttl = self._key(key, version), self._dumps(value), self._ttl(timeout)
-        self._growing().write(*((b"DEL", name) if ttl is None else (b"SET", name, data, *ttl)))
+        self._grow(self._data.write, *((b"DEL", name) if ttl is None else (b"SET", name, data, *ttl)))
 
     def set_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
@@ -137,7 +191,7 @@ class TenureCache(BaseCache):
         if pairs and seconds == 0:
             self._data.write(b"DEL", *pairs)
         elif pairs:
-            self._growing().set_many(pairs, (seconds or 0) * 1000)
+            self._grow(self._data.set_many, pairs, (seconds or 0) * 1000)
         return []
 
     def touch(self, key: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:

@@ -68,3 +68,18 @@ def test_the_notice_names_the_group_that_is_full(tmp_path):
         fill(ShardedCoordinator.over(engine).groups[2].kv.set)
         (notice,) = engine.status().notices
         assert "of member 1 in group 2 uses" in notice.message
+
+
+def test_a_full_cache_never_warns_and_counts_its_evictions_without_a_redis_port(tmp_path, caplog):
+    (admin,) = free_addresses("a").values()
+    config = Config(max_memory_bytes=LIMIT, eviction_policy="allkeys-lru", snapshot_every=20)
+    for start in range(3):
+        with tenure.open(tmp_path, admin=admin, config=config) as store, store.snapshot():
+            before = len(store)
+            for number in range(80):
+                store[f"{start}/{number}"] = bytes(20_000)
+            status = ask_status(admin)
+            metrics = dict(line.rsplit(" ", 1) for line in metrics_text(status).splitlines())
+            assert float(metrics["tenure_store_evicted_keys_total"]) == before + 80 - len(store) > 0
+            assert status["notices"] == []
+    assert "max_memory_bytes" not in caplog.text

@@ -115,6 +115,8 @@ from django.core import checks
 from django.test import override_settings
 from django.views.debug import SafeExceptionReporterFilter
 
+SESSIONS = "django.contrib.sessions.backends.cache"
+
 def ids(deploy=False, **settings):
     with override_settings(**settings):
         return [one.id for one in checks.run_checks(tags=["tenure"], include_deployment_checks=deploy)]
@@ -130,7 +132,8 @@ print(json.dumps({
     "W001": ids(TENURE_URL="data"),
     "W002": ids(deploy=True, TENURE_URL="/data"),
     "W003": ids(CACHES=caches(default={}, other={"database": 1})),
-    "W004": ids(CACHES=caches(default={"max_age": 1}), SESSION_ENGINE="django.contrib.sessions.backends.cache"),
+    "W004": ids(CACHES=caches(default={"max_age": 1, "evictable": False}), SESSION_ENGINE=SESSIONS),
+    "I001": ids(CACHES=caches(default={}), SESSION_ENGINE=SESSIONS),
     "shown": repr(SafeExceptionReporterFilter().get_safe_settings()["TENURE_URL"]),
 }))
 """

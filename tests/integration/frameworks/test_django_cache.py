@@ -6,6 +6,7 @@ import asyncio
 import json
 import shutil
 import subprocess
+import sys
 import time
 from unittest import mock
 
@@ -167,3 +168,34 @@ def test_with_a_memory_limit_only_an_evictable_cache_loses_keys(tmp_path, is_con
             pages.set_many({f"part:{number}": bytes(20_000)})
         assert 50 < len(pages.get_many(f"page:{number}" for number in range(200))) < 150
         assert (store["flag"], sessions.get("alice")) == (b"on", "logged in")
+
+
+DEPLOY = """
+import json, sys
+from django.conf import settings
+from django.core.cache import cache
+pages = {"BACKEND": "tenure.django.cache.TenureCache"}
+settings.configure(
+    TENURE_URL=sys.argv[1], SESSION_ENGINE="django.contrib.sessions.backends." + sys.argv[2], SESSION_CACHE_ALIAS="s",
+    CACHES={"default": pages, "s": pages | {"OPTIONS": {"database": 2, **json.loads(sys.argv[3])}}})
+for number in range(100):
+    cache.set(number, bytes(20_000))
+"""
+
+
+@pytest.mark.parametrize(
+    ("engine", "options", "is_kept"),
+    [
+        ("cache", {}, True),
+        ("cache", {"evictable": True}, False),
+        ("cached_db", {}, False),
+        ("cached_db", {"evictable": False}, True),
+    ],
+)
+def test_a_deploy_protects_the_only_copy_of_sessions_before_it_writes_pages(tmp_path, engine, options, is_kept):
+    with tenure.open(tmp_path, config=tenure.Config(max_memory_bytes=1 << 20), redis="127.0.0.1:0") as store:
+        sessions = cache_over(store, database=2)
+        sessions.set("alice", "logged in")
+        url = f"tenure://{store.engine.redis_address}"
+        subprocess.run([sys.executable, "-c", DEPLOY, url, engine, json.dumps(options)], check=True, timeout=60)
+        assert sessions.has_key("alice") == is_kept

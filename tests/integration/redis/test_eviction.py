@@ -8,6 +8,7 @@ import time
 import pytest
 import redis
 from tests.slowness import fast_enough
+from tests.unit.store.test_compaction import memory_files
 
 import tenure
 from tenure._api import commands
@@ -55,6 +56,7 @@ def test_config_set_on_a_follower_holds_for_the_group_and_after_restarts(tmp_pat
             assert wire.run("GET flag; SELECT 1") == [b"on", OK]
             fill(wire, "other", 500)
             assert wire.call("CONFIG", "GET", *settings[::2]) == settings
+            assert wire.run("MULTI; CONFIG SET maxmemory 500kb; SET new 1; EXEC")[3] == [OK, OK]
             assert wire.run("MULTI; CONFIG SET maxmemory 0; EXEC")[2] == [OK]
             assert wire.call("CONFIG", "GET", "maxmemory") == [b"maxmemory", b"0"]
 
@@ -178,3 +180,29 @@ def test_get_and_set_cost_at_most_a_third_more_at_the_limit():
 
     for name, ratio in ratios(rounds=5).items():
         fast_enough(ratio <= 1.3, f"{name} costs {ratio:.2f} times as much at the limit")
+
+
+def test_an_attached_reader_and_a_watch_notice_nothing_while_values_are_moved(tmp_path):
+    port, config = clusters.free_port(), tenure.Config(snapshot_every=0)
+    pages = {b"page%05d" % n: b"%05d" % n * 100 for n in range(16_000)}
+    kept = dict(list(pages.items())[::4])  # every page of memory keeps one
+    others = memory_files()
+    with (
+        tenure.open(tmp_path / "store", shared=True, redis=f"127.0.0.1:{port}", config=config) as store,
+        tenure.open(tmp_path / "store", shared=True) as attached,
+        Wire(port) as wire,
+    ):
+        (file,) = (path for inode, path in memory_files().items() if inode not in others)
+        store.set_many(pages)
+        store.delete(*(pages.keys() - kept))
+        assert wire.call("WATCH", *kept) == wire.call("CONFIG", "SET", "maxmemory", "6mb") == OK
+        before = file.stat().st_blocks
+
+        def has_shrunk() -> bool:
+            for _ in range(20):
+                store["other"] = b"1"
+                assert attached.get_many(list(kept)) == list(kept.values())
+            return (before - file.stat().st_blocks) * 512 > 5 << 20
+
+        wait_until(has_shrunk)
+        assert wire.run("MULTI; SET other 2; EXEC")[2] == [OK]

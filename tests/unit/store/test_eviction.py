@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import random
+import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 
@@ -10,7 +13,7 @@ from tenure._redis.codec import ReplyError, decode, encode
 from tenure._store import transaction
 from tenure._store.host_by_hand import HostByHand
 from tenure._store.machine import KeyValueMachine
-from tenure._store.usage import evictable_bytes_of, memory_of
+from tenure._store.usage import evictable_bytes_of, evicted_keys_of, lasting_bytes_of, memory_of
 from tenure.config import EVICTION_POLICIES, Config
 
 LIMIT = 1 << 20
@@ -165,6 +168,7 @@ def test_what_a_snapshot_keeps_does_not_empty_the_cache():
     assert cache.fill("new", 2 * FIT) == 0
     assert cache.left("new") > 0.95 * FIT
     assert cache.used > 1.9 * LIMIT
+    assert lasting_bytes_of(cache.machine) < 0.1 * LIMIT
     del snapshot
     assert cache.fill("last", 10) == 0
     assert cache.used <= LIMIT
@@ -212,6 +216,94 @@ def test_a_lower_limit_is_reached_in_steps_while_writes_go_on():
     assert cache.call("SET", "new", 1) == b"OK"
     cache.host.collect(cache.now_ms)
     assert 190 << 10 < cache.used <= 200 << 10
+
+
+def test_a_far_lower_limit_refuses_no_write_even_under_a_snapshot_or_a_new_leader():
+    cache = Cache(databases=(1,), limit=None)
+    for n in range(4500):
+        cache.call("SETRANGE", n, 32_000, "x", database=1)
+    snapshot = cache.machine.hold()
+    assert cache.call("TENURE.CONFIG", "maxmemory", "1mb") == b"OK"
+    assert cache.fill("order", 1) == 0
+    cache.host.lead()
+    assert cache.fill("order", 10) == 0
+    assert lasting_bytes_of(cache.machine) < LIMIT / 10 < 140e6 < cache.used
+    assert snapshot.count(b"", b"\xff", 1) == 4500
+
+
+def test_long_keys_are_evicted_a_few_at_a_time():
+    cache = Cache("allkeys-lru", limit=None)
+    for n in range(100):
+        cache.call("SET", b"%d" % n + bytes(40_000), 1)
+    assert cache.call("TENURE.CONFIG", "maxmemory", "1mb") == b"OK"
+    assert evicted_keys_of(cache.machine) == 2
+    cache.host.collect(cache.now_ms)
+    assert cache.used <= LIMIT
+
+
+@pytest.mark.parametrize("size", [1025, 4096, 131_073, 135_000, 300_000, 524_288, 524_289, 1 << 20, 4_000_000])
+def test_a_value_counts_at_most_an_eighth_more_than_its_size(size):
+    cache = Cache(limit=None)
+    cache.call("SET", "k", "")
+    before = cache.used
+    cache.call("SET", "k", bytes(size))
+    assert size <= cache.used - before <= size * 9 / 8 + 32
+
+
+@pytest.mark.parametrize(
+    ("policy", "prefix", "options"),
+    [("volatile-lru", "", ()), ("allkeys-lru", "tenure:", ()), ("volatile-lru", "tenure:", ("EX", 3600))],
+)
+@pytest.mark.parametrize(("count", "size", "cached_size"), [(1, 900_000, 10), (1000, 10, 50_000)])
+def test_what_cannot_be_evicted_counts_by_its_bytes(policy, prefix, options, count, size, cached_size):
+    cache = Cache(policy)
+    for n in range(count):
+        cache.call("SET", f"{prefix}{n}", bytes(size), *options)
+    lasting = cache.used
+    assert lasting_bytes_of(cache.machine) == pytest.approx(lasting, abs=2000)
+    for n in range(500):
+        cache.call("SET", f"page{n}", bytes(cached_size), "EX", 3600)
+    for _ in range(2):
+        assert lasting_bytes_of(cache.machine) == pytest.approx(lasting, abs=0.03 * LIMIT)
+        cache.call("SWAPDB", 0, 0 if prefix else 1)
+    cache.call("FLUSHALL")
+    cache.fill("page", FIT, "EX", 3600)
+    assert lasting_bytes_of(cache.machine) < 0.1 * LIMIT
+
+
+@pytest.mark.parametrize(
+    ("policy", "databases", "earlier", "marks", "evicted"),
+    [
+        ("allkeys-lru", (), (), "1", {0, 1, 2, 3}),
+        ("allkeys-lru", (3,), (), "1 DEFAULT", {1, 3}),
+        ("allkeys-lru", (), (), "2 NO", {0, 1, 3}),
+        ("allkeys-lru", (2,), (), "2 NO", set()),
+        ("noeviction", (), (), "1, 2, 2 NO, 2, 2 DEFAULT", {1}),
+        ("noeviction", (), (), "2 NO, 2 YES", {2}),
+        ("allkeys-lru", (), (1,), "1 DEFAULT, 3", {1, 3}),
+        ("allkeys-lru", (), (1, 2), "2 NO", {1}),
+        ("allkeys-lru", (), (1, 2), "2 NO, 1 NO", set()),
+    ],
+)
+def test_marks_only_add_protection_wins_and_marks_of_01a181e4_confine(policy, databases, earlier, marks, evicted):
+    cache = Cache()
+    record = bytes([0, sum(1 << database for database in earlier), 0, 0, 0, 0, 0, 0])
+    cache.host.propose(transaction.encode(16, 0, {}, [], {b"\0memory": (record, 0)}), cache.now_ms)
+    cache.start_with(policy, databases)
+    for database in range(4):
+        cache.fill("page", 1, database=database)
+    for mark in marks.split(","):
+        assert cache.call("TENURE.EVICTABLE", *mark.split()) == b"OK"
+    cache.call("TENURE.CONFIG", "maxmemory", 1)
+    assert {database for database in range(4) if not cache.left("page", database)} == evicted
+
+
+def test_a_protection_outlasts_a_new_list_and_a_mistyped_choice():
+    cache = Cache()
+    cache.call("TENURE.EVICTABLE", 2, "no")
+    assert "syntax" in str(cache.call("TENURE.EVICTABLE", 2, "yse"))
+    assert cache.call("TENURE.CONFIG", "evictable-databases", "1,2") == b"OK"
+    assert cache.fill("session", 2 * FIT, database=2) > 0.9 * FIT
 
 
 def test_a_changed_setting_outlasts_leaders_until_the_members_are_started_with_another():
@@ -318,3 +410,19 @@ def test_the_reads_of_another_member_count_and_any_other_records_do_no_harm():
     leader.host.others_reads([0, 1, 2**64 - 1, *(rng.getrandbits(64) for _ in range(50_000))])
     assert leader.fill("page", 2 * FIT) == 0
     assert leader.used <= LIMIT
+
+
+FEW_ADDRESSES = """
+import resource
+from tests.unit.store.test_eviction import Cache, evicted_keys_of
+used = int(open("/proc/self/statm").read().split()[0]) * resource.getpagesize()
+resource.setrlimit(resource.RLIMIT_AS, (used + (700 << 20),) * 2)
+cache = Cache("allkeys-lru", limit=300 << 20)
+assert {cache.call("SETRANGE", n, 530_000, "x") for n in range(600)} == {530_001}
+assert evicted_keys_of(cache.machine) > 250
+"""
+
+
+@pytest.mark.figures
+def test_large_values_are_evicted_before_the_addresses_run_out():
+    subprocess.run([sys.executable, "-c", FEW_ADDRESSES], cwd=Path(__file__).parents[3], check=True, timeout=60)

@@ -9,10 +9,11 @@ from tenure._redis.call cimport (
     changed, is_word, parse_unsigned, reply_error, reply_ok, reply_syntax, take_integer,
 )
 from tenure._redis.table cimport declare
+from tenure._store.eviction cimport expect_eviction
 from tenure._store.keyspace_events cimport event_flags_read, event_flags_set
 from tenure._store.memory_settings cimport (
-    POLICIES, SETTING_DATABASES, SETTING_LIMIT, SETTING_POLICY, MemorySetting, change_memory_setting, mark_evictable,
-    policy_name,
+    MARK_BY_DEFAULT, MARK_EVICTABLE, MARK_PROTECTED, POLICIES, SETTING_DATABASES, SETTING_LIMIT, SETTING_POLICY, CacheMark,
+    MemorySetting, change_memory_setting, mark_database, policy_name,
 )
 from tenure._store.node cimport OWN_DATABASE, Key
 from tenure._store.store cimport store_follow_settings
@@ -122,6 +123,7 @@ cdef void configure(Call* c) noexcept nogil:
         if not store_setting(c, &setting, c.arguments[i + 1]):
             return
     store_follow_settings(c.store)
+    expect_eviction(c.store)
     reply_ok(c)
 
 
@@ -133,20 +135,29 @@ cdef void set_event_flags(Call* c) noexcept nogil:
 
 
 cdef void evictable(Call* c) noexcept nogil:
-    """TENURE.EVICTABLE database: adds it to the evictable ones. A cache sends it each time that it starts."""
+    """TENURE.EVICTABLE database [YES | NO | DEFAULT]. A cache sends it each time that it starts."""
     cdef int64_t database
+    cdef CacheMark mark = MARK_BY_DEFAULT
+    if c.count == 3 and is_word(c.arguments[2], b"yes"):
+        mark = MARK_EVICTABLE
+    elif c.count == 3 and is_word(c.arguments[2], b"no"):
+        mark = MARK_PROTECTED
+    elif c.count > 3 or (c.count == 3 and not is_word(c.arguments[2], b"default")):
+        reply_syntax(c)
+        return
     if not take_integer(c, c.arguments[1], &database):
         return
     if not 0 < database < OWN_DATABASE:
         reply_error(c, b"ERR a cache's database is one from 1 to 15; database 0 is evicted only by maxmemory-policy")
-    elif changed(c, mark_evictable(&c.store.head, &c.store.started, <uint32_t>database)):
+    elif changed(c, mark_database(&c.store.head, &c.store.started, <uint32_t>database, mark)):
         store_follow_settings(c.store)
+        expect_eviction(c.store)
         reply_ok(c)
 
 
 declare(b"tenure.config", configure, -3, FLAG_WRITE | FLAG_MANY | FLAG_ADMIN | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0,
         GROUP_SERVER, b"7.4.0", b"What CONFIG SET does with the settings of memory.")
-declare(b"tenure.evictable", evictable, 2, FLAG_WRITE | FLAG_DANGEROUS | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_GENERIC, b"7.4.0",
-        b"Adds a database to those whose keys may be evicted.")
+declare(b"tenure.evictable", evictable, -2, FLAG_WRITE | FLAG_MANY | FLAG_DANGEROUS | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_GENERIC,
+        b"7.4.0", b"Says whether the keys of a database may be evicted.")
 declare(b"tenure.notices", set_event_flags, 2, FLAG_WRITE | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
         b"What CONFIG SET notify-keyspace-events does.")

@@ -30,7 +30,7 @@ from tenure._redis.connections.types cimport (
 )
 from tenure._redis.table cimport command_at, commands_count
 from tenure._store.memory_settings cimport (
-    SETTING_DATABASES, SETTING_LIMIT, SETTING_POLICY, MemorySettings, memory_settings_in, policy_name,
+    SETTING_LIMIT, SETTING_POLICY, MemorySettings, listed_databases, memory_settings_in, policy_name,
 )
 from tenure._store.node cimport OWN_DATABASE, Root
 from tenure._store.tree cimport tree_count
@@ -52,7 +52,7 @@ cdef void read_memory_settings(const Front* f, ShownMemory* shown) noexcept nogi
     shown.policy = policy_name(current.values[<int>SETTING_POLICY])
     shown.databases[0] = 0
     for i in range(<uint32_t>OWN_DATABASE):
-        if current.values[<int>SETTING_DATABASES] >> i & 1:
+        if listed_databases(&current) >> i & 1:
             size += snprintf(shown.databases + size, sizeof(shown.databases) - size, b"%s%u", b"," if size else b"", i)
 
 

@@ -11,7 +11,7 @@ import logging
 from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._store.machine import KeyValueMachine
-from tenure._store.usage import evictable_bytes_of, memory_of
+from tenure._store.usage import evicted_keys_of, lasting_bytes_of, memory_of
 from tenure.engine.protocol import Notice
 
 if TYPE_CHECKING:
@@ -57,9 +57,14 @@ def fullest(machines: Iterable[object]) -> StoreUse | None:
     for group, machine in enumerate(machines):
         if isinstance(machine, KeyValueMachine):
             used, setting, capacity = memory_of(machine)
-            evictable = min(evictable_bytes_of(machine), used)
+            evictable = max(used - lasting_bytes_of(machine), 0)
             uses.append(StoreUse(group, used, min(setting, capacity), setting <= capacity, evictable))
     return max(uses, key=lambda use: use.share, default=None)
+
+
+def evicted_keys(machines: Iterable[object]) -> int:
+    """How many keys this member has evicted as the leader of any group."""
+    return sum(evicted_keys_of(machine) for machine in machines if isinstance(machine, KeyValueMachine))
 
 
 class FullStore:

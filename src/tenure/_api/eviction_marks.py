@@ -1,0 +1,59 @@
+"""Records in the group whether the databases of caches may be evicted. Any thread.
+
+A leader of release 01a181e4 refuses these marks, and ignores those that were recorded. Its own kind of mark confines
+the policy for good, so it gets one only when a cache's write is refused without it.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+from typing import TYPE_CHECKING
+from weakref import WeakKeyDictionary
+
+from tenure._api import commands, spans
+from tenure._process.clock import now_s
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from tenure._api.backend import Backend
+
+__all__ = ["mark", "mark_for_older_leader"]
+
+logger = logging.getLogger("tenure")
+
+ASK_AGAIN_S = 5.0
+CHOICES = {True: b"YES", False: b"NO", None: b"DEFAULT"}
+
+due_at: WeakKeyDictionary[Backend, dict[tuple[int, bool | None], float]] = WeakKeyDictionary()
+
+
+def is_accepted(backend: Backend, request: bytes, timeout_s: float | None) -> bool:
+    try:
+        commands.outcome(spans.send(backend, request, timeout_s))
+    except InvalidArgument:
+        return False
+    return True
+
+
+def mark(backend: Backend, database: int, evictable: bool | None, timeout_s: float | None) -> None:
+    """Record a choice, once in a process or until a leader accepts it. None: evictable, unless False is recorded."""
+    due, key = due_at.setdefault(backend, {}), (database, evictable)
+    if due.get(key, 0) > now_s():
+        return
+    if is_accepted(backend, commands.mark_evictable(database, CHOICES[evictable]), timeout_s):
+        due[key] = math.inf
+        return
+    if evictable is False and key not in due:
+        logger.warning("the leader's release cannot protect database %d from eviction: upgrade all members", database)
+    due[key] = now_s() + ASK_AGAIN_S
+
+
+def mark_for_older_leader(backend: Backend, database: int, timeout_s: float | None) -> bool:
+    """After `StoreFull`. Return whether a leader of 01a181e4 now evicts the database. No other leader gets a mark."""
+    try:
+        commands.outcome(spans.send(backend, commands.mark_evictable(database, b"?"), timeout_s))
+    except InvalidArgument as error:  # newer leaders object to the choice, and not to its presence
+        if "wrong number of arguments" in str(error):
+            return is_accepted(backend, commands.mark_evictable(database), timeout_s)
+    return False
