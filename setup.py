@@ -101,14 +101,18 @@ RARELY_RUN = {
 }
 LITTLE_OPTIMIZATION = "-Og"  # compiles in little more than half the time
 SANITIZERS = {
-    "thread": ["-fsanitize=thread"],
-    "address": ["-fsanitize=address,undefined", "-fno-sanitize-recover=undefined"],
+    "thread": ["-fsanitize=thread", "-g"],
+    "address": ["-fsanitize=address,undefined", "-fno-sanitize-recover=undefined", "-g"],
     "fuzz": [
         "-fsanitize=fuzzer-no-link,address,undefined",
         "-fno-sanitize=function,vptr",
         "-fno-sanitize-recover=undefined",
         "-shared-libasan",
         "-w",  # warnings are g++'s to give
+        # These shorten the build. The macro marks code that runs once, at import.
+        "-O1",
+        "-gline-tables-only",
+        '-DCYTHON_SMALL_CODE=__attribute__((optnone, no_sanitize("address", "undefined", "coverage")))',
     ],
 }
 DIRECTIVES = {
@@ -215,7 +219,7 @@ def generate_proof_sources() -> None:
 def extensions() -> list[Extension]:
     """One module for every `.pyx`, with the switches of the environment."""
     chosen = os.environ.get("TENURE_SANITIZE")
-    sanitizer = [*SANITIZERS[chosen], "-g", "-fno-omit-frame-pointer"] if chosen else []
+    sanitizer = [*SANITIZERS[chosen], "-fno-omit-frame-pointer"] if chosen else []
     only = tuple(filter(None, os.environ.get("TENURE_ONLY", "").split(",")))
     quick = ["-O0", "-g0"] if os.environ.get("TENURE_QUICK") == "1" else []
     rarely_run = {

@@ -50,6 +50,16 @@ def work(compiler: Compiler, target: str, arguments: list[str]) -> tuple[int, st
     return done.returncode, done.stdout
 
 
+def tuning(target: str) -> list[str]:
+    """libFuzzer's arguments for the targets whose inputs differ much in cost."""
+    arguments = ["-entropic_scale_per_exec_time=1"] if target in {"redis", "entry", "dump"} else []
+    if target == "redis":
+        dictionary = BUILD / "redis.dict"
+        dictionary.write_text(inputs.dictionary_of_commands())
+        arguments.append(f"-dict={dictionary}")
+    return arguments
+
+
 def fuzz(compiler: Compiler, target: str, seconds: int, seed: int) -> Report:
     for folder in (FINDINGS, LOGS, inputs.FOUND / target):
         folder.mkdir(parents=True, exist_ok=True)
@@ -57,7 +67,7 @@ def fuzz(compiler: Compiler, target: str, seconds: int, seed: int) -> Report:
         compiler,
         target,
         [
-            f"-max_total_time={seconds}", f"-seed={seed}", "-print_final_stats=1",
+            f"-max_total_time={seconds}", f"-seed={seed}", "-print_final_stats=1", *tuning(target),
             f"-artifact_prefix={FINDINGS / target}-", str(inputs.FOUND / target), str(inputs.KEPT / target),
         ],
     )  # fmt: skip

@@ -12,7 +12,7 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.compiled_sources import ROOT, SOURCES, compiled_modules, dependencies, module_name, same_version
+from tests.compiled_sources import ROOT, compiled_modules, dependencies, imported_names, same_version
 
 BUILD = ROOT / "build" / "fuzz"
 ENGINE_SOURCE = Path(__file__).with_name("engine.cpp")
@@ -56,20 +56,16 @@ def runtime_library(command: str, *names: str) -> Path | None:
 
 
 def modules_under_test() -> list[str]:
-    """The targets, and every module that they cimport, directly or indirectly."""
-    files = set()
-    for name, source in compiled_modules().items():
-        if name.startswith("tenure._dev.fuzz."):
-            files |= dependencies(source)
-    needed = {module_name(path) for path in files if path.suffix in {".pxd", ".pyx"}}
-    waiting = [name for name in needed if name in compiled_modules()]
-    while waiting:
-        for path in dependencies(SOURCES.joinpath(*waiting.pop().split(".")).with_suffix(".pyx")):
-            name = module_name(path)
-            if path.suffix == ".pxd" and name in compiled_modules() and name not in needed:
-                needed.add(name)
-                waiting.append(name)
-    return sorted(name for name in needed if name in compiled_modules())
+    """The targets, and every compiled module that they import or cimport, directly or indirectly."""
+    modules = compiled_modules()
+    needed: set[str] = set()
+    fresh = {"tenure._dev.fuzz.targets"}
+    while fresh:
+        needed |= fresh
+        files = set().union(*(dependencies(modules[name]) for name in fresh))
+        names = {name for path in files for name in imported_names(path)}
+        fresh = ((names | {name.rpartition(".")[0] for name in names}) & modules.keys()) - needed
+    return sorted(needed)
 
 
 def build(compiler: Compiler) -> None:
@@ -106,8 +102,12 @@ def environment(compiler: Compiler) -> dict[str, str]:
     return {
         **os.environ,
         "LD_PRELOAD": f"{engine_library()} {compiler.sanitizer_library}",
-        "ASAN_OPTIONS": "verify_asan_link_order=0:detect_leaks=0:allocator_may_return_null=1",
+        # Lua measures its depth by the addresses of local variables, so these must stay on the real stack.
+        "ASAN_OPTIONS": (
+            "verify_asan_link_order=0:detect_leaks=0:allocator_may_return_null=1:detect_stack_use_after_return=0"
+        ),
         "UBSAN_OPTIONS": "print_stacktrace=1",
+        "PYTHONCOERCECLOCALE": "0",  # it would copy the environment, and the sanitizer would miss the worker's change
         "PYTHONMALLOC": "malloc",
         "PYTHONPATH": os.pathsep.join([str(BUILD / "lib"), str(ROOT)]),
     }

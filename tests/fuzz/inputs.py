@@ -24,6 +24,16 @@ def control_of(target: str) -> str:
     return f"{len(paths)}\n0\n" + "".join(f"{path}\n" for path in paths)
 
 
+def dictionary_of_commands() -> str:
+    """What libFuzzer may insert into an input of `redis`: the seeds' requests and options, and extreme numbers."""
+    text = b"\n".join(path.read_bytes() for path in (KEPT / "redis").glob("seed-*"))
+    found = {b"\n%s\n" % request for request in re.findall(rb"(?m)^[A-Z+.]+ [ -~]{1,40}$", text)}
+    words = {*re.findall(rb" ([A-Z]+)\b", text), b"...", b'""', b"inf", b"nan", b"1e308"}
+    words |= {b"%d" % number for bits in (0, 31, 32, 63, 64) for number in (2**bits - 1, 2**bits, -(2**bits))}
+    found |= {b" %s%s" % (word, end) for word in words for end in (b" ", b"\n")}
+    return "".join('"' + "".join(f"\\x{byte:02x}" for byte in token) + '"\n' for token in sorted(found))
+
+
 def is_by_fuzzing(path: Path) -> bool:
     """Whether a kept input may be replaced: seeds have names, and so have inputs that once were findings."""
     return FOUND_NAME.fullmatch(path.name) is not None

@@ -13,13 +13,13 @@ from pathlib import Path
 from typing import Any
 
 from tests.faults import record_formats
-from tests.fuzz import archive
+from tests.fuzz import archive, command_seeds
+from tests.fuzz.command_seeds import array
 
 from tenure._dev.endpoint import encode_message
 from tenure._dev.raft.node import MESSAGE_TYPES, Configuration, Entry, Message, Snapshot
 from tenure._host.peers.roster import RosterView
 from tenure._net import frame, handshake
-from tenure._redis.encodings.rdb import crc64
 from tenure._storage import records
 from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog
@@ -183,62 +183,13 @@ def cores() -> dict[str, bytes]:
 # ---- clients
 
 
-def array(*arguments: bytes) -> bytes:
-    return b"*%d\r\n" % len(arguments) + b"".join(b"$%d\r\n%s\r\n" % (len(a), a) for a in arguments)
-
-
-def payload(value: bytes, version: int) -> bytes:
-    versioned = value + struct.pack("<H", version)
-    return versioned + struct.pack("<Q", crc64(versioned))
-
-
-DATE = struct.pack("<q", 5000)
-EXPIRING_HASHES = [  # Redis's large and small one, and Valkey's
-    payload(b"\x18" + DATE + b"\x02\x01\x01a\x011\x00\x01b\x012", 12),
-    payload(b"\x19" + DATE + b"\x16\x16\0\0\0\x03\0\x81a\x02\x01\x01\xf4" + DATE + b"\x09\xff", 12),
-    payload(b"\x16\x01\x01a\x011" + DATE, 80),
-]
 FIELD_END = b"\x01\x01\x10\x00\x04hash\x88\x27\x05field"  # an entry: that field of that hash expires at 5000 ms
 
 REQUESTS = [
-    (b"SET", b"k", b"1"), (b"SET", b"k", b"v", b"PX", b"100", b"NX", b"GET"), (b"SET", b"k", b"v", b"KEEPTTL", b"XX"),
-    (b"SET", b"k", b"v", b"EXAT", b"9"), (b"SETEX", b"k", b"1", b"v"), (b"PSETEX", b"k", b"2", b"v"),
-    (b"SETNX", b"n", b"v"), (b"GET", b"k"), (b"GETSET", b"k", b"2"), (b"GETDEL", b"k"),
-    (b"MSET", b"a", b"1", b"b", b"2"), (b"MGET", b"a", b"b", b"c"),
-    (b"DEL", b"a", b"b"), (b"UNLINK", b"a"), (b"EXISTS", b"a", b"a"), (b"APPEND", b"a", b"tail"), (b"STRLEN", b"a"),
-    (b"GETRANGE", b"a", b"-3", b"-1"), (b"INCR", b"c"), (b"DECR", b"c"), (b"INCRBY", b"c", b"-9223372036854775808"),
-    (b"DECRBY", b"c", b"9223372036854775807"), (b"EXPIRE", b"a", b"10"), (b"PEXPIRE", b"a", b"-1"),
-    (b"EXPIREAT", b"a", b"5"),
-    (b"PEXPIREAT", b"a", b"5000"), (b"TTL", b"a"), (b"PTTL", b"a"), (b"EXPIRETIME", b"a"), (b"PEXPIRETIME", b"a"),
-    (b"PERSIST", b"a"), (b"TYPE", b"a"), (b"DBSIZE",), (b"FLUSHALL", b"ASYNC"), (b"FLUSHDB",), (b"PING", b"hello"),
-    (b"HELLO", b"3", b"AUTH", b"default", b"secret"), (b"NOSUCH", b"a\r\nb", b""), (b"GET",),
-    (b"RPUSH", b"l", b"a", b"b", b"3"), (b"LINSERT", b"l", b"BEFORE", b"b", b"x"),
-    (b"LPOS", b"l", b"a", b"RANK", b"-1"),
-    (b"LMPOP", b"2", b"n", b"l", b"RIGHT", b"COUNT", b"2"), (b"LRANGE", b"l", b"0", b"-1"), (b"SORT", b"l", b"ALPHA"),
-    (b"SADD", b"s", b"a", b"2", b"c"), (b"SINTERCARD", b"2", b"s", b"s", b"LIMIT", b"1"), (b"SPOP", b"s", b"1"),
-    (b"ZADD", b"z", b"GT", b"CH", b"1.5", b"a", b"-inf", b"b"), (b"ZINCRBY", b"z", b"1e300", b"a"),
-    (b"ZRANGE", b"z", b"(1", b"+inf", b"BYSCORE", b"LIMIT", b"0", b"1", b"WITHSCORES"),
+    (b"SET", b"k", b"1"), (b"SET", b"k", b"v", b"PX", b"100", b"NX", b"GET"), (b"DBSIZE",), (b"NOSUCH", b"a\r\nb", b""),
+    (b"INCRBY", b"c", b"-9223372036854775808"), (b"DECRBY", b"c", b"9223372036854775807"), (b"PEXPIRE", b"a", b"-1"),
     (b"ZUNIONSTORE", b"t", b"2", b"z", b"s", b"WEIGHTS", b"2", b"3", b"AGGREGATE", b"MAX"),
-    (b"HSET", b"h", b"f", b"1", b"g", b"2"), (b"HINCRBYFLOAT", b"h", b"f", b"0.1"),
-    (b"HSCAN", b"h", b"0", b"MATCH", b"[f-h]*"),
-    (b"XADD", b"x", b"MAXLEN", b"~", b"9", b"5-*", b"f", b"v"), (b"XGROUP", b"CREATE", b"x", b"g", b"0"),
-    (b"XREADGROUP", b"GROUP", b"g", b"c", b"COUNT", b"1", b"STREAMS", b"x", b">"),
-    (b"XCLAIM", b"x", b"g", b"d", b"0", b"5-0", b"JUSTID"), (b"XINFO", b"STREAM", b"x", b"FULL"),
-    (b"SETBIT", b"b", b"99", b"1"), (b"BITFIELD", b"b", b"OVERFLOW", b"SAT", b"INCRBY", b"i5", b"#3", b"9"),
-    (b"BITOP", b"XOR", b"b", b"b", b"k"), (b"PFADD", b"p", b"a", b"b"), (b"PFMERGE", b"q", b"p"),
-    (b"GEOADD", b"w", b"13.361389", b"38.115556", b"one"), (b"GEODIST", b"w", b"one", b"one", b"km"),
-    (b"GEOSEARCH", b"w", b"FROMLONLAT", b"15", b"37", b"BYRADIUS", b"200", b"km", b"ASC", b"WITHCOORD"),
-    (b"LCS", b"k", b"a", b"IDX"), (b"SCAN", b"0", b"TYPE", b"hash"), (b"COPY", b"h", b"i", b"DB", b"3"),
-    (b"DUMP", b"z"),
-    (b"RESTORE", b"r", b"0", b"\0\3abc\x0b\0" + bytes(8)), (b"RENAME", b"s", b"l"), (b"SWAPDB", b"0", b"3"),
-    (b"OBJECT", b"ENCODING", b"z"), (b"PUBLISH", b"c", b"m"), (b"BLPOP", b"none", b"0"),
-    (b"HSETEX", b"h", b"FNX", b"PX", b"9", b"FIELDS", b"2", b"a", b"1", b"b", b"2"),
-    (b"HEXPIRE", b"h", b"5", b"GT", b"FIELDS", b"1", b"a"), (b"HPTTL", b"h", b"FIELDS", b"1", b"a"), (b"DUMP", b"h"),
-    (b"HGETEX", b"h", b"PERSIST", b"FIELDS", b"1", b"a"), (b"HGETDEL", b"h", b"FIELDS", b"1", b"a"),
-    (b"HSCAN", b"h", b"0", b"NOVALUES"), (b"ZRANK", b"z", b"a", b"WITHSCORE"), (b"XREAD", b"STREAMS", b"x", b"+"),
-    (b"TENURE.CONFIG", b"maxmemory-policy", b"allkeys-lfu", b"evictable-databases", b"0,3"),
-    *((b"RESTORE", b"e", b"0", payload, b"REPLACE", b"FREQ", b"9") for payload in EXPIRING_HASHES),
-    (b"OBJECT", b"FREQ", b"e"), (b"TENURE.EVICTABLE", b"1"), (b"TENURE.CONFIG", b"maxmemory", b"21kb"),
+    (b"RESTORE", b"r", b"0", b"\0\3abc\x0b\0" + bytes(8)), (b"ZINCRBY", b"z", b"1e300", b"a"),
 ]  # fmt: skip
 
 INLINE = [b"PING\r\n", b'SET k "a\\x41\\n\\"" \r\n', b"GET 'it\\'s'\n", b"\r\n", b"  ECHO\thi  \r\n", b"A\0B\r\n"]
@@ -251,18 +202,10 @@ BROKEN = [
 
 
 def resp() -> dict[str, bytes]:
-    found = {f"request-{i}": bytes([i % 16 * 16]) + array(*request) for i, request in enumerate(REQUESTS[::4])}
+    found = {f"request-{i}": bytes([i % 16 * 16]) + array(*request) for i, request in enumerate(REQUESTS)}
     found["pipeline"] = b"\x20" + b"".join(array(*request) for request in REQUESTS[:8])
     found |= {f"inline-{i}": b"\x10" + line for i, line in enumerate(INLINE)}
     found |= {f"broken-{i}": bytes([i % 16]) + line for i, line in enumerate(BROKEN)}
-    return found
-
-
-def redis() -> dict[str, bytes]:
-    found = {
-        f"{request[0].decode().lower()}-{i}": bytes([i % 2]) + array(*request) for i, request in enumerate(REQUESTS)
-    }
-    found["pipeline"] = b"\0" + b"".join(array(*request) for request in REQUESTS)
     return found
 
 
@@ -346,11 +289,31 @@ def snapshots() -> dict[str, bytes]:
 
 # ---- the store
 
+SERIAL = b"\xfc\xfc"
+
+
+def repeated(part: bytes, count_code: int = 0x20, *, counted: bool = False) -> bytes:
+    """An abbreviation of `_dev/fuzz/sizes.pxd`."""
+    return bytes([0xFB, 0xFD if counted else 0xFB, count_code, len(part)]) + part
+
 
 def programs() -> dict[str, bytes]:
     entries = record_formats.entries()
     every = list(entries)
     entries["field end"] = FIELD_END
+    field = b"\x07field" + SERIAL
+    entries["many keys"] = b"\x01\x01" + repeated(b"\x03\x00\x05key" + SERIAL + b"\x88\x27\x05value")
+    entries["many fields"] = b"\x01\x01" + b"".join(
+        [
+            repeated(b"\x07\x00\x04hash\x05" + field + b"\x05value"),
+            repeated(b"\x10\x00\x04hash\x88\x27" + field),
+            repeated(b"\x08\x00\x04hash" + field, count_code=0),
+        ]
+    )
+
+    members = b"\x01\x01" + repeated(b"\x07\x00\x07members\x03" + field + b"\0")
+    entries["lose range"] = members + b"\x11\x00\x07members\x01\x03"
+    entries["lose more"] = members + b"\x08\x00\x07members\x07field\0\0" + repeated(b"\x12" + field)
 
     def program(until_dump: int, names: list[str]) -> bytes:
         return bytes([until_dump]) + b"".join(struct.pack("<H", len(entries[name])) + entries[name] for name in names)
@@ -381,6 +344,10 @@ def dumps() -> dict[str, bytes]:
     store.apply(102, 3, record_formats.entries()["hash"])
     store.apply(103, 3, FIELD_END)
     found["field end"] = b"".join(store.dump())
+    head, foot = b"tenureDB\x01\x01\x01\x01", bytes(9)
+    pair = b"\x06name" + SERIAL + b"\x05value"
+    found["many keys"] = head + repeated(b"\x01\x01\x01\x09" + pair) + foot
+    found["many fields"] = head + b"\x01\x05\x01\x00\x04hash" + repeated(pair, counted=True) + foot
     return found
 
 
@@ -391,7 +358,7 @@ def seeds() -> dict[str, dict[str, bytes]]:
         "handshake": handshakes(),
         "roster": rosters(),
         "resp": resp(),
-        "redis": redis(),
+        "redis": command_seeds.seeds(),
         "log": logs(),
         "history": histories(),
         "snapshot": snapshots(),

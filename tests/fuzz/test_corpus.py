@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import random
+import re
+import subprocess
+import sys
 
 import pytest
-from tests.fuzz import seeds
+from tests.fuzz import command_seeds, seeds
 from tests.fuzz.__main__ import CANARY, TARGETS
+from tests.fuzz.build import modules_under_test
 from tests.fuzz.inputs import KEPT
 
 from tenure._dev.fuzz import targets
+from tenure._redis.table import commands
 
 # Nothing in these is meant to be accepted (by the core: to be committed).
 REFUSED = {
@@ -51,6 +56,53 @@ def test_seeds_pass_the_input_checks_unless_meant_to_be_refused(made, target):
 def test_kept_seeds_are_what_the_encoders_write_today(made, target):
     found = {path.name.removeprefix("seed-"): path.read_bytes() for path in (KEPT / target).glob("seed-*")}
     assert found == made[target]
+
+
+def test_every_command_in_the_seeds_succeeds():
+    failed = []
+    for requests in command_seeds.sessions().values():
+        data, before = command_seeds.HEADER, 0
+        for request in requests:
+            data += request
+            accepted = targets.run("redis", data)
+            if accepted == before and not request.startswith(b"+"):
+                failed.append(request)
+            before = accepted
+    assert not failed
+
+
+def test_every_command_has_a_seed(made):
+    text = re.sub(r"\r\n\$\d+\r\n", " ", b"".join(made["redis"].values()).decode("latin-1"))
+    names = {row["name"].upper().replace("|", " ") for row in commands() if "session" not in row["flags"]}
+    missing = {name for name in names if not re.search(rf"\b{name}\s", text)}
+    assert missing == {"SCRIPT KILL", "FUNCTION KILL", "TENURE.CHANGES"}  # these need a paused script or a journal
+
+
+def test_the_fuzzer_has_the_commands_without_the_imports_of_other_tests():
+    program = r"from tenure._dev.fuzz import targets; assert targets.run('redis', bytes(10) + b'SADD s a\n') == 1"
+    subprocess.run([sys.executable, "-c", program], check=True)
+    assert "tenure._redis.commands.sets" in modules_under_test()
+
+
+@pytest.mark.parametrize(
+    ("header", "session", "check"),
+    [
+        (b"\0\0\xff", "SET k a", "redis.call('STRLEN','k') == 2^20 + 3"),
+        (b"\0\xf2", "SADD k ... a", "redis.call('SCARD','k') == 1025"),
+        (b"\0\xe1", "... SADD k a", "redis.call('SCARD','k') == 256"),
+        (b"", "SET k a PX 500; + 500 COLLECT", "redis.call('DBSIZE') == 0"),
+    ],
+)
+def test_short_inputs_make_long_arguments_and_many_elements_and_let_time_pass(header, session, check):
+    data = header.ljust(len(command_seeds.HEADER), b"\0") + b"".join(command_seeds.inline(session))
+    assert targets.run("redis", data + f'EVAL "assert({check})" 0\n'.encode()) == targets.run("redis", data) + 1
+
+
+@pytest.mark.parametrize("target", ["entry", "dump"])
+def test_a_stretched_string_leaves_an_input_valid(made, target):
+    data = made[target]["many fields"]
+    stretched = {targets.reseal(target, data, seed) for seed in range(1, 400)} - {data}
+    assert sum(targets.run(target, one) == targets.run(target, data) for one in stretched) > 10
 
 
 def test_the_log_has_its_seeds(made):

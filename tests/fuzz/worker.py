@@ -6,17 +6,23 @@ Started by `python -m tests.fuzz`, which prepares the environment that this need
 from __future__ import annotations
 
 import ctypes
+import os
 import sys
 
 from tests.fuzz.build import engine_library
 from tests.fuzz.inputs import KEPT
 
 from tenure._dev.fuzz import targets
+from tenure._redis.scripting.script_runs import limit_scripts
+
+SCRIPT_MS = 20  # mutations make endless loops
 
 
 def main() -> int:
+    os.unsetenv("LD_PRELOAD")  # or the symbolizer inherits it, can deadlock at its exit, and keeps our output open
     name = sys.argv[1]
     target = targets.addresses(name)
+    limit_scripts(SCRIPT_MS, SCRIPT_MS)
     for seed in (KEPT / name).glob("seed-*"):
         targets.run(name, seed.read_bytes())  # warm up: permanent allocations happen here
     engine = ctypes.CDLL(str(engine_library()))

@@ -1,32 +1,22 @@
-"""Targets: what a client sends.
+"""Target: what a client sends.
 
 `resp`   the first byte says whether the client is known, how tight the limits are and how the rest of the input is cut into
          pieces. The same requests and the same end come out whatever the pieces; what is incomplete is not written to;
          what came out, sent again as arrays, comes out again; numbers mean the same to both parsers of numbers.
-`redis`  a stream of requests, each carried out by a leader: the answer is one whole reply, what was changed is an entry, and a
-         follower that applies it has the same state.
 """
 
-from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.stdlib cimport free
 from libc.string cimport memcmp, memcpy, memset, strcmp
 
-from tenure._core.blob cimport Blob, blob_release
 from tenure._core.vec cimport Vec
 from tenure._dev.fuzz.kit cimport digest_bytes, digest_number, exact_copy, next_random
 from tenure._net.resp cimport (
     RESP_ERROR, RESP_MEMORY, RESP_MORE, RESP_REQUEST, RespArgument, RespLimits, RespParser, RespState, emit_array, emit_bulk,
     resp_format, resp_integer, resp_next, resp_parse, resp_release, resp_wanted,
 )
-from tenure._redis.call cimport FLAG_READ, Call, parse_integer, spell_integer
-from tenure._redis.execute cimport check_request, execute_read, execute_atomic_write
-from tenure._store.changes cimport EFFECT_KINDS
-from tenure._store.eviction cimport evict
-from tenure._store.node cimport Key, Root
-from tenure._store.store cimport (
-    APPLIED, Store, store_apply, store_digest, store_entry, store_lead, store_logged, store_new, store_release,
-)
-from tenure._store.versions cimport versions_pin, versions_tidy, versions_unpin
+from tenure._redis.call cimport parse_integer, spell_integer
+from tenure._store.node cimport Key
 
 cdef enum:
     BYTE_BY_BYTE = 512          # longer input is not fed byte by byte
@@ -204,158 +194,4 @@ cdef const char* fuzz_resp(const char* data, size_t size, uint64_t* accepted) no
         violation = judge_again(&again, whole.requests)
     accepted[0] += whole.requests
     again.release()
-    return violation
-
-
-# ---- commands
-
-cdef bint reply_at(const char* data, size_t size, size_t* at, int depth) noexcept nogil:
-    """Skips one reply. False if there is none."""
-    cdef size_t begin = at[0], end = at[0]
-    cdef int64_t number = 0, items
-    cdef char mark
-    if begin >= size or depth > 8:
-        return False
-    mark = data[begin]
-    while end + 1 < size and not (data[end] == c"\r" and data[end + 1] == c"\n"):
-        if data[end] == c"\n":
-            return False
-        end += 1
-    if end + 1 >= size:
-        return False
-    at[0] = end + 2
-    if mark == c"+" or mark == c"-" or mark == c"_" or mark == c"," or mark == c"#":
-        return True
-    if not resp_integer(data + begin + 1, end - begin - 1, &number):
-        return False
-    if mark == c":":
-        return True
-    if number < 0:
-        return number == -1 and (mark == c"$" or mark == c"*")
-    if mark == c"$" or mark == c"=":
-        if <uint64_t> number + 2 > size - at[0] or memcmp(data + at[0] + number, b"\r\n", 2) != 0:
-            return False
-        at[0] += <size_t> number + 2
-        return True
-    if mark != c"*" and mark != c"%" and mark != c"~":
-        return False
-    items = number * 2 if mark == c"%" else number
-    while items > 0:
-        if not reply_at(data, size, at, depth + 1):
-            return False
-        items -= 1
-    return True
-
-
-cdef struct Pair:
-    Store* leader
-    Store* follower
-    uint64_t index
-
-
-cdef const char* commit(Pair* pair) noexcept nogil:
-    cdef bint failed
-    cdef Blob* entry = store_entry(pair.leader, &failed)
-    cdef const char* violation = NULL
-    if failed:
-        violation = b"memory ran out in a small entry"
-    if entry == NULL:
-        return violation
-    pair.index += 1
-    if not store_logged(pair.leader, pair.index) or store_apply(
-            pair.leader, pair.index, 1, entry.bytes(), entry.size) != APPLIED:
-        violation = b"a leader cannot publish what it evaluated"
-    elif store_apply(pair.follower, pair.index, 1, entry.bytes(), entry.size) != APPLIED:
-        violation = b"a follower cannot apply what was evaluated"
-    elif store_digest(pair.leader) != store_digest(pair.follower):
-        violation = b"applying does not come to what evaluating did"
-    blob_release(entry)
-    versions_tidy(pair.leader.versions, 100000)
-    versions_tidy(pair.follower.versions, 100000)
-    return violation
-
-
-cdef const char* carry_out(
-        Pair* pair, const Key* arguments, uint32_t count, int64_t now_ms, int32_t protocol, Vec[char]* out) noexcept nogil:
-    cdef const Root* root
-    cdef int32_t slot
-    cdef bint done = False
-    cdef Call c
-    memset(&c, 0, sizeof(c))
-    c.command = check_request(arguments, count, out)
-    if c.command == NULL:
-        return NULL
-    if c.command.run == NULL:
-        emit_array(out, 0)     # a session command, and there is no session here
-        return NULL
-    c.arguments = arguments
-    c.count = count
-    c.protocol = protocol
-    c.reply = out
-    if c.command.flags & FLAG_READ:
-        root = versions_pin(pair.leader.versions, &slot)
-        done = execute_read(&c, pair.leader.versions.base, root, now_ms)
-        versions_unpin(pair.leader.versions, slot)
-    if not done:
-        execute_atomic_write(&c, pair.leader, now_ms)
-        evict(pair.leader, now_ms)
-    if c.lost:
-        return b"memory ran out in a small reply"
-    return commit(pair)
-
-
-cdef const char* fuzz_redis(const char* data, size_t size, uint64_t* accepted) noexcept nogil:
-    cdef RespParser p
-    cdef RespLimits limits
-    cdef Vec[Key] arguments
-    cdef Vec[char] out
-    cdef Key argument
-    cdef Pair pair
-    cdef char* copy
-    cdef const char* violation = NULL
-    cdef size_t at = 0, i, end
-    cdef int64_t now_ms = 1000
-    cdef int32_t protocol
-    if size == 0:
-        return NULL
-    protocol = 3 if data[0] & 1 else 2
-    copy = exact_copy(data + 1, size - 1)
-    size -= 1
-    pair.leader = store_new(0)
-    pair.follower = store_new(0)
-    pair.index = 0
-    memset(&p, 0, sizeof(p))
-    memset(&arguments, 0, sizeof(arguments))
-    memset(&out, 0, sizeof(out))
-    set_limits(&limits, 0)
-    resp_next(&p)
-    if pair.leader != NULL:
-        pair.leader.started.is_hosted = True
-        store_lead(pair.leader, 1, 0)
-        pair.leader.head.kinds = EFFECT_KINDS - 1
-    while copy != NULL and pair.leader != NULL and pair.follower != NULL and violation == NULL:
-        if resp_parse(&p, copy + at, size - at, &limits, True) != RESP_REQUEST:
-            break
-        arguments.clear()
-        for i in range(p.arguments.size):
-            argument.bytes = copy + at + p.arguments.data[i].offset
-            argument.size = p.arguments.data[i].size
-            if not arguments.push(argument):
-                break
-        if arguments.size and arguments.size == p.arguments.size:
-            accepted[0] += 1
-            out.clear()
-            violation = carry_out(&pair, arguments.data, <uint32_t> arguments.size, now_ms, protocol, &out)
-            end = 0
-            if violation == NULL and (not reply_at(out.data, out.size, &end, 0) or end != out.size):
-                violation = b"the answer to a request is not one whole reply"
-        at += p.at
-        now_ms += 1
-        resp_next(&p)
-    resp_release(&p)
-    arguments.release()
-    out.release()
-    store_release(pair.leader)
-    store_release(pair.follower)
-    free(copy)
     return violation

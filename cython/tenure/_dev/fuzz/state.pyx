@@ -5,27 +5,43 @@
            same on two stores, one of which was loaded from the other's dump half way.
 `dump`     the bytes of a dump, with and without the digest that its contents have. It is refused, or what was loaded dumps to a
            dump that loads to the same state, however it is cut.
+
+Both have the abbreviations of `sizes.pxd`. At the end, the store leads and removes what has expired, and a follower must agree.
 """
 
-from libc.stdint cimport uint8_t, uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
 from libc.stdlib cimport free
-from libc.string cimport memcpy, memset
+from libc.string cimport memset
 
-from tenure._core.evaluation cimport Committed
+from tenure._core.blob cimport Blob, blob_release
+from tenure._core.evaluation cimport Committed, Evaluation
 from tenure._core.vec cimport Vec
 from tenure._dev.fuzz.kit cimport Cursor, exact_copy, left, next_random, take8, take16
+from tenure._dev.fuzz.sizes cimport MAX_EXPANDED_BYTES, expand
+from tenure._store.changes cimport (
+    EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_ELEMENT, EFFECT_KINDS, EFFECT_SPLICE, Change, take_change,
+)
+from tenure._store.codec cimport Reader, reader_of
 from tenure._store.dump cimport (
     DUMP_END, DUMP_MORE, DUMP_NO_MEMORY, Dump, Load, dump_free, dump_new, dump_read, load_adopt, load_end, load_feed, load_free,
     load_new,
 )
 from tenure._store.effects cimport effects_check, state_digest
+from tenure._store.machine cimport KeyValueMachine
+from tenure._store.node cimport KEYSPACES
 from tenure._store.store cimport (
-    APPLIED, APPLY_FULL, ApplyCode, Store, store_apply, store_apply_together, store_digest, store_new, store_release,
+    APPLIED, APPLY_FULL, ApplyCode, Store, store_apply, store_apply_together, store_digest, store_entry, store_lead,
+    store_logged, store_new, store_release,
 )
 from tenure._store.versions cimport versions_tidy
 
 cdef enum:
     DIGEST_BYTES = 8            # at the end of a dump
+    DAY_MS = 86400000
+
+cdef KeyValueMachine any_machine = KeyValueMachine()
+cdef const Evaluation* evaluation = any_machine.machine.evaluation      # its functions serve every store
+any_machine = None
 
 
 cdef const char* dump_all(Store* store, size_t goal, Vec[char]* out) noexcept nogil:
@@ -53,7 +69,7 @@ cdef int load_all(Store* target, const char* data, size_t size, uint32_t pieces,
     if loaded[0] == NULL:
         return DUMP_NO_MEMORY
     while at < size and code == DUMP_MORE:
-        piece = size - at if pieces == 0 else min(size - at, <size_t> (1 + next_random(&pieces) % 40))
+        piece = size - at if pieces == 0 else min(size - at, <size_t> (1 + next_random(&pieces) % (40 + size // 64)))
         copy = exact_copy(data + at, piece)
         if copy == NULL:
             return DUMP_NO_MEMORY
@@ -77,6 +93,69 @@ cdef const char* through_a_dump(Store* store, Store* into) noexcept nogil:
     load_free(load)
     out.release()
     return violation
+
+
+cdef const char* commit(Pair* pair) noexcept nogil:
+    cdef bint failed
+    cdef Blob* entry = store_entry(pair.leader, &failed)
+    cdef const char* violation = NULL
+    if failed:
+        violation = b"memory ran out in a small entry"
+    if entry == NULL:
+        return violation
+    pair.index += 1
+    if not store_logged(pair.leader, pair.index) or store_apply(
+            pair.leader, pair.index, 1, entry.bytes(), entry.size) != APPLIED:
+        violation = b"a leader cannot publish what it evaluated"
+    elif store_apply(pair.follower, pair.index, 1, entry.bytes(), entry.size) != APPLIED:
+        violation = b"a follower cannot apply what was evaluated"
+    elif store_digest(pair.leader) != store_digest(pair.follower):
+        violation = b"applying does not come to what evaluating did"
+    blob_release(entry)
+    versions_tidy(pair.leader.versions, 100000)
+    versions_tidy(pair.follower.versions, 100000)
+    return violation
+
+
+cdef const char* collect(Pair* pair, int64_t now_ms) noexcept nogil:
+    evaluation.collect(pair.leader, now_ms)
+    return commit(pair)
+
+
+cdef const char* expire_later(Store* leader, Store* follower) noexcept nogil:
+    """Of two equal stores, one becomes the leader a day later."""
+    cdef Pair pair = Pair(leader, follower, leader.versions.head.index)
+    if max(max(leader.versions.head.time_ms, leader.versions.head.version), pair.index) >> 62:
+        return NULL             # no group counts that far
+    store_lead(leader, 1, pair.index)
+    leader.head.kinds = EFFECT_KINDS - 1
+    return collect(&pair, leader.versions.head.time_ms + DAY_MS)
+
+
+cdef uint64_t state_bytes(const Store* store) noexcept nogil:
+    cdef uint64_t total = 0
+    cdef uint32_t i
+    for i in range(<uint32_t> KEYSPACES):
+        total += store.versions.head.databases[i].bytes
+    return total
+
+
+# ---- entries
+
+cdef uint64_t cost_of(const Store* store, const Vec[char]* entry) noexcept nogil:
+    """About how many bytes applying the entry may copy."""
+    cdef Reader r = reader_of(entry.data + 1, entry.size - 1)
+    cdef uint64_t largest = state_bytes(store) + entry.size, cost = entry.size
+    cdef Change c
+    c.kind = EFFECT_ATOMIC_WRITE
+    while r.at < r.end and not r.bad:
+        take_change(&r, &c)
+        if not r.bad and (c.kind == EFFECT_SPLICE or c.kind == EFFECT_COPY):
+            largest = max(largest, c.number if c.kind == EFFECT_SPLICE else 0)
+            cost += largest
+        elif not r.bad and c.kind == EFFECT_ELEMENT:
+            cost += c.key.size          # an EFFECT_MORE does not repeat it
+    return cost
 
 
 cdef ApplyCode apply_as_backlog(Store* store, uint64_t index, const char* data, uint32_t size) noexcept nogil:
@@ -127,23 +206,34 @@ cdef const char* fuzz_entry(const char* data, size_t size, uint64_t* accepted) n
     cdef Store* other = store_new(0)
     cdef const char* violation = NULL
     cdef uint8_t until_dump
-    cdef uint64_t index = 0
+    cdef uint64_t index = 0, spent = 0
     cdef uint32_t length
+    cdef Vec[char] entry
+    memset(&entry, 0, sizeof(entry))
     cursor.at = data
     cursor.end = data + size
     until_dump = take8(&cursor)
     while one != NULL and other != NULL and violation == NULL and left(&cursor) >= 2:
         length = take16(&cursor)
         length = <uint32_t> min(<size_t> length, left(&cursor))
+        entry.clear()
+        if not expand(&entry, cursor.at, length):
+            break
+        spent += cost_of(one, &entry) if entry.size else 0
+        if spent > MAX_EXPANDED_BYTES:
+            break
         if until_dump == 0:
             violation = through_a_dump(one, other)
         until_dump -= 1
         index += 1
         if violation == NULL:
-            violation = apply_both(one, other, index, cursor.at, length, accepted)
+            violation = apply_both(one, other, index, entry.data, <uint32_t> entry.size, accepted)
         cursor.at += length
     if one != NULL and other != NULL and violation == NULL:
         violation = through_a_dump(one, other)
+        if violation == NULL:
+            violation = expire_later(one, other)
+    entry.release()
     store_release(one)
     store_release(other)
     if violation == REFUSED:
@@ -152,6 +242,17 @@ cdef const char* fuzz_entry(const char* data, size_t size, uint64_t* accepted) n
 
 
 # ---- dumps
+
+cdef const char* check_loaded(Store* loaded) noexcept nogil:
+    cdef Store* other = store_new(0)
+    if other == NULL:
+        return NULL
+    cdef const char* violation = through_a_dump(loaded, other)
+    if violation == NULL:
+        violation = expire_later(loaded, other)
+    store_release(other)
+    return violation
+
 
 cdef const char* judge_dump(Store* target, const char* data, size_t size, uint64_t* digest, uint64_t* accepted) noexcept nogil:
     """`digest`: that of what was loaded, whatever the dump says of it."""
@@ -172,7 +273,7 @@ cdef const char* judge_dump(Store* target, const char* data, size_t size, uint64
         if not load_adopt(whole, target.versions):
             violation = b"memory ran out for a small state"
         else:
-            violation = through_a_dump(target, target)
+            violation = check_loaded(target)
     load_free(whole)
     load_free(cut)
     return violation
@@ -180,14 +281,16 @@ cdef const char* judge_dump(Store* target, const char* data, size_t size, uint64
 
 cdef const char* fuzz_dump(const char* data, size_t size, uint64_t* accepted) noexcept nogil:
     cdef Store* target = store_new(0)
-    cdef char* copy = exact_copy(data, size)
-    cdef uint64_t digest = 0
+    cdef Vec[char] dump
+    cdef uint64_t digest = 0, before = accepted[0]
     cdef const char* violation = NULL
-    if target != NULL and copy != NULL:
-        violation = judge_dump(target, copy, size, &digest, accepted)
-        if violation == NULL and size > DIGEST_BYTES:
-            memcpy(copy + size - DIGEST_BYTES, &digest, DIGEST_BYTES)
-            violation = judge_dump(target, copy, size, &digest, accepted)
-    free(copy)
+    memset(&dump, 0, sizeof(dump))
+    if target != NULL and expand(&dump, data, size):
+        violation = judge_dump(target, dump.data, dump.size, &digest, accepted)
+        if violation == NULL and accepted[0] == before and dump.size > DIGEST_BYTES:
+            dump.size -= DIGEST_BYTES
+            dump.put(&digest, DIGEST_BYTES)
+            violation = judge_dump(target, dump.data, dump.size, &digest, accepted)
+    dump.release()
     store_release(target)
     return violation

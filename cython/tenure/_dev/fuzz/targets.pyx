@@ -8,12 +8,14 @@ watched, which is in the fuzzing build.
 from libc.stdint cimport UINT32_MAX, uint64_t, uintptr_t
 
 
+from tenure._dev.fuzz.commands cimport fuzz_redis, vary_header
 from tenure._dev.fuzz.core cimport fuzz_core
 from tenure._dev.fuzz.kit cimport Resealer, Target
 from tenure._dev.fuzz.log cimport fuzz_history, fuzz_log, reseal_log
 from tenure._dev.fuzz.peer cimport fuzz_frame, fuzz_handshake, fuzz_message, reseal_frames
-from tenure._dev.fuzz.requests cimport fuzz_redis, fuzz_resp
+from tenure._dev.fuzz.requests cimport fuzz_resp
 from tenure._dev.fuzz.roster cimport fuzz_roster
+from tenure._dev.fuzz.sizes cimport stretch_string
 from tenure._dev.fuzz.snapshot cimport fuzz_snapshot, reseal_snapshot
 from tenure._dev.fuzz.state cimport fuzz_entry, fuzz_dump
 
@@ -65,12 +67,12 @@ describe(1, b"frame", fuzz_frame, reseal_frames, 4, 8 * KIBIBYTE, 4096)
 describe(2, b"message", fuzz_message, NULL, 4, 4 * KIBIBYTE, 4096)
 describe(3, b"handshake", fuzz_handshake, NULL, 1, KIBIBYTE, 128)
 describe(4, b"resp", fuzz_resp, NULL, 64, 8 * KIBIBYTE, 4096)
-describe(5, b"redis", fuzz_redis, NULL, 64, 8 * MEBIBYTE, 4096)
+describe(5, b"redis", fuzz_redis, vary_header, 0, 1024 * MEBIBYTE, 4096)      # a reply may have 256 MiB, and its buffer doubles
 describe(6, b"log", fuzz_log, reseal_log, 16, 8 * MEBIBYTE, 16384)
 describe(7, b"history", fuzz_history, NULL, 2048, 16 * MEBIBYTE, 512)
 describe(8, b"snapshot", fuzz_snapshot, reseal_snapshot, 32, 4 * MEBIBYTE, 8192)
-describe(9, b"entry", fuzz_entry, NULL, 128, 8 * MEBIBYTE, 4096)
-describe(10, b"dump", fuzz_dump, NULL, 128, 8 * MEBIBYTE, 4096)
+describe(9, b"entry", fuzz_entry, stretch_string, 0, 96 * MEBIBYTE, 4096)
+describe(10, b"dump", fuzz_dump, stretch_string, 0, 96 * MEBIBYTE, 4096)
 describe(11, b"core", fuzz_core, NULL, 2 * KIBIBYTE, 64 * KIBIBYTE, 1024)
 describe(12, b"roster", fuzz_roster, NULL, 64, 16 * KIBIBYTE, 4096)
 

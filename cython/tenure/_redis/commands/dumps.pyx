@@ -269,7 +269,11 @@ cdef bint read_list_nodes(Reading* r, Restoring* t) noexcept nogil:
 
 
 cdef bint read_value(Reading* r, Restoring* t) noexcept nogil:
-    cdef Value kind = <Value>read_little(r, 1)
+    cdef uint64_t first_byte = read_little(r, 1)
+    if first_byte > VALUE_STREAM_5:     # a `Value` cannot hold every byte
+        r.bad = True
+        return True
+    cdef Value kind = <Value>first_byte
     cdef Stream s
     cdef Key value
     if kind == VALUE_STRING:
