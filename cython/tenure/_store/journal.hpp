@@ -16,7 +16,9 @@ struct Journal {
     std::atomic<uint32_t> holders{1};
     alignas(64) std::atomic<uint64_t> oldest;   // position of the oldest record, in words since the beginning
     std::atomic<uint64_t> newest;
-    std::atomic<uint64_t> version;              // of the state to which the records up to `newest` lead
+    std::atomic<uint64_t> recorded;             // the version to which the records up to `newest` lead
+    std::atomic<uint64_t> version;              // the announced one; no write from `recorded` up to it concerns a watcher
+    bool filters;                               // the writer's own: other databases than 0 have been in use
     std::atomic<uint32_t> readers;              // readers that want to be woken
     Wakeup wakeup;
     uintptr_t distance;                         // from this struct to the ring: no pointer, since other processes may map both

@@ -5,6 +5,10 @@
 The applying thread writes and never waits. Readers copy a record and then check that it was not overwritten. Versions are
 the same on all members, so a reader can continue on another member or after a restart, if the ring reaches back far
 enough.
+
+Only strings of database 0 can be watched. Once another database is in use, atomic writes that change no such string are left
+out, so that a cache does not overwrite the watchers' history. One empty summary stands for any number of them. It is added
+before the next record, so each record still begins at the version at which the one before it ends.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -23,7 +27,9 @@ cdef extern from "tenure/_store/journal.hpp" namespace "tenure" nogil:
         atomic[uint32_t] holders
         atomic[uint64_t] oldest
         atomic[uint64_t] newest
+        atomic[uint64_t] recorded
         atomic[uint64_t] version
+        bint filters
         atomic[uint32_t] readers
         Wakeup wakeup
         atomic[uint64_t]* landmarks

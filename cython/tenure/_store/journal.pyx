@@ -1,5 +1,6 @@
 """Implements the journal's ring: one writer appends applied entries, and readers copy them without locks."""
 
+from libc.stdint cimport uint8_t
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy
 from libcpp.atomic cimport (
@@ -7,7 +8,7 @@ from libcpp.atomic cimport (
 )
 
 from tenure._core.wakeup cimport wakeup_notify
-from tenure._store.journal_summary cimport SUMMARY_BYTES, atomic_write_bytes, summarise
+from tenure._store.journal_summary cimport SUMMARY, SUMMARY_BYTES, atomic_write_bytes, summarise
 
 
 cdef extern from "tenure/_store/journal.hpp" namespace "tenure" nogil:
@@ -21,6 +22,7 @@ cdef extern from "tenure/_store/journal.hpp" namespace "tenure" nogil:
 
 cdef enum:
     HEAD_WORDS = 3
+    EFFECTS = 1                             # the first byte of a record that is no SUMMARY
     LARGEST_WORDS = JOURNAL_WORDS // 2      # of a record
 
 
@@ -28,6 +30,7 @@ cdef Journal* journal_new(uint64_t version, void* memory) noexcept nogil:
     cdef Journal* j = journal_make(JOURNAL_WORDS) if memory == NULL else journal_make_at(memory, JOURNAL_WORDS)
     if j != NULL:
         j.version.store(version, memory_order_relaxed)  # relaxed: no other thread has it yet
+        j.recorded.store(version, memory_order_relaxed)
     if memory != NULL:
         journal_retain(j)                               # never released: the memory is the caller's
     return j
@@ -58,12 +61,42 @@ cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil:
     cdef uint64_t newest = j.newest.load(memory_order_relaxed) + 1
     journal_give_up_until(j, newest)
     j.newest.store(newest, memory_order_release)        # release: the new `oldest`
+    j.recorded.store(version, memory_order_release)     # release: see `add_record`
     journal_announce(j, version)
 
 
 cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
+    if j.filters:
+        add_watched(j, before, behind, entry, size)
+    else:
+        add_writes(j, before, behind, entry, size)
+
+
+cdef void add_watched(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
+    """Add each run of atomic writes that concern watchers. The byte before a run stands in for the format."""
+    cdef uint64_t version = before, run = 1, at = 1, effects_size
+    cdef bint is_watched
+    while at < size:
+        effects_size = atomic_write_bytes(entry + at, entry + size, &is_watched)
+        if effects_size == 0:
+            journal_restart(j, behind)
+            return
+        if not is_watched:
+            if run < at:
+                add_writes(j, before, version, entry + run - 1, 1 + at - run)
+            before, run = version + 1, at + effects_size
+        version += 1
+        at += effects_size
+    if run < size:
+        add_writes(j, before, behind, entry + run - 1, 1 + size - run)
+
+
+cdef inline void add_writes(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
+    cdef uint64_t recorded = j.recorded.load(memory_order_relaxed)      # relaxed: our own word
+    if j.filters and recorded < before:
+        add_record(j, recorded, before, SUMMARY, b"\0\0", 2)
     if words_of(size) <= LARGEST_WORDS:
-        add_record(j, before, behind, entry, size)
+        add_record(j, before, behind, EFFECTS, entry, size)
     elif not add_in_parts(j, before, behind, entry, size):
         journal_restart(j, behind)
 
@@ -73,25 +106,28 @@ cdef bint add_in_parts(Journal* j, uint64_t version, uint64_t behind, const char
     cdef char* part = <char*>malloc(8 * LARGEST_WORDS + SUMMARY_BYTES)
     cdef const char* at = entry + 1
     cdef uint64_t room = LARGEST_WORDS, part_size, effects_size
+    cdef bint is_watched
     while part != NULL and at < entry + size and version < behind:
-        effects_size = atomic_write_bytes(at, entry + size)
+        effects_size = atomic_write_bytes(at, entry + size, &is_watched)
         if effects_size and words_of(1 + effects_size) <= room:
             part_size = 1 + effects_size
-            part[0] = entry[0]
+            part[0] = EFFECTS
             memcpy(part + 1, at, effects_size)
             room -= words_of(part_size)
         else:
             part_size = summarise(at, effects_size, part) if effects_size else 0
         if part_size == 0:
             break
-        add_record(j, version, version + 1, part, part_size)
+        add_record(j, version, version + 1, <uint8_t>part[0], part, part_size)
         version += 1
         at += effects_size
     free(part)
     return version == behind
 
 
-cdef void add_record(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
+cdef void add_record(
+        Journal* j, uint64_t before, uint64_t behind, uint8_t kind, const char* entry, uint64_t size) noexcept nogil:
+    """`kind` replaces the first byte of `entry`."""
     cdef uint64_t at = j.newest.load(memory_order_relaxed), oldest = j.oldest.load(memory_order_relaxed)    # relaxed: our own
     cdef uint64_t end = at + words_of(size), i, word
     if end - oldest > JOURNAL_WORDS:
@@ -112,7 +148,9 @@ cdef void add_record(Journal* j, uint64_t before, uint64_t behind, const char* e
         for i in range(size % 8):       # little-endian; loading what a short memcpy has just stored would stall
             word |= <uint64_t><unsigned char>entry[size // 8 * 8 + i] << (8 * i)
         journal_set_word(j, at + size // 8, word)
+    journal_set_word(j, at, journal_word(j, at) >> 8 << 8 | kind)
     j.newest.store(end, memory_order_release)           # release: the words before it
+    j.recorded.store(behind, memory_order_release)      # release: a reader that sees it sees the ring that leads to it
 
 
 cdef JournalCode journal_read(const Journal* j, uint64_t at, bint head, Record* into) noexcept nogil:

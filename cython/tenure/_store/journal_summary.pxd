@@ -14,8 +14,9 @@ cdef enum:
     SUMMARY_BYTES = 1 << 18
 
 # The size of the effects of the atomic write that begins at `at`. 0: they are damaged.
-cdef uint64_t atomic_write_bytes(const char* at, const char* end) noexcept nogil
-# Writes at most SUMMARY_BYTES, and returns how many. 0: the effects replace a whole database.
+# `is_watched`: whether they may change a string of database 0.
+cdef uint64_t atomic_write_bytes(const char* at, const char* end, bint* is_watched) noexcept nogil
+# Writes at most SUMMARY_BYTES, and returns how many. 0: the effects replace all of database 0.
 cdef uint64_t summarise(const char* effects, uint64_t size, char* into) noexcept nogil
 # Whether a key with first <= key < end may have changed. An `end` with null bytes is no bound.
 cdef bint summary_touches(const char* summary, uint64_t size, Key first, Key end) noexcept nogil

@@ -4,11 +4,10 @@ from libc.stdint cimport uint8_t, uint32_t
 from libc.string cimport memcpy, memset
 
 from tenure._store.changes cimport (
-    EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DROP, EFFECT_END, EFFECT_FLUSH, EFFECT_MOVE, EFFECT_SPLICE, EFFECT_STRING,
-    EFFECT_SWAP, Change, take_change,
+    ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DROP, EFFECT_END, EFFECT_FLUSH, EFFECT_MOVE, EFFECT_SPLICE,
+    EFFECT_STRING, EFFECT_SWAP, Change, take_change,
 )
 from tenure._store.codec cimport Reader, take_bytes
-from tenure._store.node cimport OWN_DATABASE
 from tenure._store.tree cimport key_compare
 
 cdef enum:
@@ -29,7 +28,7 @@ cdef void add(Writer* w, uint32_t database, Key key) noexcept nogil:
     key.size = min(key.size, w.length)
     for i in range(key.size):
         slot = <uint8_t>(slot * 31 + <uint8_t>key.bytes[i])
-    if database == OWN_DATABASE or (w.recent[slot].bytes != NULL and key_compare(w.recent[slot], key) == 0):
+    if database != 0 or (w.recent[slot].bytes != NULL and key_compare(w.recent[slot], key) == 0):
         return
     w.recent[slot] = key
     w.full = w.full or w.size + 1 + key.size > SUMMARY_BYTES
@@ -39,6 +38,14 @@ cdef void add(Writer* w, uint32_t database, Key key) noexcept nogil:
         w.size += 1 + key.size
 
 
+cdef inline bint concerns_watchers(const Change* c) noexcept nogil:
+    if c.kind in (EFFECT_STRING, EFFECT_DROP, EFFECT_SPLICE, EFFECT_END):
+        return c.database == 0
+    if c.kind in (EFFECT_MOVE, EFFECT_COPY, EFFECT_SWAP):
+        return c.database == 0 or c.other == 0
+    return c.kind == EFFECT_FLUSH and (c.number == 0 or c.number == ALL_DATABASES)
+
+
 cdef bint add_all(Writer* w, Reader r) noexcept nogil:
     """False: no list of keys describes the effects."""
     cdef Change c
@@ -46,7 +53,7 @@ cdef bint add_all(Writer* w, Reader r) noexcept nogil:
     c.kind = EFFECT_ATOMIC_WRITE
     while r.at < r.end and not w.full:
         take_change(&r, &c)
-        if r.bad or c.kind == EFFECT_FLUSH or c.kind == EFFECT_SWAP:
+        if r.bad or (c.kind in (EFFECT_FLUSH, EFFECT_SWAP) and concerns_watchers(&c)):
             return False
         if c.kind == EFFECT_MOVE or c.kind == EFFECT_COPY:
             add(w, c.other, c.second)
@@ -55,17 +62,19 @@ cdef bint add_all(Writer* w, Reader r) noexcept nogil:
     return True
 
 
-cdef uint64_t atomic_write_bytes(const char* at, const char* end) noexcept nogil:
+cdef uint64_t atomic_write_bytes(const char* at, const char* end, bint* is_watched) noexcept nogil:
     cdef Reader r = Reader(at, end, False)
     cdef const char* last = at
     cdef Change c
     memset(&c, 0, sizeof(c))
+    is_watched[0] = False
     while r.at < r.end:
         take_change(&r, &c)
         if r.bad:
             return 0
         if c.kind == EFFECT_ATOMIC_WRITE and last != at:
             break
+        is_watched[0] |= concerns_watchers(&c)
         last = r.at
     return <uint64_t>(last - at)
 

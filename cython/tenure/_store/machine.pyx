@@ -88,6 +88,17 @@ cdef Journal* journal_of(const Store* s) noexcept nogil:
     return NULL
 
 
+cdef inline Journal* journal_for_adding(const Store* s) noexcept nogil:
+    """Filtering decodes each entry again, which a store with only database 0 is spared."""
+    cdef Journal* journal = journal_of(s)
+    cdef uint32_t database, trees = 0
+    if not journal.filters:
+        for database in range(1, <uint32_t>OWN_DATABASE):
+            trees |= s.versions.head.databases[database].keys
+        journal.filters = trees != 0
+    return journal
+
+
 cdef bint machine_apply(
         void* self, uint64_t index, uint64_t term, const char* command, uint32_t size, Blob** result) noexcept nogil:
     cdef Store* s = <Store*>self
@@ -95,18 +106,18 @@ cdef bint machine_apply(
     if store_apply(s, index, term, command, size) != APPLIED:
         return False
     if s.versions.committed != before:
-        journal_add(journal_of(s), before, s.versions.committed, command, size)
+        journal_add(journal_for_adding(s), before, s.versions.committed, command, size)
         journal_announce(journal_of(s), s.versions.committed)
     return True
 
 
 cdef size_t machine_apply_together(void* self, const Committed* entries, size_t count, int64_t deadline_ns) noexcept nogil:
     cdef Store* s = <Store*>self
-    cdef Journal* journal = journal_of(s)
     cdef uint64_t versions[MAX_TOGETHER + 1]
     cdef size_t i
     versions[0] = s.versions.committed
     count = store_apply_together(s, entries, count, deadline_ns, versions + 1)
+    cdef Journal* journal = journal_for_adding(s)
     for i in range(count):      # only now: a watcher that has heard of a change must be able to read it
         journal_add(journal, versions[i], versions[i + 1], entries[i].bytes, entries[i].size)
     if count:

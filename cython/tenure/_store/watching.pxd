@@ -19,7 +19,6 @@ cdef struct KeyChange:
 cdef struct Watch:
     # Begins zeroed, except for the fields up to `number`.
     const Journal* journal
-    uint32_t database
     Key first
     Key end                     # with null bytes: there is none
     uint64_t version            # of the last atomic write that was seen, in part or as a whole

@@ -40,7 +40,7 @@ cdef bint find_place(Watch* w) noexcept nogil:
     cdef uint64_t before
     while not w.placed:
         w.at = journal_skip(j, j.oldest.load(memory_order_acquire), w.version)  # acquire: it is there, or seen to be gone
-        before = j.version.load(memory_order_acquire)       # acquire: the records that lead to it
+        before = j.recorded.load(memory_order_acquire)      # acquire: the records that lead to it
         code = journal_read(j, w.at, True, &w.record)
         if code == JOURNAL_READ:
             before = w.record.before
@@ -59,7 +59,7 @@ cdef inline bint is_new(const Watch* w, const KeyChange* one) noexcept nogil:
 
 cdef bint note(Watch* w, KeyChange* one, uint32_t kind, uint32_t database, Key key) noexcept nogil:
     """False without memory."""
-    if not is_new(w, one) or database != w.database or key_compare(key, w.first) < 0:
+    if not is_new(w, one) or database != 0 or key_compare(key, w.first) < 0:
         return True
     if w.end.bytes != NULL and key_compare(key, w.end) >= 0:
         return True
@@ -68,10 +68,10 @@ cdef bint note(Watch* w, KeyChange* one, uint32_t kind, uint32_t database, Key k
     return w.found.push(one[0])
 
 
-cdef inline bint replaces_database(const Change* c, uint32_t database) noexcept nogil:
+cdef inline bint replaces_database(const Change* c) noexcept nogil:
     if c.kind == EFFECT_FLUSH:
-        return c.number == database or c.number == ALL_DATABASES
-    return c.kind == EFFECT_SWAP and (c.database == database or c.other == database)
+        return c.number == 0 or c.number == ALL_DATABASES
+    return c.kind == EFFECT_SWAP and (c.database == 0 or c.other == 0)
 
 
 cdef JournalCode pass_summary(Watch* w) noexcept nogil:
@@ -97,7 +97,7 @@ cdef JournalCode take_record(Watch* w) noexcept nogil:
         take_change(&r, &c)
         one.number += 1
         one.value = c.value
-        if r.bad or (is_new(w, &one) and replaces_database(&c, w.database)):
+        if r.bad or (is_new(w, &one) and replaces_database(&c)):
             return JOURNAL_GONE
         if c.kind == EFFECT_ATOMIC_WRITE:
             one.version += 1
@@ -121,16 +121,21 @@ cdef JournalCode take_record(Watch* w) noexcept nogil:
 
 cdef JournalCode watch_next(Watch* w) noexcept nogil:
     cdef JournalCode code = JOURNAL_GONE
-    cdef uint64_t reached = 0
+    cdef uint64_t reached = 0, recorded = 0
     w.found.clear()
     while code == JOURNAL_GONE:         # no loss if the member is still catching up with the watcher's cursor
         if not find_place(w):
             return JOURNAL_GONE
         reached = w.journal.version.load(memory_order_acquire)      # acquire: the records that lead to it
+        recorded = w.journal.recorded.load(memory_order_acquire)
         code = journal_read(w.journal, w.at, False, &w.record)
         w.placed = code != JOURNAL_GONE
-    if code == JOURNAL_END and reached > w.version:     # the journal was being restarted when the position was found
-        return JOURNAL_GONE
+    if code == JOURNAL_END and reached > w.version:
+        if not follows(w, recorded):    # the journal was being restarted when the position was found
+            return JOURNAL_GONE
+        w.version = reached             # the writes since the last record were left out
+        w.number = WHOLE
+        return JOURNAL_READ
     if code != JOURNAL_READ:
         return code
     if not follows(w, w.record.before):
@@ -149,7 +154,7 @@ class Forgotten(Exception):
 
 @cython.final
 cdef class Watcher:
-    """Watches first <= key < end (None: no upper bound) in one database, after a cursor. One thread at a time.
+    """Watches first <= key < end (None: no upper bound) in database 0, after a cursor. One thread at a time.
 
     With `prefixes`, it reports only keys that begin with one of them. The cost of a change grows with the number of their
     lengths, not with their number.
@@ -161,14 +166,13 @@ cdef class Watcher:
     cdef Watch watch
 
     def __cinit__(self, machine, uint64_t version, uint64_t number=WHOLE, *,
-                  bytes first=b"", bytes end=None, uint32_t database=0, frozenset prefixes=None):
+                  bytes first=b"", bytes end=None, frozenset prefixes=None):
         self.prefixes = prefixes
         self.lengths = tuple(sorted({len(prefix) for prefix in prefixes or ()}))
         self.view = view_of(machine)
-        view_check(self.view, database)
+        view_check(self.view, 0)
         self.bounds = (first, end)
         self.watch.journal = self.view.journal
-        self.watch.database = database
         self.watch.version = version
         self.watch.number = number
         key_of(first, &self.watch.first)
@@ -193,7 +197,7 @@ cdef class Watcher:
         elif one.kind == EFFECT_STRING:
             value = PyBytes_FromStringAndSize(one.value.bytes, one.value.size)
         else:
-            value = view_get_unchanged(self.view, self.watch.database, one.key, one.version)
+            value = view_get_unchanged(self.view, 0, one.key, one.version)
             if value is None:
                 return 0
         found.append((one.version, one.number, PyBytes_FromStringAndSize(one.key.bytes, one.key.size), value))
@@ -214,7 +218,7 @@ cdef class Watcher:
         cdef list found = []
         if self.view is None:
             return found
-        view_check(self.view, self.watch.database)
+        view_check(self.view, 0)
         while <size_t>len(found) < most:
             code = watch_next(&self.watch)
             if code == JOURNAL_END or (code == JOURNAL_GONE and found):

@@ -15,7 +15,6 @@ class Watcher:
         *,
         first: bytes = b"",
         end: bytes | None = None,
-        database: int = 0,
         prefixes: frozenset[bytes] | None = None,
     ) -> None: ...
     @property

@@ -220,3 +220,43 @@ def test_a_small_write_is_not_lost_for_sharing_its_entry_with_a_large_one(group)
     assert group.host.log()
     group.host.commit()
     assert [(one[0], one[2]) for one in watcher.take()] == [(1, b"m/first"), (3, b"m/last")]
+
+
+@pytest.mark.parametrize(("size", "count"), [(0, 150_000), (100_000, 60), (3 << 20, 3)])
+def test_writes_to_another_database_use_up_no_history(group, size, count):
+    group.write(b"SET", b"k", b"first")
+    current, page = Watcher(group.machine, 1), encode((b"SET", b"k", bytes(size)), 1)
+    for _ in range(count):
+        group.host.propose(page, FIRST_MS)
+    assert (seen(current), current.place[0]) == ([], group.machine.version)
+    group.write(b"SET", b"k", b"second")
+    assert seen(Watcher(group.machine, 0)) == [(b"k", b"first"), (b"k", b"second")]
+    assert seen(current) == seen(Watcher(group.machine, 2)) == [(b"k", b"second")]
+
+
+def test_changes_keep_their_cursors_among_the_writes_of_a_cache(group):
+    rng, expected, live, found = random.Random(5), [], Watcher(group.machine, 0), []
+    for version in range(1, 600):
+        database = rng.randrange(2)
+        value = b"\x80" * (50_000 if database else 1)  # the byte that marks a summary
+        group.host.evaluate(encode((b"SET", b"k", value), database), FIRST_MS)
+        expected += [] if database else [version]
+        if rng.random() < 0.2 or version == 599:
+            assert group.host.log()
+            group.host.commit()
+            found += live.take()
+    assert [one[0] for one in found] == expected
+    for version in range(600):
+        assert Watcher(group.machine, version).take() == [one for one in found if one[0] > version]
+
+
+def test_a_command_in_another_database_is_seen_if_it_changes_database_0(group):
+    watcher = Watcher(group.machine, 0)
+    for line in (b"MSET a 1 b 2", b"MOVE a 0", b"COPY b b DB 0", b"SWAPDB 1 2", b"SET c 3", b"FLUSHDB"):
+        group.host.propose(encode(line.split(), 1), FIRST_MS)
+    assert seen(watcher) == [(b"a", b"1"), (b"b", b"2")]
+    for line in (b"SWAPDB 2 0", b"FLUSHALL"):
+        watcher = Watcher(group.machine, group.machine.version)
+        group.host.propose(encode(line.split(), 1), FIRST_MS)
+        with pytest.raises(Forgotten):
+            watcher.take()

@@ -44,6 +44,7 @@ from tenure._store.machine cimport (
     LANGUAGE_LOCK, LANGUAGE_DEDUPLICATED, LANGUAGE_REDIS, LANGUAGE_TRANSACTION, evaluate_in, journal_of,
 )
 from tenure._store.node cimport BY_KEY, OWN_DATABASE, Item, Key, Root, item_key
+from tenure._store.read_log cimport note_read
 from tenure._store.space cimport space_at
 from tenure._store.store cimport store_confirm_expiries
 from tenure._store.transaction cimport count_unchanged
@@ -141,6 +142,8 @@ cdef void read(Call* c) noexcept nogil:
             else:
                 reply_nil(c)
             shown += 1
+            if c.reads != NULL and most == 1 and end.size == key.size + 1:      # a lookup, unlike a listing, is a use
+                note_read(c.reads, c.database, key)
         if backwards:
             cursor_back(&at)
         else:
@@ -265,7 +268,9 @@ cdef void changes(Call* c) noexcept nogil:
     if <uint64_t>version > c.root.version:      # this leader has every version that the group has ever shown
         reply_error(c, b"COMPACTED this place is beyond the store's version")
         return
-    w.database = c.database
+    if c.database != 0:
+        reply_error(c, b"ERR only database 0 can be watched: SELECT 0 first")
+        return
     w.version = <uint64_t>version
     w.number = <uint64_t>number
     w.first = c.arguments[3]
