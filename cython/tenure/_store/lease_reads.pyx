@@ -243,6 +243,16 @@ cdef class LeaseReads:
                 return UNDECIDED
         return view_get_many(view, 0, wanted, False)
 
+    def _view_now(self, list keys not None):
+        """A view that has the linearizable values of these keys, in every database: a grant's filter knows only names."""
+        cdef Key name
+        cdef Cover cover = Cover(-1, 0)
+        cdef View view = self.fenced_view(None, &cover)
+        for key in keys:
+            if not may_read(view, cover, key, &name):
+                return UNDECIDED
+        return UNDECIDED if view is None else view
+
     def _read_handle(self):
         """The handle for `tenure_fence_from_object`. It always asks if every read takes the general path."""
         if self.fence is not None and self.fence.read_handle is not None:

@@ -79,7 +79,7 @@ class LeaseReads:
     def _get_now(self, *arguments: object) -> object:
         return UNDECIDED
 
-    _get_many_now = _left_ms_now = _get_now
+    _get_many_now = _left_ms_now = _view_now = _get_now
 
 
 class JsonReads:

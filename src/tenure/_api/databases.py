@@ -42,7 +42,7 @@ class Database:
         """Return a value, or None without one, or `UNDECIDED` instead of waiting."""
         if max_age_s and (state := self._recent(max_age_s)) is not None:
             return state.get(key, self._number)
-        view = self._backend.view(leased=True)
+        view = self._backend.view(leased=True) or self._covering([key])
         return UNDECIDED if view is None else view.get(key, False, self._number)
 
     def get(self, key: bytes, max_age_s: float | None) -> bytes | None:
@@ -73,9 +73,14 @@ class Database:
             return None
         return found[0]
 
+    def _covering(self, keys: list[bytes]) -> View | None:
+        """Return the replica under a lease, or under a grant if no write under way touches these keys."""
+        view = LeaseReads(*self._backend.lease_source)._view_now(keys)
+        return None if view is UNDECIDED else view
+
     def _read(self, look: Callable[[View, bool], Any], command: bytes, keys: list[bytes]) -> Any:
-        backend = self._backend
-        view = backend.fence(deadline := deadline_of(self._timeout_s))
+        backend, deadline = self._backend, deadline_of(self._timeout_s)
+        view = self._covering(keys) or backend.fence(deadline)
         if view is not None:
             if (found := look(view, False)) is not UNDECIDED:
                 return found

@@ -8,7 +8,7 @@ from tenure._core.fence import ClosableFence
 from tenure._core.read_source import ReadHandle
 from tenure._store.attached import Reader
 from tenure._store.held_state import Snapshot
-from tenure._store.reading import Answer
+from tenure._store.reading import Answer, View
 
 _T = TypeVar("_T")
 
@@ -46,6 +46,7 @@ class LeaseReads:
     def _get_many_now(
         self, keys: Iterable[bytes | str], timeout: float | timedelta | None, max_age: float | timedelta | None
     ) -> list[bytes | None] | Literal[Answer.UNDECIDED]: ...
+    def _view_now(self, keys: list[bytes]) -> View | Literal[Answer.UNDECIDED]: ...
     def _move_to(self, fence: ClosableFence, machine: object) -> None: ...
     def _read_handle(self) -> ReadHandle: ...
     def _hold_now(self, max_age: float | timedelta) -> tuple[Snapshot, float] | Literal[Answer.UNDECIDED]: ...

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from unittest import mock
+
 import pytest
 
+from tenure._api.databases import Database
 from tenure._core import clock
 from tenure._core.applied_index import AppliedIndex
 from tenure._core.fence import ClosableFence, Fence
@@ -26,10 +29,11 @@ class Holder(LeaseReads):
         self.fence = Fence(Lease(), self.applied, self.grant)
         machine = KeyValueMachine()
         self.host = HostByHand(machine)
-        super().__init__(ClosableFence(self.fence), machine)
+        self.lease_source = (ClosableFence(self.fence), machine)
+        super().__init__(*self.lease_source)
 
-    def receive(self, command, *, at_ms=0, examined=True):
-        self.host.evaluate(encode(command.encode().split()), at_ms)
+    def receive(self, command, *, at_ms=0, examined=True, database=0):
+        self.host.evaluate(encode(command.encode().split(), database), at_ms)
         self.host.receive(self.applied, examined=examined)
 
     def apply(self):
@@ -101,3 +105,18 @@ def test_h47_time_in_a_received_entry_puts_an_expiry_in_doubt(holder):
     assert holder.in_doubt() == set()
     holder.receive("SET other 1", at_ms=now_ms + 2_000_000)  # by this machine's clock, no time has passed
     assert holder.in_doubt() == {"a"}
+
+
+def test_a_cache_asks_the_leader_only_for_keys_that_are_being_written(holder):
+    holder.receive("MSET a 3 b 4", database=1)
+    holder.apply()
+    holder.receive("SET b 5", database=1)
+    backend = mock.Mock(lease_source=holder.lease_source, view=lambda leased: None)
+    backend.fence.side_effect = ConnectionError
+    cache = Database(backend, 1)
+    assert (cache.get_now(b"a", None), cache.get_many([b"a"], None), cache.ttl_ms(b"a")) == (b"3", [b"3"], -1)
+    assert cache.get_now(b"b", None) is UNDECIDED
+    with pytest.raises(ConnectionError):
+        cache.get_many([b"a", b"b"], None)
+    holder.grant.invalidate()
+    assert cache.get_now(b"a", None) is UNDECIDED
