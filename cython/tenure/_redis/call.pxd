@@ -109,7 +109,7 @@ cdef inline bint has_expired(Call* c, int64_t expiry_ms) noexcept nogil:
 
 # A live key, or null. Counts nothing. A hash may have expired fields: see commands/live_fields.pxd.
 cdef Item* peek_key(Call* c, Key key) noexcept nogil
-# The same. In a command that only reads it counts as a hit or a miss, and a miss has the event `keymiss`.
+# The same, as a use of the key. In a command that only reads it counts as a hit or a miss, and a miss has the event `keymiss`.
 cdef Item* find_key(Call* c, Key key) noexcept nogil
 # The same, for one type. `refused`: the key has another type, and the reply says so.
 cdef Item* find_typed(Call* c, Key key, Type type, bint* refused) noexcept nogil

@@ -16,8 +16,9 @@ from tenure._store.elements cimport (
 from tenure._store.expired_keys cimport is_expired
 from tenure._store.field_ends cimport has_only_expired_fields
 from tenure._store.keyspace_events cimport NOTIFY_MISS, event_flags_in, put_event
-from tenure._store.read_log cimport note_read
+from tenure._store.read_log cimport note_read, use_hash
 from tenure._store.store cimport store_key
+from tenure._store.uses cimport uses_look_up
 
 cdef extern from "<algorithm>" namespace "std" nogil:
     void rotate(char* begin, char* first, char* end) noexcept
@@ -89,8 +90,19 @@ cdef Item* read_key(Call* c, Key key) noexcept nogil:
     return item
 
 
+cdef inline void note_lookup(Store* s, uint32_t hash) noexcept nogil:
+    """A command may find a key again that it has just written, which was its use."""
+    if not (s.head.begun and s.uses.written == hash and s.uses.written_version == s.versions.head.version):
+        uses_look_up(&s.uses, s.reads, hash)
+
+
 cdef Item* find_key(Call* c, Key key) noexcept nogil:
-    return read_key(c, key) if c.command.flags & FLAG_READ else peek_key(c, key)
+    if c.command.flags & FLAG_READ:
+        return read_key(c, key)
+    cdef Item* item = peek_key(c, key)
+    if item != NULL and c.store != NULL and c.store.uses.databases >> c.database & 1:
+        note_lookup(c.store, use_hash(c.database, key))
+    return item
 
 
 cdef inline Item* check_type(Call* c, Item* item, Type type, bint* refused) noexcept nogil:

@@ -13,10 +13,11 @@ from tenure._store.node cimport (
     BY_KEY, HAS_TTL, IS_RESERVED, KEY_CLASSES, KEYSPACES, OWN_DATABASE, Database, Item, Key, field_ends_of, item_key, key_class,
 )
 from tenure._store.read_log cimport READ_SLOTS, read_log_drain, use_hash
+from tenure._store.settings_in_use cimport has_settings_in_use, is_setting_in_use
 from tenure._store.space cimport block_room, fetch
 from tenure._store.store cimport store_atomic_write, store_entry_bytes, store_limit
 from tenure._store.tree cimport Cursor, cursor_item, cursor_next, cursor_select, tree_count, tree_rank
-from tenure._store.uses cimport MAX_FREQUENCY, next_random, uses_idle_ms, uses_prefetch, uses_read, uses_set_clock
+from tenure._store.uses cimport MAX_FREQUENCY, next_random, uses_idle_ms, uses_look_up, uses_prefetch, uses_read, uses_set_clock
 from tenure._store.versions cimport Shared
 
 cdef enum:
@@ -42,6 +43,7 @@ cdef struct Candidates:
     uint64_t gap_at
     uint64_t gap
     bint has_protected          # keys that no gap leaves out, since the tree has another order
+    bint has_settings           # keys that settings objects follow
 
 cdef extern from *:
     """
@@ -117,9 +119,10 @@ cdef void expect_eviction(Store* s) noexcept nogil:
 cdef Candidates candidates_of(const Store* s, uint32_t database) noexcept nogil:
     cdef const Database* d = &s.versions.head.databases[database]
     cdef bint needs_ttl = s.eviction.policy >= VOLATILE_LRU
-    cdef Candidates found = Candidates(d.ends if needs_ttl else d.keys, 0, 0, 0, needs_ttl and database == 0)
+    cdef Candidates found = Candidates(d.ends if needs_ttl else d.keys, 0, 0, 0, needs_ttl and database == 0, False)
     if found.tree == 0 or not s.eviction.databases >> database & 1:
         return found
+    found.has_settings = database == 0 and has_settings_in_use(s.versions)
     if database == 0 and not needs_ttl:
         found.gap_at = tree_rank(s.versions.base, found.tree, OWN_RECORDS)
         found.gap = tree_rank(s.versions.base, found.tree, BEHIND_OWN_RECORDS) - found.gap_at
@@ -143,6 +146,8 @@ cdef uint32_t sample_run(
             cursor_next(&c)
         into[count] = Sample(0, cursor_item(&c), database, 0)
         fetch(into[count].item)
+        if candidates.has_settings and is_setting_in_use(s.versions, item_key(into[count].item, BY_KEY)):
+            continue
         count += not candidates.has_protected or not key_class(into[count].item) & IS_RESERVED
     return count
 
@@ -271,6 +276,7 @@ cdef void take_reads(Store* s, int64_t now_ms) noexcept nogil:
     cdef size_t before = s.unshared_reads.size
     if s.uses.databases:
         uses_set_clock(&s.uses, max(now_ms, <int64_t>s.versions.head.time_ms))
+        uses_look_up(&s.uses, s.reads, 0)
         read_log_drain(s.reads, take_read, &s.unshared_reads)
         uses_read(&s.uses, s.unshared_reads.data + before, s.unshared_reads.size - before)
         s.unshared_reads.size = min(s.unshared_reads.size, <size_t>READ_SLOTS)     # the host takes them often

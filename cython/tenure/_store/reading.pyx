@@ -10,7 +10,7 @@ import enum
 cimport cython
 from libc.stdint cimport UINT32_MAX
 from libc.string cimport memcpy
-from libcpp.atomic cimport memory_order_release, memory_order_seq_cst
+from libcpp.atomic cimport memory_order_relaxed, memory_order_release, memory_order_seq_cst
 from posix.unistd cimport usleep
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -332,6 +332,10 @@ cdef class View:
     def count(self, uint32_t database=0):
         cdef Query query = Query(database, True, Key(NULL, 0), 0)
         return read(self, find_count, &query, None)
+
+    def is_evictable(self, uint32_t database=0) -> bool:
+        view_check(self, database)
+        return self.reads.databases.load(memory_order_relaxed) >> database & 1 != 0     # relaxed: see read_log.pxd
 
     def date_ms(self) -> int:
         cdef Root root = view_root(self)

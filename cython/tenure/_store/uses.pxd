@@ -10,6 +10,7 @@ when the table was begun. The table has shards that grow one at a time, which ke
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
+from tenure._store.read_log cimport ReadLog, read_log_add
 from tenure._store.versions cimport Versions
 
 cdef enum:
@@ -34,6 +35,7 @@ cdef struct Uses:
     uint64_t random
     uint32_t written            # the hash that was written last
     uint64_t written_version    # ... and by which atomic write, whose further changes of that key do not count
+    uint32_t looked_up          # a hash that a writing command has found and not changed so far; 0: none
     UseShard shards[USE_SHARDS]
 
 
@@ -47,6 +49,13 @@ cdef inline void uses_set_clock(Uses* u, int64_t now_ms) noexcept nogil:
     u.now_ms = now_ms
     if u.begun_ms == 0 or u.begun_ms > now_ms:
         u.begun_ms = now_ms
+
+
+cdef inline void uses_look_up(Uses* u, ReadLog* reads, uint32_t hash) noexcept nogil:
+    """A lookup by a writing command counts as a read, unless the key is written before the next call. 0: no further key."""
+    if u.looked_up:
+        read_log_add(reads, u.looked_up, 1)
+    u.looked_up = hash
 
 
 # Chooses what is tracked. The table begins anew if its stamps get another meaning.

@@ -169,12 +169,16 @@ cdef void uses_written(Uses* u, uint32_t hash, bint is_new) noexcept nogil:
         put(u, find(u, hash), hash, stamp_of(u, u.now_ms, FIRST_FREQUENCY))
     elif hash != u.written or u.versions.head.version != u.written_version:
         count_uses(u, hash, 1)
+    if u.looked_up == hash:
+        u.looked_up = 0
     u.written = hash
     u.written_version = u.versions.head.version
 
 
 cdef void uses_forget(Uses* u, uint32_t hash) noexcept nogil:
     cdef Use* slot = find(u, hash)
+    if u.looked_up == hash:
+        u.looked_up = 0
     if slot != NULL:
         slot.hash = 0
         u.shards[hash >> HOME_BITS].count -= 1

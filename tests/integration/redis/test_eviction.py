@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import dataclasses
 import threading
 import time
 
@@ -12,6 +14,8 @@ from tests.unit.store.test_compaction import memory_files
 
 import tenure
 from tenure._api import commands
+from tenure._api.services import settings_catalog
+from tenure.config import EVICTION_POLICIES
 from tenure.engine._runtime.full_store import fullest
 from tenure.testing import Cluster
 
@@ -108,6 +112,53 @@ def test_reads_in_an_attached_process_count(tmp_path):
         wait_until(lambda: wire.call("OBJECT", "FREQ", "hot") > 8)
         fill(wire, "page", 3000)
         assert attached.get_many(["hot", "cold"]) == [b"1", None]
+
+
+@dataclasses.dataclass(frozen=True)
+class Shop:
+    closed: bool = False
+
+
+@pytest.mark.parametrize("way", ["leader", "follower", "attached", "connection"])
+def test_no_policy_evicts_the_fields_of_a_settings_object(tmp_path, monkeypatch, way):
+    monkeypatch.setattr(settings_catalog, "SETTLING_S", 0 if way == "connection" else 3600)
+    config = tenure.Config(max_memory_bytes=LIMIT, eviction_policy="allkeys-lru")
+    with contextlib.ExitStack() as stack:
+        if way == "follower":
+            store = member = stack.enter_context(Cluster(3, redis=True, config=config)).followers[0]
+        else:
+            store = member = stack.enter_context(tenure.open(tmp_path, shared=True, config=config, redis="127.0.0.1:0"))
+        if way == "attached":
+            store = stack.enter_context(tenure.open(tmp_path, shared=True))
+        elif way == "connection":
+            store = stack.enter_context(tenure.connect(member.engine.redis_address))
+        wire = stack.enter_context(Wire(int(member.engine.redis_address.rpartition(":")[2])))
+        wire.run("SET shop/closed true EX 3600; SET shop/other true EX 3600")
+        shop = store.settings("shop/", Shop)
+        wait_until(lambda: wire.call("TENURE.LOCKS"))
+        for policy in EVICTION_POLICIES[1:]:
+            assert wire.call("CONFIG", "SET", "maxmemory-policy", policy) == OK
+            for n in range(40):
+                assert wire.call("SET", f"{policy}{n}", PAGE * 100, "EX", 7200) == OK
+        assert wire.call("KEYS", "shop/*") == [b"shop/closed"]
+        assert shop.closed
+
+
+def test_settings_without_a_notice_and_lookups_in_a_clients_snapshot_count_as_reads(monkeypatch):
+    monkeypatch.setattr(settings_catalog, "MAX_FIELDS", 0)
+    monkeypatch.setattr("tenure._api.services.settings.ATTEMPT_S", 0.001)
+    with (
+        Cluster(1, redis=True, config=tenure.Config(eviction_policy="allkeys-lfu")) as cluster,
+        Wire(int(cluster.engines[1].redis_address.rpartition(":")[2])) as wire,
+        tenure.connect(cluster.engines[1].redis_address) as client,
+    ):
+        wire.run("MSET shop/closed true read 1 listed 1")
+        assert cluster.leader.settings("shop/", Shop).closed
+        wait_until(lambda: wire.call("OBJECT", "FREQ", "shop/closed") > 9)
+        with client.snapshot() as state:
+            assert (state.get("read"), list(state.keys("l"))) == (b"1", [b"listed"])
+        read, listed = wire.run("MULTI; OBJECT FREQ read; OBJECT FREQ listed; EXEC")[-1]
+        assert read == listed + 1
 
 
 def test_a_cache_that_marks_its_database_costs_no_flag_and_no_lock_and_is_not_reported_as_full():

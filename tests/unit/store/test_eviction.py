@@ -9,8 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from tenure._api.holders import notice_request
+from tenure._api.services import settings_catalog
 from tenure._redis.codec import ReplyError, decode, encode
-from tenure._store import transaction
+from tenure._store import locks, transaction
 from tenure._store.host_by_hand import HostByHand
 from tenure._store.machine import KeyValueMachine
 from tenure._store.usage import evictable_bytes_of, evicted_keys_of, lasting_bytes_of, memory_of
@@ -426,3 +428,25 @@ assert evicted_keys_of(cache.machine) > 250
 @pytest.mark.figures
 def test_large_values_are_evicted_before_the_addresses_run_out():
     subprocess.run([sys.executable, "-c", FEW_ADDRESSES], cwd=Path(__file__).parents[3], check=True, timeout=60)
+
+
+@pytest.mark.parametrize("line", ["SET k 2 NX", "SETNX k 2", "PERSIST k", "SADD k m", "INCR k", "EXPIRE k 100"])
+def test_a_writing_command_is_one_use_whether_or_not_it_changes_its_key(line):
+    cache = Cache("allkeys-lfu")
+    cache.call("SET", "model", 1)
+    cache.call("RESTORE", "k", 0, cache.call("DUMP", "model"), "FREQ", 0)  # up to 5, every use counts
+    for uses in (1, 2, 3):
+        cache.now_ms += 1
+        cache.call(*line.split())
+        assert cache.call("OBJECT", "FREQ", "k") == uses
+
+
+def test_a_store_in_which_only_settings_could_be_evicted_is_full_until_their_notices_are_gone():
+    cache = Cache("volatile-lru")
+    cache.call("SET", "flag", PAGE * 10, "EX", 3600)
+    cache.host.propose(notice_request(locks.TAKE, settings_catalog.PREFIX + b"flag", 600), cache.now_ms)
+    assert cache.fill("lasting", 2 * FIT) > 0.8 * FIT
+    assert cache.left("flag") == 1
+    cache.host.propose(notice_request(locks.GIVE_BACK, settings_catalog.PREFIX + b"flag"), cache.now_ms)
+    assert cache.fill("more", 3) == 0
+    assert cache.left("flag") == 0

@@ -85,7 +85,10 @@ cdef void set_(Call* c) noexcept nogil:
     cdef Item* item
     if not take_options(c, 3, True, &o) or (o.ends != EXPIRY_NONE and not take_end(c, o.ends, c.arguments[o.end_at], &end_ms)):
         return
-    item = read_typed(c, c.arguments[1], TYPE_STRING, &refused) if o.get or o.equal_at else peek_key(c, c.arguments[1])
+    if o.get or o.equal_at:
+        item = read_typed(c, c.arguments[1], TYPE_STRING, &refused)
+    else:       # only NX leaves an existing key unwritten, so only then must the lookup count as its use
+        item = find_key(c, c.arguments[1]) if o.nx else peek_key(c, c.arguments[1])
     if refused:
         return
     if o.get and item != NULL:

@@ -247,7 +247,8 @@ class LiveSettings:
         follower = self._follower.get()
         if follower.task is None:
             follower.task = background().spawn(self._follow(follower))
-            listing = background().spawn(keep_listed(self._backend, self.prefix, self._fields))
+            is_evictable = self._count_as_used(self._state.stored)
+            listing = background().spawn(keep_listed(self._backend, self.prefix, self._fields, at_once=is_evictable))
             follower.task.add_done_callback(lambda _: listing.cancel())
             for name in self._state.errors:  # the process that has found them may have had no thread to say so
                 self._post_notice(name, self._state)
@@ -283,6 +284,7 @@ class LiveSettings:
                 if needed > self._state.stored.version:
                     own = self._own_copy()
                     await (self._publish(own) if own is not None and own.version >= needed else self._load())
+                self._count_as_used(self._state.stored)
                 if self._is_current(follower):
                     self._report_current(follower)
                 else:
@@ -306,12 +308,24 @@ class LiveSettings:
         stored = await self._read(ATTEMPT_S if self._state.stored.outage else None)
         await self._publish(stored, is_restored=stored.version < before.stored.version)
         follower = self._follower.get()
+        self._count_as_used(stored)
         follower.read_at = max(follower.read_at, began)
         self._report_current(follower)
         return stored.version
 
     async def _read(self, limit_s: float | None) -> Stored:
         return self._stored(*await reads.range_async(self._backend, *span(self.prefix, None, None), limit_s))
+
+    def _count_as_used(self, stored: Stored) -> bool:
+        """Read the keys if they can be evicted, and return whether they can.
+
+        Not every field has a notice that protects it, and a leader of release 01a181e4 ignores the notices.
+        """
+        with contextlib.suppress(TenureError):
+            if (view := self._backend.view()) is not None and view.is_evictable():
+                view.get_many([self.prefix + name.encode() for name in stored.values])
+                return True
+        return False
 
     def _own_copy(self) -> Stored | None:
         if (state := reads.state_now(self._backend, fenced=False)) is None:

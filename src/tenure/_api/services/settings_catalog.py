@@ -2,6 +2,8 @@
 
 Each field is a notice (see `problems.py`) that is named after its key. A process lists the notices first, and writes
 only what is missing, different or about to expire. So the writes do not grow with the number of processes.
+
+The leader evicts no key that has such a notice (`_store/settings_in_use.pxd`).
 """
 
 from __future__ import annotations
@@ -73,9 +75,9 @@ def field_of(held: Held) -> Field | None:
         return None
 
 
-async def keep_listed(backend: Backend, prefix: bytes, fields: Mapping[str, Field]) -> None:
+async def keep_listed(backend: Backend, prefix: bytes, fields: Mapping[str, Field], *, at_once: bool) -> None:
     """Keep the notices of one settings object until this is cancelled. Only the background thread."""
-    await asyncio.sleep(SETTLING_S)
+    await asyncio.sleep(0 if at_once else SETTLING_S)
     named = ((PREFIX + prefix + name.encode(errors="replace"), field) for name, field in fields.items())
     notes = {name: field.encode() for name, field in named if len(name) <= MAX_NAME}
     own, known = {(id(notes), name) for name in notes}, listed.get()
