@@ -158,6 +158,13 @@ tsan: build-tsan
 asan: build-asan
 	$(SANITIZED_RUN) address $(SANITIZED_TESTS)
 
+# The quick form of the test of sizes under ASan, as in CI. It compiles only what a member runs, without optimization.
+.PHONY: asan-sizes
+asan-sizes: $(READY)
+	TENURE_SANITIZE=address TENURE_QUICK=1 TENURE_ONLY=_core,_dynamodb,_host,_net,_raft,_redis,_storage,_store \
+		$(call SANITIZED_BUILD,asan)
+	$(SANITIZED_RUN) address tests/integration/sizes/test_sizes.py::test_quickly
+
 # All that CI leaves out, or some parts of it: `make release-check PARTS="long tsan"`. `PARTS=table` runs nothing. It ends with a
 # table of what ran and what was skipped; the logs are in build/release-check.
 .PHONY: release-check

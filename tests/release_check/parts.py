@@ -62,7 +62,7 @@ def wheels() -> list[Step]:
 
 
 def server(program: Program) -> list[Step]:
-    folders = ("tests/integration/migration", "tests/unit/redis_commands")
+    folders = ("tests/integration/migration", "tests/integration/sizes", "tests/unit/redis_commands")
     command = (*PYTEST, "-n", "2", "--dist", "loadfile", "-m", "other_server", *folders)
     variables = {"TENURE_REDIS_SERVERS": PROGRAM}
     left_out = "the replies to commands that Redis 7.0 has, since tenure words them as that version does"

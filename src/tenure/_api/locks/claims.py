@@ -52,7 +52,8 @@ class Terms:
 
     def __init__(self, backend: Backend, name: bytes, ttl: Duration) -> None:
         if len(name) > MAX_NAME:
-            raise InvalidArgument(f"name: a lock's name has at most {MAX_NAME} bytes", field="name")
+            kind, limit = ("role", MAX_NAME - len(ROLE)) if name.startswith(ROLE) else ("lock", MAX_NAME)
+            raise InvalidArgument(f"name: a {kind}'s name has at most {limit} bytes", field="name")
         self.backend = backend
         self.name = name
         self.ttl_ms = duration_ms("ttl", ttl)

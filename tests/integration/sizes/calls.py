@@ -1,0 +1,140 @@
+"""The store's calls with drawn sizes. Each function keeps `model`, a dict, equal to what the store must contain."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import json
+import math
+
+import pytest
+from tests.integration.redis.cluster import wait_until
+
+from tenure._api.services.limit_windows import MAX_KEY_BYTES
+from tenure._api.services.schedule_plans import MAX_NAME_BYTES
+from tenure.errors import InvalidArgument
+
+from .drawing import MIB
+from .pair import check_equal
+
+CENTURY_S = 36500 * 86400
+CALLS = {}  # each function, with the calls that it covers
+WITHOUT_SIZES = {"is_ready", "state_hash"}
+
+
+def covers(names):
+    def register(function):
+        CALLS[function] = names.split()
+        return function
+
+    return register
+
+
+def fill(store, sizes, model):
+    pairs = {sizes.data("key"): sizes.data("value") for _ in range(max(sizes.count, 1))}
+    store.set_many(pairs)
+    model |= pairs
+    return list(pairs)
+
+
+@covers("set_many get_many delete keys items snapshot")
+def many_keys(store, sizes, model):
+    keys = [*fill(store, sizes, model), sizes.data("key")]
+    check_equal(store.get_many(keys), [model.get(key) for key in keys], "get_many")
+    prefix = keys[0][: sizes.length("key")]
+    below = sorted(key for key in model if key.startswith(prefix))
+    check_equal(list(store.keys(prefix)), below, "keys")
+    with store.snapshot() as state:
+        check_equal(list(state.items(prefix)), [(key, model[key]) for key in below], "snapshot")
+    gone = keys[: sizes.several() + 1]
+    assert store.delete(*gone) == sum(model.pop(key, None) is not None for key in gone)
+
+
+@covers("set_if_absent append compare_and_set get pop increment")
+def one_key(store, sizes, model):
+    key, first, more, last = sizes.data("key"), *(sizes.data("value") for _ in range(3))
+    assert store.set_if_absent(key, first)
+    model[key] = first
+    assert store.append(key, more) == len(first + more)
+    model[key] += more
+    assert not store.compare_and_set(key, model[key] + b"x", last)
+    assert store.compare_and_set(key, model[key], last)
+    model[key] = last
+    check_equal([store.get(key), store.pop(key)], [model.pop(key)] * 2, "get and pop")
+    assert store.increment(key, sizes.count, ex=CENTURY_S) == sizes.count
+    model[key] = b"%d" % sizes.count
+
+
+@covers("set expire persist ttl exists")
+def ttls(store, sizes, model):
+    key = fill(store, sizes, model)[0]
+    assert store.expire(key, ex=1000)
+    assert 0 < store.ttl(key) <= 1000
+    assert store.persist(key)
+    assert store.ttl(key) == math.inf
+    store.set(key, sizes.data("value"), px=1)
+    del model[key]
+    wait_until(lambda: not store.exists(key))
+
+
+@covers("transaction run")
+def transactions(store, sizes, model):
+    keys = fill(store, sizes, model)
+    written = {key: sizes.data("value") for key in keys[::3]}
+
+    def change(transaction):
+        check_equal(list(transaction.items()), sorted(model.items()), "items")
+        check_equal(transaction.get(keys[0]), model[keys[0]], "get")
+        for key, value in written.items():
+            transaction[key] = value
+        for key in keys[1::3]:
+            transaction.delete(key)
+        for key in keys[2::3]:
+            transaction.set(key, b"", px=1)
+
+    store.run(change)
+    model.clear()
+    model |= written
+    wait_until(lambda: len(list(store.keys())) == len(written))
+
+
+@covers("watch json aio")
+def watches(store, sizes, model):
+    """A write above 2 MiB would end the watch."""
+    key, text = sizes.data("key")[: MIB // 2], sizes.letters("value")[: MIB + 1].decode()
+    with store.watch(key[: sizes.length("key")]) as changes:
+        asyncio.run(store.aio.json.set(key, text))
+        model[key] = json.dumps(text).encode()
+        change = changes.next(timeout=60)
+    check_equal([change.key, change.value, store.json[key]], [key, model[key], text], "watch")
+
+
+@covers("lock elected")
+def locks(store, sizes, model):
+    name = b"n" + sizes.data("key")
+    for make, limit in ((store.lock, 1000), (store.elected, 994)):
+        with pytest.raises(InvalidArgument, match=f"at most {limit} bytes"):
+            make(name.ljust(limit + 1)).acquire()
+        with make(name[:limit], ttl=600) as held:
+            assert make(name[:limit]).owner().token == held.token
+
+
+@covers("limit peek_limit reset_limit")
+def limits(store, sizes, model):
+    key = sizes.data("key")[-MAX_KEY_BYTES:]
+    assert (
+        store.limit(key, 5, per=CENTURY_S, cost=2).remaining == store.peek_limit(key, 5, per=CENTURY_S).remaining == 3
+    )
+    store.reset_limit(key, per=CENTURY_S)
+
+
+@covers("settings every")
+def services(store, sizes, model):
+    prefix, text = sizes.letters("key") + b"%d/" % sizes.getrandbits(32), sizes.letters("value").decode()
+    store.json[prefix + b"text"] = text
+    model[prefix + b"text"] = json.dumps(text).encode()
+    settings = store.settings(prefix, dataclasses.make_dataclass("Model", [("text", str, "none")], frozen=True))
+    check_equal(settings.text, text, "settings")
+    schedule = store.every(CENTURY_S, name=prefix[-MAX_NAME_BYTES:].decode(), take_part=False)(lambda: None)
+    assert schedule.last_run() is None
+    schedule.stop()

@@ -1,0 +1,98 @@
+"""Every command, call and write works with every size. docs/internals/testing.md describes the method."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+
+import pytest
+from tests.integration.migration.servers import OTHER_PROGRAMS, redis_server
+from tests.release_check.programs import REDIS_8
+from tests.slowness import SLOWDOWN
+
+from tenure import Config
+from tenure._api.keyvalue import KeyValue
+from tenure._redis.connections import edge
+from tenure._redis.table import commands
+from tenure.testing import Cluster
+
+from . import templates
+from .calls import CALLS, WITHOUT_SIZES
+from .drawing import MIB, ROLES, Sizes, thresholds
+from .scene import requests_in
+from .walk import ARCHIVE, ITEMS, Walk
+
+SEED = os.environ.get("TENURE_SIZES_SEED", "1")
+LONG_ROUNDS = int(os.environ.get("TENURE_SIZES_ROUNDS", "10"))
+SCENES = [*templates.ALL, *[*CALLS, ITEMS, ITEMS] * 3]
+MEMORY = {
+    "unlimited": {},
+    "full": {"max_memory_bytes": 4 * MIB},
+    "evicting": {"max_memory_bytes": 4 * MIB, "evictable_databases": (ARCHIVE,)},
+}
+pytestmark = [pytest.mark.filterwarnings("ignore:.*power cut"), pytest.mark.timeout(60 * SLOWDOWN * LONG_ROUNDS)]
+
+
+@pytest.fixture
+def walk(tmp_path, monkeypatch):
+    monkeypatch.setitem(edge.DEFAULTS, "time_limit_ns", 20 * 10**9 * SLOWDOWN)
+
+    def run(name, scenes, rounds, memory, program="redis-server"):
+        config = Config(
+            fsync="never",
+            election_timeout_s=3.0 * SLOWDOWN,
+            call_timeout_s=20.0 * SLOWDOWN,
+            upgrade_trial_s=0.001,
+            **MEMORY[memory],
+        )
+        with (
+            redis_server(program, tmp_path / "redis") as reference,
+            Cluster(3, redis=True, config=config) as cluster,
+            (tmp_path / "scenes.log").open("w") as log,
+            contextlib.closing(Walk(cluster, reference.port, log)) as walk,
+        ):
+            for number in range(rounds):
+                walk.round(f"{SEED}/{name}/{memory}/{number}", scenes, with_events=number % 2 != (memory == "full"))
+        print(dict(walk.counts), {role: (min(lengths), max(lengths)) for role, lengths in walk.drawn.items()})
+        assert walk.counts["restarted keys"]
+        assert walk.counts["refused"] < walk.counts["scenes"] / 3
+        assert bool(walk.counts["evicted"]) == (memory == "evicting")
+        assert memory == "evicting" or bool(walk.counts["refused"]) == (memory == "full")
+
+    return run
+
+
+def test_every_command_and_call_has_a_generator():
+    requests = [parts for template in (*templates.ALL, templates.FLUSH) for _, parts in requests_in(template)]
+    generated = {"|".join(map(str, parts[:length])).lower() for parts in requests for length in (1, 2)}
+    assert {row["name"] for row in commands()} - generated == set()
+    calls = {name for name in dir(KeyValue) if not name.startswith("_")}
+    assert calls - WITHOUT_SIZES == {name for names in CALLS.values() for name in names}
+
+
+def test_lengths_lie_on_both_sides_of_every_threshold():
+    assert {0, 248, 3000, 409_600, MIB} <= set(thresholds())
+    drawn = [Sizes(str(seed)) for seed in range(20_000)]
+    lengths = {sizes.near(4 * MIB) for sizes in drawn for _ in range(5)}
+    assert {max(0, threshold + offset) for threshold in thresholds() for offset in (-1, 0, 1)} <= lengths
+    for role in ROLES:
+        assert {0, MIB + 1} <= {sizes.usual[role] for sizes in drawn}
+
+
+@pytest.mark.parametrize("memory", MEMORY)
+def test_quickly(walk, memory):
+    walk("quick", SCENES, 1, memory)
+
+
+@pytest.mark.long
+@pytest.mark.no_share
+@pytest.mark.parametrize("memory", MEMORY)
+def test_at_length(walk, memory):
+    walk("long", SCENES, LONG_ROUNDS, memory)
+
+
+@pytest.mark.parametrize("program", OTHER_PROGRAMS)
+def test_ttls_of_fields_beside_a_server_that_has_them(walk, program):
+    if not REDIS_8.runs_at(program):
+        pytest.skip("needs Redis 8 in TENURE_REDIS_SERVERS")
+    walk("fields", (templates.FIELD_TTLS + templates.HASHES) * 10, LONG_ROUNDS, "unlimited", program)

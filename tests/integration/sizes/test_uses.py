@@ -1,0 +1,47 @@
+"""A generated command counts as a use of the same keys as in redis-server, whether or not it changes them."""
+
+from __future__ import annotations
+
+import pytest
+from tests.integration.migration.servers import redis_server
+from tests.integration.redis.wire import Wire
+
+from tenure import Config
+from tenure.testing import Cluster
+
+from .drawing import Sizes
+from .pair import Pair
+from .scene import Scene, requests_in
+from .templates import DATA, FIELD_TTLS
+from .walk import wire_to
+
+IDLE_S = 10_000
+
+
+def used(wire, keys):
+    return [None if (idle_s := wire.call("OBJECT", "IDLETIME", key)) is None else idle_s < IDLE_S / 2 for key in keys]
+
+
+@pytest.mark.filterwarnings("ignore:.*power cut")
+def test_commands_use_the_keys_that_they_use_in_redis(tmp_path):
+    """With a limit, Redis does not share the objects of small numbers, which have one idle time."""
+    different = {}
+    with (
+        redis_server("redis-server", tmp_path, "--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru") as reference,
+        Cluster(1, redis=True, config=Config(fsync="never", eviction_policy="allkeys-lru")) as cluster,
+        wire_to(cluster.leader) as ours,
+        Wire(reference.port) as theirs,
+    ):
+        for number, template in enumerate([one for one in DATA if one not in FIELD_TTLS] * 10):
+            sizes = Sizes(str(number), budget=512)
+            scene = Scene(sizes, pair := Pair(ours, theirs, sizes))
+            requests = [(mark, scene.expand(parts)) for mark, parts in requests_in(template)]
+            for wire in (ours, theirs):
+                for key in wire.call("KEYS", "*"):
+                    wire.call("RESTORE", key, 0, wire.call("DUMP", key), "REPLACE", "IDLETIME", IDLE_S)
+            replies = [pair.call(*words, mark=mark) for mark, words in requests]
+            if (found := used(ours, scene.filled)) != (expected := used(theirs, scene.filled)):
+                different[template] = f"{found}, not {expected}, with the replies {replies!r:.80}"
+            for wire in (ours, theirs):
+                wire.run("FLUSHALL; FUNCTION FLUSH")
+    assert not different, "\n".join(map(": ".join, different.items()))

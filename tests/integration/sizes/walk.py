@@ -1,0 +1,185 @@
+"""Plays scenes against three members, round after round.
+
+A scene begins with an empty database 0. Afterwards its keys are compared and moved to the archive, another database.
+There they fill the memory, are evicted, and must survive the restart that ends the round.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import random
+import socket
+import threading
+from collections import Counter, defaultdict
+
+from tests.integration.redis.cluster import wait_until
+from tests.integration.redis.wire import Wire
+
+import tenure
+from dynamo import Database
+from tenure.adapters.space import StoreSpace
+from tenure.errors import StoreFull
+
+from .calls import CALLS
+from .drawing import Sizes
+from .items import Items, create_table
+from .pair import Full, Pair, ask_all, check_equal, contents
+from .scene import Scene
+from .templates import CONNECTIONS, FLUSH
+
+ARCHIVE = 9
+ITEMS = "DynamoDB"
+ARCHIVED_KEYS = 50  # of one scene
+
+
+def wire_to(store) -> Wire:
+    return Wire(int(store.engine.redis_address.rpartition(":")[2]))
+
+
+@contextlib.contextmanager
+def listening(store, commands):
+    """A client that makes the member write messages about every key, and discards them."""
+
+    def discard():
+        while wire.socket.recv(1 << 20):
+            pass
+
+    with wire_to(store) as wire:
+        wire.run(commands)
+        wire.socket.settimeout(None)
+        (reader := threading.Thread(target=discard)).start()
+        try:
+            yield
+        finally:
+            wire.socket.shutdown(socket.SHUT_RD)
+            reader.join()
+
+
+class Walk:
+    """`log` gets the name of each scene before it is played, since a crash ends this process, too."""
+
+    def __init__(self, cluster, redis_port, log) -> None:
+        self.cluster, self.redis_port, self.log = cluster, redis_port, log
+        self.counts = Counter()
+        self.drawn = defaultdict(set)
+        self.expected_items = Database()
+        create_table(self.expected_items, with_stream=False)
+        with contextlib.closing(Database(StoreSpace(cluster.leader.coordinator))) as database:
+            # Only a server trims streams, so here one would fill a limited store for good.
+            create_table(database, with_stream=cluster.leader.engine.config.max_memory_bytes is None)
+
+    def close(self) -> None:
+        self.expected_items.close()
+
+    def round(self, seed: str, scenes: list, *, with_events: bool) -> None:
+        rng, leader = random.Random(seed), self.cluster.leader
+        self.stores = [leader, self.cluster.followers[0]]
+        term, snapshot_at = leader.engine.status().term, rng.randrange(len(scenes))
+        with contextlib.ExitStack() as stack:
+            self.wires = [stack.enter_context(wire_to(store)) for store in self.stores]
+            self.theirs = stack.enter_context(Wire(self.redis_port))
+            self.client = stack.enter_context(tenure.connect(leader.engine.redis_address, timeout=60))
+            self.theirs.run("FLUSHALL; FUNCTION FLUSH")
+            self.play(f"{seed}/flush", FLUSH)
+            self.wires[0].call("CONFIG", "SET", "notify-keyspace-events", "KEA" * with_events)
+            for commands in ("HELLO 3; CLIENT TRACKING ON BCAST; PSUBSCRIBE *", "MONITOR") * with_events:
+                stack.enter_context(listening(self.stores[1], commands))
+            for number, scene in enumerate(rng.sample(scenes, len(scenes))):
+                self.play(f"{seed}/{number}", scene)
+                if number == snapshot_at:
+                    leader.engine.take_snapshot()
+        assert leader.engine.status().term == term, "the group has lost its leader"
+        self.restart_leader()
+
+    def play(self, seed: str, scene) -> None:
+        sizes = Sizes(seed)
+        name = f"scene {seed}: {getattr(scene, '__name__', scene)} with {sizes.count} of {sizes.usual}"
+        print(name, file=self.log, flush=True)
+        try:
+            if scene == ITEMS:
+                self.play_items(sizes)
+            elif scene in CALLS:
+                self.play_calls(sizes, scene)
+            else:
+                self.play_commands(sizes, scene)
+            self.check_members()
+            self.archive()
+        except Exception as error:
+            error.add_note(name)
+            raise
+        self.counts["scenes"] += 1
+        for role, lengths in sizes.drawn.items():
+            self.drawn[role] |= lengths
+
+    @contextlib.contextmanager
+    def until_full(self):
+        """A refusal ends the scene. The comparison that follows shows that it has changed nothing."""
+        try:
+            yield
+        except (Full, StoreFull):
+            self.counts["refused"] += 1
+            with wire_to(self.stores[0]) as wire:
+                wire.call("SELECT", ARCHIVE)
+                wire.call("DEL", "", *wire.call("KEYS", "*")[::3])
+
+    def play_commands(self, sizes, template) -> None:
+        member = sizes.randrange(2)
+        with self.until_full(), contextlib.ExitStack() as stack:
+            wires = self.wires[member], self.theirs
+            if template in CONNECTIONS:
+                wires = stack.enter_context(wire_to(self.stores[member])), stack.enter_context(Wire(self.redis_port))
+            pair = Pair(*wires, sizes)
+            pair.play(Scene(sizes, pair), template)
+        check_equal(contents(self.wires[1 - member]), contents(self.theirs), "the keys")
+
+    def play_calls(self, sizes, function) -> None:
+        model = {}
+        with self.until_full():
+            function(sizes.choice([*self.stores, self.client]), sizes, model)
+        found = [pair for pair in self.stores[1].items() if not pair[0].startswith(b"tenure:")]
+        check_equal(found, sorted(model.items()), "the keys")
+
+    def play_items(self, sizes) -> None:
+        with contextlib.closing(Database(StoreSpace(sizes.choice(self.stores).coordinator))) as database:
+            items = Items(sizes, database, self.expected_items)
+            with self.until_full():
+                items.write()
+            with self.until_full():
+                items.compare_and_thin_out()
+
+    def archive(self) -> None:
+        moves = [("MOVE", key, ARCHIVE) for key in self.wires[0].call("KEYS", "*")[:ARCHIVED_KEYS]]
+        clearing = [
+            ("SELECT", 1),
+            ("FLUSHDB",),
+            ("SELECT", 0),
+            ("FLUSHDB",),
+            ("FUNCTION", "FLUSH"),
+            ("SCRIPT", "FLUSH"),
+        ]
+        ask_all(self.wires[0], moves + clearing)
+        ask_all(self.theirs, clearing)
+
+    def check_members(self) -> None:
+        def are_equal() -> bool:
+            for engine in self.cluster.engines.values():
+                engine.linearizable_read()
+            return len({engine.state_machine.state_hash for engine in self.cluster.engines.values()}) == 1
+
+        wait_until(are_equal)
+
+    def restart_leader(self) -> None:
+        """It loads its snapshot and applies the log behind it. Its keys are read, too: a hash misses later damage."""
+        id = self.cluster.wait_for_leader()
+        with wire_to(self.cluster.stores[id]) as wire:
+            self.counts["evicted"] += int(wire.call("INFO", "stats").partition(b"evicted_keys:")[2].split()[0])
+            limit = wire.run(f"CONFIG GET maxmemory; CONFIG SET maxmemory 0; SELECT {ARCHIVE}")[0]
+            before = contents(wire)
+        self.cluster.stop(id)
+        self.cluster.start(id)
+        self.check_members()
+        with wire_to(self.cluster.stores[id]) as wire:
+            wire.call("SELECT", ARCHIVE)
+            check_equal(contents(wire), before, "after a restart")
+            wire.call("CONFIG", "SET", *limit)
+        self.counts["restarted keys"] += len(before)
