@@ -82,6 +82,7 @@ REDIS = {
     "marks": "an older name for tenure_redis_ended_keys_total",
     "keys_found": "keys that Redis reads found",
     "keys_absent": "keys that Redis reads did not find",
+    "expired_fields": "expired hash fields that this member removed as the leader",
     "expired_keys": "expired keys that this member removed as the leader",
     "evicted_keys": "keys that this member evicted as the leader",
     "error_replies": "errors sent to Redis clients",

@@ -43,6 +43,18 @@ def test_commands_errors_and_keys_are_counted_as_by_redis(one: Member, redis_ser
     assert counts_of_load(one.port) == counts_of_load(redis_server)
 
 
+def test_expiring_fields_are_counted_as_by_redis_7_4(one: Member) -> None:
+    with redis.Redis(port=one.port) as client, Wire(one.port) as wire:
+        wire.run("HSET plain a 1; HSETEX some EX 900 FIELDS 3 a 1 b 2 c 3; HSETEX all EX 900 FIELDS 2 a 1 b 2")
+        assert client.info("keyspace")["db0"] == {"keys": 3, "expires": 0, "avg_ttl": 0, "subexpiry": 2}
+        wire.run("HPEXPIRE some 1 FIELDS 1 a; HPEXPIRE all 1 FIELDS 2 a b")
+        wait_until(lambda: client.info("stats")["expired_subkeys"] == 3)
+        wait_until(lambda: client.info("keyspace")["db0"]["subexpiry"] == 1)
+        assert client.info("stats")["expired_keys"] == 0
+        client.config_resetstat()
+        assert client.info("stats")["expired_subkeys"] == 0
+
+
 def test_time_and_traffic_are_measured(one: Member) -> None:
     with redis.Redis(port=one.port) as client:
         before = time.process_time()

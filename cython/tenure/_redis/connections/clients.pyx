@@ -643,6 +643,7 @@ cdef void publish_key_counts(ClientSide* s) noexcept nogil:
     s.gauges.keys_found.store(s.keys_found + (store.keys_found if is_loop else 0), memory_order_relaxed)
     s.gauges.keys_absent.store(s.keys_absent + (store.keys_absent if is_loop else 0), memory_order_relaxed)
     s.gauges.evicted_keys.store(store.evicted_keys if is_loop else 0, memory_order_relaxed)
+    s.gauges.expired_fields.store(store.expired_fields if is_loop else 0, memory_order_relaxed)
     s.gauges.expired_keys.store(store.expired_keys if is_loop else 0, memory_order_relaxed)
 
 

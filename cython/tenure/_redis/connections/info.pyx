@@ -32,7 +32,7 @@ from tenure._redis.table cimport command_at, commands_count
 from tenure._store.memory_settings cimport (
     SETTING_LIMIT, SETTING_POLICY, MemorySettings, listed_databases, memory_settings_in, policy_name,
 )
-from tenure._store.node cimport OWN_DATABASE, Root
+from tenure._store.node cimport OWN_DATABASE, Root, field_ends_of
 from tenure._store.tree cimport tree_count
 from tenure._store.usage cimport bytes_in_use
 from tenure._store.versions cimport versions_pin, versions_unpin
@@ -108,6 +108,7 @@ cdef bint put_stats(Vec[char]* text, const Front* f, const FrontCounts* counts) 
         and put_field(text, b"rejected_connections", <int64_t>counts.refused)
         and put_field(text, b"keyspace_hits", <int64_t>counts.keys_found)
         and put_field(text, b"keyspace_misses", <int64_t>counts.keys_absent)
+        and put_field(text, b"expired_subkeys", <int64_t>counts.expired_fields)
         and put_field(text, b"expired_keys", <int64_t>counts.expired_keys)
         and put_field(text, b"evicted_keys", <int64_t>counts.evicted_keys)
         and put_field(text, b"pubsub_channels", subscribed_names(f, TO_CHANNEL))
@@ -303,7 +304,10 @@ cdef bint put_databases(Vec[char]* text, const Front* f) noexcept nogil:
             enough = (
                 enough and put_text(text, b"db") and put_number(text, i) and put_text(text, b":keys=")
                 and put_number(text, <int64_t>tree_count(base, root.databases[i].keys)) and put_text(text, b",expires=")
-                and put_number(text, <int64_t>tree_count(base, root.databases[i].ends)) and put_text(text, b",avg_ttl=0\r\n")
+                and put_number(text, <int64_t>tree_count(base, root.databases[i].ends))
+                and put_text(text, b",avg_ttl=0,subexpiry=")
+                and put_number(text, <int64_t>tree_count(base, root.databases[field_ends_of(i)].keys))
+                and put_text(text, b"\r\n")
             )
     versions_unpin(f.store.versions, slot)
     return enough

@@ -57,7 +57,7 @@ inline void front_orders_free(FrontOrders* orders) noexcept { delete orders; }
     each(accepted) each(refused) each(commands) each(lease_hits) each(lease_misses) each(read_index_reads)                 \
         each(ended_keys) each(writes) each(forwarded) each(unknown_outcomes) each(protocol_errors) each(overfull)          \
             each(keys_found) each(keys_absent) each(expired_keys) each(evicted_keys) each(error_replies)                   \
-                each(input_bytes) each(output_bytes)
+                each(input_bytes) each(output_bytes) each(expired_fields)
 #define TENURE_COUNTS(each) TENURE_RESET_COUNTS(each) each(clients) each(passes) each(busy_ns)
 
 template <class Number>

@@ -296,6 +296,7 @@ cdef extern from "tenure/_redis/connections/types.hpp" namespace "tenure" nogil:
         Number keys_found
         Number keys_absent
         Number expired_keys             # that this member removed as a leader
+        Number expired_fields           # the same
         Number evicted_keys             # the same
         Number error_replies
         Number input_bytes
