@@ -7,6 +7,7 @@ import reprlib
 
 from tests.integration.migration.data import VIEWS
 from tests.integration.redis.wire import Error, Wire, encode
+from tests.slowness import SLOWDOWN, fast_enough
 
 from .scene import Scene, as_bytes, requests_in
 from .templates import FIELD_TTLS
@@ -21,6 +22,10 @@ short.maxother, short.maxlist, short.maxtuple, short.maxlevel = 160, 10, 10, 4
 
 class Full(Exception):
     """The member refused a request for its memory limit, so redis-server did not get it."""
+
+
+class ScriptEnded(Exception):
+    """The same for the time limit of scripts, which megabytes can reach in an instrumented build."""
 
 
 def check_equal(ours, theirs, what) -> None:
@@ -114,6 +119,9 @@ class Pair:
         if isinstance(first, Error):
             if b"OOM command not allowed" in first:
                 raise Full
+            if first.startswith(b"ERR Script ran for too long"):
+                fast_enough(SLOWDOWN > 1, "a script reached its time limit")
+                raise ScriptEnded
             assert not first.startswith(OUTAGES), short.repr((words, reply))
         if name in FIELD_COMMANDS and not self.has_field_ttls:
             if not isinstance(reply, Error):

@@ -23,7 +23,7 @@ from tenure.errors import StoreFull
 from .calls import CALLS
 from .drawing import Sizes
 from .items import Items, create_table
-from .pair import Full, Pair, ask_all, check_equal, contents
+from .pair import Full, Pair, ScriptEnded, ask_all, check_equal, contents
 from .scene import Scene
 from .templates import CONNECTIONS, FLUSH
 
@@ -112,10 +112,12 @@ class Walk:
             self.drawn[role] |= lengths
 
     @contextlib.contextmanager
-    def until_full(self):
+    def until_refused(self):
         """A refusal ends the scene. The comparison that follows shows that it has changed nothing."""
         try:
             yield
+        except ScriptEnded:
+            self.counts["scripts ended"] += 1
         except (Full, StoreFull):
             self.counts["refused"] += 1
             with wire_to(self.stores[0]) as wire:
@@ -124,7 +126,7 @@ class Walk:
 
     def play_commands(self, sizes, template) -> None:
         member = sizes.randrange(2)
-        with self.until_full(), contextlib.ExitStack() as stack:
+        with self.until_refused(), contextlib.ExitStack() as stack:
             wires = self.wires[member], self.theirs
             if template in CONNECTIONS:
                 wires = stack.enter_context(wire_to(self.stores[member])), stack.enter_context(Wire(self.redis_port))
@@ -134,7 +136,7 @@ class Walk:
 
     def play_calls(self, sizes, function) -> None:
         model = {}
-        with self.until_full():
+        with self.until_refused():
             function(sizes.choice([*self.stores, self.client]), sizes, model)
         found = [pair for pair in self.stores[1].items() if not pair[0].startswith(b"tenure:")]
         check_equal(found, sorted(model.items()), "the keys")
@@ -142,9 +144,9 @@ class Walk:
     def play_items(self, sizes) -> None:
         with contextlib.closing(Database(StoreSpace(sizes.choice(self.stores).coordinator))) as database:
             items = Items(sizes, database, self.expected_items)
-            with self.until_full():
+            with self.until_refused():
                 items.write()
-            with self.until_full():
+            with self.until_refused():
                 items.compare_and_thin_out()
 
     def archive(self) -> None:
