@@ -25,7 +25,9 @@ cdef enum:
     SAMPLES = 256               # keys of one round
     VICTIMS = 48                # of these, at most: about one in five, as with Redis's default
     MAX_RUNS = 512              # of one round, if most keys turn out to be protected
-    MAX_ROUNDS = 24             # of one call: about a millisecond
+    ROUNDS = 24                 # of one call: about a millisecond
+    MAX_ROUNDS = 192
+    BYTES_PER_ROUND = 2048      # a large write adds rounds, since it may displace very many small keys
     MAX_LOGGED_BYTES = 64 << 10     # of one call, and one more removal: keys may be long
     MAX_MARGIN_BYTES = 256 << 10
     EFFECT_BYTES = 128          # more than a removal and its events take, besides the key
@@ -240,7 +242,7 @@ cdef bint evict(Store* s, int64_t now_ms) noexcept nogil:
     cdef Sample samples[SAMPLES]
     cdef uint32_t count, victims, _round
     cdef bint goes_on
-    cdef uint64_t max_entry_bytes
+    cdef uint64_t max_entry_bytes, written = s.entry.size - min(s.write_begins_at, s.entry.size)
     if not s.makes_room and s.eviction.databases:       # a new leader may have loaded far more than its limit
         store_word(&s.former_bytes, max(s.former_bytes, head_bytes(s)), RELAXED)       # relaxed: others read a statistic
     s.makes_room = s.eviction.databases != 0
@@ -249,7 +251,7 @@ cdef bint evict(Store* s, int64_t now_ms) noexcept nogil:
     store_atomic_write(s, now_ms, NULL)
     take_reads(s, s.head.now_ms)
     max_entry_bytes = store_entry_bytes(s) + MAX_LOGGED_BYTES
-    for _round in range(<uint32_t>MAX_ROUNDS):
+    for _round in range(<uint32_t>min(ROUNDS + written // BYTES_PER_ROUND, <uint64_t>MAX_ROUNDS)):
         count = sample(s, samples)
         if count == 0:
             s.makes_room = False

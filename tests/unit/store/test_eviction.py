@@ -233,6 +233,14 @@ def test_a_far_lower_limit_refuses_no_write_even_under_a_snapshot_or_a_new_leade
     assert snapshot.count(b"", b"\xff", 1) == 4500
 
 
+def test_a_large_value_displaces_thousands_of_small_ones_at_once():
+    cache = Cache("allkeys-lru")
+    for turn in range(8):
+        cache.call("MSET", *(word for n in range(1000) for word in (f"{turn}:{n}", "v" * 100)))
+    assert cache.call("SET", "large", bytes(600_000)) == b"OK"
+    assert cache.used <= LIMIT
+
+
 def test_long_keys_are_evicted_a_few_at_a_time():
     cache = Cache("allkeys-lru", limit=None)
     for n in range(100):
