@@ -317,7 +317,7 @@ cdef RespState resp_parse(
 # ----------------------------------------------------------------------------------------------------------- replies
 
 cdef enum:
-    MAX_HEAD_BYTES = 21         # a mark and a signed number of 64 bits
+    MAX_HEAD_BYTES = 23         # a mark, a signed number of 64 bits and a line end
 
 
 cdef inline bint end_line(Vec[char]* out) noexcept nogil:
@@ -325,14 +325,38 @@ cdef inline bint end_line(Vec[char]* out) noexcept nogil:
     return not out.failed
 
 
-cdef bint put_head(Vec[char]* out, char mark, int64_t number, size_t following) noexcept nogil:
+cdef bint put_long_head(Vec[char]* out, char mark, int64_t number) noexcept nogil:
+    cdef char head[MAX_HEAD_BYTES]
+    cdef uint64_t left = <uint64_t>number if number >= 0 else 0 - <uint64_t>number
+    cdef size_t at = MAX_HEAD_BYTES - 3
+    head[at + 1], head[at + 2] = c"\r", c"\n"
+    while left:
+        head[at] = c"0" + left % 10
+        left //= 10
+        at -= 1
+    if number < 0:
+        head[at] = c"-"
+        at -= 1
+    head[at] = mark
+    out.put(&head[at], MAX_HEAD_BYTES - at)
+    return not out.failed
+
+
+cdef inline bint put_head(Vec[char]* out, char mark, int64_t number, size_t following) noexcept nogil:
     """A mark, a number and a line end. It also reserves the `following` bytes, so that no reply is left half written."""
-    cdef char* head = out.extend(MAX_HEAD_BYTES) if out.reserve(out.size + MAX_HEAD_BYTES + 2 + following) else NULL
-    if head == NULL:
+    cdef char head[5]
+    if not out.reserve(out.size + MAX_HEAD_BYTES + following):
         return False
+    if <uint64_t>number >= 100:
+        return put_long_head(out, mark, number)
     head[0] = mark
-    out.size -= MAX_HEAD_BYTES - 1 - resp_format(number, head + 1)
-    return end_line(out)
+    if number < 10:             # a copy of a constant size needs no call
+        head[1], head[2], head[3] = c"0" + number, c"\r", c"\n"
+        out.put(head, 4)
+    else:
+        head[1], head[2], head[3], head[4] = c"0" + number // 10, c"0" + number % 10, c"\r", c"\n"
+        out.put(head, 5)
+    return not out.failed
 
 
 cdef bint emit_raw(Vec[char]* out, const char* bytes, size_t size) noexcept nogil:
