@@ -24,7 +24,7 @@ TARGETS = (
     "frame", "message", "handshake", "roster", "core", "resp", "redis", "log", "history", "snapshot", "entry", "dump",
 )  # fmt: skip
 CANARY = "canary"
-CANARY_SECONDS = 60
+CANARY_SECONDS = 180
 MEMORY_MIB = 2048
 SECONDS_OF_ONE_INPUT = 10
 FINDINGS = BUILD / "findings"

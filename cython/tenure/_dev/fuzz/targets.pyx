@@ -10,7 +10,7 @@ from libc.stdint cimport UINT32_MAX, uint64_t, uintptr_t
 
 from tenure._dev.fuzz.commands cimport fuzz_redis, vary_header
 from tenure._dev.fuzz.core cimport fuzz_core
-from tenure._dev.fuzz.kit cimport Resealer, Target
+from tenure._dev.fuzz.kit cimport Cursor, Resealer, Target, take8
 from tenure._dev.fuzz.log cimport fuzz_history, fuzz_log, reseal_log
 from tenure._dev.fuzz.peer cimport fuzz_frame, fuzz_handshake, fuzz_message, reseal_frames
 from tenure._dev.fuzz.requests cimport fuzz_resp
@@ -34,15 +34,21 @@ cdef struct Description:
     uint64_t longest_input
 
 
+cdef inline bint takes(Cursor* cursor, char letter, uint64_t* accepted) noexcept nogil:
+    if take8(cursor) != letter:
+        return False
+    accepted[0] += 1
+    return True
+
+
 cdef const char* fuzz_canary(const char* data, size_t size, uint64_t* accepted) noexcept nogil:
     """Fails for one input in 2^48: an engine that does not find it is not guided by coverage."""
-    cdef const char* word = b"canary"
-    cdef size_t i
-    for i in range(6):
-        if i >= size or data[i] != word[i]:
-            return NULL
-        accepted[0] += 1
-    return b"the canary sings"
+    cdef Cursor c = Cursor(data, data + size)
+    # Not a loop: each letter needs an edge of its own.
+    if (takes(&c, c"c", accepted) and takes(&c, c"a", accepted) and takes(&c, c"n", accepted)
+            and takes(&c, c"a", accepted) and takes(&c, c"r", accepted) and takes(&c, c"y", accepted)):
+        return b"the canary sings"
+    return NULL
 
 
 cdef enum:
