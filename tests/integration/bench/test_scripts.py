@@ -34,6 +34,7 @@ ENDS = {
     "grants": r"slow holder: \d+ of [1-9]",
     "limits": r"connect +always a new key +\+ *-?\d",
     "long_log": r"^(bounded|NOT as it should be)$",
+    "memory": r"bytes, process +\d",
     "postgresql": r"megabytes during 300 writes: \d",
     "resp": r"lease hits [1-9]",
     "segments": r"60 KiB +\d",
@@ -45,13 +46,14 @@ ENDS = {
 NEEDS = {
     "django_cache": "redis-server",
     "dynamodb": "wrk",
+    "memory": "redis-server",
     "signed_reads": "wrk",
     "web_service": "wrk",
     "resp": "redis-benchmark",
 }
 # These count on a leader that stays, or on answers within a limit.
 DISTURBED_BY_LOAD = {
-    "attached", "backlogs", "failover", "grants", "limits", "long_log", "resp", "snapshots", "web_service",
+    "attached", "backlogs", "failover", "grants", "limits", "long_log", "memory", "resp", "snapshots", "web_service",
 }  # fmt: skip
 
 
