@@ -28,7 +28,6 @@ cdef struct Language:
     bint (*while_paused)(Store* store, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil      # null: never
 
 
-
 # Registers a request language, at import.
 cdef int add_language(LanguageName name, const Language* language) except -1
 # For a language whose requests have others inside: as the functions of `Language`.
