@@ -40,7 +40,7 @@ build: $(READY)
 	$(BIN)/python setup.py --quiet build_ext --inplace
 
 # By workers that take a file at a time, more than processors, since most tests wait for clocks of real processes; those marked
-# `alone` or `figures` wait until nothing else runs (tests/turns.py).
+# `alone` or `figures` wait until nothing else runs (tests/harness/turns.py).
 WORKERS ?= 4
 test: $(if $(OTHER),build,lint)
 	$(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(PYTEST_ARGS)
@@ -118,7 +118,7 @@ lint: build
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check
 	$(BIN)/lint-imports
-	$(BIN)/python tests/circles.py
+	$(BIN)/python -m tests.circles
 	+$(MAKE) --no-print-directory --jobs=2 --output-sync lint-cython lint-layout lint-types lint-stubs
 
 # The slow ones, which `lint` runs beside each other.
@@ -133,7 +133,7 @@ lint-layout:
 lint-types:
 	$(BIN)/mypy
 lint-stubs:
-	$(BIN)/python -m mypy.stubtest $$($(BIN)/python tests/compiled_sources.py) \
+	$(BIN)/python -m mypy.stubtest $$($(BIN)/python -m tests.harness.compiled_sources) \
 		--allowlist tests/package/stubtest_allowlist.txt --ignore-unused-allowlist
 
 format: $(READY)

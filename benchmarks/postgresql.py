@@ -32,8 +32,8 @@ import tenure
 from tenure._bench.processes import Remote, close_all
 
 sys.path.insert(0, str(ROOT := Path(__file__).resolve().parents[1]))  # the servers are those of the tests
-from tests.ports import free_port
-from tests.postgresql_server import Server, new_name, url_of
+from tests.harness.ports import free_port
+from tests.harness.postgresql_server import Server, new_name, url_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -356,7 +356,7 @@ def main() -> None:
         command = [
             sys.executable,
             "-m",
-            "tests.postgresql_network",
+            "tests.harness.postgresql_network",
             str(port := free_port()),
             str(server.port),
             str(ONE_WAY_S),

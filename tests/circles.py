@@ -11,7 +11,7 @@ import sys
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
-from compiled_sources import PACKAGES, SOURCES, imported_names, module_name
+from tests.harness.compiled_sources import PACKAGES, SOURCES, imported_names, module_name
 
 
 def python_name(path: Path, root: Path) -> str:

@@ -18,13 +18,11 @@ from pathlib import Path
 import hypothesis
 import pytest
 
-sys.path.insert(0, str(Path(__file__).parent))
+sys.path.append(str(Path(__file__).parents[1]))  # an installed wheel is tested from another folder
 
-import leftovers
-import lengthy
-import turns
-from compiled_sources import ROOT, SDIST_LOCK, compiled_modules, same_version, trouble_with
-from turns import needs_the_wheel, one_at_a_time, shared_folder
+from tests.harness import leftovers, lengthy, turns
+from tests.harness.compiled_sources import ROOT, SDIST_LOCK, compiled_modules, same_version, trouble_with
+from tests.harness.turns import needs_the_wheel, one_at_a_time, shared_folder
 
 # No deadline: the time of one example depends on the machine and on instrumentation, not on the code under test.
 hypothesis.settings.register_profile("tenure", deadline=None)

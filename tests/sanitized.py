@@ -25,7 +25,7 @@ import time
 from collections import Counter
 from pathlib import Path
 
-from tests.compiled_sources import ROOT, compiled_modules
+from tests.harness.compiled_sources import ROOT, compiled_modules
 from tests.release_check.programs import Missing, install, programs_folder
 
 REPORTED = 66

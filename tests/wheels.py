@@ -22,8 +22,8 @@ import tempfile
 from pathlib import Path
 
 import yaml
-from tests.compiled_sources import ROOT, SDIST_LOCK, same_version
-from tests.turns import one_at_a_time
+from tests.harness.compiled_sources import ROOT, SDIST_LOCK, same_version
+from tests.harness.turns import one_at_a_time
 
 import tenure
 

@@ -22,11 +22,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from tests.faults.clients import Book, Connection, NoAnswerError
-from tests.faults.netns import Namespaces
 from tests.faults.proxy import Network
 from tests.faults.wall_clocks import WallClock
-from tests.ports import free_ports
-from tests.threads import threads_of
+from tests.harness.netns import Namespaces
+from tests.harness.ports import free_ports
+from tests.harness.threads import threads_of
 
 import tenure
 from tenure.sim.linearizability import Verdict, check

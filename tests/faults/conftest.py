@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.faults import netns
 from tests.faults.clients import Book
+from tests.harness import netns
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

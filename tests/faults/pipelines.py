@@ -18,7 +18,7 @@ import threading
 import time
 from typing import TYPE_CHECKING, Any
 
-from tests.integration.redis.wire import Error, Wire, encode
+from tests.harness.wire import Error, Wire, encode
 
 from tenure.sim.sequential import Asked, explain_history
 

@@ -11,7 +11,7 @@ import socket
 import threading
 from typing import TYPE_CHECKING, BinaryIO, Self
 
-from tests.integration.redis.wire import Wire, encode
+from tests.harness.wire import Wire, encode
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -21,8 +21,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.faults.cluster import wait_until, wrong_with
+from tests.harness.ports import free_addresses
 from tests.integration.sharing.workers import keepers
-from tests.ports import free_addresses
 
 from tenure.sim.history import Operation
 

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from tests.faults.clients import Book, Connection
 from tests.faults.cluster import Cluster, judge
-from tests.slowness import fast_enough, took_less
+from tests.harness.slowness import fast_enough, took_less
 
 pytestmark = pytest.mark.alone  # it asserts timing
 

@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from tests.slowness import fast_enough
+from tests.harness.slowness import fast_enough
 from tests.soak.campaign.campaign import run
 from tests.soak.campaign.judges import ExpiringKey, Holding, judge_expiries, judge_holdings, longest_idle_s
 from tests.soak.guests import campaign as guests

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.slowness import took_less
+from tests.harness.slowness import took_less
 
 # Last, since a script there has the name of a package that other tests import.
 sys.path.append(str(Path(__file__).resolve().parents[2] / "benchmarks"))

@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 from tests.faults.cluster import Cluster, wait_until
-from tests.ports import free_ports
+from tests.harness.ports import free_ports
 
 pytestmark = pytest.mark.timeout(150)
 

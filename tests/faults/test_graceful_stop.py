@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from tests.faults.clients import Book, Load
 from tests.faults.cluster import Cluster, judge
-from tests.slowness import took_less
+from tests.harness.slowness import took_less
 
 pytestmark = pytest.mark.alone  # it asserts timing
 

@@ -7,10 +7,8 @@ import time
 from pathlib import Path
 
 import pytest
-from tests.faults import netns
 from tests.faults.cluster import Cluster, wait_until
-
-import names
+from tests.harness import names, netns
 
 NEW_HOST = "10.77.0.50"
 

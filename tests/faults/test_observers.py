@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.harness.ports import free_addresses
+from tests.harness.slowness import fast_enough
 from tests.integration.coordinator.serializability import Transaction, judge
-from tests.ports import free_addresses
-from tests.slowness import fast_enough
 
 MEMBERS = (1, 2, 3)
 READY_S = 30.0

@@ -14,12 +14,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.faults import netns
 from tests.faults.clients import Book, Connection, Load, NoAnswerError
 from tests.faults.cluster import Cluster, judge, wait_until
 from tests.faults.conftest import LONG
 from tests.faults.probe import LeaseProbe
-from tests.slowness import fast_enough, took_less
+from tests.harness import netns
+from tests.harness.slowness import fast_enough, took_less
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 from tests.faults.cluster import ROOT, tail, wait_until
-from tests.ports import free_ports
-from tests.slowness import fast_enough
+from tests.harness.ports import free_ports
+from tests.harness.slowness import fast_enough
 
 PROGRAM = Path(__file__).parent / "machine_process.py"
 

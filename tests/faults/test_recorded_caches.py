@@ -19,7 +19,7 @@ from tests.faults.record_caches import (
     run_tenure,
 )
 from tests.faults.test_recorded_samples import Sample
-from tests.tree import ROOT
+from tests.harness.tree import ROOT
 
 import tenure
 

@@ -24,7 +24,7 @@ import pytest
 import redis
 from tests.faults.cluster import wait_until
 from tests.faults.test_recorded_samples import Sample, client, told
-from tests.ports import free_addresses
+from tests.harness.ports import free_addresses
 
 import tenure
 from tenure.coordinator import Coordinator, KeyValueMachine, ShardedCoordinator

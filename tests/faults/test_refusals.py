@@ -15,7 +15,7 @@ import pytest
 from tests.faults.clients import Book, Load
 from tests.faults.cluster import Cluster, judge, wait_until, wrong_with
 from tests.faults.pipelines import Pipelines, judge_pipelines, told
-from tests.slowness import fast_enough
+from tests.harness.slowness import fast_enough
 
 from tenure.sim.history import Operation
 from tenure.sim.linearizability import Verdict, check

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from tests.faults.clients import Book, Connection, NoAnswerError
 from tests.faults.cluster import POWER_LOSS, Cluster, judge
-from tests.slowness import fast_enough
+from tests.harness.slowness import fast_enough
 
 TIMEOUT_S = 2.5
 PROMISE_S = TIMEOUT_S - 0.01

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from tests.faults.clients import Book, Load
 from tests.faults.cluster import Cluster, judge, wait_until
-from tests.slowness import took_less
+from tests.harness.slowness import took_less
 
 pytestmark = [pytest.mark.alone, pytest.mark.every_share]  # alone: it asserts timing
 

@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 import pytest
-from tests.ports import free_port
+from tests.harness.ports import free_port
 
 pytestmark = pytest.mark.alone  # it asserts timing
 

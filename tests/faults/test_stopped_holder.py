@@ -17,7 +17,7 @@ from tests.faults.clients import Connection
 from tests.faults.cluster import Cluster, judge, wait_until
 from tests.faults.test_stopped_leader import redis_client, redis_reads, replies, request
 from tests.faults.unguarded import unguarded_packages
-from tests.slowness import took_less
+from tests.harness.slowness import took_less
 
 SETTINGS = {"reads": "everywhere", "io_threads": 2, "proxied": True}
 READERS = 4

@@ -17,7 +17,7 @@ import pytest
 from tests.faults.clients import Book, Connection, Load
 from tests.faults.cluster import Cluster, judge, wait_until
 from tests.faults.probe import LeaseProbe
-from tests.slowness import fast_enough, took_less
+from tests.harness.slowness import fast_enough, took_less
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -13,8 +13,8 @@ import time
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.integration.redis.wire import Error, Wire
-from tests.slowness import fast_enough
+from tests.harness.slowness import fast_enough
+from tests.harness.wire import Error, Wire
 
 from tenure.cli.demo_cluster import DemoCluster, Watch
 from tenure.sim.sequential import Asked, explain_history

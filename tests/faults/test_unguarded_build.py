@@ -8,8 +8,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.compiled_sources import same_version
 from tests.faults.unguarded import ROOT
+from tests.harness.compiled_sources import same_version
 
 
 @pytest.mark.long(keep=1)

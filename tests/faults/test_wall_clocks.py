@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 from tests.faults.cluster import Cluster, wait_until
-from tests.integration.redis.wire import Wire
-from tests.slowness import took_less
+from tests.harness.slowness import took_less
+from tests.harness.wire import Wire
 
 HOUR_S = 3600.0
 

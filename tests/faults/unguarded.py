@@ -17,7 +17,7 @@ import sys
 import sysconfig
 from pathlib import Path
 
-from tests.compiled_sources import same_version
+from tests.harness.compiled_sources import same_version
 
 ROOT = Path(__file__).resolve().parents[2]
 UNGUARDED = ROOT / "build" / "unguarded"

@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tests.faults.cluster import wait_until
+from tests.harness.ports import free_addresses
 from tests.integration.sharing.workers import keepers
-from tests.ports import free_addresses
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

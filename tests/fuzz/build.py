@@ -12,7 +12,7 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.compiled_sources import ROOT, compiled_modules, dependencies, imported_names, same_version
+from tests.harness.compiled_sources import ROOT, compiled_modules, dependencies, imported_names, same_version
 
 BUILD = ROOT / "build" / "fuzz"
 ENGINE_SOURCE = Path(__file__).with_name("engine.cpp")

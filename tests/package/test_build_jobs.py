@@ -6,8 +6,7 @@ import subprocess
 import sys
 
 import pytest
-
-from compiled_sources import ROOT
+from tests.harness.compiled_sources import ROOT
 
 # The modules are stand-ins that sleep, since real ones would need minutes to show this. Every wait of the build ends at
 # once, as if the machine were endlessly slow.

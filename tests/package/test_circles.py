@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import pytest
-
-from circles import circles, uses
+from tests.circles import circles, uses
 
 
 @pytest.fixture

@@ -8,9 +8,9 @@ import venv
 import zipfile
 
 import pytest
+from tests.harness.compiled_sources import ROOT
 
 import tenure
-from compiled_sources import ROOT
 
 pytestmark = [pytest.mark.timeout(300), pytest.mark.uninstrumented]
 

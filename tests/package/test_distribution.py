@@ -12,8 +12,7 @@ from importlib import metadata
 from pathlib import Path, PurePosixPath
 
 import pytest
-
-from compiled_sources import PACKAGES, ROOT, compiled_modules, has_stub, imported_names
+from tests.harness.compiled_sources import PACKAGES, ROOT, compiled_modules, has_stub, imported_names
 
 # Nothing in the package imports the first: `capi.hpp` does, in other people's modules. The second one is imported where
 # an environment variable of the tests asks for it.

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import pytest
-
-from circles import python_imports
-from compiled_sources import FROM_IMPORT, PACKAGES, SOURCES, imported_names, module_name
+from tests.circles import python_imports
+from tests.harness.compiled_sources import FROM_IMPORT, PACKAGES, SOURCES, imported_names, module_name
 
 # Each may use those after it. `_bench` and `_dev` measure and test the others, which do not know of them.
 COMPILED_ORDER = (

@@ -14,9 +14,9 @@ from datetime import UTC, datetime
 from unittest import mock
 
 import pytest
+from tests.harness.tree import ROOT
 from tests.surface.python_names import documented_modules
 from tests.surface.recordings import offered
-from tests.tree import ROOT
 
 import tenure
 from tenure._compat.paths import MOVED, RECORDED

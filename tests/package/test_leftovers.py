@@ -24,8 +24,8 @@ def test_a_process_that_is_left_fails_its_file_and_no_other(tmp_path):
     (tmp_path / "test_a.py").write_text(LEAVES)
     (tmp_path / "test_b.py").write_text("def test_two(): pass\n")
     ran = subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "leftovers", "-q", "-p", "no:cacheprovider", str(tmp_path)],
-        cwd=tmp_path, env={**os.environ, "PYTHONPATH": str(TESTS)}, capture_output=True, text=True, check=False,
+        [sys.executable, "-m", "pytest", "-p", "tests.harness.leftovers", "-q", "-p", "no:cacheprovider", str(tmp_path)],
+        cwd=tmp_path, env={**os.environ, "PYTHONPATH": str(TESTS.parent)}, capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert "test_a.py left processes running" in ran.stdout, ran.stdout + ran.stderr
     assert "2 passed, 1 error" in ran.stdout

@@ -7,13 +7,12 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.tree import committed_tree, working_tree
-
-import lengthy
+from tests.harness import lengthy
+from tests.harness.tree import committed_tree, working_tree
 
 TESTS = Path(__file__).parents[1]
 CONFTEST = """
-import lengthy
+from tests.harness import lengthy
 pytest_addoption = lambda parser: lengthy.add_option(parser)
 pytest_configure = lambda config: config.pluginmanager.register(lengthy)
 """

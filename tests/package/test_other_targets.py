@@ -16,9 +16,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-
-from compiled_sources import ROOT, SOURCES, compiled_modules
-from generated_cpp import GENERATED
+from tests.harness.compiled_sources import ROOT, SOURCES, compiled_modules
+from tests.harness.generated_cpp import GENERATED
 
 pytestmark = [pytest.mark.uninstrumented, pytest.mark.timeout(900)]
 

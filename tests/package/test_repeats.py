@@ -17,7 +17,7 @@ import os, signal, subprocess, sys, time
 from pathlib import Path
 import pytest
 from tests.faults.cluster import wait_until, wrong_with
-from tests.slowness import TooSlow, fast_enough, took_less
+from tests.harness.slowness import TooSlow, fast_enough, took_less
 from tenure.sim.history import Operation
 
 def judge_read(found):
@@ -66,7 +66,7 @@ def run(folder, planted, *options, always=False):
     (folder / "pytest.ini").write_text("[pytest]\n")
     (folder / "test_planted.py").write_text(FILE.format(planted=textwrap.indent(planted, " " * 8), always=always))
     ran = subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "turns", "-p", "xdist", "-p", "timeout", "--disable-plugin-autoload",
+        [sys.executable, "-m", "pytest", "-p", "tests.harness.turns", "-p", "xdist", "-p", "timeout", "--disable-plugin-autoload",
          "-p", "no:cacheprovider", *options],
         cwd=folder, env={**os.environ, "PYTHONPATH": f"{TESTS}:{TESTS.parent}"},
         capture_output=True, text=True, check=False,

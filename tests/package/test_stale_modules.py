@@ -7,9 +7,8 @@ import sys
 from pathlib import Path
 
 import pytest
-
-import compiled_sources
-from compiled_sources import ROOT, built_module, compiled_modules, dependencies, trouble_with
+from tests.harness import compiled_sources
+from tests.harness.compiled_sources import ROOT, built_module, compiled_modules, dependencies, trouble_with
 
 
 @pytest.fixture

@@ -6,8 +6,7 @@ import importlib
 import inspect
 
 import pytest
-
-from compiled_sources import compiled_modules, has_stub
+from tests.harness.compiled_sources import compiled_modules, has_stub
 
 
 @pytest.mark.parametrize("name", [name for name in compiled_modules() if not has_stub(name)])

@@ -11,8 +11,7 @@ import sys
 import pytest
 import yaml
 from packaging.requirements import Requirement
-
-from compiled_sources import ROOT
+from tests.harness.compiled_sources import ROOT
 
 WORKFLOW = ROOT / ".github" / "workflows" / "wheels.yml"
 LINK = ROOT / "wheels.yml"

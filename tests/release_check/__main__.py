@@ -10,12 +10,12 @@ import argparse
 import sys
 from pathlib import Path
 
+from tests.harness.tree import ROOT, working_tree
+from tests.harness.turns import one_at_a_time
 from tests.release_check.parts import Step, parts
 from tests.release_check.results import FAILED, Result
 from tests.release_check.running import result_file, run_step
 from tests.release_check.table import outcome_for, table
-from tests.tree import ROOT, working_tree
-from tests.turns import one_at_a_time
 
 
 def check(folder: Path, known: dict[str, list[Step]], chosen: list[str]) -> int:

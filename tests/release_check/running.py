@@ -10,11 +10,11 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from tests.harness.tree import ROOT, working_tree
+from tests.harness.turns import one_at_a_time
 from tests.release_check.parts import MAKE, PROGRAM, Step
 from tests.release_check.programs import Missing, locate
 from tests.release_check.results import SKIPPED, UNFINISHED, Result, result_of
-from tests.tree import ROOT, working_tree
-from tests.turns import one_at_a_time
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 import redis
-from tests.ports import free_port
+from tests.harness.ports import free_port
 
 LIMIT_S = 60.0
 TOKEN = "a-token-for-the-surface"

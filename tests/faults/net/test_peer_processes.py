@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from tests.unit.net.network import CLUSTER, append, endpoint, heartbeat, pump_for, pump_until
 
 import tenure
 from tenure._dev.endpoint import Endpoint
-from unit.net.network import CLUSTER, append, endpoint, heartbeat, pump_for, pump_until
 
 # Answers every message with its term, as the member `id`; dials member 1.
 ECHO = """

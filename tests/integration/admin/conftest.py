@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 
 import pytest
-from tests.ports import free_addresses
+from tests.harness.ports import free_addresses
 
 import tenure.admin
 from tenure.testing import Cluster

@@ -11,9 +11,9 @@ import sys
 import time
 
 import pytest
+from tests.harness.slowness import took_less
 from tests.integration.cli.processes import environment, wait_until
 from tests.integration.services.runs import run_here
-from tests.slowness import took_less
 
 import tenure
 from tenure._api.backend import Metric

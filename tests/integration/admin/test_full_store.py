@@ -8,8 +8,8 @@ import time
 
 import pytest
 import redis
+from tests.harness.ports import free_addresses
 from tests.integration.cli.processes import wait_until
-from tests.ports import free_addresses
 
 import tenure
 from tenure.admin.client import ask_status, exchange

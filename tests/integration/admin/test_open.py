@@ -9,9 +9,9 @@ import sys
 
 import pytest
 from click.testing import CliRunner
+from tests.harness.ports import free_addresses
 from tests.integration.cli.processes import environment, wait_until
 from tests.integration.sharing.workers import keepers
-from tests.ports import free_addresses
 
 import tenure
 from tenure.admin.client import ask_status, exchange

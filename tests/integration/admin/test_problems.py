@@ -9,8 +9,8 @@ import socket
 import urllib.request
 
 from click.testing import CliRunner
+from tests.harness.ports import free_addresses
 from tests.integration.sharing.workers import until
-from tests.ports import free_addresses
 
 import tenure.admin
 from tenure._api import problems

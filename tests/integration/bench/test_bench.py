@@ -11,7 +11,7 @@ import time
 from statistics import median
 
 import pytest
-from tests.slowness import took_less
+from tests.harness.slowness import took_less
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.alone]
 

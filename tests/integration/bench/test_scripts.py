@@ -10,9 +10,8 @@ import subprocess
 import sys
 
 import pytest
-from tests.postgresql_server import programs
-
-from compiled_sources import ROOT
+from tests.harness.compiled_sources import ROOT
+from tests.harness.postgresql_server import programs
 
 pytestmark = [pytest.mark.long, pytest.mark.every_share, pytest.mark.uninstrumented, pytest.mark.timeout(240)]
 

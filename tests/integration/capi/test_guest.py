@@ -11,7 +11,7 @@ from pathlib import Path
 from types import ModuleType
 
 import pytest
-from tests.slowness import fast_enough
+from tests.harness.slowness import fast_enough
 
 from tenure._core import clock
 from tenure._core.applied_index import AppliedIndex

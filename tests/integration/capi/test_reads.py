@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 import redis
+from tests.harness.postgresql_server import new_store
+from tests.harness.slowness import fast_enough
 from tests.integration.engine.ledger import Ledger
 from tests.integration.sharing.workers import OPEN, Worker, keepers, until
-from tests.postgresql_server import new_store
-from tests.slowness import fast_enough
 
 import tenure
 from tenure._dev import file_faults

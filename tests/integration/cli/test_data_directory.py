@@ -10,9 +10,9 @@ import subprocess
 
 import pytest
 from click.testing import CliRunner
+from tests.harness.ports import free_addresses
 from tests.integration.cli import processes
 from tests.integration.sharing.workers import keepers, until
-from tests.ports import free_addresses
 
 import tenure
 from tenure.cli.app import app

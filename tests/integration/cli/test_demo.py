@@ -16,7 +16,7 @@ import threading
 import time
 
 import pytest
-from tests.slowness import fast_enough
+from tests.harness.slowness import fast_enough
 
 from tenure._core.clock import now_ns
 from tenure.cli.demo_cluster import Member, read_ready_line

@@ -12,7 +12,7 @@ import threading
 import time
 
 import pytest
-from tests.ports import free_ports
+from tests.harness.ports import free_ports
 
 from tenure import Config
 from tenure import open as open_store

@@ -6,9 +6,8 @@ import json
 import subprocess
 
 import pytest
-from tests.ports import free_ports
-
-from names import Names, own_names
+from tests.harness.names import Names, own_names
+from tests.harness.ports import free_ports
 
 from .processes import FAST, Served, tenure, wait_until
 

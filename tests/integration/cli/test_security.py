@@ -8,9 +8,9 @@ import stat
 
 import pytest
 import redis
-from tests.ports import free_ports
+from tests.harness.certificates import Authority, openssl
+from tests.harness.ports import free_ports
 
-from certificates import Authority, openssl
 from tenure.admin import ask_status, client_tls
 from tenure.engine._network.credentials import read_secrets
 

@@ -14,8 +14,8 @@ import time
 import urllib.request
 
 import pytest
-from tests.ports import free_ports
-from tests.slowness import took_less
+from tests.harness.ports import free_ports
+from tests.harness.slowness import took_less
 
 from .processes import FAST, Served, tenure, wait_until
 

@@ -14,9 +14,9 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from tests.certificates import Authority
-from tests.ports import free_addresses
-from tests.slowness import took_less
+from tests.harness.certificates import Authority
+from tests.harness.ports import free_addresses
+from tests.harness.slowness import took_less
 
 import tenure
 from tenure.admin.invitation import invitation_of

@@ -9,7 +9,7 @@ import time
 from typing import Self
 
 from tests.faults.relay import next_command
-from tests.integration.redis.wire import encode
+from tests.harness.wire import encode
 
 NEW_COMMANDS = (b"TENURE.QUEUE", b"TENURE.POLL", b"TENURE.CANCEL")
 

@@ -15,9 +15,9 @@ from concurrent.futures import ThreadPoolExecutor
 from concurrent.futures import TimeoutError as FutureTimeout
 
 import pytest
+from tests.harness.certificates import Authority
 
 import tenure
-from certificates import Authority
 from tenure import admin
 from tenure._api.sessions import Session
 from tenure._process import clock

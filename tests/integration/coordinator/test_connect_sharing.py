@@ -17,9 +17,9 @@ import pytest
 import uvloop
 from hypothesis import given
 from hypothesis import strategies as st
+from tests.harness.slowness import took_less
 from tests.integration.coordinator.gateway import Gateway
 from tests.integration.sharing.workers import until
-from tests.slowness import took_less
 
 import tenure
 from tenure._remote.prefixes import MAX_PREFIXES, coarsened

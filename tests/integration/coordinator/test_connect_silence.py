@@ -15,12 +15,12 @@ from contextlib import ExitStack
 from datetime import timedelta
 
 import pytest
+from tests.harness.certificates import Authority
+from tests.harness.slowness import took_less
 from tests.integration.coordinator.gateway import Gateway
 from tests.integration.sharing.workers import until
-from tests.slowness import took_less
 
 import tenure
-from certificates import Authority
 from tenure.engine._opening import free_addresses
 from tenure.errors import CredentialsError, InvalidArgument, OutcomeUnknown, Timeout
 

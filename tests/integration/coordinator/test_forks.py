@@ -7,8 +7,8 @@ import subprocess
 import sys
 
 import pytest
+from tests.harness.certificates import Authority
 
-from certificates import Authority
 from tenure import Config
 from tenure.testing import Cluster
 

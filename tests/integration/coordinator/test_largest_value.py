@@ -4,8 +4,8 @@ import os
 
 import pytest
 import redis
+from tests.harness.slowness import SLOWDOWN
 from tests.integration.redis.cluster import wait_until
-from tests.slowness import SLOWDOWN
 
 import tenure
 from tenure.config import Config

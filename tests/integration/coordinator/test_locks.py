@@ -13,7 +13,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.slowness import took_less
+from tests.harness.slowness import took_less
 
 import tenure
 from tenure._api.locks import claims

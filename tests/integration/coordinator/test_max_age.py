@@ -10,8 +10,8 @@ import time
 from fractions import Fraction
 
 import pytest
+from tests.harness.ports import free_addresses
 from tests.integration.sharing.workers import until
-from tests.ports import free_addresses
 
 import tenure
 from tenure.errors import Closed, ForkedProcess, InvalidArgument, Timeout

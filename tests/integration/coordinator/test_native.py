@@ -9,8 +9,8 @@ import uuid
 from statistics import median
 
 import pytest
-from tests.ports import free_addresses
-from tests.slowness import fast_enough
+from tests.harness.ports import free_addresses
+from tests.harness.slowness import fast_enough
 
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config

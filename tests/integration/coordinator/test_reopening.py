@@ -15,8 +15,8 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
+from tests.harness.ports import free_port
 from tests.integration.sharing.workers import until
-from tests.ports import free_port
 
 import tenure
 from tenure._dev import file_faults

@@ -8,7 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.slowness import fast_enough
+from tests.harness.slowness import fast_enough
 
 import tenure
 from tenure.errors import Refused, TenureError

@@ -11,7 +11,7 @@ import time
 import uuid
 
 import pytest
-from tests.ports import free_addresses
+from tests.harness.ports import free_addresses
 
 import tenure
 from tenure import admin

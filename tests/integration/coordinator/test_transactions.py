@@ -9,7 +9,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.slowness import took_less
+from tests.harness.slowness import took_less
 
 from tenure.adapters.space import StoreSpace
 from tenure.errors import Closed, Conflict, InvalidArgument, Timeout

@@ -13,11 +13,11 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+from tests.harness.certificates import Authority
+from tests.harness.ports import free_addresses
 from tests.integration.cli.processes import plain, wait_until
-from tests.ports import free_addresses
 
 import tenure.admin
-from certificates import Authority
 from tenure.admin.client import exchange
 from tenure.config import Config
 from tenure.testing import Cluster

@@ -21,9 +21,9 @@ from typing import Any
 
 import pytest
 import yaml
+from tests.harness.certificates import Authority
+from tests.harness.names import Names, own_names
 
-from certificates import Authority
-from names import Names, own_names
 from tenure._configuration.settings_file import parse_settings
 from tenure.engine._network.credentials import new_secret
 

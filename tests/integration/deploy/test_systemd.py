@@ -9,8 +9,8 @@ import sys
 from pathlib import Path
 
 import pytest
+from tests.harness.ports import free_addresses
 from tests.integration.cli.processes import Served, plain
-from tests.ports import free_addresses
 
 UNIT = Path(__file__).parents[3] / "deploy" / "tenure@.service"
 PROGRAM = "/opt/tenure/bin/tenure"

@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.ports import free_addresses
+from tests.harness.ports import free_addresses
 
 ROOT = Path(__file__).parents[3]
 RELEASED = Path(__file__).parent / "released"  # by commit, the examples of its documents; see `record_examples.py`

@@ -19,8 +19,8 @@ from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
 import click
+from tests.harness.ports import free_addresses
 from tests.integration.services.runs import run_here
-from tests.ports import free_addresses
 
 import tenure._redis.commands.every
 import tenure._redis.connections.session

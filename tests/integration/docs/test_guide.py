@@ -19,7 +19,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.postgresql_server import new_name, shared_server, url_of
+from tests.harness.postgresql_server import new_name, shared_server, url_of
 
 import tenure
 

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+from tests.harness.ports import free_port
 from tests.integration.frameworks.instances import Processes, ask, three_members
-from tests.ports import free_port
 
 from .documents import blocks, commands
 from .test_recipes import DOCUMENT, FILE

@@ -1,8 +1,8 @@
 import boto3
 import pytest
+from tests.harness.dynamo import CREDENTIALS, THINGS
+from tests.harness.memory_space import MemorySpace
 
-from dynamo import CREDENTIALS, THINGS
-from memory_space import MemorySpace
 from tenure.adapters.dynamodb import serve
 
 

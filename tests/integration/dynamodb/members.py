@@ -11,10 +11,9 @@ from typing import TYPE_CHECKING
 
 import boto3
 from botocore.config import Config
+from tests.harness.dynamo import CREDENTIALS
+from tests.harness.ports import free_ports
 from tests.integration.cli.processes import FAST, Served, wait_until
-from tests.ports import free_ports
-
-from dynamo import CREDENTIALS
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -12,9 +12,9 @@ from botocore.exceptions import ClientError
 from starlette.applications import Starlette
 from starlette.responses import PlainTextResponse
 from starlette.routing import Mount, Route
+from tests.harness.dynamo import CREDENTIALS, THINGS
+from tests.harness.memory_space import MemorySpace
 
-from dynamo import CREDENTIALS, THINGS
-from memory_space import MemorySpace
 from tenure.adapters.dynamodb import Application
 
 KEYS = {"AKID": "secret"}

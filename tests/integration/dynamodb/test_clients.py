@@ -14,8 +14,7 @@ from pynamodb.exceptions import PutError, TransactWriteError
 from pynamodb.indexes import AllProjection, GlobalSecondaryIndex
 from pynamodb.models import Model
 from pynamodb.transactions import TransactGet, TransactWrite
-
-from dynamo import CREDENTIALS, THINGS
+from tests.harness.dynamo import CREDENTIALS, THINGS
 
 
 def test_the_resource_of_boto3(things):

@@ -3,9 +3,9 @@
 import warnings
 
 import pytest
+from tests.harness.dynamo import Database, Refusal, values
 
 import tenure
-from dynamo import Database, Refusal, values
 from tenure.adapters.dynamodb.upkeep import Upkeep
 from tenure.adapters.space import StoreSpace
 from tenure.config import Config

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 from tests.faults.clients import Book
-from tests.slowness import fast_enough
+from tests.harness.slowness import fast_enough
 
 from tenure.sim.linearizability import Verdict, check
 

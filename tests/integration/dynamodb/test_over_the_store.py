@@ -3,6 +3,7 @@
 from contextlib import closing
 
 import pytest
+from tests.harness.dynamo import Database
 from tests.integration.cli.processes import wait_until
 from tests.unit.dynamodb.test_batches import *  # noqa: F403
 from tests.unit.dynamodb.test_indexes import *  # noqa: F403
@@ -12,7 +13,6 @@ from tests.unit.dynamodb.test_tables import *  # noqa: F403
 from tests.unit.dynamodb.test_updates import *  # noqa: F403
 
 import tenure
-from dynamo import Database
 from tenure.adapters.dynamodb import deduplication
 from tenure.adapters.space import StoreSpace
 from tenure.config import Config

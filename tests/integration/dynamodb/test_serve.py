@@ -8,11 +8,11 @@ from urllib.request import urlopen
 import boto3
 import pytest
 from botocore.exceptions import ClientError
+from tests.harness.certificates import Authority
+from tests.harness.dynamo import CREDENTIALS, THINGS
+from tests.harness.ports import free_ports
 from tests.integration.cli.processes import Served, tenure, wait_until
-from tests.ports import free_ports
 
-from certificates import Authority
-from dynamo import CREDENTIALS, THINGS
 from tenure.admin import ask_status
 
 

@@ -6,7 +6,7 @@ import os
 import threading
 import time
 
-from tests.ports import free_addresses
+from tests.harness.ports import free_addresses
 
 from tenure.config import Config
 from tenure.engine import NativeEngine, State

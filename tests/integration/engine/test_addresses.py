@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 import pytest
-from tests.ports import free_addresses
+from tests.harness.ports import free_addresses
 
 from tenure.config import Config
 from tenure.engine import NativeEngine

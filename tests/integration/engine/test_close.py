@@ -14,9 +14,9 @@ import weakref
 from pathlib import Path
 
 import pytest
-from tests.ports import free_addresses
-from tests.slowness import took_less
-from tests.threads import threads_of
+from tests.harness.ports import free_addresses
+from tests.harness.slowness import took_less
+from tests.harness.threads import threads_of
 
 import tenure
 from tenure import errors

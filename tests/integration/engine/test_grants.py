@@ -6,8 +6,8 @@ import time
 
 import pytest
 import redis
+from tests.harness.slowness import fast_enough, took_less
 from tests.integration.cli.processes import wait_until
-from tests.slowness import fast_enough, took_less
 
 from tenure.config import Config
 from tenure.testing import Cluster

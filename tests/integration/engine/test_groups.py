@@ -7,8 +7,8 @@ import time
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.ports import free_addresses
-from tests.threads import threads_of
+from tests.harness.ports import free_addresses
+from tests.harness.threads import threads_of
 
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config

@@ -7,8 +7,8 @@ import threading
 import time
 
 import pytest
-from tests.ports import free_addresses
-from tests.slowness import took_less
+from tests.harness.ports import free_addresses
+from tests.harness.slowness import took_less
 
 from tenure import errors
 from tenure._core.clock import now_ns

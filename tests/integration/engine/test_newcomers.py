@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from tests.ports import free_addresses
+from tests.harness.ports import free_addresses
 
 from tenure import errors
 from tenure.engine import NativeEngine, State

@@ -8,7 +8,7 @@ import threading
 import time
 
 import pytest
-from tests.ports import free_addresses
+from tests.harness.ports import free_addresses
 
 from tenure import errors
 from tenure._dev import file_faults

@@ -6,8 +6,8 @@ import contextlib
 import itertools
 
 import pytest
+from tests.harness.ports import free_addresses
 from tests.integration.sharing.workers import until
-from tests.ports import free_addresses
 
 import tenure
 

@@ -3,7 +3,7 @@
 import socket
 
 import pytest
-from tests.ports import free_port
+from tests.harness.ports import free_port
 
 from tenure.cli.demo_cluster import DemoCluster
 from tenure.engine._network import ports

@@ -6,7 +6,7 @@ import asyncio
 import time
 
 import pytest
-from tests.ports import free_addresses
+from tests.harness.ports import free_addresses
 
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine

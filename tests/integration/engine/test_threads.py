@@ -11,8 +11,8 @@ import threading
 import time
 
 import pytest
+from tests.harness.ports import free_addresses
 from tests.integration.redis.cluster import wait_until
-from tests.ports import free_addresses
 
 from tenure._host.python.host_core import PROPOSE, READ
 from tenure._store.machine import KeyValueMachine

@@ -6,8 +6,8 @@ import asyncio
 from dataclasses import make_dataclass
 
 import pytest
+from tests.harness.ports import free_addresses
 from tests.integration.cli.processes import wait_until
-from tests.ports import free_addresses
 
 import tenure
 from tenure.errors import OutcomeUnknown, Timeout

@@ -10,7 +10,7 @@ import threading
 import time
 
 import pytest
-from tests.slowness import fast_enough
+from tests.harness.slowness import fast_enough
 
 from tenure._dev import file_faults
 from tenure._store.machine import KeyValueMachine

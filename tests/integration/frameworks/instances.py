@@ -11,8 +11,8 @@ import sys
 import time
 from pathlib import Path
 
+from tests.harness.ports import free_addresses
 from tests.integration.sharing.workers import keepers, until
-from tests.ports import free_addresses
 
 import tenure
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
-from tests.ports import free_port
+from tests.harness.ports import free_port
 
 import tenure
 

@@ -13,9 +13,9 @@ from unittest import mock
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
+from tests.harness.ports import free_port
 from tests.integration.sharing.workers import until
 from tests.integration.store.ways import WAYS
-from tests.ports import free_port
 
 import tenure
 from tenure.errors import InvalidArgument, Timeout

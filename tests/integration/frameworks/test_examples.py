@@ -10,10 +10,10 @@ import threading
 from dataclasses import dataclass, field
 
 import pytest
+from tests.harness.ports import free_port, free_ports
+from tests.harness.postgresql_server import new_store
+from tests.harness.tree import ROOT
 from tests.integration.frameworks.instances import ask, three_members
-from tests.ports import free_port, free_ports
-from tests.postgresql_server import new_store
-from tests.tree import ROOT
 
 from tenure.testing import Cluster
 

@@ -8,10 +8,10 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
+from tests.harness.postgresql_server import new_store
+from tests.harness.slowness import SLOWDOWN, took_less
+from tests.harness.threads import threads_of
 from tests.integration.cli.processes import wait_until
-from tests.postgresql_server import new_store
-from tests.slowness import SLOWDOWN, took_less
-from tests.threads import threads_of
 
 import tenure
 

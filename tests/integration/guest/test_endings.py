@@ -8,8 +8,8 @@ import threading
 import time
 
 import pytest
+from tests.harness.slowness import took_less
 from tests.integration.cli.processes import environment, wait_until
-from tests.slowness import took_less
 
 import tenure
 from tenure._api.services.schedule_records import Record

@@ -6,8 +6,8 @@ import sys
 from pathlib import Path
 
 import pytest
+from tests.harness.postgresql_server import new_store
 from tests.integration.cli.processes import environment
-from tests.postgresql_server import new_store
 
 import tenure
 

@@ -11,9 +11,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from tests.harness.slowness import took_less
 from tests.integration.hosts.servers import Dropped, is_running
 from tests.integration.sharing.workers import keepers, until
-from tests.slowness import took_less
 
 CRASH = re.compile(r"Traceback|Exception ignored|Fatal Python error|Segmentation|WORKER TIMEOUT|NO MERCY")
 FIRST_RUN_S = 2.0  # a process takes no run before that

@@ -15,8 +15,8 @@ import sys
 import sysconfig
 from pathlib import Path
 
+from tests.harness.ports import free_port
 from tests.integration.sharing.workers import until
-from tests.ports import free_port
 
 import tenure
 

@@ -6,10 +6,10 @@ import contextlib
 from functools import partial
 
 import pytest
+from tests.harness.postgresql_server import new_store
 from tests.integration.hosts.judge import Judge
 from tests.integration.hosts.table import HOSTS, gunicorn
 from tests.integration.sharing.workers import until
-from tests.postgresql_server import new_store
 
 import tenure
 

@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 import pytest
-from tests.ports import free_addresses
+from tests.harness.ports import free_addresses
 
 from tenure._core.clock import now_ns
 from tenure._redis.codec import encode

@@ -15,9 +15,9 @@ import sys
 
 import pytest
 import redis
+from tests.harness.ports import free_port
 from tests.integration.redis.cluster import wait_until
 from tests.integration.redis.peers import lacking
-from tests.ports import free_port
 
 OTHER = [pytest.mark.long, pytest.mark.other_server]
 OTHER_PROGRAMS = [

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from tests.harness.ports import free_addresses
 from tests.integration.redis.cluster import wait_until
-from tests.ports import free_addresses
 
 import tenure
 from tenure import admin

@@ -9,8 +9,8 @@ import subprocess
 
 import pytest
 import redis
+from tests.harness.ports import free_port
 from tests.integration.redis.cluster import wait_until
-from tests.ports import free_port
 
 from tenure import Config
 from tenure.migration import copying, decoder, server

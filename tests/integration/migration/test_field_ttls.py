@@ -1,8 +1,8 @@
 """TTLs of hash fields in imports, exports and backups."""
 
 import pytest
+from tests.harness.ports import free_port
 from tests.integration.redis.cluster import wait_until
-from tests.ports import free_port
 
 import tenure
 from tenure.migration import copying

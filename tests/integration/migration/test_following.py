@@ -6,11 +6,11 @@ import signal
 import subprocess
 
 import pytest
+from tests.harness.certificates import Authority
+from tests.harness.ports import free_port
 from tests.integration.engine.cluster import BUSY_STALL_S
 from tests.integration.redis.cluster import wait_until
-from tests.ports import free_port
 
-from certificates import Authority
 from tenure import Config
 from tenure._redis.connections import edge
 from tenure.migration import following

@@ -10,8 +10,8 @@ import urllib.request
 
 import boto3
 import pytest
+from tests.harness.memory_space import MemorySpace
 
-from memory_space import MemorySpace
 from tenure.adapters.dynamodb import serve
 from tenure.migration import tables
 from tenure.migration.report import MigrationError, Report

@@ -8,8 +8,8 @@ import shutil
 import struct
 
 import pytest
+from tests.harness.ports import free_port
 from tests.integration.redis.cluster import wait_until
-from tests.ports import free_port
 
 from tenure.migration import copying, encoder
 from tenure.migration.report import MigrationError, Report

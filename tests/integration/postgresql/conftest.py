@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 
 import pytest
+from tests.harness.postgresql_server import Server, shared_server
 from tests.integration.postgresql.places import Place
-from tests.postgresql_server import Server, shared_server
 
 
 @pytest.fixture

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import time
 
+from tests.harness.postgresql_network import Network
+from tests.harness.postgresql_server import new_name
 from tests.integration.sharing.workers import Worker, until
-from tests.postgresql_network import Network
-from tests.postgresql_server import new_name
 
 import tenure
 

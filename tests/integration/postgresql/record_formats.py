@@ -7,8 +7,8 @@ import re
 import sys
 from pathlib import Path
 
+from tests.harness.postgresql_server import Server
 from tests.integration.postgresql.places import Place, await_lease
-from tests.postgresql_server import Server
 
 from tenure._postgresql import upkeep
 

@@ -9,11 +9,11 @@ import subprocess
 import urllib.request
 
 import pytest
+from tests.harness.ports import free_addresses, free_port
+from tests.harness.postgresql_server import url_of
 from tests.integration.cli.processes import TENURE, environment
 from tests.integration.cli.processes import tenure as command
 from tests.integration.postgresql.places import Place
-from tests.ports import free_addresses, free_port
-from tests.postgresql_server import url_of
 
 import tenure
 

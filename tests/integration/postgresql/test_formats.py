@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as some
-from tests.postgresql_server import url_of
+from tests.harness.postgresql_server import url_of
 
 import tenure
 from tenure._postgresql.requests import lock_request, read_before

@@ -7,10 +7,10 @@ import threading
 import time
 
 import pytest
+from tests.harness.postgresql_server import Server
+from tests.harness.slowness import fast_enough
 from tests.integration.postgresql.places import await_lease, counts, is_free
 from tests.integration.sharing.workers import until
-from tests.postgresql_server import Server
-from tests.slowness import fast_enough
 
 from tenure.errors import Conflict, Timeout
 

@@ -6,9 +6,9 @@ import time
 
 import pytest
 from tests.faults.wall_clocks import WallClock
+from tests.harness.slowness import took_less
 from tests.integration.postgresql.places import is_free
 from tests.integration.sharing.workers import until
-from tests.slowness import took_less
 
 pytest.importorskip("psycopg")
 

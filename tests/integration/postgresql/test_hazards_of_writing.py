@@ -10,9 +10,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from tests.harness.slowness import fast_enough, took_less
 from tests.integration.postgresql.places import await_lease, counts, timed
 from tests.integration.sharing.workers import until
-from tests.slowness import fast_enough, took_less
 
 from tenure._api import commands
 from tenure.errors import NewerFormat, OutcomeUnknown, Timeout

@@ -10,11 +10,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.certificates import Authority
+from tests.harness.certificates import Authority
+from tests.harness.postgresql_server import bouncer
+from tests.harness.slowness import fast_enough, took_less
 from tests.integration.postgresql.places import await_lease, counts, is_free, statements, timed
 from tests.integration.sharing.workers import until
-from tests.postgresql_server import bouncer
-from tests.slowness import fast_enough, took_less
 
 import tenure
 from tenure.errors import Closed, InvalidArgument, LockHeld, Timeout, TooLarge

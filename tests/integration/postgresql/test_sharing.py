@@ -8,8 +8,8 @@ import tempfile
 from pathlib import Path
 
 import pytest
+from tests.harness.postgresql_server import PASSWORD, url_of
 from tests.integration.sharing.workers import keepers, mapped_stores, until
-from tests.postgresql_server import PASSWORD, url_of
 
 from tenure.errors import StorageError
 

@@ -7,11 +7,11 @@ import subprocess
 import time
 
 import pytest
+from tests.harness.postgresql_server import PASSWORD, Server, new_folder, url_of
+from tests.harness.slowness import took_less
 from tests.integration.cli.processes import tenure as command
 from tests.integration.postgresql.places import Place, timed
 from tests.integration.sharing.workers import until
-from tests.postgresql_server import PASSWORD, Server, new_folder, url_of
-from tests.slowness import took_less
 
 import tenure
 from tenure.errors import DiskFull, InvalidArgument, Timeout, Unauthorized

@@ -6,8 +6,8 @@ import contextlib
 import time
 from typing import TYPE_CHECKING, Any
 
-from tests.ports import free_port
-from tests.slowness import SLOWDOWN
+from tests.harness.ports import free_port
+from tests.harness.slowness import SLOWDOWN
 
 from tenure._host.python.host_core import CAMPAIGN, HostCore
 from tenure._redis.connections.edge import RedisFrontEnd

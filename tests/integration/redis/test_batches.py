@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
+from tests.harness.wire import Error, Status, Wire, encode
 
 from . import cluster as clusters
-from .wire import Error, Status, Wire, encode
 
 OK = Status(b"OK")
 UNIT = 1 << 20

@@ -12,11 +12,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 import redis
+from tests.harness.wire import Error, Status, Wire, encode
 from tests.integration.redis.cluster import wait_until
 
 from tenure._host.python.host_core import TRANSFER
-
-from .wire import Error, Status, Wire, encode
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

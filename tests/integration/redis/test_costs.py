@@ -6,10 +6,10 @@ import time
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.slowness import took_less
+from tests.harness.slowness import took_less
+from tests.harness.wire import Error, Status, Wire, encode
 
 from .cluster import wait_until
-from .wire import Error, Status, Wire, encode
 
 if TYPE_CHECKING:
     from .cluster import Member

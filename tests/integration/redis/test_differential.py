@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-
-from .wire import Error, Wire, encode
+from tests.harness.wire import Error, Wire, encode
 
 if TYPE_CHECKING:
     from .cluster import Cluster

@@ -9,7 +9,8 @@ import time
 
 import pytest
 import redis
-from tests.slowness import fast_enough
+from tests.harness.slowness import fast_enough
+from tests.harness.wire import Error, Status, Wire, encode
 from tests.unit.store.test_compaction import memory_files
 
 import tenure
@@ -21,7 +22,6 @@ from tenure.testing import Cluster
 
 from . import cluster as clusters
 from .cluster import wait_until
-from .wire import Error, Status, Wire, encode
 
 OK = Status(b"OK")
 LIMIT = 1 << 20

@@ -16,9 +16,10 @@ from typing import Any
 import pytest
 import redis
 from tests.faults.proxy import Network
+from tests.harness.ports import free_port
+from tests.harness.slowness import fast_enough
+from tests.harness.wire import Error, Status, Wire, encode
 from tests.integration.engine.cluster import BUSY_STALL_S
-from tests.ports import free_port
-from tests.slowness import fast_enough
 
 from tenure._host.python.host_core import TRANSFER
 from tenure._store.machine import KeyValueMachine
@@ -28,7 +29,6 @@ from tenure.errors import InvalidArgument
 
 from .cluster import CLUSTER_ID, Cluster, Member, cluster, wait_until
 from .peers import lacking
-from .wire import Error, Status, Wire, encode
 
 CAPTURED: dict[str, Any] = {"capture_output": True, "text": True, "timeout": 60}
 

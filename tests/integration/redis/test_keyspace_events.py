@@ -6,11 +6,11 @@ import contextlib
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.harness.wire import Wire, parse
 
 import tenure
 
 from .cluster import free_port
-from .wire import Wire, parse
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -7,13 +7,13 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import TYPE_CHECKING
 
-from tests.slowness import took_less
+from tests.harness.slowness import took_less
+from tests.harness.wire import Status, Wire, encode
 
 from tenure._host.python.host_core import CHANGE, TRANSFER, HostCore
 from tenure.engine._runtime.outcome import OK
 
 from .cluster import cluster, wait_until
-from .wire import Status, Wire, encode
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -6,6 +6,7 @@ import os
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.harness.wire import Error, Status, Wire
 
 import tenure
 from tenure.config import Config
@@ -14,7 +15,6 @@ from tenure.engine import NativeEngine
 from tenure.errors import StoreFull, TooLarge
 
 from . import cluster as clusters
-from .wire import Error, Status, Wire
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.harness.wire import Error, Status, Wire, encode
 
 from tenure._host import forwarder
 from tenure._host.python.completions import CompletionInbox
@@ -15,7 +16,6 @@ from tenure._redis.codec import encode as command
 from tenure._store import deduplication
 
 from .cluster import cluster, wait_until
-from .wire import Error, Status, Wire, encode
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -21,9 +21,9 @@ from itertools import count, pairwise
 from pathlib import Path
 
 import pytest
+from tests.harness.wire import Wire, encode
 
 from . import cluster as clusters
-from .wire import Wire, encode
 
 BATCH = 500
 BATCHES = 40  # in a window, at least

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 import redis
+from tests.harness.wire import Error, Status, Wire
 
 from .cluster import wait_until
-from .wire import Error, Status, Wire
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 import redis
-from tests.slowness import took_less
+from tests.harness.slowness import took_less
+from tests.harness.wire import Error, Status, Wire, encode
 
 from .cluster import cluster
-from .wire import Error, Status, Wire, encode
 
 if TYPE_CHECKING:
     from pathlib import Path

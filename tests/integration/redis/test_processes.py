@@ -12,10 +12,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from tests.ports import free_port
+from tests.harness.ports import free_port
+from tests.harness.wire import Status, Wire
 
 from .cluster import wait_until
-from .wire import Status, Wire
 
 CHILD = Path(__file__).parents[3] / "benchmarks" / "resp.py"
 

@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.harness.wire import Error, Status, Wire, encode
 
 from tenure._api.repetitions import as_repetition
 from tenure._host.python.host_core import DELIVER
@@ -14,7 +15,6 @@ from tenure._redis.codec import encode as command
 from tenure._store import deduplication, locks, transaction
 
 from .cluster import cluster, wait_until
-from .wire import Error, Status, Wire, encode
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

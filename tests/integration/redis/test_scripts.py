@@ -10,12 +10,12 @@ import pytest
 import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
-from tests.slowness import fast_enough
+from tests.harness.slowness import fast_enough
+from tests.harness.wire import Wire
 
 from tenure._redis.scripting.script_runs import limit_scripts
 
 from .cluster import cluster, wait_until
-from .wire import Wire
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import redis
 from redis.sentinel import MasterNotFoundError, Sentinel
+from tests.harness.wire import Error, Status, Wire, encode
 
 import tenure
 from tenure._host.python.host_core import TRANSFER
 
 from .cluster import cluster, wait_until
-from .wire import Error, Status, Wire, encode
 
 if TYPE_CHECKING:
     from .cluster import Cluster, Member

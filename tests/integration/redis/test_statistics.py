@@ -6,9 +6,9 @@ import time
 from typing import TYPE_CHECKING, Any
 
 import redis
+from tests.harness.wire import Wire
 
 from .cluster import wait_until
-from .wire import Wire
 
 if TYPE_CHECKING:
     from .cluster import Member

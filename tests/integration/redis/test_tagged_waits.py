@@ -8,13 +8,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
+from tests.harness.slowness import took_less
+from tests.harness.wire import Error, Status, Wire, encode
 from tests.integration.redis.cluster import wait_until
-from tests.slowness import took_less
 
 import tenure
 from tenure._store import locks
-
-from .wire import Error, Status, Wire, encode
 
 OK = Status(b"OK")
 BEAT = [0, None]

@@ -9,8 +9,9 @@ import time
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.ports import free_port
-from tests.threads import threads_of
+from tests.harness.ports import free_port
+from tests.harness.threads import threads_of
+from tests.harness.wire import Error, Status, Wire, encode
 
 from tenure._host.python.host_core import TRANSFER
 from tenure._store.machine import KeyValueMachine
@@ -19,7 +20,6 @@ from tenure.engine._network.redis_clients import MAX_IO_THREADS
 from tenure.errors import InvalidArgument
 
 from .cluster import CLUSTER_ID, Cluster, Member, cluster, wait_until
-from .wire import Error, Status, Wire, encode
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

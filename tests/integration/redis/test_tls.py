@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 import redis
-from tests.ports import free_port
-from tests.slowness import fast_enough
+from tests.harness.certificates import Authority
+from tests.harness.ports import free_port
+from tests.harness.slowness import fast_enough
 
-from certificates import Authority
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.engine import NativeEngine, State

@@ -10,9 +10,9 @@ import pytest
 import redis
 from redis.cache import CacheConfig
 from redis.connection import CacheProxyConnection
+from tests.harness.wire import Status, Wire, parse
 
 from .cluster import cluster, wait_until
-from .wire import Status, Wire, parse
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

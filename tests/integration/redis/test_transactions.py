@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 import redis
+from tests.harness.wire import Error, Status, Wire, encode, parse
 
 from .peers import lacking
-from .wire import Error, Status, Wire, encode, parse
 
 if TYPE_CHECKING:
     from .cluster import Cluster

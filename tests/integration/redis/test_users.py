@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 import redis
+from tests.harness.wire import Error, Status, Wire, encode
 
 from .cluster import wait_until
-from .wire import Error, Status, Wire, encode
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -11,9 +11,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from click.testing import CliRunner
+from tests.harness.slowness import fast_enough
 from tests.integration.cli import processes
 from tests.integration.sharing.workers import until
-from tests.slowness import fast_enough
 
 import tenure
 from tenure._api.codec import locks

@@ -11,9 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from tests.harness.ports import free_addresses
+from tests.harness.slowness import took_less
 from tests.integration.cli.processes import wait_until
-from tests.ports import free_addresses
-from tests.slowness import took_less
 
 import tenure
 from tenure._api import problems

@@ -17,10 +17,10 @@ from pathlib import Path
 from zoneinfo import ZoneInfo
 
 import pytest
+from tests.harness.ports import free_addresses
+from tests.harness.slowness import fast_enough, took_less
 from tests.integration.cli import processes
 from tests.integration.cli.processes import environment, wait_until
-from tests.ports import free_addresses
-from tests.slowness import fast_enough, took_less
 
 import tenure
 from tenure._api.services.schedule_records import Record

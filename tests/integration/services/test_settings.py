@@ -12,9 +12,9 @@ from typing import Literal
 import pydantic
 import pytest
 import redis
+from tests.harness.ports import free_addresses
+from tests.harness.slowness import took_less
 from tests.integration.cli.processes import wait_until
-from tests.ports import free_addresses
-from tests.slowness import took_less
 
 import tenure
 from tenure._api import problems

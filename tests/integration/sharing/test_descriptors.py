@@ -12,9 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from tests.harness.ports import free_addresses
+from tests.harness.slowness import took_less
 from tests.integration.sharing.workers import OPEN, until
-from tests.ports import free_addresses
-from tests.slowness import took_less
 
 import tenure
 from tenure._shared import attachment, socket_backend

@@ -10,8 +10,8 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from tests.harness.ports import free_addresses
 from tests.integration.sharing.workers import OPEN, until
-from tests.ports import free_addresses
 
 import tenure
 from tenure._shared.socket_backend import SocketBackend

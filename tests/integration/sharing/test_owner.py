@@ -10,7 +10,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from tests.ports import free_addresses
+from tests.harness.ports import free_addresses
 
 import tenure
 from tenure.engine._directory import recovery

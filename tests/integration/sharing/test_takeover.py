@@ -13,8 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from tests.harness.ports import free_addresses
 from tests.integration.sharing.workers import OPEN, keepers, mapped_stores, until
-from tests.ports import free_addresses
 
 import tenure
 from tenure._shared import link

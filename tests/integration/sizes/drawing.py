@@ -8,7 +8,7 @@ import random
 import re
 from collections import defaultdict
 
-from tests.compiled_sources import PACKAGES, SOURCES
+from tests.harness.compiled_sources import PACKAGES, SOURCES
 
 MIB = 1 << 20
 MAX_LENGTH = 2 * MIB

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 
-from dynamo import Refusal
+from tests.harness.dynamo import Refusal
 
 from .pair import Full, check_equal
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import random
 import reprlib
 
+from tests.harness.slowness import SLOWDOWN, fast_enough
+from tests.harness.wire import Error, Wire, encode
 from tests.integration.migration.data import VIEWS
-from tests.integration.redis.wire import Error, Wire, encode
-from tests.slowness import SLOWDOWN, fast_enough
 
 from .scene import Scene, as_bytes, requests_in
 from .templates import FIELD_TTLS

@@ -6,9 +6,9 @@ import contextlib
 import os
 
 import pytest
+from tests.harness.slowness import SLOWDOWN
 from tests.integration.migration.servers import OTHER_PROGRAMS, redis_server
 from tests.release_check.programs import REDIS_8
-from tests.slowness import SLOWDOWN
 
 from tenure import Config
 from tenure._api.keyvalue import KeyValue

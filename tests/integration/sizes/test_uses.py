@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from tests.harness.wire import Wire
 from tests.integration.migration.servers import redis_server
-from tests.integration.redis.wire import Wire
 
 from tenure import Config
 from tenure.testing import Cluster

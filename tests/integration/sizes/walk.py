@@ -12,11 +12,11 @@ import socket
 import threading
 from collections import Counter, defaultdict
 
+from tests.harness.dynamo import Database
+from tests.harness.wire import Wire
 from tests.integration.redis.cluster import wait_until
-from tests.integration.redis.wire import Wire
 
 import tenure
-from dynamo import Database
 from tenure.adapters.space import StoreSpace
 from tenure.errors import StoreFull
 

@@ -13,9 +13,9 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
+from tests.harness.ports import free_port
 from tests.integration.store.awaited import Awaited
 from tests.integration.store.ways import WAYS
-from tests.ports import free_port
 from tests.surface.python_names import WAYS as OVERLOADS
 from tests.surface.python_names import public_names
 

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from unittest import mock
 
+from tests.harness.postgresql_server import new_store
 from tests.integration.sharing.workers import Worker, keepers, until
-from tests.postgresql_server import new_store
 
 import tenure
 from tenure.coordinator import ShardedCoordinator

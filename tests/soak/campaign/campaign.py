@@ -31,7 +31,7 @@ from typing import TYPE_CHECKING, Any
 from tests.faults.clients import Book, Connection, Load, NoAnswerError
 from tests.faults.cluster import ROOT, Cluster, wait_until, wrong_with
 from tests.faults.pipelines import Pipelines, judge_pipelines
-from tests.integration.redis.wire import Error, Wire
+from tests.harness.wire import Error, Wire
 from tests.soak.campaign.judges import (
     LATE_S,
     MOST,

@@ -21,9 +21,9 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
+from tests.harness.ports import free_addresses
 from tests.integration.hosts.servers import Dropped
 from tests.integration.sharing.workers import keepers, until
-from tests.ports import free_addresses
 from tests.soak.guests.machine import WORKERS, Machine
 
 ARRIVAL_S = 0.1

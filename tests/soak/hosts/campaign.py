@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 
 from tests.faults.cluster import wait_until, wrong_with
 from tests.faults.relay import Relay
-from tests.ports import free_ports
+from tests.harness.ports import free_ports
 from tests.soak.campaign.campaign import Result
 from tests.soak.campaign.judges import Holding, judge_holdings
 from tests.soak.hosts.machine import Machine, finish, launch

@@ -11,11 +11,11 @@ import subprocess
 import sys
 import time
 
+from tests.harness.postgresql_network import Network
+from tests.harness.postgresql_server import Server
+from tests.harness.tree import ROOT
 from tests.integration.sharing.workers import until
-from tests.postgresql_network import Network
-from tests.postgresql_server import Server
 from tests.soak.postgresql.judge import Verdict, judge
-from tests.tree import ROOT
 
 INSTANCES = 8
 IN_STEP = "SELECT FROM pg_stat_replication WHERE sync_state = 'sync' AND flush_lsn >= %s"

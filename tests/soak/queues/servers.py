@@ -7,7 +7,7 @@ import subprocess
 import time
 from typing import TYPE_CHECKING, Protocol
 
-from tests.ports import free_ports
+from tests.harness.ports import free_ports
 
 from tenure.admin.client import exchange
 from tenure.cli.demo_cluster import DemoCluster, Watch

@@ -11,8 +11,8 @@ import time
 from contextlib import suppress
 
 import pytest
-from tests.ports import free_port
-from tests.slowness import took_less
+from tests.harness.ports import free_port
+from tests.harness.slowness import took_less
 
 from tenure._store.machine import KeyValueMachine
 from tenure.admin import AdminServer, Latencies, ask_status

@@ -10,7 +10,7 @@ import threading
 import time
 
 import pytest
-from tests.ports import free_port
+from tests.harness.ports import free_port
 
 from tenure import errors
 from tenure.admin import AdminClient, AdminServer, MemberControl, wire

@@ -6,11 +6,11 @@ import os
 import socket
 
 import pytest
+from tests.harness.certificates import Authority
+from tests.unit.admin.test_admin import REPORT, FixedReport
 
-from certificates import Authority
 from tenure.admin import AdminClient, AdminServer, ServerCertificate, ask_status, client_tls
 from tenure.errors import CredentialsError, InvalidArgument, Refused
-from unit.admin.test_admin import REPORT, FixedReport
 
 TOKEN = "a-token-of-some-length"
 

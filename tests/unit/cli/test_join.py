@@ -8,6 +8,7 @@ import time
 import uuid
 
 import pytest
+from tests.unit.admin.fake_members import FakeMembers
 
 from tenure._configuration.settings_file import MemberAddresses, parse_settings
 from tenure.admin import AdminClient, AdminServer, MemberControl
@@ -27,7 +28,6 @@ from tenure.errors import (
     StorageError,
     Timeout,
 )
-from unit.admin.fake_members import FakeMembers
 
 PEERS = {1: "127.0.0.1:7101", 2: "127.0.0.1:7102", 3: "127.0.0.1:7103"}
 

@@ -6,12 +6,12 @@ import json
 
 import pytest
 from click.testing import CliRunner
-from tests.ports import free_port
+from tests.harness.ports import free_port
+from tests.unit.admin.fake_members import FakeMembers
 
 from tenure.admin import AdminServer, MemberControl
 from tenure.cli.app import app
 from tenure.errors import LearnerBehind, OutcomeUnknown, WouldLoseQuorum
-from unit.admin.fake_members import FakeMembers
 
 TOKEN = "correct-horse-battery-staple"
 

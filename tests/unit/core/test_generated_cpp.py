@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import pytest
-
-from generated_cpp import function_body, generated_file, hot_part, python_calls
+from tests.harness.generated_cpp import function_body, generated_file, hot_part, python_calls
 
 C_FUNCTIONS = ["try_lease_read", "try_get", "applied_index", "lease_remaining_ns", "retain", "release"]
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from tests.compiled_sources import SOURCES
+from tests.harness.compiled_sources import SOURCES
 
 ENVIRONMENT = {"PATH": os.environ["PATH"], "ASAN_OPTIONS": "detect_leaks=0:symbolize=0"}
 RAW_WRITE = re.compile(

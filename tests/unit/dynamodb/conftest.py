@@ -1,6 +1,5 @@
 import pytest
-
-from dynamo import Database
+from tests.harness.dynamo import Database
 
 
 @pytest.fixture

@@ -3,9 +3,8 @@
 import time
 
 import pytest
-from tests.slowness import took_less
-
-from dynamo import Refusal, invalid, refused, values
+from tests.harness.dynamo import Refusal, invalid, refused, values
+from tests.harness.slowness import took_less
 
 
 def write(db, *requests, **more):

@@ -1,9 +1,8 @@
 """Condition expressions: what is true of which item, and what AWS refuses before it reads any."""
 
 import pytest
-from tests.slowness import took_less
-
-from dynamo import Refusal, invalid, refused, value
+from tests.harness.dynamo import Refusal, invalid, refused, value
+from tests.harness.slowness import took_less
 
 ITEM = {
     "p": "k",

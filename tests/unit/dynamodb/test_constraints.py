@@ -1,8 +1,7 @@
 """What breaks a constraint of the model is named with its value and its place, as AWS does."""
 
 import pytest
-
-from dynamo import invalid
+from tests.harness.dynamo import invalid
 
 EQ = {"ComparisonOperator": "EQUAL", "AttributeValueList": []}
 

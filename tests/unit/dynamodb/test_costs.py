@@ -5,9 +5,8 @@ from base64 import b64encode
 from contextlib import contextmanager
 
 import pytest
-from tests.slowness import took_less
-
-from dynamo import invalid
+from tests.harness.dynamo import invalid
+from tests.harness.slowness import took_less
 
 KEY = {"p": {"S": "k"}}
 

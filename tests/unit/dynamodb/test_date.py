@@ -3,9 +3,9 @@
 import time
 
 import pytest
+from tests.harness.dynamo import Database, values
+from tests.harness.memory_space import MemorySpace
 
-from dynamo import Database, values
-from memory_space import MemorySpace
 from tenure.adapters.dynamodb import deduplication
 from tenure.adapters.dynamodb.upkeep import Upkeep
 

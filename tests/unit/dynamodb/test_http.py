@@ -12,9 +12,9 @@ import pytest
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
-from tests.slowness import took_less
+from tests.harness.memory_space import MemorySpace
+from tests.harness.slowness import took_less
 
-from memory_space import MemorySpace
 from tenure.adapters.dynamodb import serve
 from tenure.errors import AddressUnavailable, InvalidArgument
 

@@ -5,8 +5,8 @@ import json
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from tests.harness.dynamo import Database, Wire
 
-from dynamo import Database, Wire
 from tenure.adapters.dynamodb.front import Front
 from tenure.adapters.dynamodb.http import Clients, Connection
 

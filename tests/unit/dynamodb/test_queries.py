@@ -3,8 +3,7 @@
 from itertools import pairwise
 
 import pytest
-
-from dynamo import invalid, refused, value, values
+from tests.harness.dynamo import invalid, refused, value, values
 
 
 @pytest.fixture

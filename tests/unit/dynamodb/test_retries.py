@@ -5,9 +5,9 @@ import json
 import time
 
 import pytest
+from tests.harness.dynamo import Database, Refusal, refused, values
+from tests.harness.memory_space import MemorySpace
 
-from dynamo import Database, Refusal, refused, values
-from memory_space import MemorySpace
 from tenure import errors
 from tenure.adapters.dynamodb import deduplication
 from tenure.adapters.dynamodb.service import Service

@@ -11,8 +11,8 @@ from hashlib import sha256
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
+from tests.harness.dynamo import Database
 
-from dynamo import Database
 from tenure.adapters.dynamodb.front import Front
 from tenure.adapters.dynamodb.signature import Verifier
 

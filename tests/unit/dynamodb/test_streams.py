@@ -1,8 +1,8 @@
 """Streams."""
 
 import pytest
+from tests.harness.dynamo import invalid, refused, values
 
-from dynamo import invalid, refused, values
 from tenure.adapters.dynamodb.upkeep import Upkeep
 
 

@@ -4,8 +4,8 @@ from typing import Any
 
 import msgspec
 import pytest
+from tests.harness.dynamo import invalid, refused
 
-from dynamo import invalid, refused
 from tenure.adapters.dynamodb.schema import TABLES
 from tenure.adapters.dynamodb.upkeep import Upkeep
 

@@ -1,8 +1,7 @@
 """Update expressions: what becomes of an item, what is returned, what is refused."""
 
 import pytest
-
-from dynamo import Refusal, invalid, value, values
+from tests.harness.dynamo import Refusal, invalid, value, values
 
 ITEM = {
     "p": "k",

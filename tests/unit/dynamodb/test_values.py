@@ -3,8 +3,7 @@
 import json
 
 import pytest
-
-from dynamo import invalid, refused
+from tests.harness.dynamo import invalid, refused
 
 
 def nested(levels):

@@ -10,8 +10,8 @@ import time
 from pathlib import Path
 
 import pytest
+from tests.harness.certificates import Authority
 
-from certificates import Authority
 from tenure.config import Config
 from tenure.engine._network.certificates import certificate_notices, expiry_of
 from tenure.engine._network.credentials import Credentials, derived, new_secret, read_secrets

@@ -9,12 +9,7 @@ import resource
 import struct
 
 import pytest
-
-from tenure._dev.endpoint import Endpoint, encode_message
-from tenure._dev.raft.node import Message
-from tenure._net.frame import TYPES, build
-from tenure._net.handshake import build_hello, build_refused, parse_hello, parse_refused
-from unit.net.network import (
+from tests.unit.net.network import (
     CLUSTER,
     RawHost,
     RawPeer,
@@ -29,6 +24,11 @@ from unit.net.network import (
     pump_for,
     pump_until,
 )
+
+from tenure._dev.endpoint import Endpoint, encode_message
+from tenure._dev.raft.node import Message
+from tenure._net.frame import TYPES, build
+from tenure._net.handshake import build_hello, build_refused, parse_hello, parse_refused
 
 DEADLINE_NS = 100_000_000
 

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import time
 
-from tests.slowness import took_less
-
-from names import Names, own_names
-from unit.net.network import connected, endpoint, pump_for, pump_until
+from tests.harness.names import Names, own_names
+from tests.harness.slowness import took_less
+from tests.unit.net.network import connected, endpoint, pump_for, pump_until
 
 
 @own_names

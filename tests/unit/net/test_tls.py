@@ -13,13 +13,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-
-import tenure
-from certificates import Authority
-from tenure._dev.endpoint import Endpoint
-from tenure._net.tls import MAX_SECRETS, SecureContext, member_context, secret_context, server_context
-from tenure.errors import CredentialsError
-from unit.net.network import (
+from tests.harness.certificates import Authority
+from tests.unit.net.network import (
     PATIENCE_S,
     RawHost,
     RawPeer,
@@ -33,6 +28,11 @@ from unit.net.network import (
     pump_for,
     pump_until,
 )
+
+import tenure
+from tenure._dev.endpoint import Endpoint
+from tenure._net.tls import MAX_SECRETS, SecureContext, member_context, secret_context, server_context
+from tenure.errors import CredentialsError
 
 FIRST, SECOND = (b"first".ljust(16), b"1" * 32), (b"second".ljust(16), b"2" * 32)
 

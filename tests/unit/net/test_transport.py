@@ -9,11 +9,7 @@ import socket
 import time
 
 import pytest
-
-from tenure._core import clock
-from tenure._dev.endpoint import encode_message
-from tenure._net.frame import HEADER_BYTES
-from unit.net.network import (
+from tests.unit.net.network import (
     RawHost,
     RawPeer,
     append,
@@ -27,6 +23,10 @@ from unit.net.network import (
     pump_for,
     pump_until,
 )
+
+from tenure._core import clock
+from tenure._dev.endpoint import encode_message
+from tenure._net.frame import HEADER_BYTES
 
 
 def test_two_hosts_exchange_messages() -> None:

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import pytest
-
-from generated_cpp import function_body, generated_file, python_calls
+from tests.harness.generated_cpp import function_body, generated_file, python_calls
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
-from tests.slowness import took_less
+from tests.harness.slowness import took_less
 
 from tenure._dev.tree_stress import VersionedMap
 from tenure._redis.codec import encode

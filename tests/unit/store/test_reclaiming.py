@@ -8,7 +8,7 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.slowness import took_less
+from tests.harness.slowness import took_less
 
 from tenure._dev.tree_stress import NumberQueue, VersionedMap
 

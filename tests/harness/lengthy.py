@@ -22,9 +22,8 @@ from collections import defaultdict
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.tree import committed_tree
-
-from turns import is_alone, needs_the_wheel
+from tests.harness.tree import committed_tree
+from tests.harness.turns import is_alone, needs_the_wheel
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

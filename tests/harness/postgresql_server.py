@@ -19,7 +19,7 @@ import time
 from pathlib import Path
 
 import pytest
-from tests.ports import free_port
+from tests.harness.ports import free_port
 
 HOW = "install PostgreSQL and PgBouncer (apt-get install postgresql pgbouncer), or set TENURE_POSTGRESQL"
 PASSWORD = "s3cret-of-app"

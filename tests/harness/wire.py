@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 import socket
 
-from tests.slowness import SLOWDOWN
+from tests.harness.slowness import SLOWDOWN
 
 
 class Status(bytes):

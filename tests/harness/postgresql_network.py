@@ -1,6 +1,6 @@
 """`Network`: the way to a PostgreSQL, with its delay and its faults, and the name that a failover moves.
 
-Run as `python -m tests.postgresql_network PORT TARGET DELAY_S`, it delays without sharing a GIL with its clients.
+Run as `python -m tests.harness.postgresql_network PORT TARGET DELAY_S`, it delays without sharing a GIL with its clients.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ import sys
 import threading
 import time
 
-from tests.ports import free_port
-from tests.postgresql_server import url_of
+from tests.harness.ports import free_port
+from tests.harness.postgresql_server import url_of
 
 
 class Direction:

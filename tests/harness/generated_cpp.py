@@ -11,7 +11,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 GENERATED = ROOT / "build" / "cython" / "cpp"
 
 # Expand to nothing, or to counting a reference, without a call: no allocation, no lookup, no GIL hand-over.

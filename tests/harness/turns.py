@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.slowness import TooSlow, judged
+from tests.harness.slowness import TooSlow, judged
 from xdist.scheduler import LoadFileScheduling
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ import hashlib
 import subprocess
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
+ROOT = Path(__file__).resolve().parents[2]
 SOURCES = ("cython/**/*.pyx", "cython/**/*.pxd", "cython/**/*.hpp", "src/**/*.py", "tests/**/*.py")
 
 

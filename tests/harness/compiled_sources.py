@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 SDIST_LOCK = ROOT / "build" / "sdist.lock"  # a source distribution is put together in the checkout
 SOURCES = ROOT / "cython"
 PACKAGES = ROOT / "src"

@@ -8,8 +8,8 @@ import re
 from contextlib import contextmanager
 
 import pytest
+from tests.harness.memory_space import MemorySpace
 
-from memory_space import MemorySpace
 from tenure.adapters.dynamodb.http import Clients, Connection
 from tenure.adapters.dynamodb.service import Reply, Service
 
