@@ -356,7 +356,7 @@ def main() -> None:
         command = [
             sys.executable,
             "-m",
-            "tests.harness.postgresql_network",
+            "tests.harness.postgresql_proxy",
             str(port := free_port()),
             str(server.port),
             str(ONE_WAY_S),

@@ -20,7 +20,7 @@ import pytest
 
 sys.path.append(str(Path(__file__).parents[1]))  # an installed wheel is tested from another folder
 
-from tests.harness import leftovers, lengthy, turns
+from tests.harness import disturbances, leftovers, lengthy, speed, turns
 from tests.harness.compiled_sources import ROOT, SDIST_LOCK, compiled_modules, same_version, trouble_with
 from tests.harness.turns import needs_the_wheel, one_at_a_time, shared_folder
 
@@ -57,7 +57,8 @@ class FreshModulesOnly(importlib.abc.MetaPathFinder):
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    lengthy.add_option(parser)
+    for plugin in (disturbances, lengthy, speed):
+        plugin.add_option(parser)
     parser.addoption(
         "--allow-stale", action="store_true", help="run although a compiled module is older than a source of it"
     )
@@ -67,9 +68,8 @@ def pytest_configure(config: pytest.Config) -> None:
     # A background run ignores SIGINT. Child processes would inherit that, and the Ctrl-C tests would fail.
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
-    config.pluginmanager.register(turns, "turns")
-    config.pluginmanager.register(lengthy, "lengthy")
-    config.pluginmanager.register(leftovers, "leftovers")
+    for plugin in (disturbances, leftovers, lengthy, speed, turns):
+        config.pluginmanager.register(plugin, plugin.__name__)
     if config.getoption("--allow-stale"):
         return
     folder = package_folder()

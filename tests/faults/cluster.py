@@ -22,11 +22,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from tests.faults.clients import Book, Connection, NoAnswerError
-from tests.faults.proxy import Network
 from tests.faults.wall_clocks import WallClock
 from tests.harness.netns import Namespaces
+from tests.harness.network import Network
 from tests.harness.ports import free_ports
 from tests.harness.threads import threads_of
+from tests.harness.waiting import wait_until
 
 import tenure
 from tenure.sim.linearizability import Verdict, check
@@ -41,15 +42,6 @@ LIFETIME_S = 280
 POWER_LOSS = {"TENURE_STORAGE_FAULTS": "hold_unsynced"}
 # Temporary refusals of a membership change.
 PASSING = {"not_leader", "change_in_progress", "learner_behind", "would_lose_quorum", "proposal_refused", "overloaded"}
-
-
-def wait_until(what: str, condition: Any, timeout_s: float, step_s: float = 0.01) -> Any:
-    """Poll `condition` and return its first true result."""
-    end = time.monotonic() + timeout_s
-    while not (answer := condition()):
-        assert time.monotonic() < end, f"not within {timeout_s} s: {what}"
-        time.sleep(step_s)
-    return answer
 
 
 class Process:
@@ -148,10 +140,7 @@ class Cluster:
         elif network == "proxy" or proxied:
             self.network = Network()
             self.config["tells_address"] = False  # otherwise they would connect directly, bypassing the proxies
-            pairs = [(dialler, target) for dialler in self.members for target in self.members if dialler != target]
-            for (dialler, target), port in zip(pairs, ports[3:9], strict=True):
-                self.network.add(dialler, target, own[target], port)
-                self.addresses[dialler][target] = f"127.0.0.1:{port}"
+            self.addresses = {id: self.network.seen_from(id, self.addresses[id]) for id in self.members}
 
     def __enter__(self) -> Cluster:
         try:
@@ -277,7 +266,7 @@ class Cluster:
         def still() -> bool:
             return {thread.state for thread in threads_of(self.processes[id].pid)} == {"T"}
 
-        wait_until(f"member {id} stands still", still, 5.0, 0.001)
+        wait_until(still, f"member {id} stands still")
         self.stopped.add(id)
 
     def resume(self, id: int) -> int:
@@ -355,7 +344,7 @@ class Cluster:
                 return made()
             return None
 
-        found: dict[str, Any] = wait_until(f"the group is changed by {changes}", attempt, timeout_s, 0.05)
+        found: dict[str, Any] = wait_until(attempt, f"the group is changed by {changes}")
         return found
 
     def leader(self, *, timeout_s: float = 15.0, among: tuple[int, ...] | None = None, above_term: int = 0) -> int:
@@ -370,7 +359,7 @@ class Cluster:
                 return 0
             return 0
 
-        return int(wait_until("there is a leader", settled, timeout_s))
+        return int(wait_until(settled, "there is a leader"))
 
     # ---- checks
 
@@ -385,7 +374,7 @@ class Cluster:
             return found if len(indexes) == 1 else None
 
         try:
-            found = wait_until("all members have applied the same", equal, timeout_s, 0.02)
+            found = wait_until(equal, "all members have applied the same")
         except AssertionError as error:
             raise AssertionError(f"{error}: {[self.status(id) for id in self.members]}") from None
         hashes = {id: status["state_hash"] for id, status in found.items()}

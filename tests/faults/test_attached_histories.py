@@ -20,8 +20,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.faults.cluster import wait_until, wrong_with
+from tests.faults.cluster import wrong_with
 from tests.harness.ports import free_addresses
+from tests.harness.waiting import wait_until
 from tests.integration.sharing.workers import keepers
 
 from tenure.sim.history import Operation
@@ -122,7 +123,7 @@ class Machine:
 
 def wait_for_work(workers: list[Worker]) -> None:
     now_ns = time.monotonic_ns()
-    wait_until("all workers get answers", lambda: all(one.has_worked_since(now_ns) for one in workers), LIMIT_S, 0.1)
+    wait_until(lambda: all(one.has_worked_since(now_ns) for one in workers), "all workers get answers")
 
 
 def workers_of(machines: Iterable[Machine]) -> list[Worker]:
@@ -150,11 +151,10 @@ def machines(tmp_path: Path, reads: str) -> Iterator[list[Machine]]:
     addresses = free_addresses((1, 2, 3))
     with contextlib.ExitStack() as cleanup:
         yield [Machine(tmp_path, id, list(addresses.values()), reads, cleanup) for id in addresses]
-    wait_until("the keepers end", lambda: not keepers(tmp_path), LIMIT_S, 0.1)
+    wait_until(lambda: not keepers(tmp_path), "the keepers end")
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize(
     ("leader", "reads"),
     [(1, "lease"), (2, "lease"), (2, "everywhere")],
@@ -167,7 +167,7 @@ def test_reads_keep_their_promises_while_processes_are_stopped_and_killed(machin
                 machine.running[0].status(hand_over_to=leader)
             return machines[leader - 1].leads()
 
-        wait_until(f"member {leader} leads", has_moved, LIMIT_S, 0.1)
+        wait_until(has_moved, f"member {leader} leads")
         wait_for_work(workers_of(machines))
 
     victim = machines[0]

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from tests.faults.clients import Book, Connection
 from tests.faults.cluster import Cluster, judge
-from tests.harness.slowness import fast_enough, took_less
+from tests.harness.speed import fast_enough, took_less
 
 pytestmark = pytest.mark.alone  # it asserts timing
 
@@ -130,7 +130,6 @@ def busy_python(cluster: Cluster, id: int, **request: Any):
 
 @pytest.mark.figures
 @NEEDS_GIL
-@pytest.mark.timeout(90)
 def test_a_held_gil_costs_the_leader_nothing(tmp_path: Path, book: Book, seed: int) -> None:
     """Fails when heartbeats, promises, the lease or a GET wait for the GIL: a lapse is counted, or the p99 grows."""
     with Cluster(tmp_path, seed=seed, election_timeout_s=TIMEOUT_S) as cluster:
@@ -158,7 +157,6 @@ def test_a_held_gil_costs_the_leader_nothing(tmp_path: Path, book: Book, seed: i
 
 
 @NEEDS_GIL
-@pytest.mark.timeout(90)
 def test_a_held_gil_does_not_delay_a_followers_acknowledgements(tmp_path: Path, book: Book, seed: int) -> None:
     """Fails when a follower needs the GIL to append or to acknowledge: with the other one stopped, writes wait."""
     with Cluster(tmp_path, seed=seed, election_timeout_s=TIMEOUT_S) as cluster:

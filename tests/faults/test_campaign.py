@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
 from tests.soak.campaign.campaign import run
 from tests.soak.campaign.judges import ExpiringKey, Holding, judge_expiries, judge_holdings, longest_idle_s
 from tests.soak.guests import campaign as guests
@@ -15,7 +15,6 @@ from tests.soak.hosts import campaign as hosts
 
 
 @pytest.mark.long
-@pytest.mark.timeout(120)
 @pytest.mark.parametrize("reads", ["lease", "everywhere"])
 def test_everything_is_explained(tmp_path: Path, seed: int, long: bool, reads: str) -> None:
     """Fails when a write is lost or applied twice, a refused write happens, or a lock has two holders or stays free."""
@@ -65,7 +64,6 @@ def test_members_come_back_from_the_faults_of_their_hosts(tmp_path: Path, seed: 
 
 @pytest.mark.long
 @pytest.mark.alone
-@pytest.mark.timeout(300)
 def test_workers_outlast_typos_alarms_and_restarts(tmp_path: Path, seed: int) -> None:
     """Fails when a worker hangs or exits, or a flag does not reach a process whose member follows the leader."""
     pytest.importorskip("gunicorn")

@@ -9,8 +9,9 @@ from typing import Any
 import pytest
 from tests.faults import damage
 from tests.faults.clients import Book, Load
-from tests.faults.cluster import Cluster, judge, tail, wait_until
+from tests.faults.cluster import Cluster, judge, tail
 from tests.faults.conftest import LONG
+from tests.harness.waiting import wait_until
 
 QUICK: dict[str, Any] = {"election_timeout_s": 0.6, "heartbeat_s": 0.06, "segment_bytes": 4 << 20}
 UNLIKE = {"lock", "identity"}  # the last process that tried to start, and the number of attempts (H28)
@@ -29,7 +30,6 @@ def lose(cluster: Cluster, load: Load, victim: int) -> Path:
     return damage.newest_segment(cluster.directories[victim])
 
 
-@pytest.mark.timeout(120)
 @pytest.mark.parametrize("who", ["leader", *(["follower"] if LONG else [])])
 def test_a_member_with_a_damaged_record_is_replaced(tmp_path: Path, book: Book, seed: int, who: str) -> None:
     """Fails when a damaged record is cut off as if it were a torn tail, for the member would take part without what it
@@ -58,7 +58,7 @@ def test_a_member_with_a_damaged_record_is_replaced(tmp_path: Path, book: Book, 
             cluster.change({"change": "REMOVE", "id": victim})
             cluster.add(4)
             cluster.change({"change": "ADD_LEARNER", "id": 4, "address": cluster.addresses[4][4]})
-            wait_until("the new member has caught up", lambda: caught_up(cluster, 4), 20.0)
+            wait_until(lambda: caught_up(cluster, 4), "the new member has caught up")
             group = cluster.change({"change": "PROMOTE", "id": 4})
             assert sorted(group["voters"]) == sorted(cluster.members)
             load.wait_for_writes(50)
@@ -66,7 +66,6 @@ def test_a_member_with_a_damaged_record_is_replaced(tmp_path: Path, book: Book, 
         judge(cluster, book)
 
 
-@pytest.mark.timeout(90)
 def test_a_torn_tail_is_cut_with_a_warning(tmp_path: Path, book: Book, seed: int) -> None:
     """Fails when a torn batch after the synced data keeps a member from starting, or is cut off without a warning."""
     with Cluster(tmp_path, seed=seed, **QUICK) as cluster:
@@ -75,7 +74,7 @@ def test_a_torn_tail_is_cut_with_a_warning(tmp_path: Path, book: Book, seed: int
             path = lose(cluster, load, victim)
             torn = damage.tear(path)
             cluster.start(victim)
-            wait_until("the member has caught up", lambda: caught_up(cluster, victim), 20.0)
+            wait_until(lambda: caught_up(cluster, victim), "the member has caught up")
             load.wait_for_writes(50)
         warnings = [line for line in tail(cluster.log(victim), 1000).splitlines() if "WARNING" in line]
         assert any(str(torn) in line for line in warnings), f"cut at {torn} without a warning: {warnings}"

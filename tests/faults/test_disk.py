@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.faults.clients import Book, Connection, Load, NoAnswerError
-from tests.faults.cluster import Cluster, judge, wait_until
+from tests.faults.cluster import Cluster, judge
+from tests.harness.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -55,14 +56,13 @@ def replace_member(cluster: Cluster, id: int, **environment: str) -> None:
     cluster.start(id, **environment)
 
 
-@pytest.mark.timeout(90)
 def test_a_full_disk_stops_its_member_alone(tmp_path: Path, small_disk: Path, book: Book, seed: int) -> None:
     """Fails when a full disk loses something acknowledged, stops the others, or its clients are left guessing."""
     full = 1 + seed % 3
     with Cluster(tmp_path, seed=seed, directories={full: small_disk / "data"}, **QUICK, **SMALL) as cluster:
         lead_with(cluster, full)
         with Load(cluster, book, clients=6, seed=seed, value_bytes=4000) as load:
-            wait_until("the disk is full", lambda: (cluster.status(full) or {}).get("state") == "failed", 40.0)
+            wait_until(lambda: (cluster.status(full) or {}).get("state") == "failed", "the disk is full")
             assert cluster.status(full)["failure"] == "disk_full", cluster.status(full)
             load.wait_for_writes(100)
             expect_typed_refusal(cluster, full, "disk_full")
@@ -84,7 +84,6 @@ def lead_with(cluster: Cluster, wanted: int) -> int:
     raise AssertionError(f"member {wanted} never led")
 
 
-@pytest.mark.timeout(90)
 def test_a_sync_that_fails_stops_the_leader_alone(tmp_path: Path, book: Book, seed: int) -> None:
     """Fails when a failed sync counts as a success, is retried, or stops other members too."""
     with Cluster(tmp_path, seed=seed, **QUICK) as cluster:
@@ -93,7 +92,7 @@ def test_a_sync_that_fails_stops_the_leader_alone(tmp_path: Path, book: Book, se
             leader = cluster.leader()
             term = cluster.leaders()[leader]
             cluster.ask(leader, op="fault", what="configure", arguments=["fail_sync=EIO"])
-            wait_until("the leader has failed", lambda: (cluster.status(leader) or {}).get("state") == "failed", 10.0)
+            wait_until(lambda: (cluster.status(leader) or {}).get("state") == "failed", "the leader has failed")
             cluster.leader(among=tuple(id for id in cluster.members if id != leader), above_term=term)
             load.wait_for_writes(100)
             expect_typed_refusal(cluster, leader, "storage")
@@ -103,7 +102,6 @@ def test_a_sync_that_fails_stops_the_leader_alone(tmp_path: Path, book: Book, se
         judge(cluster, book)
 
 
-@pytest.mark.timeout(90)
 def test_a_sync_that_stalls_costs_the_leader_its_leadership(tmp_path: Path, book: Book, seed: int) -> None:
     """Fails when a leader with a hung disk keeps leading by heartbeats (H26), or acknowledges unsynced writes."""
     with Cluster(tmp_path, seed=seed, **QUICK) as cluster:
@@ -128,7 +126,6 @@ def test_a_sync_that_stalls_costs_the_leader_its_leadership(tmp_path: Path, book
         judge(cluster, book)
 
 
-@pytest.mark.timeout(90)
 def test_a_leader_whose_disk_alone_is_slow_hands_over(tmp_path: Path, book: Book, seed: int) -> None:
     """Fails when every client keeps waiting for one slow disk, which answers too soon to count as stalled."""
     with Cluster(tmp_path, seed=seed, election_timeout_s=3.0, heartbeat_s=0.1) as cluster:

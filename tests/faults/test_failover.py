@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
 # Last, since a script there has the name of a package that other tests import.
 sys.path.append(str(Path(__file__).resolve().parents[2] / "benchmarks"))
@@ -20,7 +20,6 @@ LONGEST_MS = 4_000  # one lost round of the election more than there should be
 KILLS = 3  # the third leader's successor needs, at worst, the vote of one that was killed after it had made promises
 
 
-@pytest.mark.timeout(120)
 def test_a_successor_serves_soon_after_a_kill_and_at_once_after_a_hand_over(tmp_path: Path) -> None:
     """Fails when a successor serves while promises hold, a kill costs rounds of elections, or a hand-over costs one."""
     found = failover.measure({"kill": KILLS, "stop": 1, "transfer": 2}, seed=1, directory=tmp_path)

@@ -17,9 +17,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.faults.clients import Load
-from tests.faults.cluster import PACKAGES, Cluster, judge, wait_until
+from tests.faults.cluster import PACKAGES, Cluster, judge
 from tests.faults.conftest import LONG
 from tests.faults.previous import full_name, previous_packages, releases
+from tests.harness.waiting import wait_until
 
 if TYPE_CHECKING:
     from tests.faults.clients import Book
@@ -78,7 +79,7 @@ def writes_pause(load: Load, since_ns: int) -> float:
     def later() -> list[int]:
         return [answered for asked, answered in load.acknowledged() if asked > since_ns]
 
-    wait_until("writes go on", later, LONGEST_PAUSE_S)
+    wait_until(later, "writes go on")
     return (later()[0] - since_ns) / 1e9
 
 

@@ -15,10 +15,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.faults.cluster import Cluster, wait_until
+from tests.faults.cluster import Cluster
 from tests.harness.ports import free_ports
-
-pytestmark = pytest.mark.timeout(150)
+from tests.harness.waiting import wait_until
 
 QUIET_S = 2.5  # more than two election timeouts: a member that founds or votes wrongly has done it by then
 
@@ -47,13 +46,13 @@ def write(cluster: Cluster, key: str, value: str, *, among: tuple[int, ...] | No
         leader = cluster.leader(among=among)
         return bool(cluster.ask(leader, op="set", key=key, value=value)["status"] == "ok")
 
-    wait_until(f"{key} is written", acknowledged, 20.0)
+    wait_until(acknowledged, f"{key} is written")
 
 
 def read(cluster: Cluster, id: int, key: str) -> Any:
     """A linearizable read through this member."""
     return wait_until(
-        f"member {id} answers", lambda: (found := cluster.ask(id, op="get", key=key))["status"] == "ok" and found, 20.0
+        lambda: (found := cluster.ask(id, op="get", key=key))["status"] == "ok" and found, f"member {id} answers"
     )["out"]
 
 
@@ -64,7 +63,7 @@ def notices(cluster: Cluster, id: int) -> dict[str, str]:
 
 def told(cluster: Cluster, id: int, code: str) -> str:
     """Wait until a member reports this notice about itself or another member."""
-    return str(wait_until(f"member {id} says {code}", lambda: notices(cluster, id).get(code), 10.0))
+    return str(wait_until(lambda: notices(cluster, id).get(code), f"member {id} says {code}"))
 
 
 def lose_disk(cluster: Cluster, id: int) -> None:
@@ -85,16 +84,15 @@ def test_founders_that_start_one_by_one_name_the_missing_members(cluster: Cluste
     assert "members 1 and 3 " in told(cluster, 2, "founds")
     cluster.start(1)
     wait_until(
-        "both say that only 3 is missing",
         lambda: all("waiting for member 3 " in notices(cluster, id).get("founds", "") for id in (1, 2)),
-        10.0,
+        "both say that only 3 is missing",
     )
     time.sleep(QUIET_S)
     assert not cluster.leaders((1, 2)), "two of three founders are a majority, and not enough"
     cluster.start(3)
     write(cluster, "k", "v")
     assert [read(cluster, id, "k") for id in cluster.members] == ["v"] * 3
-    wait_until("nobody waits any more", lambda: not any(notices(cluster, id) for id in cluster.members), 10.0)
+    wait_until(lambda: not any(notices(cluster, id) for id in cluster.members), "nobody waits any more")
 
 
 @pytest.mark.long(keep=1)
@@ -137,7 +135,7 @@ def test_a_founder_that_lost_its_disk_rejoins_its_grown_group_instead_of_foundin
     lose_disk(cluster, 1)
     cluster.leader(among=(2, 3))
     cluster.start(1)  # it knows no other member, so it founds a group at once
-    wait_until("it has stopped", lambda: (cluster.status(1) or {}).get("failure") == "begun_anew", 20.0)
+    wait_until(lambda: (cluster.status(1) or {}).get("failure") == "begun_anew", "it has stopped")
     cluster.terminate(1)
     assert "began a new group" in cluster.refused_start(1)
     # it comes back with an empty directory and all members in its settings
@@ -145,7 +143,7 @@ def test_a_founder_that_lost_its_disk_rejoins_its_grown_group_instead_of_foundin
     cluster.addresses[1] = everybody
     cluster.start(1)
     assert read(cluster, 1, "money") == "100"
-    wait_until("it votes again", lambda: group_of(cluster, 1) == (2, 3, 4), 30.0)
+    wait_until(lambda: group_of(cluster, 1) == (2, 3, 4), "it votes again")
 
 
 # ----------------------------------------------------------------------------------------------------------- lost disks
@@ -190,7 +188,7 @@ def test_a_voter_that_lost_its_disk_helps_elect_no_leader(cluster: Cluster) -> N
     assert not cluster.leaders(), "an empty disk has made a leader that lacks an acknowledged write"
     cluster.start(leader)
     assert read(cluster, leader, "k") == "new"
-    wait_until("the emptied one is replaced", lambda: 4 in group_of(cluster, leader), 30.0)
+    wait_until(lambda: 4 in group_of(cluster, leader), "the emptied one is replaced")
     assert emptied not in group_of(cluster, leader)
     assert [read(cluster, id, "k") for id in cluster.members] == ["new"] * 3
 
@@ -205,18 +203,18 @@ def test_a_lost_disk_comes_back_as_a_new_member_again_and_again(cluster: Cluster
     for new in (4, 5):
         lose_disk(cluster, loser)
         cluster.start(loser)
-        wait_until(f"member {new} votes", lambda new=new: set(group_of(cluster, leader)) == {*others, new}, 40.0)
+        wait_until(lambda new=new: set(group_of(cluster, leader)) == {*others, new}, f"member {new} votes")
         status = cluster.status(loser)
         assert status is not None
         assert status["member"] == new
         assert read(cluster, loser, "k") == "v"
         cluster.kill(loser)
         cluster.start(loser)  # its new id is stored in its directory
-        wait_until("it remembers", lambda new=new: (cluster.status(loser) or {}).get("member") == new, 10.0)
+        wait_until(lambda new=new: (cluster.status(loser) or {}).get("member") == new, "it remembers")
     write(cluster, "k", "w")
     cluster.settle()
     # It is fine that other members answer at the former members' addresses.
-    wait_until("nobody complains", lambda: not any(notices(cluster, id) for id in cluster.members), 3.0)
+    wait_until(lambda: not any(notices(cluster, id) for id in cluster.members), "nobody complains")
 
 
 @pytest.mark.long
@@ -253,7 +251,7 @@ def test_a_directory_that_was_put_back_is_brought_up_to_date_before_it_votes(clu
     assert "older copy" in told(cluster, restored, "behind_word")
     cluster.start(behind)
     assert read(cluster, restored, "k") == "new"
-    wait_until("it votes again", lambda: "behind_word" not in notices(cluster, restored), 10.0)
+    wait_until(lambda: "behind_word" not in notices(cluster, restored), "it votes again")
     cluster.kill(leader)
     assert read(cluster, cluster.leader(among=(restored, behind)), "k") == "new"
 
@@ -286,7 +284,7 @@ def test_a_copied_directory_elects_no_leader_that_lacks_what_it_once_acknowledge
     assert not cluster.leaders((twin, behind)), "two members that lack an acknowledged write have made a leader"
     cluster.start(leader)
     assert read(cluster, twin, "k") == "new"
-    wait_until("it votes again", lambda: "behind_word" not in notices(cluster, twin), 10.0)
+    wait_until(lambda: "behind_word" not in notices(cluster, twin), "it votes again")
 
 
 def test_a_copy_takes_over_when_the_other_process_has_ended(cluster: Cluster, tmp_path: Path) -> None:

@@ -10,14 +10,13 @@ from pathlib import Path
 import pytest
 from tests.faults.clients import Book, Load
 from tests.faults.cluster import Cluster, judge
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
 pytestmark = pytest.mark.alone  # it asserts timing
 
 TIMEOUT_S = 1.0
 
 
-@pytest.mark.timeout(90)
 def test_a_graceful_stop_hands_over(tmp_path: Path, book: Book, seed: int, long: bool) -> None:
     """Fails when the successor has to wait for an election timeout or for the promises, or a caller is left waiting.
 

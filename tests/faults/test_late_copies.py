@@ -9,9 +9,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
-import pytest
-from tests.faults.cluster import Cluster, wait_until, wrong_with
-from tests.faults.relay import Relay
+from tests.faults.cluster import Cluster, wrong_with
+from tests.harness.resp_proxy import RespProxy
+from tests.harness.waiting import wait_until
 
 import tenure
 from tenure.errors import OutcomeUnknown, Refused, Timeout
@@ -32,12 +32,12 @@ class Client:
         self.name, self.ports = name, ports
         self.source = random.Random(seed)
         self.history: list[Operation] = []
-        self.late: list[tuple[Relay, list[bytes]]] = []
+        self.late: list[tuple[RespProxy, list[bytes]]] = []
         self.delivered = 0
 
     def run(self, over: threading.Event) -> None:
         with contextlib.ExitStack() as stack:
-            relays = [stack.enter_context(Relay(port)) for port in self.ports]
+            relays = [stack.enter_context(RespProxy(port)) for port in self.ports]
             for relay in relays:
                 relay.keeps = lambda: self.source.random() < KEPT_SHARE
             while not over.is_set():
@@ -66,7 +66,7 @@ class Client:
         else:
             self.history.append(Operation(self.name, op, self.name, value, out, call_ns, time.monotonic_ns(), "ok"))
 
-    def deliver_some(self, relays: list[Relay]) -> None:
+    def deliver_some(self, relays: list[RespProxy]) -> None:
         for relay in relays:
             while not relay.kept.empty():
                 self.late.append((relay, relay.kept.get()))
@@ -78,7 +78,6 @@ class Client:
                 self.delivered += 1
 
 
-@pytest.mark.timeout(180)
 def test_late_copies_change_no_answer(tmp_path: Path, seed: int, long: bool) -> None:
     """Fails when a copy takes effect after its caller was told that nothing changed, or takes effect twice."""
     copies = 1000 if long else 60
@@ -90,7 +89,9 @@ def test_late_copies_change_no_answer(tmp_path: Path, seed: int, long: bool) -> 
         running = [pool.submit(client.run, over) for client in clients]
 
         def wait_for_copies(count: int) -> None:
-            wait_until(f"{count} late copies", lambda: sum(client.delivered for client in clients) >= count, 80.0)
+            wait_until(
+                lambda: sum(client.delivered for client in clients) >= count, f"{count} late copies", timeout_s=80.0
+            )
 
         try:
             wait_for_copies(copies)

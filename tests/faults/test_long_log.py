@@ -15,7 +15,6 @@ import long_log
 
 @pytest.mark.long
 @pytest.mark.figures
-@pytest.mark.timeout(120)
 def test_hundreds_of_snapshots_leave_nothing_behind(tmp_path: Path) -> None:
     """Fails when segments, snapshot files, entries or descriptors leak."""
     plan = long_log.Plan(snapshots=800, snapshot_every=20, segment_bytes=2 << 20, sample_s=0.1, limit_s=60)
@@ -25,7 +24,6 @@ def test_hundreds_of_snapshots_leave_nothing_behind(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(120)
 def test_a_member_whose_entries_are_gone_catches_up_while_writes_go_on(tmp_path: Path) -> None:
     """Fails when it does not, does so without a snapshot, or when the leader refuses a request meanwhile."""
     plan = long_log.Plan(laggard_every=500, laggard_keys=5_000, window_s=1.0, limit_s=40)

@@ -7,7 +7,8 @@ import time
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.faults.cluster import Cluster, wait_until
+from tests.faults.cluster import Cluster
+from tests.harness.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -72,12 +73,12 @@ def test_the_bound_holds_through_a_partition_a_suspend_and_a_restart(follower: C
     assert follower.read(math.inf) == WAITS, "a restarted member may have less than it showed before"
 
     follower.network.heal()
-    assert wait_until("it answers", lambda: {follower.read(math.inf)} - {WAITS}, 30) == {"new"}
+    assert wait_until(lambda: {follower.read(math.inf)} - {WAITS}, "it answers") == {"new"}
 
 
 def test_messages_that_were_held_up_do_not_make_a_follower_fresh(follower: CutOffFollower) -> None:
     follower.read_until_too_old()
     follower.network.heal((follower.leader, follower.id))  # its replies still do not arrive
-    wait_until("the held messages arrive", lambda: follower.read(HOUR_S) == "new", 30)
-    wait_until("its last reply is too old", lambda: time.monotonic() - follower.overwritten > MAX_AGE_S, 30)
+    wait_until(lambda: follower.read(HOUR_S) == "new", "the held messages arrive")
+    wait_until(lambda: time.monotonic() - follower.overwritten > MAX_AGE_S, "its last reply is too old")
     assert follower.read(MAX_AGE_S) == WAITS

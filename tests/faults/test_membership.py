@@ -11,8 +11,9 @@ from typing import Any
 
 import pytest
 from tests.faults.clients import Book, Load
-from tests.faults.cluster import POWER_LOSS, Cluster, judge, wait_until
+from tests.faults.cluster import POWER_LOSS, Cluster, judge
 from tests.faults.probe import LeaseProbe
+from tests.harness.waiting import wait_until
 
 SETTINGS: dict[str, Any] = {"election_timeout_s": 0.6, "heartbeat_s": 0.06, "snapshot_every": 500}
 
@@ -27,7 +28,7 @@ def join(cluster: Cluster, id: int) -> None:
     cluster.add(id)
     found = cluster.change({"change": "ADD_LEARNER", "id": id, "address": cluster.addresses[id][id]})
     assert id in found["learners"]
-    wait_until(f"member {id} has caught up", lambda: caught_up(cluster, id), 20.0)
+    wait_until(lambda: caught_up(cluster, id), f"member {id} has caught up")
 
 
 def remove_leader(cluster: Cluster, book: Book, load: Load) -> int:
@@ -35,12 +36,12 @@ def remove_leader(cluster: Cluster, book: Book, load: Load) -> int:
     leader = cluster.leader()
     term = cluster.leaders()[leader]
     with LeaseProbe(book, cluster.port(leader), "k0") as probe:
-        wait_until("the leader serves reads from its lease", lambda: sum(one.served for one in probe.reads) > 20, 10.0)
+        wait_until(lambda: sum(one.served for one in probe.reads) > 20, "the leader serves reads from its lease")
         cluster.change({"change": "REMOVE", "id": leader})
         cluster.leader(among=tuple(id for id in cluster.members if id != leader), above_term=term)
         load.wait_for_writes(30)
         since_ns = time.monotonic_ns()
-        wait_until("reads were tried", lambda: len(probe.between(since_ns, time.monotonic_ns())) > 50, 5.0)
+        wait_until(lambda: len(probe.between(since_ns, time.monotonic_ns())) > 50, "reads were tried")
     beyond = [one for one in probe.between(since_ns, time.monotonic_ns()) if one.served]
     assert not beyond, f"a member that was removed served {len(beyond)} reads"
     cluster.drop(leader)
@@ -83,7 +84,6 @@ def check_group(cluster: Cluster) -> None:
 
 @pytest.mark.long
 @pytest.mark.every_share
-@pytest.mark.timeout(120)
 def test_the_group_changes_under_load(tmp_path: Path, book: Book, seed: int, long: bool) -> None:
     """Fails when a change loses what was acknowledged, two majorities decide, a removed leader reads from its lease,
     a new member misses what came before it, or a member that comes back does not know of a change.

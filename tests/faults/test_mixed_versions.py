@@ -17,11 +17,12 @@ from typing import Any
 
 import pytest
 from tests.faults.clients import Book, Connection, Load
-from tests.faults.cluster import ROOT, Cluster, judge, wait_until
+from tests.faults.cluster import ROOT, Cluster, judge
 from tests.faults.conftest import LONG
 from tests.faults.previous import previous_commit, previous_packages
 from tests.faults.probe import LeaseProbe
-from tests.integration.sharing.workers import Worker, keepers, until
+from tests.harness.waiting import wait_until
+from tests.integration.sharing.workers import Worker, keepers
 
 SETTINGS: dict[str, Any] = {
     "reads": "everywhere",  # for the members whose build knows grants
@@ -193,7 +194,6 @@ def same_state(cluster: Cluster) -> bool:
 
 
 @pytest.mark.uninstrumented
-@pytest.mark.timeout(300)
 def test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member(
     tmp_path: Path, seed: int, former: Path
 ) -> None:
@@ -248,10 +248,10 @@ def test_workers_of_both_builds_share_a_member_and_the_former_keeper_makes_way(t
         new = worker(HERE, "redis='127.0.0.1:0'")
         assert new.do("store.increment('n'), store.holder_pid") == (2, former_keeper)
         second.finish()
-        until(lambda: new.do("store.engine.redis_address"))
+        wait_until(lambda: new.do("store.engine.redis_address"))
         assert new.do("store.increment('n'), store._backend.attachment(None).mapped") == (3, True)
         assert worker(former).do("store.increment('n')") == 4
-    until(lambda: not keepers(tmp_path))
+    wait_until(lambda: not keepers(tmp_path))
 
 
 PICKLED = """
@@ -285,4 +285,4 @@ def test_the_builds_share_a_directory_and_read_each_others_pickles(tmp_path: Pat
         assert guest.do("store.engine.remove(9)").startswith(holder.do("store.engine.remove(9)").partition(":")[0])
         holder.kill()
         assert guest.do("store.increment('n', timeout=30)") == 3
-    until(lambda: not keepers(tmp_path))
+    wait_until(lambda: not keepers(tmp_path))

@@ -7,8 +7,9 @@ import time
 from pathlib import Path
 
 import pytest
-from tests.faults.cluster import Cluster, wait_until
+from tests.faults.cluster import Cluster
 from tests.harness import names, netns
+from tests.harness.waiting import wait_until
 
 NEW_HOST = "10.77.0.50"
 
@@ -43,13 +44,13 @@ def test_followers_find_each_other_after_the_address_of_one_has_changed(tmp_path
         leader = cluster.leader()
         mover, follower = (id for id in cluster.members if id != leader)
         links = [(leader, mover), (mover, leader), (follower, mover), (mover, follower)]
-        wait_until("all are connected", lambda: all(cluster.connected_since(*link, 0) for link in links), 20)
+        wait_until(lambda: all(cluster.connected_since(*link, 0) for link in links), "all are connected")
         assert isinstance(cluster.network, netns.Namespaces)
         moved = time.monotonic()
         cluster.network.move(mover, NEW_HOST)
         cluster.names.set({f"member-{mover}.test": NEW_HOST})
         for link in links:
-            wait_until(f"{link} reconnects", lambda link=link: cluster.connected_since(*link, moved), 30, 0.1)
+            wait_until(lambda link=link: cluster.connected_since(*link, moved), f"{link} reconnects")
             print(f"{link} is connected after {time.monotonic() - moved:.1f} s")
         cluster.kill(leader)
         assert cluster.ask(cluster.leader(), op="set", key="moved", value="yes")["status"] == "ok"

@@ -17,7 +17,7 @@ from typing import Any
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
 from tests.integration.coordinator.serializability import Transaction, judge
 
 MEMBERS = (1, 2, 3)
@@ -142,7 +142,6 @@ def judge_transactions(diaries: dict[int, list[dict[str, Any]]]) -> str | None:
 
 
 @pytest.mark.alone
-@pytest.mark.timeout(180)
 def test_every_change_is_seen_once_and_the_lock_has_one_holder(tmp_path: Path, seed: int, long: bool) -> None:
     """Fails when a watcher misses or repeats something, a lock has two holders, or transactions are in no order."""
     rng = random.Random(seed)

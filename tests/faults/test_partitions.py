@@ -15,11 +15,12 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.faults.clients import Book, Connection, Load, NoAnswerError
-from tests.faults.cluster import Cluster, judge, wait_until
+from tests.faults.cluster import Cluster, judge
 from tests.faults.conftest import LONG
 from tests.faults.probe import LeaseProbe
 from tests.harness import netns
-from tests.harness.slowness import fast_enough, took_less
+from tests.harness.speed import fast_enough, took_less
+from tests.harness.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -75,7 +76,7 @@ def cut_off_round(cluster: Cluster, book: Book, load: Load, cut: str, number: in
         minority = stack.enter_context(contextlib.closing(Connection(cluster.port(old))))
         assert book.run(minority, "writer", "set", key, "before")["status"] == "ok"
         probe = stack.enter_context(LeaseProbe(book, cluster.port(old), key))
-        wait_until("the leader serves reads from its lease", lambda: sum(one.served for one in probe.reads) > 20, 10.0)
+        wait_until(lambda: sum(one.served for one in probe.reads) > 20, "the leader serves reads from its lease")
         term = cluster.leaders()[old]
         network.cut(*CUTS[cut](old, others))
         cut_ns = time.monotonic_ns()
@@ -87,12 +88,12 @@ def cut_off_round(cluster: Cluster, book: Book, load: Load, cut: str, number: in
         acknowledged_ns = time.monotonic_ns()
         expect_no_success(minority, book, key)
         load.wait_for_writes(50)
-        wait_until("the old leader has noticed", lambda: old not in cluster.leaders((old,)), 4 * TIMEOUT_S)
+        wait_until(lambda: old not in cluster.leaders((old,)), "the old leader has noticed")
         index = cluster.status(successor)["commit"]
-        wait_until("reads were tried", lambda: len(probe.between(acknowledged_ns, time.monotonic_ns())) > 20, 5.0)
+        wait_until(lambda: len(probe.between(acknowledged_ns, time.monotonic_ns())) > 20, "reads were tried")
         healed_ns = time.monotonic_ns()
         network.heal()
-        wait_until("the old leader has caught up", lambda: caught_up(cluster, old, index), 15.0)
+        wait_until(lambda: caught_up(cluster, old, index), "the old leader has caught up")
         caught_up_s = (time.monotonic_ns() - healed_ns) / 1e9
         cluster.leader()
         load.wait_for_writes(30)
@@ -107,7 +108,6 @@ def cut_off_round(cluster: Cluster, book: Book, load: Load, cut: str, number: in
     )
 
 
-@pytest.mark.timeout(120)
 def test_a_leader_is_cut_off_in_the_minority(tmp_path: Path, book: Book, seed: int, long: bool, network: str) -> None:
     """Fails when a lease outlives the election of a successor, a minority decides, or one that was cut off stays so. On
     a build without the expiry check 5 of 12 rounds did.
@@ -128,7 +128,6 @@ def test_a_leader_is_cut_off_in_the_minority(tmp_path: Path, book: Book, seed: i
         judge(cluster, book)
 
 
-@pytest.mark.timeout(90)
 @pytest.mark.parametrize("cut", ["deaf_for_the_leader", *(["it_is_not_heard", "it_hears_nothing"] if LONG else [])])
 def test_a_follower_behind_a_one_way_cut_does_not_depose_the_leader(
     tmp_path: Path, book: Book, seed: int, long: bool, network: str, cut: str
@@ -152,13 +151,12 @@ def test_a_follower_behind_a_one_way_cut_does_not_depose_the_leader(
             cluster.network.heal()
             load.wait_for_writes(20)
             index = cluster.status(leader)["commit"]
-            wait_until("the follower has caught up", lambda: caught_up(cluster, follower, index), 20.0)
+            wait_until(lambda: caught_up(cluster, follower, index), "the follower has caught up")
             assert cluster.leaders() == {leader: term}, "the leader was deposed when the follower came back"
         judge(cluster, book)
 
 
 @pytest.mark.long
-@pytest.mark.timeout(120)
 def test_every_member_is_cut_off_from_every_other(
     tmp_path: Path, book: Book, seed: int, long: bool, network: str
 ) -> None:
@@ -173,7 +171,7 @@ def test_every_member_is_cut_off_from_every_other(
                 load.wait_for_writes(50)
                 cluster.network.cut(*pairs)
                 end = time.monotonic() + cut_s
-                wait_until("nobody leads", lambda: not cluster.leaders(), 4 * TIMEOUT_S)
+                wait_until(lambda: not cluster.leaders(), "nobody leads")
                 load.hush()
                 time.sleep(max(0.0, end - time.monotonic()))
                 assert not cluster.leaders(), "a minority leads"
@@ -189,7 +187,6 @@ def test_every_member_is_cut_off_from_every_other(
 
 
 @pytest.mark.long
-@pytest.mark.timeout(120)
 def test_links_that_flap(tmp_path: Path, book: Book, seed: int, long: bool, network: str) -> None:
     """Fails when links that come and go wedge a connection, lose what was acknowledged, or let two leases overlap."""
     source = random.Random(seed)
@@ -232,7 +229,6 @@ def test_links_that_flap(tmp_path: Path, book: Book, seed: int, long: bool, netw
 
 
 @pytest.mark.long
-@pytest.mark.timeout(120)
 def test_a_slow_link_to_a_follower(tmp_path: Path, book: Book, seed: int, long: bool, network: str) -> None:
     """Fails when one slow follower costs the leader its lease, delays writes that the other one acknowledges, or, with
     appends queued on its slow link, takes its leader for dead and campaigns; or never catches up.

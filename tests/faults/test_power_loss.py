@@ -81,7 +81,6 @@ def kill_all(cluster: Cluster, book: Book, seed: int, rounds: int) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(90)
 def test_nothing_acknowledged_is_lost_when_leaders_lose_power(
     tmp_path: Path, book: Book, seed: int, long: bool
 ) -> None:
@@ -91,7 +90,6 @@ def test_nothing_acknowledged_is_lost_when_leaders_lose_power(
         judge(cluster, book)
 
 
-@pytest.mark.timeout(90)
 def test_nothing_acknowledged_is_lost_when_all_members_lose_power_at_once(
     tmp_path: Path, book: Book, seed: int, long: bool
 ) -> None:
@@ -102,7 +100,6 @@ def test_nothing_acknowledged_is_lost_when_all_members_lose_power_at_once(
 
 
 @pytest.mark.long(keep=1)
-@pytest.mark.timeout(90)
 @pytest.mark.parametrize("everybody", [False, True])
 def test_without_syncs_the_loss_is_found(everybody: bool, tmp_path: Path, book: Book, seed: int) -> None:
     """The control: the same with a log that is synced only at its beginning, without which no member votes."""

@@ -14,9 +14,10 @@ import time
 from pathlib import Path
 
 import pytest
-from tests.faults.cluster import ROOT, tail, wait_until
+from tests.faults.cluster import ROOT, tail
 from tests.harness.ports import free_ports
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
+from tests.harness.waiting import wait_until
 
 PROGRAM = Path(__file__).parent / "machine_process.py"
 
@@ -72,7 +73,6 @@ class Member:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(240)
 def test_after_any_kill_all_hold_what_was_acknowledged_and_nothing_that_failed(tmp_path, seed, long):
     luck = random.Random(seed)
     addresses = [f"127.0.0.1:{port}" for port in free_ports(3)]
@@ -88,14 +88,11 @@ def test_after_any_kill_all_hold_what_was_acknowledged_and_nothing_that_failed(t
             time.sleep(luck.uniform(0.5, 2.5))
         for one in members:
             one.ask()
-        wait_until("everybody says what it holds", lambda: all(one.holds() for one in members), 60, 0.1)
+        wait_until(lambda: all(one.holds() for one in members), "everybody says what it holds")
         for one in members:  # again, now that the writes have stopped
             one.ask()
         wait_until(
-            "everybody holds the same",
-            lambda: len({json.dumps(one.holds()[1]) for one in members if one.holds()}) == 1,
-            30,
-            0.5,
+            lambda: len({json.dumps(one.holds()[1]) for one in members if one.holds()}) == 1, "everybody holds the same"
         )
         told: dict[str, set[str]] = {}
         for one in members:

@@ -22,9 +22,9 @@ from typing import Any
 
 import pytest
 import redis
-from tests.faults.cluster import wait_until
 from tests.faults.test_recorded_samples import Sample, client, told
 from tests.harness.ports import free_addresses
+from tests.harness.waiting import wait_until
 
 import tenure
 from tenure.coordinator import Coordinator, KeyValueMachine, ShardedCoordinator
@@ -80,7 +80,7 @@ def is_held(store: Any, name: str) -> bool:
 def last_run(store: tenure.Store, name: str) -> list[Any]:
     schedule = store.every(RARELY, name=name)(lambda: None)
     try:
-        run = wait_until(f"the last run of {name} is known", schedule.last_run, 20)
+        run = wait_until(schedule.last_run, f"the last run of {name} is known")
     finally:
         schedule.stop()
     return [run.due.isoformat(), run.state, run.attempt, run.token, run.error]

@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.faults.clients import Book, Load
-from tests.faults.cluster import Cluster, judge, wait_until, wrong_with
+from tests.faults.cluster import Cluster, judge, wrong_with
 from tests.faults.pipelines import Pipelines, judge_pipelines, told
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
+from tests.harness.waiting import wait_until
 
 from tenure.sim.history import Operation
 from tenure.sim.linearizability import Verdict, check
@@ -30,7 +31,6 @@ def members_but(cluster: Cluster, *gone: int) -> tuple[int, ...]:
     return tuple(id for id in cluster.members if id not in gone)
 
 
-@pytest.mark.timeout(90)
 def test_a_refused_write_never_happens(tmp_path: Path, book: Book, seed: int, long: bool) -> None:
     """Fails when a follower times out and reports a write as refused although it had sent it to the lost leader."""
     with Cluster(tmp_path, seed=seed) as cluster:
@@ -47,7 +47,6 @@ def test_a_refused_write_never_happens(tmp_path: Path, book: Book, seed: int, lo
         judge(cluster, book)
 
 
-@pytest.mark.timeout(90)
 def test_a_pipeline_keeps_its_order(tmp_path: Path, seed: int, long: bool) -> None:
     """Fails when a read is answered from a state that later commands of its connection have already changed."""
     with (
@@ -67,7 +66,6 @@ def test_a_pipeline_keeps_its_order(tmp_path: Path, seed: int, long: bool) -> No
     assert wrong is None, wrong
 
 
-@pytest.mark.timeout(90)
 def test_a_refused_command_of_a_redis_client_never_happens(tmp_path: Path, seed: int, long: bool) -> None:
     """Fails when a member that is left alone refuses a command that it had sent to the lost leader, or is silent."""
     history = []
@@ -84,7 +82,7 @@ def test_a_refused_command_of_a_redis_client_never_happens(tmp_path: Path, seed:
                 cluster.kill(other)
                 time.sleep(REDIS_LIMIT_S + 0.2)
                 # If the leader had a command of every client, only their next commands are refused.
-                wait_until("a refusal", lambda clients=clients: clients.refused, 3 * REDIS_LIMIT_S)
+                wait_until(lambda clients=clients: clients.refused, "a refusal")
                 cluster.start(other)
                 cluster.leader(among=(alone, other))
                 time.sleep(0.2)

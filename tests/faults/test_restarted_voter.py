@@ -12,10 +12,9 @@ import time
 from pathlib import Path
 from typing import Any
 
-import pytest
 from tests.faults.clients import Book, Connection, NoAnswerError
 from tests.faults.cluster import POWER_LOSS, Cluster, judge
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
 
 TIMEOUT_S = 2.5
 PROMISE_S = TIMEOUT_S - 0.01
@@ -26,7 +25,6 @@ def both_ways(one: int, *others: int) -> list[tuple[int, int]]:
     return [pair for other in others for pair in ((one, other), (other, one))]
 
 
-@pytest.mark.timeout(120)
 def test_a_voter_restarted_inside_the_lease_does_not_vote_early(
     tmp_path: Path, book: Book, seed: int, long: bool
 ) -> None:
@@ -51,7 +49,7 @@ def restarted_voter_round(cluster: Cluster, book: Book, number: int) -> bool:
         reader = stack.enter_context(contextlib.closing(Connection(cluster.port(leader))))
         assert book.run(reader, "writer", "set", key, "before")["status"] == "ok"
         cluster.settle()  # no member votes for a candidate whose log is shorter than its own
-        cluster.network.hold(*both_ways(leader, candidate))
+        cluster.network.cut(*both_ways(leader, candidate))
         time.sleep(PROMISE_S + 0.2)
         status = cluster.status(leader)
         assert status is not None
@@ -59,7 +57,7 @@ def restarted_voter_round(cluster: Cluster, book: Book, number: int) -> bool:
         assert status["lease_ns"] > 0
         term = status["term"]
 
-        cluster.network.hold(*both_ways(leader, voter))
+        cluster.network.cut(*both_ways(leader, voter))
         held_ns = time.monotonic_ns()
         cluster.kill(voter)
         spawned_ns = cluster.start(voter).spawned_ns
@@ -94,5 +92,5 @@ def restarted_voter_round(cluster: Cluster, book: Book, number: int) -> bool:
         f"after the voter's start, promise {PROMISE_S:.2f} s"
     )
     assert elected_ns - spawned_ns <= (PROMISE_S + 2 * TIMEOUT_S) * 1e9, "the restarted voter waited for too long"
-    cluster.network.let_go()
+    cluster.network.heal()
     return campaigns_in_lease > 0

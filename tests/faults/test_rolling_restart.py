@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 from tests.faults.clients import Book, Load
-from tests.faults.cluster import Cluster, judge, wait_until
-from tests.harness.slowness import took_less
+from tests.faults.cluster import Cluster, judge
+from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.alone, pytest.mark.every_share]  # alone: it asserts timing
 
@@ -26,7 +27,6 @@ def caught_up(cluster: Cluster, id: int) -> bool:
     return goal is not None and own is not None and own["applied"] >= goal["commit"]
 
 
-@pytest.mark.timeout(120)
 @pytest.mark.parametrize("how", ["graceful", "killed"])
 def test_a_rolling_restart_under_load(tmp_path: Path, book: Book, seed: int, long: bool, how: str) -> None:
     """Fails when a member comes back without what it acknowledged, or when leadership is lost for longer than it must.
@@ -46,7 +46,7 @@ def test_a_rolling_restart_under_load(tmp_path: Path, book: Book, seed: int, lon
                         cluster.kill(id)
                     load.wait_for_writes(50)
                     cluster.start(id)
-                    wait_until(f"member {id} has caught up", lambda id=id: caught_up(cluster, id), 20.0)
+                    wait_until(lambda id=id: caught_up(cluster, id), f"member {id} has caught up")
             load.wait_for_writes(100)
         reads = sorted(one.ret_ns for one in book.operations if one.op == "get" and one.status == "ok" and one.ret_ns)
         writes = [ret_ns for _, ret_ns in load.acknowledged()]

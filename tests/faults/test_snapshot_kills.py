@@ -74,7 +74,6 @@ def live_and_die(folder: Path, seconds: float, faults: str):
     return held, began_with, applied, acked
 
 
-@pytest.mark.timeout(180)
 @pytest.mark.parametrize("faults", ["", "hold_unsynced"], ids=["killed", "power_lost"])
 def test_at_whatever_moment_it_ends_nothing_acknowledged_is_lost(tmp_path, faults):
     source = random.Random(7)

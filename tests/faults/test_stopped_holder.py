@@ -14,10 +14,11 @@ from collections import Counter
 
 import pytest
 from tests.faults.clients import Connection
-from tests.faults.cluster import Cluster, judge, wait_until
+from tests.faults.cluster import Cluster, judge
 from tests.faults.test_stopped_leader import redis_client, redis_reads, replies, request
 from tests.faults.unguarded import unguarded_packages
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
 
 SETTINGS = {"reads": "everywhere", "io_threads": 2, "proxied": True}
 READERS = 4
@@ -38,12 +39,11 @@ def stopped_holder_round(cluster, book, number):
         assert redis_reads(client, key, 1) == [b"before"]
         for at, reader in enumerate(readers):
             wait_until(
-                "a read under a grant",
                 lambda at=at, one=reader: book.run(one, f"reader-{at}", "get", key).get("how") == "lease",
-                20.0,
+                "a read under a grant",
             )
 
-        cluster.network.hold((leader, holder))
+        cluster.network.cut((leader, holder))
         cluster.stop(holder)
         begun = time.monotonic()
         assert book.run(writer, "writer", "set", key, "after")["status"] == "ok"
@@ -56,12 +56,11 @@ def stopped_holder_round(cluster, book, number):
         for at, reader in enumerate(readers):
             book.note(f"reader-{at}", "get", key, None, call_ns, answer := reader.receive())
             said["python", answer.get("out", "refused")] += 1
-        cluster.network.let_go()
+        cluster.network.heal()
         said["redis", replies(client, 1)[0].decode()] += 1
     return said, took_s
 
 
-@pytest.mark.timeout(120)
 def test_a_holder_that_was_paused_serves_no_stale_read(tmp_path, book, seed, long):
     rounds, said = 6 if long else 2, Counter()
     with Cluster(tmp_path, seed=seed, **SETTINGS) as cluster:

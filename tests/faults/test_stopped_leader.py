@@ -25,8 +25,9 @@ from typing import Any
 
 import pytest
 from tests.faults.clients import Book, Connection
-from tests.faults.cluster import Cluster, check_by_command, judge, wait_until
+from tests.faults.cluster import Cluster, check_by_command, judge
 from tests.faults.unguarded import unguarded_packages
+from tests.harness.waiting import wait_until
 
 from tenure.sim.linearizability import Verdict, check
 
@@ -76,7 +77,7 @@ def stopped_leader_round(cluster: Cluster, book: Book, number: int, tally: Tally
         cluster.stop(old)
         if unaware:
             assert cluster.network is not None
-            cluster.network.hold(*((other, old) for other in others))
+            cluster.network.cut(*((other, old) for other in others))
         successor = cluster.leader(among=others, above_term=term)
         after = book.run(
             stack.enter_context(contextlib.closing(Connection(cluster.port(successor)))), "writer", "set", key, "after"
@@ -100,12 +101,12 @@ def stopped_leader_round(cluster: Cluster, book: Book, number: int, tally: Tally
             settle_read(book, tally, reader, i, key, calls[i], process.pid, resumed_ns, unaware)
         if unaware:
             assert cluster.network is not None
-            cluster.network.let_go()
+            cluster.network.heal()
             for i in range(3, READERS, 4):
                 settle_read(book, tally, readers[i], i, key, calls[i], process.pid, resumed_ns, unaware)
         for client in clients:
             count_redis_reads(tally, replies(client, REDIS_READS))
-            wait_until("a Redis client is answered again", lambda client=client: read_again(tally, client, key), 15.0)
+            wait_until(lambda client=client: read_again(tally, client, key), "a Redis client is answered again")
 
 
 def read_again(tally: Tally, client: socket.socket, key: str) -> bool:
@@ -183,7 +184,6 @@ def settle_read(
         tally.stale_racing += not unaware
 
 
-@pytest.mark.timeout(120)
 def test_a_leader_that_was_paused_serves_no_stale_read(tmp_path: Path, book: Book, seed: int, long: bool) -> None:
     """Fails when a read is served from a lease that has ended; see the control below."""
     rounds = 50 if long else 10

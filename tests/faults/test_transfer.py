@@ -15,9 +15,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.faults.clients import Book, Connection, Load
-from tests.faults.cluster import Cluster, judge, wait_until
+from tests.faults.cluster import Cluster, judge
 from tests.faults.probe import LeaseProbe
-from tests.harness.slowness import fast_enough, took_less
+from tests.harness.speed import fast_enough, took_less
+from tests.harness.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -65,11 +66,11 @@ def hand_over(cluster: Cluster, load: Load) -> None:
     """Nothing is in the way: the target leads, in the next term, and no client waits for long."""
     leader = cluster.leader()
     target = next(id for id in cluster.members if id != leader)
-    wait_until("the target has caught up", lambda: caught_up(cluster, target), 20.0)
+    wait_until(lambda: caught_up(cluster, target), "the target has caught up")
     term = cluster.leaders()[leader]
     answer = Transfer(cluster, leader, target).answer()
     assert (answer["status"], answer.get("out")) == ("ok", target), answer
-    wait_until("the target leads", lambda: cluster.leaders() == {target: term + 1}, 5.0)
+    wait_until(lambda: cluster.leaders() == {target: term + 1}, "the target leads")
     load.wait_for_writes(50)
 
 
@@ -107,29 +108,28 @@ def order_lost(cluster: Cluster, load: Load, book: Book) -> None:
     """
     leader = cluster.leader()
     target, _ = (id for id in cluster.members if id != leader)
-    wait_until("the target has caught up", lambda: caught_up(cluster, target), 20.0)
+    wait_until(lambda: caught_up(cluster, target), "the target has caught up")
     term = cluster.leaders()[leader]
     with LeaseProbe(book, cluster.port(leader), "k0") as probe:
-        wait_until("the leader serves reads from its lease", lambda: any(one.served for one in probe.reads), 5.0)
+        wait_until(lambda: any(one.served for one in probe.reads), "the leader serves reads from its lease")
         load.hush()
-        wait_until("the target has caught up", lambda: caught_up(cluster, target), 5.0)
+        wait_until(lambda: caught_up(cluster, target), "the target has caught up")
         with cut(cluster, (leader, target)):
             transfer = Transfer(cluster, leader, target)
             # A write before the request would delay the order to campaign. The leader ends its lease when that leaves.
-            wait_until("the order has left", lambda: not probe.reads[-1].served, 4 * TIMEOUT_S)
+            wait_until(lambda: not probe.reads[-1].served, "the order has left")
             asked_ns = time.monotonic_ns()
             load.go_on()
             again = wait_until(
-                "the leader is elected again",
                 lambda: (found := cluster.leaders((leader,))) and found[leader] > term and found,
-                4 * TIMEOUT_S,
+                "the leader is elected again",
             )
             elected_ns = time.monotonic_ns()
             assert again == {leader: term + 1}, again
             answer = transfer.answer()
             assert answer["status"] != "ok", answer
             load.wait_for_writes(50, timeout_s=3 * TIMEOUT_S)
-            wait_until("it has its lease again", lambda: probe.reads and probe.reads[-1].served, 3 * TIMEOUT_S)
+            wait_until(lambda: probe.reads and probe.reads[-1].served, "it has its lease again")
         time.sleep(2 * TIMEOUT_S)  # the order arrives, from an earlier term
         assert cluster.leaders() == {leader: term + 1}, "an order that was out of date has deposed the leader"
     mute = probe.between(asked_ns + 50_000_000, elected_ns - 200_000_000)
@@ -145,7 +145,7 @@ def race(cluster: Cluster, load: Load, source: random.Random) -> None:
     """The target is cut off, for a moment or for longer, just when it takes over."""
     leader = cluster.leader()
     target, other = (id for id in cluster.members if id != leader)
-    wait_until("the target has caught up", lambda: caught_up(cluster, target), 20.0)
+    wait_until(lambda: caught_up(cluster, target), "the target has caught up")
     transfer = Transfer(cluster, leader, target)
     time.sleep(source.uniform(0, 0.01))
     with cut(cluster, (leader, target), (target, leader), (other, target), (target, other)):
@@ -157,7 +157,6 @@ def race(cluster: Cluster, load: Load, source: random.Random) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(120)
 def test_transfers_around_a_partition_of_the_target(
     tmp_path: Path, book: Book, seed: int, long: bool, network: str
 ) -> None:

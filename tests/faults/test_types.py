@@ -12,8 +12,7 @@ import threading
 import time
 from typing import TYPE_CHECKING, Any
 
-import pytest
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
 from tests.harness.wire import Error, Wire
 
 from tenure.cli.demo_cluster import DemoCluster, Watch
@@ -149,7 +148,6 @@ def wait_for_leader(cluster: DemoCluster) -> Any:
     raise AssertionError("no leader")
 
 
-@pytest.mark.timeout(180)
 def test_collections_and_scripts_are_linearizable_while_leaders_are_gone(tmp_path: Path) -> None:
     history: list[Asked] = []
     over = threading.Event()

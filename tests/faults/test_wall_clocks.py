@@ -7,8 +7,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.faults.cluster import Cluster, wait_until
-from tests.harness.slowness import took_less
+from tests.faults.cluster import Cluster
+from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Wire
 
 HOUR_S = 3600.0
@@ -57,4 +58,4 @@ def test_s17_all_processes_end_and_start_with_wrong_clocks(cluster: Cluster) -> 
     left_ms = ask(cluster, leader, "PTTL", "long")
     assert isinstance(left_ms, int)
     assert 30_000 < left_ms < 59_000
-    wait_until("the key with a short TTL has ended", lambda: ask(cluster, leader, "GET", "short") is None, 10.0)
+    wait_until(lambda: ask(cluster, leader, "GET", "short") is None, "the key with a short TTL has ended")

@@ -8,8 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.faults.cluster import wait_until
-from tests.faults.web_service import LIMIT_S, Instance, web_service
+from tests.faults.web_service import Instance, web_service
+from tests.harness.waiting import wait_until
 from tests.integration.sharing.workers import keepers
 
 if TYPE_CHECKING:
@@ -37,13 +37,12 @@ class Traffic:
 
 def check_background_tasks(instance: Instance) -> None:
     release, ticks = instance.ask("/exact"), instance.ask("/ticks")
-    wait_until("a watcher sees the flag", lambda: instance.ask("/watched") >= release, LIMIT_S, 0.1)
-    wait_until("the elected task runs", lambda: instance.ask("/ticks") > ticks, LIMIT_S, 0.1)
+    wait_until(lambda: instance.ask("/watched") >= release, "a watcher sees the flag")
+    wait_until(lambda: instance.ask("/ticks") > ticks, "the elected task runs")
 
 
 @pytest.mark.long
 @pytest.mark.uninstrumented
-@pytest.mark.timeout(300)
 def test_a_rolling_restart_with_recycled_workers_fails_no_request(tmp_path: Path) -> None:
     pytest.importorskip("gunicorn")
     orders: list[int] = []
@@ -59,11 +58,11 @@ def test_a_rolling_restart_with_recycled_workers_fails_no_request(tmp_path: Path
             return traffic
 
         for instance, traffic in [(instance, send_traffic(instance)) for instance in instances]:
-            wait_until("the holder is recycled", lambda folder=instance.folder: keepers(folder), 2 * LIMIT_S, 0.2)
+            wait_until(lambda folder=instance.folder: keepers(folder), "the holder is recycled")
             traffic.drain()
             instance.stop()
             goal = len(orders) + 5
-            wait_until("the other instances serve", lambda goal=goal: len(orders) > goal, LIMIT_S)
+            wait_until(lambda goal=goal: len(orders) > goal, "the other instances serve")
             instance.start()
             instance.wait_until_ready()
             send_traffic(instance)

@@ -11,8 +11,8 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from tests.faults.cluster import wait_until
 from tests.harness.ports import free_addresses
+from tests.harness.waiting import wait_until
 from tests.integration.sharing.workers import keepers
 
 if TYPE_CHECKING:
@@ -56,12 +56,12 @@ class Instance:
                 return self.ask(path) >= 0
             return False
 
-        wait_until(f"{self.folder} can read from the store", lambda: answers("/exact"), LIMIT_S, 0.1)
+        wait_until(lambda: answers("/exact"), f"{self.folder} can read from the store")
 
     def stop(self) -> None:
         self.process.terminate()
         assert self.process.wait(LIMIT_S) == 0
-        wait_until("the keeper ends", lambda: not keepers(self.folder), LIMIT_S, 0.1)
+        wait_until(lambda: not keepers(self.folder), "the keeper ends")
 
     def kill(self) -> None:
         if self.process.poll() is None:

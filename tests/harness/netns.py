@@ -68,7 +68,7 @@ def can_slow() -> bool:
 
 
 class Namespaces:
-    """The network of a cluster, with the same interface as `proxy.Network`."""
+    """The network of a cluster, with the same interface as `network.Network`."""
 
     kind = "netns"
 

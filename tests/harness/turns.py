@@ -6,9 +6,6 @@ which the kernel releases when their holder exits. Every test takes `door` while
 share `room`, and a test that runs alone takes it exclusively. Since that test holds `door` meanwhile, a stream of
 ordinary tests cannot starve it.
 
-A test that fails with `TooSlow` (`slowness.py`) is run once more, alone. The second result counts, and the summary
-shows the first. No other failure is ever repeated: a wrong result that appears once is a fault of the product.
-
 Workers take one file at a time, since the fixtures of a file are expensive. In folders whose tests compute for long and
 share nothing, they take one test at a time. That way no worker is left with a long file while the others idle.
 
@@ -23,7 +20,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.harness.slowness import TooSlow, judged
 from xdist.scheduler import LoadFileScheduling
 
 if TYPE_CHECKING:
@@ -76,8 +72,6 @@ class Turns:
 
 
 TURNS = pytest.StashKey[Turns]()
-REPEATS = pytest.StashKey[set[str]]()  # node ids of the tests that this worker repeated
-MAX_REPEATS = 10  # of one worker; a machine that needs more is too slow for the whole run
 
 
 def shared_folder(config: pytest.Config, factory: pytest.TempPathFactory) -> Path:
@@ -109,7 +103,6 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> Schedulin
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.stash[REPEATS] = set()
     if hasattr(config, "workerinput"):
         config.stash[TURNS] = Turns(Path(config.option.basetemp).parent)
 
@@ -133,55 +126,8 @@ def turn(config: pytest.Config, alone: bool) -> AbstractContextManager[None]:
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> Iterator[None]:
     """Wait for the test's turn before its timeout starts."""
-    repeats = item.config.stash[REPEATS]
-    if item.nodeid in repeats:
-        return (yield)
     with turn(item.config, is_alone(item)):
-        result = yield
-    if item.nodeid in repeats:
-        with turn(item.config, alone=True):
-            return item.ihook.pytest_runtest_protocol(item=item, nextitem=nextitem)
-    return result
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_call() -> Iterator[None]:
-    with judged():
         return (yield)
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_teardown() -> Iterator[None]:
-    """A condition that a fixture misses must not count against the next test."""
-    with judged():
-        return (yield)
-
-
-def was_only_too_slow(call: pytest.CallInfo[None]) -> bool:
-    """`TooSlow` that was raised in an `except` or `finally` block may have replaced a real failure."""
-    error = call.excinfo.value if call.excinfo else None
-    return call.when == "call" and isinstance(error, TooSlow) and error.__context__ is None and error.__cause__ is None
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> Iterator[None]:
-    report = yield
-    repeats = item.config.stash[REPEATS]
-    if report.failed and was_only_too_slow(call) and item.nodeid not in repeats and len(repeats) < MAX_REPEATS:
-        repeats.add(item.nodeid)
-        report.outcome = "repeated"
-    return report
-
-
-def pytest_report_teststatus(report: pytest.TestReport) -> tuple[str, str, str] | None:
-    return ("repeated", "r", "REPEATED") if report.outcome == "repeated" else None
-
-
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """List the tests that were repeated, whatever the second result was."""
-    for report in terminalreporter.getreports("repeated"):
-        terminalreporter.write_sep("_", f"the machine was too slow, so this was repeated alone: {report.nodeid}")
-        terminalreporter.write_line(report.longreprtext)
 
 
 @contextmanager

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 import socket
 
-from tests.harness.slowness import SLOWDOWN
+from tests.harness.waiting import SLOWDOWN
 
 
 class Status(bytes):

@@ -24,6 +24,5 @@ def test_a_schedule_fails_only_without_its_rule(rule):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 def test_no_schedule_breaks_a_promise():
     assert first_fault(range(300)) is None

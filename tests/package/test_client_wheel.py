@@ -12,7 +12,7 @@ from tests.harness.compiled_sources import ROOT
 
 import tenure
 
-pytestmark = [pytest.mark.timeout(300), pytest.mark.uninstrumented]
+pytestmark = pytest.mark.uninstrumented
 
 PROGRAM = """
 import sys

@@ -76,7 +76,6 @@ def test_no_file_hides_a_row_of_the_table():
 
 @pytest.mark.long
 @pytest.mark.every_share
-@pytest.mark.timeout(300)
 def test_every_old_module_can_be_the_first_import():
     command = [sys.executable, "-c", IMPORT_EACH]
     ran = subprocess.run(command, input=json.dumps(list(MOVED)), capture_output=True, text=True, check=True)

@@ -24,7 +24,7 @@ def test_a_process_that_is_left_fails_its_file_and_no_other(tmp_path):
     (tmp_path / "test_a.py").write_text(LEAVES)
     (tmp_path / "test_b.py").write_text("def test_two(): pass\n")
     ran = subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "tests.harness.leftovers", "-q", "-p", "no:cacheprovider", str(tmp_path)],
+        [sys.executable, "-m", "pytest", "-p", "tests.harness.leftovers", str(tmp_path)],
         cwd=tmp_path, env={**os.environ, "PYTHONPATH": str(TESTS.parent)}, capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert "test_a.py left processes running" in ran.stdout, ran.stdout + ran.stderr

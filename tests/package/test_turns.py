@@ -52,7 +52,8 @@ def test_a_test_marked_alone_overlaps_with_no_other(tmp_path):
         text = FILE.format(place=str(place), file=file, mark=mark)
         (tmp_path / f"test_{file}.py").write_text(text)
     ran = subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "tests.harness.turns", "-q", "-n", "2", "--dist", "loadfile", "--no-loadscope-reorder",
+        [sys.executable, "-m", "pytest", "-p", "tests.harness.turns", "-q", "-n", "2", "--dist", "loadfile",
+         "--no-loadscope-reorder",
          "-p", "no:cacheprovider", "-c", str(tmp_path / "pytest.ini"), str(tmp_path)],
         cwd=tmp_path, env={**os.environ, "PYTHONPATH": f"{TESTS}:{TESTS.parent}"},
         capture_output=True, text=True, check=False,

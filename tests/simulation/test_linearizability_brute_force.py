@@ -122,7 +122,6 @@ def operations(draw: st.DrawFn) -> Operation:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)  # every permutation, in Python; some interpreters take ten times as long as others
 @settings(max_examples=1500, deadline=None)
 @given(st.lists(operations(), max_size=6))
 @example([Operation(0, "set", "k", "1", None, 0, 0), Operation(0, "get", "k", None, None, 0, 0)])

@@ -39,7 +39,6 @@ OF_THE_CORE = sorted(name for name in GUARDS.keys() - HAZARDS.keys() if name.sta
 
 
 @pytest.mark.long
-@pytest.mark.timeout(240)
 @pytest.mark.parametrize("name", OF_THE_CORE)
 def test_a_failing_seed_is_printed_as_a_scenario_that_fails_without_the_guard(name: str, tmp_path: Path) -> None:
     whole = failing(name)

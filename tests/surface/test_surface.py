@@ -9,8 +9,6 @@ from tests.faults.previous import ROOT
 from tests.surface.comparison import breaks
 from tests.surface.recordings import described, offered, recording, releases
 
-pytestmark = pytest.mark.timeout(180)  # five seconds, but a busy machine may give a member its turn late
-
 EXCEPTIONS = Path(__file__).with_name("exceptions.toml")
 
 

@@ -25,7 +25,6 @@ MARKUP = "<img src=x onerror=alert(1)><b>bold</b>"
 
 pytestmark = [
     pytest.mark.skipif(CHROMIUM is None, reason="needs chromium"),
-    pytest.mark.timeout(180),
     pytest.mark.uninstrumented,
 ]
 

@@ -11,8 +11,9 @@ import sys
 import time
 
 import pytest
-from tests.harness.slowness import took_less
-from tests.integration.cli.processes import environment, wait_until
+from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
+from tests.integration.cli.processes import NO_ANSWER, environment
 from tests.integration.services.runs import run_here
 
 import tenure
@@ -20,6 +21,7 @@ from tenure._api.backend import Metric
 from tenure.errors import LockHeld
 
 client = pytest.importorskip("prometheus_client")
+
 from tenure.prometheus import Collector  # noqa: E402 - it needs that package
 
 PROCESS = {"pid": str(os.getpid())}
@@ -63,7 +65,9 @@ def test_it_reports_the_service_the_process_and_a_member_on_this_machine(store, 
     assert [value(f"tenure_lock_{name}_total", PROCESS) for name in ("attempts", "timeouts")] == [3, 1]
     assert 0.09 < value("tenure_lock_wait_seconds_total", PROCESS) < 60
     wait_until(
-        lambda: value("tenure_problems", {"kind": "setting_invalid"}) == value("tenure_limits_refusing") == 1, "both"
+        lambda: value("tenure_problems", {"kind": "setting_invalid"}) == value("tenure_limits_refusing") == 1,
+        "both",
+        ignoring=NO_ANSWER,
     )
     if hasattr(store, "engine"):
         assert value("tenure_state", {"state": "leader"}) == value("tenure_has_leader") == 1

@@ -9,7 +9,8 @@ import time
 import pytest
 import redis
 from tests.harness.ports import free_addresses
-from tests.integration.cli.processes import wait_until
+from tests.harness.waiting import wait_until
+from tests.integration.cli.processes import NO_ANSWER
 
 import tenure
 from tenure.admin.client import ask_status, exchange
@@ -41,7 +42,7 @@ def test_a_full_store_is_reported_until_it_has_space_again(tmp_path, caplog, by_
     with tenure.open(tmp_path, admin=admin, redis=address, config=CONFIG) as store:
         assert ask_status(admin)["notices"] == []
         fill((lambda *pair: store.run(lambda draft: draft.set(*pair))) if by_transactions else store.set)
-        wait_until(logged, "the warning")
+        wait_until(logged, "the warning", ignoring=NO_ANSWER)
 
         status = ask_status(admin)
         (notice,) = status["notices"]
@@ -57,7 +58,7 @@ def test_a_full_store_is_reported_until_it_has_space_again(tmp_path, caplog, by_
 
         time.sleep(0.6)  # another check passes
         store.delete(*(f"key/{number}" for number in range(40)))
-        wait_until(lambda: len(logged()) > 1, "the end of the warning")
+        wait_until(lambda: len(logged()) > 1, "the end of the warning", ignoring=NO_ANSWER)
         assert logged() == [("store_full", "WARNING"), ("store_free", "INFO")]
         assert ask_status(admin)["notices"] == []
 

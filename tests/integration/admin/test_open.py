@@ -10,7 +10,8 @@ import sys
 import pytest
 from click.testing import CliRunner
 from tests.harness.ports import free_addresses
-from tests.integration.cli.processes import environment, wait_until
+from tests.harness.waiting import wait_until
+from tests.integration.cli.processes import NO_ANSWER, environment
 from tests.integration.sharing.workers import keepers
 
 import tenure
@@ -25,7 +26,11 @@ def test_members_know_each_other_and_their_endpoints_end_with_them(tmp_path):
     a, b, c, d = free_addresses("abcd").values()
     group = {"cluster": "shop", "members": {1: a, 2: b}, "admin": {1: c, 2: d}}
     with tenure.open(tmp_path / "1", **group), tenure.open(tmp_path / "2", member_id=2, **group):
-        wait_until(lambda: "report" in exchange(c, "GET", "/page/group", timeout=10)[1]["members"][1], "a report")
+        wait_until(
+            lambda: "report" in exchange(c, "GET", "/page/group", timeout=10)[1]["members"][1],
+            "a report",
+            ignoring=NO_ANSWER,
+        )
     with pytest.raises(ConnectionError):
         ask_status(c)
 
@@ -52,7 +57,7 @@ def test_the_status_shows_every_member_and_waits_for_a_voter(tmp_path, knows_the
         states = {str(id): "leader" if id == leader else up for id in members}
         assert status("--wait", "30") == (0, states)
         stores[other].close()
-        wait_until(lambda: status()[0] == 1, "the loss of the voter")
+        wait_until(lambda: status()[0] == 1, "the loss of the voter", ignoring=NO_ANSWER)
         assert status("--wait", "0.2") == (1, states | {str(other): down})
 
 
@@ -79,8 +84,10 @@ def test_the_endpoint_and_its_token_follow_a_shared_member(tmp_path):
             store["kept"] = b"1"
             assert ask_status(address, timeout=10)["pid"] == holder.pid
             holder.kill()
-            wait_until(lambda: ask_status(address)["pid"] == store.holder_pid != holder.pid, "the takeover", 40)
+            wait_until(
+                lambda: ask_status(address)["pid"] == store.holder_pid != holder.pid, "the takeover", ignoring=NO_ANSWER
+            )
             assert store["kept"] == b"1"
             assert exchange(address, "POST", "/page/keys", {}, timeout=10)[0] == 401
             assert exchange(address, "POST", "/page/keys", {}, timeout=10, token=TOKEN)[1]["total"] == 1
-    wait_until(lambda: not keepers(tmp_path), "the end of the keeper", 30)
+    wait_until(lambda: not keepers(tmp_path), "the end of the keeper", ignoring=NO_ANSWER)

@@ -12,7 +12,8 @@ from email.message import Message
 
 import pytest
 import redis
-from tests.integration.cli.processes import environment, wait_until
+from tests.harness.waiting import wait_until
+from tests.integration.cli.processes import NO_ANSWER, environment
 
 import tenure.admin
 from tenure.admin.page import Page
@@ -174,16 +175,20 @@ def test_a_change_of_leader_is_one_lapse_and_outlasts_the_former_leader(cluster,
         lapses = [one for one in ask(endpoints[new], "/page/group")[1]["lapses"] if one["term"] == term]
         return [(one["holder"], one["cause"], one["next_leader"]) for one in lapses]
 
-    wait_until(lambda: told() == [(old, "transfer", new)], "both members' records are one")
+    wait_until(lambda: told() == [(old, "transfer", new)], "both members' records are one", ignoring=NO_ANSWER)
     endpoints[old].close()
-    wait_until(lambda: told() == [(None, "handed_over", new)], "the successor's record remains")
+    wait_until(lambda: told() == [(None, "handed_over", new)], "the successor's record remains", ignoring=NO_ANSWER)
 
 
 def test_an_admin_address_that_hangs_or_misleads_gives_no_report(cluster, without_token):
     with socket.create_server(("127.0.0.1", 0)) as hanging:
         admins = {2: f"127.0.0.1:{hanging.getsockname()[1]}", 3: f"127.0.0.1:{without_token.port}"}
         with tenure.admin.serve(cluster.stores[1], admins=admins) as endpoint:
-            wait_until(lambda: "another member" in ask(endpoint, "/page/group")[1]["members"][2]["missing"], "reason")
+            wait_until(
+                lambda: "another member" in ask(endpoint, "/page/group")[1]["members"][2]["missing"],
+                "reason",
+                ignoring=NO_ANSWER,
+            )
             group = ask(endpoint, "/page/group")[1]
     assert ["report" in one for one in group["members"]] == [True, False, False]
     assert any(line.startswith("no report from member 2") for line in group["problems"])

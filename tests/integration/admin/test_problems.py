@@ -10,7 +10,7 @@ import urllib.request
 
 from click.testing import CliRunner
 from tests.harness.ports import free_addresses
-from tests.integration.sharing.workers import until
+from tests.harness.waiting import wait_until
 
 import tenure.admin
 from tenure._api import problems
@@ -53,11 +53,11 @@ def test_a_passing_notice_replaces_a_lasting_one_whose_removal_is_on_its_way(clu
         problems.board().show(name, "it was out of date", lasting=False)
 
     problems.report(backend, "settings_stale", b"a/", "it is out of date", lasting=True)
-    until(lambda: messages() == ["it is out of date"])
+    wait_until(lambda: messages() == ["it is out of date"])
     background().post(end_the_outage)
-    until(lambda: messages() == ["it was out of date"])
+    wait_until(lambda: messages() == ["it was out of date"])
     problems.resolve(backend, "settings_stale", b"a/")
-    until(lambda: not messages())
+    wait_until(lambda: not messages())
 
 
 def test_every_member_shows_a_mistyped_setting_until_it_is_mended(cluster, endpoints):
@@ -65,7 +65,7 @@ def test_every_member_shows_a_mistyped_setting_until_it_is_mended(cluster, endpo
     settings = store.settings("private/", dataclasses.make_dataclass("Model", [("size", int, 1)]))
     store.json["private/size"] = "many"
     for endpoint in endpoints.values():
-        (one,) = until(lambda endpoint=endpoint: listed(endpoint, BEARER))
+        (one,) = wait_until(lambda endpoint=endpoint: listed(endpoint, BEARER))
         assert (one["kind"], one["subject"], one["pid"]) == ("setting_invalid", "private/size", os.getpid())
         assert "private/size" in one["message"]
     assert 'tenure_problems{kind="setting_invalid"} 1\n' in metrics(endpoint)
@@ -81,7 +81,7 @@ def test_every_member_shows_a_mistyped_setting_until_it_is_mended(cluster, endpo
             assert "private" not in json.dumps(ask(endpoint, path, headers=headers))
 
     store.json["private/size"] = 2
-    until(lambda: not listed(endpoint) and settings.size == 2)
+    wait_until(lambda: not listed(endpoint) and settings.size == 2)
 
 
 def test_without_a_token_only_this_machine_sees_names_also_through_another_member(cluster):
@@ -91,7 +91,7 @@ def test_without_a_token_only_this_machine_sees_names_also_through_another_membe
         tenure.admin.serve(cluster.stores[2], admins[2], admins=admins) as second,
     ):
         problems.report(cluster.leader._backend, "lock_lost", b"private", "private was lost", lasting=False)
-        until(lambda: listed(first) and listed(second))
+        wait_until(lambda: listed(first) and listed(second))
         assert listed(first)[0]["subject"] == "private"
         for path in ("/status", "/page/group"):
             assert "private" not in json.dumps(ask(first, path, headers={"X-Forwarded-For": "127.0.0.1"}))
@@ -100,7 +100,7 @@ def test_without_a_token_only_this_machine_sees_names_also_through_another_membe
 def test_many_problems_are_counted_and_their_text_is_escaped(store, without_token):
     for number in range(13):
         problems.report(store._backend, "job_overdue", b"%02d" % number, "[red]:smile:\n\x1b[2J", lasting=False)
-    until(lambda: 'tenure_problems{kind="job_overdue"} 13\n' in metrics(without_token))
+    wait_until(lambda: 'tenure_problems{kind="job_overdue"} 13\n' in metrics(without_token))
     assert status_lines(without_token) == [
         *[f"{PROCESS}: [red]:smile:\\n\\x1b[2J"] * 10,
         "and 3 more times: a job is past its time limit",

@@ -15,8 +15,9 @@ from typing import Literal
 
 import pytest
 from click.testing import CliRunner
+from tests.harness.waiting import wait_until
+from tests.integration.cli.processes import NO_ANSWER
 from tests.integration.cli.processes import tenure as tenure_command
-from tests.integration.cli.processes import wait_until
 from tests.integration.services.runs import run_here
 
 import tenure
@@ -125,13 +126,15 @@ def test_a_failed_job_is_the_headline_until_a_run_that_the_page_asks_for_succeed
     service["mended"] = b""
     assert ask(endpoint, "/page/run", {"id": b"unknown".hex()}, BEARER)[0] == 404
     assert ask(endpoint, "/page/run", {"id": row["id"]}, BEARER)[0] == 200
-    row = wait_until(lambda: (row := listed(endpoint, "schedules")[0])["state"] == "running" and row, "the run")
+    row = wait_until(
+        lambda: (row := listed(endpoint, "schedules")[0])["state"] == "running" and row, "the run", ignoring=NO_ANSWER
+    )
     assert row["process"] == {"host": socket.gethostname(), "pid": os.getpid()}
     assert headline(endpoint) == "The job invoices has failed"
     assert metrics(endpoint)['tenure_job_running{schedule="invoices"}'] == 1
     time.sleep(0.05)
     may_end.set()
-    wait_until(lambda: headline(endpoint) is None, "the success")
+    wait_until(lambda: headline(endpoint) is None, "the success", ignoring=NO_ANSWER)
     found = metrics(endpoint)
     assert found['tenure_job_failures_total{schedule="invoices"}'] == 1
     assert found['tenure_job_last_success_timestamp_seconds{schedule="invoices"}'] == pytest.approx(time.time(), abs=60)
@@ -163,7 +166,11 @@ def test_the_status_explains_its_columns_where_scripts_do_not_read(member):
 def test_settings_are_listed_with_their_defaults_and_errors_and_can_be_edited(service, endpoint):
     shop = service.settings("shop/", Shop)
     service.set("shop/beta", b"ture", ex=1000)
-    rows = wait_until(lambda: len(rows := settings_of(endpoint)) == 4 and rows["shop/beta"]["error"] and rows, "all")
+    rows = wait_until(
+        lambda: len(rows := settings_of(endpoint)) == 4 and rows["shop/beta"]["error"] and rows,
+        "all",
+        ignoring=NO_ANSWER,
+    )
     assert [(name, one["type"], one["default"], one["choices"], one["value"]) for name, one in rows.items()] == [
         ("shop/beta", "bool", "false", ["true", "false"], "ture"),
         ("shop/size", "int", "20", [], None),
@@ -181,7 +188,11 @@ def test_settings_are_listed_with_their_defaults_and_errors_and_can_be_edited(se
         return ask(endpoint, "/page/setting", {"id": row["id"], "digest": row["digest"], "value": value}, BEARER)[0]
 
     assert (edit(rows["shop/beta"], "true"), edit(rows["shop/size"], "50")) == (200, 200)
-    wait_until(lambda: (shop.beta, shop.size, headline(endpoint)) == (True, 50, None), "the service follows")
+    wait_until(
+        lambda: (shop.beta, shop.size, headline(endpoint)) == (True, 50, None),
+        "the service follows",
+        ignoring=NO_ANSWER,
+    )
     assert service.ttl("shop/beta") < 1010
     assert [edit(rows[name], value) for name in ("shop/beta", "shop/size") for value in ("1", None)] == [409] * 4
     assert edit(settings_of(endpoint)["shop/size"], None) == 200
@@ -199,7 +210,7 @@ def test_only_the_first_process_writes_a_field_and_a_new_default_replaces_it(mem
         count = len(reviews)
         with tenure.connect(member.engine.redis_address) as store:
             store.settings("a/", model(default))
-            wait_until(lambda: len(reviews) > count, "its review")
+            wait_until(lambda: len(reviews) > count, "its review", ignoring=NO_ANSWER)
         return member.snapshot().version, settings_of(endpoint)["a/size"]["default"]
 
     async def noted(*arguments):
@@ -233,7 +244,9 @@ def test_limits_that_refuse_and_holders_of_locks_are_listed(service, endpoint):
     assert [bool(service.limit("login:ada", 1, per=60)) for _ in range(3)] == [True, False, False]
     assert [bool(service.limit("export", 1, per=3600, exact=True)) for _ in range(2)] == [True, False]
     assert service.limit("search", 1, per=60)
-    limits = wait_until(lambda: (found := listed(endpoint, "limits"))["total"] == 2 and found["limits"], "both")
+    limits = wait_until(
+        lambda: (found := listed(endpoint, "limits"))["total"] == 2 and found["limits"], "both", ignoring=NO_ANSWER
+    )
     assert {(one["key"], one["limit"], one["per_s"]) for one in limits} == {("login:ada", 1, 60), ("export", 1, 3600)}
     with service.elected("boss"):
         assert metrics(endpoint)["tenure_lock_oldest_seconds"] == 0
@@ -253,7 +266,9 @@ def test_limits_that_refuse_and_holders_of_locks_are_listed(service, endpoint):
 def test_a_flood_of_refused_keys_costs_few_writes(member):
     with tenure.admin.serve(member, token=TOKEN) as endpoint:
         assert not any(member.limit(f"client:{number}", 0, per=60) for number in range(1000))
-        wait_until(lambda: listed(endpoint, "limits")["total"] >= limit_refusals.MAX_POSTED, "the notices")
+        wait_until(
+            lambda: listed(endpoint, "limits")["total"] >= limit_refusals.MAX_POSTED, "the notices", ignoring=NO_ANSWER
+        )
         assert listed(endpoint, "limits")["total"] == limit_refusals.MAX_POSTED
 
 

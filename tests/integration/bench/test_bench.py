@@ -11,9 +11,9 @@ import time
 from statistics import median
 
 import pytest
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
-pytestmark = [pytest.mark.timeout(120), pytest.mark.alone]
+pytestmark = pytest.mark.alone
 
 FIELDS = {"name", "value", "unit", "reference", "ratio", "goal", "met"}
 SAMPLE_FIELDS = {"n", "min", "p50", "p90", "p99", "p99.9", "max"}

@@ -12,8 +12,6 @@ from redis import Redis
 from tenure._bench import etcd, redis
 from tenure._bench.live import LiveCluster
 
-pytestmark = pytest.mark.timeout(120)
-
 
 @pytest.fixture
 def installed():

@@ -13,7 +13,7 @@ import pytest
 from tests.harness.compiled_sources import ROOT
 from tests.harness.postgresql_server import programs
 
-pytestmark = [pytest.mark.long, pytest.mark.every_share, pytest.mark.uninstrumented, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.long, pytest.mark.every_share, pytest.mark.uninstrumented]
 
 FOLDER = ROOT / "benchmarks"
 NO_SCRIPTS = {"conftest", "observers", "options"}

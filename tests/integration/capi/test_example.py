@@ -13,7 +13,7 @@ from tests.integration.docs.documents import ROOT, blocks, commands
 
 from .building import PACKAGE, interface_folder
 
-pytestmark = [pytest.mark.timeout(300), pytest.mark.uninstrumented]
+pytestmark = pytest.mark.uninstrumented
 
 CLIENT = """
 import sys, urllib.error, urllib.request

@@ -11,7 +11,7 @@ from pathlib import Path
 from types import ModuleType
 
 import pytest
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
 
 from tenure._core import clock
 from tenure._core.applied_index import AppliedIndex
@@ -19,8 +19,6 @@ from tenure._core.fence import Fence
 from tenure._core.lease import Lease
 
 from .building import build_guest
-
-pytestmark = pytest.mark.timeout(300)  # the first one waits for a compiler
 
 
 @pytest.fixture

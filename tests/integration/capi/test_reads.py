@@ -14,9 +14,10 @@ from pathlib import Path
 import pytest
 import redis
 from tests.harness.postgresql_server import new_store
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
+from tests.harness.waiting import wait_until
 from tests.integration.engine.ledger import Ledger
-from tests.integration.sharing.workers import OPEN, Worker, keepers, until
+from tests.integration.sharing.workers import OPEN, Worker, keepers
 
 import tenure
 from tenure._dev import file_faults
@@ -25,15 +26,13 @@ from tenure.engine import State
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown
 from tenure.testing import Cluster
 
-pytestmark = pytest.mark.timeout(300)  # the first one waits for a compiler
-
 FOR_EVER = 1e6
 SLOW_CLOCKS = {"acpi_pm", "hpet", "jiffies", "xen"}
 
 
 def answer(guest, reader, key, max_age=0):
     """The first answer from memory. On a busy machine, a lease may lapse for a moment."""
-    return until(lambda: [] if (found := reader.get(key, max_age)) == guest.ASK else [found])[0]
+    return wait_until(lambda: [] if (found := reader.get(key, max_age)) == guest.ASK else [found])[0]
 
 
 def mapped_stores():
@@ -68,7 +67,7 @@ def holder(tmp_path):
             yield worker
         finally:
             worker.kill()
-    until(lambda: not keepers(tmp_path))
+    wait_until(lambda: not keepers(tmp_path))
 
 
 @pytest.fixture
@@ -99,7 +98,7 @@ def test_a_handle_reads_what_was_written(guest, store):
     reader = guest.Reader(store)
     store.set_many(values)
     assert {key: answer(guest, reader, key) for key in values} == values
-    assert until(lambda: reader.read() > 0)
+    assert wait_until(lambda: reader.read() > 0)
     assert reader.applied_index() > 0
     del store["greeting"]
     assert answer(guest, reader, b"greeting") == guest.MISSING
@@ -127,7 +126,7 @@ def test_each_group_has_its_own_keys(guest):
 def test_another_state_machine_has_a_lease_but_no_keys(guest):
     with Cluster(1, machine=Ledger) as cluster:
         reader = guest.Reader(cluster.engines[1])
-        assert until(lambda: reader.read() > 0)
+        assert wait_until(lambda: reader.read() > 0)
         assert reader.get(b"key") == guest.ASK
 
 
@@ -142,7 +141,7 @@ def test_a_connection_always_asks(guest, own):
 def test_a_value_that_does_not_fit_leaves_the_buffer_alone(guest, own):
     own["key"] = b"12345"
     reader, small, exact = guest.Reader(own), bytearray(4), bytearray(5)
-    until(lambda: reader.get_into(b"key", small) == reader.get_into(b"key", exact) == 5)
+    wait_until(lambda: reader.get_into(b"key", small) == reader.get_into(b"key", exact) == 5)
     assert (small, exact) == (bytes(4), b"12345")
 
 
@@ -177,7 +176,7 @@ def test_a_follower_answers_only_within_max_age(guest):
         for id, store in list(cluster.stores.items()):
             if store is not follower:
                 cluster.stop(id, graceful=False)
-        until(lambda: reader.get(b"key") == guest.ASK)  # at once, unless an election has made it the leader
+        wait_until(lambda: reader.get(b"key") == guest.ASK)  # at once, unless an election has made it the leader
         time.sleep(0.3)
         assert reader.get(b"key") == reader.get(b"key", 0.2) == reader.read() == guest.ASK
         assert reader.get(b"key", FOR_EVER) == b"value"
@@ -189,7 +188,7 @@ def test_a_follower_answers_under_a_grant(guest):
         cluster.leader["key"] = b"value"
         reader = guest.Reader(follower)
         assert reader.get(b"key") == reader.read_locally() == guest.ASK
-        until(lambda: follower["key"] and reader.get(b"key") == b"value" and reader.read_locally() > 0)
+        wait_until(lambda: follower["key"] and reader.get(b"key") == b"value" and reader.read_locally() > 0)
         assert (reader.read(), reader.lease_remaining_ns()) == (guest.ASK, 0)
         for id, store in list(cluster.stores.items()):
             if store is not follower:
@@ -243,7 +242,7 @@ def test_a_store_is_closed_and_freed_under_its_readers(guest, tmp_path, shared):
         assert mapped
         store.close()
         del store
-        until(lambda: gc.collect() >= 0 and mapped.isdisjoint(mapped_stores()))
+        wait_until(lambda: gc.collect() >= 0 and mapped.isdisjoint(mapped_stores()))
 
 
 def test_after_a_takeover_one_get_makes_the_handle_read_again(guest, holder, attached):
@@ -254,7 +253,7 @@ def test_after_a_takeover_one_get_makes_the_handle_read_again(guest, holder, att
     with reading_threads(reader, size, FOR_EVER):
         count(attached, range(2, 50), size)
         assert reader.read_after_killing(holder.pid, b"counter") == (guest.ASK, guest.ASK, guest.ASK, 0)
-        until(lambda: len(mapped - mapped_stores()) >= 2)  # the store and the slot page, without any call
+        wait_until(lambda: len(mapped - mapped_stores()) >= 2)  # the store and the slot page, without any call
         attached.set("key", b"new", timeout=40)
         assert attached.get("key", timeout=40) == b"new"
         assert answer(guest, reader, b"key") == b"new"
@@ -385,7 +384,7 @@ def test_a_handle_follows_a_member_that_is_opened_again(guest, own):
         with pytest.raises(OutcomeUnknown):
             own["other"] = b"x"
         assert reader.get(b"key", FOR_EVER) == guest.ASK
-        until(lambda: own.engine.state is not State.FAILED)
+        wait_until(lambda: own.engine.state is not State.FAILED)
     finally:
         file_faults.clear()
     own["key"] = b"after"
@@ -400,7 +399,7 @@ def test_over_postgresql_a_handle_reads_leased_prefixes_and_recent_copies(guest,
     with tenure.open(new_store(), read_mostly=["flags/"], shared=shared) as store:
         reader = guest.Reader(store)
         store.set_many({"flags/a": b"leased", "other": b"recent"})
-        until(lambda: store.get("flags/a") and reader.get(b"flags/a", 0) == b"leased")
+        wait_until(lambda: store.get("flags/a") and reader.get(b"flags/a", 0) == b"leased")
         assert reader.get(b"other", 0) == guest.ASK
         assert reader.get(b"other", FOR_EVER) == b"recent"
         store["flags/a"] = b"new"

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import os
 import select
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 from tenure.admin import ask_status
@@ -17,6 +15,7 @@ from tenure.errors import TenureError
 
 TENURE = [sys.executable, "-m", "tenure.cli"]
 FAST = {"tick_s": 0.01, "heartbeat_s": 0.03, "election_timeout_s": 0.3}
+NO_ANSWER = (TenureError, OSError)  # of a member that is starting, or has ended
 
 
 def environment() -> dict[str, str]:
@@ -75,14 +74,3 @@ class Served:
             self.process.wait(10)
         self.process.stdin.close()
         self.process.stdout.close()
-
-
-def wait_until(condition, what: str, seconds: float = 15):
-    deadline = time.monotonic() + seconds
-    while time.monotonic() < deadline:
-        with contextlib.suppress(TenureError, OSError):
-            found = condition()
-            if found:
-                return found
-        time.sleep(0.02)
-    raise AssertionError(f"{what}: not within {seconds} s")

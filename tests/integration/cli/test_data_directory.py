@@ -11,8 +11,9 @@ import subprocess
 import pytest
 from click.testing import CliRunner
 from tests.harness.ports import free_addresses
+from tests.harness.waiting import wait_until
 from tests.integration.cli import processes
-from tests.integration.sharing.workers import keepers, until
+from tests.integration.sharing.workers import keepers
 
 import tenure
 from tenure.cli.app import app
@@ -22,7 +23,7 @@ from tenure.engine._directory import members_file
 @pytest.fixture
 def directory(tmp_path):
     yield tmp_path / "data"
-    until(lambda: not keepers(tmp_path))
+    wait_until(lambda: not keepers(tmp_path))
 
 
 @pytest.fixture
@@ -78,7 +79,7 @@ def test_a_service_starts_with_its_own_settings_while_a_command_holds_the_member
         try:
             assert "watching" in watcher.stderr.readline()
             with tenure.open(directory, shared=True, redis="127.0.0.1:0", **named) as store:
-                until(lambda: store.engine.redis_address)
+                wait_until(lambda: store.engine.redis_address)
                 store["a"] = b"1"
                 assert json.loads(watcher.stdout.readline())["key"] == "a"
                 assert watcher.wait(30) == 0

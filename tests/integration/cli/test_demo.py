@@ -16,15 +16,13 @@ import threading
 import time
 
 import pytest
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
 
 from tenure._core.clock import now_ns
 from tenure.cli.demo_cluster import Member, read_ready_line
 from tenure.cli.demo_view import Failover, Scene, Totals, lease_bar, plain_line, render, totals
 
 from .processes import TENURE, environment, plain, tenure
-
-pytestmark = pytest.mark.timeout(180)
 
 
 def facts(line: str) -> dict[str, str]:

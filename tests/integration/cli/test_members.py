@@ -13,14 +13,14 @@ import time
 
 import pytest
 from tests.harness.ports import free_ports
+from tests.harness.waiting import wait_until
+from tests.integration.cli.processes import NO_ANSWER
 
 from tenure import Config
 from tenure import open as open_store
 from tenure.admin import serve
 
-from .processes import FAST, TENURE, Served, environment, tenure, wait_until
-
-pytestmark = pytest.mark.timeout(180)
+from .processes import FAST, TENURE, Served, environment, tenure
 
 TOKEN = "correct-horse-battery-staple"
 
@@ -84,7 +84,7 @@ class Hosts:
             leading = [id for id, one in self.running.items() if one.status()["state"] == "leader"]
             return leading[0] if len(leading) == 1 else None
 
-        return wait_until(found, "a leader")
+        return wait_until(found, "a leader", ignoring=NO_ANSWER)
 
     def hashes(self):
         """The state of all running members once they have applied the same."""
@@ -95,7 +95,7 @@ class Hosts:
                 return None
             return {report["state_hash"] for report in reports}
 
-        return wait_until(same, "members at one index")
+        return wait_until(same, "members at one index", ignoring=NO_ANSWER)
 
     def clean_up(self):
         for one in self.all:
@@ -157,7 +157,9 @@ def test_a_host_joins_a_member_that_is_embedded_in_a_program(tmp_path):
         joined = Served(*flags, "--join", f"127.0.0.1:{endpoint.port}", log=tmp_path / "2.log")
         try:
             assert joined.ready["cluster"] == "shop"
-            wait_until(lambda: store.engine.configuration().voters == (1, 2), "the vote of the newcomer")
+            wait_until(
+                lambda: store.engine.configuration().voters == (1, 2), "the vote of the newcomer", ignoring=NO_ANSWER
+            )
             with socket.create_connection(("127.0.0.1", int(redis.split(":")[1])), timeout=30) as client:
                 client.sendall(b"GET flag\r\n")
                 assert client.recv(100) == b"$2\r\non\r\n"
@@ -240,7 +242,11 @@ def test_a_host_that_lost_its_directory_comes_back_by_the_same_command(hosts):
     hosts.stop(4, signal.SIGKILL)
     shutil.rmtree(hosts.folder / "4")
     hosts.join(4)
-    wait_until(lambda: hosts.command("members", "list")["voters"] == [1, 2, 3, 5], "a new member in its place")
+    wait_until(
+        lambda: hosts.command("members", "list")["voters"] == [1, 2, 3, 5],
+        "a new member in its place",
+        ignoring=NO_ANSWER,
+    )
     hosts.whole()
 
 

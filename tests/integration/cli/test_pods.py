@@ -8,10 +8,10 @@ import subprocess
 import pytest
 from tests.harness.names import Names, own_names
 from tests.harness.ports import free_ports
+from tests.harness.waiting import wait_until
+from tests.integration.cli.processes import NO_ANSWER
 
-from .processes import FAST, Served, tenure, wait_until
-
-pytestmark = pytest.mark.timeout(180)
+from .processes import FAST, Served, tenure
 
 PODS = (1, 2, 3)
 
@@ -76,7 +76,11 @@ def test_a_first_start_in_order_and_a_rolling_restart_with_new_addresses(names: 
         def troubles():
             return {one["id"]: one["trouble"] for one in pods.running[1].status()["peers"]}
 
-        wait_until(lambda: troubles() == {2: "name_unknown", 3: "name_unknown"}, "the first pod says whom it looks for")
+        wait_until(
+            lambda: troubles() == {2: "name_unknown", 3: "name_unknown"},
+            "the first pod says whom it looks for",
+            ignoring=NO_ANSWER,
+        )
         assert pods.running[1].ready["redis"] == f"pod-1.test:{pods.redis}"
         pods.start(2)
         pods.start(3)

@@ -10,13 +10,13 @@ import pytest
 import redis
 from tests.harness.certificates import Authority, openssl
 from tests.harness.ports import free_ports
+from tests.harness.waiting import wait_until
+from tests.integration.cli.processes import NO_ANSWER
 
 from tenure.admin import ask_status, client_tls
 from tenure.engine._network.credentials import read_secrets
 
-from .processes import FAST, Served, tenure, wait_until
-
-pytestmark = pytest.mark.timeout(120)
+from .processes import FAST, Served, tenure
 
 TOKEN, PASSWORD = "a-token-of-some-length", "a-password"
 
@@ -77,7 +77,9 @@ def test_a_cluster_for_other_machines(serve, tmp_path):
     members = [serve(str(file), "--id", str(id), name=str(id)) for id in (1, 2, 3)]
     admins = [local(member.admin) for member in members]
     tls = client_tls(authority.certificate)
-    wait_until(lambda: any(ask_status(admin, tls=tls)["state"] == "leader" for admin in admins), "a leader")
+    wait_until(
+        lambda: any(ask_status(admin, tls=tls)["state"] == "leader" for admin in admins), "a leader", ignoring=NO_ANSWER
+    )
     told = tenure("members", "list", "--json", "--admin", admins[0], "--ca", authority.certificate,
                   "--token-file", str(tmp_path / "token"))  # fmt: skip
     assert len(json.loads(told.stdout)["members"]) == 3, told.stderr
@@ -90,7 +92,7 @@ def test_a_cluster_for_other_machines(serve, tmp_path):
     with redis.Redis.from_url(
         f"rediss://:{PASSWORD}@{local(members[0].ready['redis'])}?ssl_ca_certs={authority.certificate}"
     ) as client:
-        assert wait_until(lambda: client.set("colour", "green"), "a write")
+        assert wait_until(lambda: client.set("colour", "green"), "a write", ignoring=NO_ANSWER)
         assert client.get("colour") == b"green"
 
 
@@ -100,7 +102,11 @@ def test_status_names_an_expired_certificate_as_the_reason(serve, tmp_path):
     place = "1=127.0.0.1:{},admin=127.0.0.1:{}".format(*free_ports(2))
     files = ("--directory", str(tmp_path / "data"), "--certificate-file", expired, "--key-file", own.key)
     address = serve("--cluster", "shop", "--member", place, *files).admin.replace("127.0.0.1", "localhost")
-    wait_until(lambda: "certificate has expired" in tenure("status", address, "--ca", expired).stdout, "the reason", 60)
+    wait_until(
+        lambda: "certificate has expired" in tenure("status", address, "--ca", expired).stdout,
+        "the reason",
+        ignoring=NO_ANSWER,
+    )
 
 
 def test_a_newcomer_is_invited_by_https_and_needs_the_secret(serve, tmp_path):

@@ -15,11 +15,11 @@ import urllib.request
 
 import pytest
 from tests.harness.ports import free_ports
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
+from tests.integration.cli.processes import NO_ANSWER
 
-from .processes import FAST, Served, tenure, wait_until
-
-pytestmark = pytest.mark.timeout(120)
+from .processes import FAST, Served, tenure
 
 
 @pytest.fixture
@@ -62,7 +62,7 @@ def leader_of(members: list[Served]) -> Served:
         leading = [one for one in members if one.status()["state"] == "leader"]
         return leading[0] if len(leading) == 1 else None
 
-    return wait_until(found, "a leader")
+    return wait_until(found, "a leader", ignoring=NO_ANSWER)
 
 
 def test_one_member_from_flags_serves_leads_and_stops(serve, tmp_path):
@@ -71,7 +71,9 @@ def test_one_member_from_flags_serves_leads_and_stops(serve, tmp_path):
     assert member.ready["member"] == 1
     assert member.ready["pid"] == member.process.pid
     report = wait_until(
-        lambda: (s := member.status())["state"] == "leader" and s["latencies"]["write"]["count"] > 2 and s, "load"
+        lambda: (s := member.status())["state"] == "leader" and s["latencies"]["write"]["count"] > 2 and s,
+        "load",
+        ignoring=NO_ANSWER,
     )
     assert report["fences"]["hits"] > 0
     assert report["fences"]["stale"] == 0
@@ -86,7 +88,7 @@ def test_one_member_from_flags_serves_leads_and_stops(serve, tmp_path):
 def test_redis_clients_are_served(serve, tmp_path):
     member = serve(*alone(tmp_path))
     host, port = member.ready["redis"].split(":")
-    wait_until(lambda: member.status()["state"] == "leader", "a leader")
+    wait_until(lambda: member.status()["state"] == "leader", "a leader", ignoring=NO_ANSWER)
     with socket.create_connection((host, int(port)), timeout=10) as client:
         client.sendall(b"SET k v\r\nGET k\r\n")
         replies = b""
@@ -99,7 +101,7 @@ def test_redis_clients_are_served(serve, tmp_path):
 def test_redis_clients_are_served_by_threads(serve, tmp_path):
     member = serve(*alone(tmp_path, "--io-threads", "2"))
     host, port = member.ready["redis"].split(":")
-    wait_until(lambda: member.status()["state"] == "leader", "a leader")
+    wait_until(lambda: member.status()["state"] == "leader", "a leader", ignoring=NO_ANSWER)
     with (
         socket.create_connection((host, int(port)), timeout=10) as first,
         socket.create_connection((host, int(port)), timeout=10) as second,
@@ -125,15 +127,19 @@ def test_threads_for_redis_clients_that_make_no_sense_are_refused(tmp_path):
 def test_what_was_acknowledged_survives_a_kill(serve, tmp_path):
     flags = alone(tmp_path)
     member = serve(*flags, "--exercise", "200")
-    wait_until(lambda: member.status().get("keys") == 1, "a key")
+    wait_until(lambda: member.status().get("keys") == 1, "a key", ignoring=NO_ANSWER)
     member.end(signal.SIGKILL)
     again = serve(*flags)
-    wait_until(lambda: again.status()["state"] == "leader" and again.status()["keys"] == 1, "the key, again")
+    wait_until(
+        lambda: again.status()["state"] == "leader" and again.status()["keys"] == 1,
+        "the key, again",
+        ignoring=NO_ANSWER,
+    )
 
 
 def test_the_load_ends_on_sigusr1(serve, tmp_path):
     member = serve(*alone(tmp_path, "--exercise", "500"))
-    wait_until(lambda: member.status().get("fences", {}).get("writes", 0) > 1, "load")
+    wait_until(lambda: member.status().get("fences", {}).get("writes", 0) > 1, "load", ignoring=NO_ANSWER)
     member.process.send_signal(signal.SIGUSR1)
 
     def quiet():
@@ -141,7 +147,7 @@ def test_the_load_ends_on_sigusr1(serve, tmp_path):
         threading.Event().wait(0.3)
         return member.status()["fences"] == first
 
-    wait_until(quiet, "quiet")
+    wait_until(quiet, "quiet", ignoring=NO_ANSWER)
     assert member.end() == 0
 
 
@@ -149,7 +155,11 @@ def test_three_members_from_one_file_and_their_status(serve, tmp_path):
     file = cluster_file(tmp_path)
     members = [serve(file, "--id", str(id)) for id in (1, 2, 3)]
     leader = leader_of(members)
-    wait_until(lambda: all(one.status()["leader"] == leader.ready["member"] for one in members), "all follow")
+    wait_until(
+        lambda: all(one.status()["leader"] == leader.ready["member"] for one in members),
+        "all follow",
+        ignoring=NO_ANSWER,
+    )
     shown = tenure("status", members[0].admin)
     assert shown.returncode == 0, shown.stderr
     for one in members:
@@ -211,7 +221,7 @@ def test_a_second_signal_ends_it_at_once(serve, tmp_path):
     patient = ("--set", "election_timeout_s=3", "--exercise", "1000")
     members = [serve(file, "--id", str(id), *patient) for id in (1, 2, 3)]
     leader = leader_of(members)
-    wait_until(lambda: leader.status()["fences"]["writes"] > 0, "load")
+    wait_until(lambda: leader.status()["fences"]["writes"] > 0, "load", ignoring=NO_ANSWER)
     for one in members:
         if one is not leader:
             one.process.send_signal(signal.SIGSTOP)
@@ -234,7 +244,7 @@ def test_it_stops_with_the_process_that_holds_its_input(serve, tmp_path):
 
 def test_a_directory_in_use_is_refused(serve, tmp_path):
     member = serve(*alone(tmp_path))
-    wait_until(lambda: member.status()["state"] == "leader", "a leader")
+    wait_until(lambda: member.status()["state"] == "leader", "a leader", ignoring=NO_ANSWER)
     second = tenure("serve", *alone(tmp_path), timeout=20)  # the same directory, other ports
     assert second.returncode == 2
     assert f"process {member.process.pid} " in second.stderr
@@ -294,7 +304,7 @@ def test_help_imports_no_simulator_and_no_host():
 
 def test_idle_clients_cost_nothing_but_refusals(serve, tmp_path):
     member = serve(*alone(tmp_path, "--set=snapshot_every=2"))
-    wait_until(lambda: member.status()["state"] == "leader", "a leader")
+    wait_until(lambda: member.status()["state"] == "leader", "a leader", ignoring=NO_ANSWER)
     address = ("127.0.0.1", int(member.ready["redis"].rpartition(":")[2]))
     resource.prlimit(member.process.pid, resource.RLIMIT_NOFILE, (256, 512))
     with contextlib.ExitStack() as stack:
@@ -305,7 +315,7 @@ def test_idle_clients_cost_nothing_but_refusals(serve, tmp_path):
         while len(answers) < 5 * 2000:
             answers += early.recv(65536)
         assert answers == b"+OK\r\n" * 2000
-        wait_until(lambda: member.status()["counters"]["snapshots"] > 0, "a snapshot")
+        wait_until(lambda: member.status()["counters"]["snapshots"] > 0, "a snapshot", ignoring=NO_ANSWER)
         status = member.status()
         assert status["counters"]["snapshots_failed"] == 0
         assert 256 < status["redis"]["clients"] < 512  # the soft limit was raised, and some are kept for the rest

@@ -16,7 +16,7 @@ import pytest
 from click.testing import CliRunner
 from tests.harness.certificates import Authority
 from tests.harness.ports import free_addresses
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
 import tenure
 from tenure.admin.invitation import invitation_of

@@ -37,8 +37,6 @@ from tenure.errors import (
 )
 from tenure.testing import Cluster
 
-pytestmark = pytest.mark.timeout(120)
-
 
 @pytest.fixture(scope="module")
 def cluster():

@@ -17,9 +17,10 @@ import pytest
 import uvloop
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.harness.slowness import took_less
-from tests.integration.coordinator.gateway import Gateway
-from tests.integration.sharing.workers import until
+from tests.harness.proxy import port_of
+from tests.harness.resp_proxy import RespProxy
+from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
 
 import tenure
 from tenure._remote.prefixes import MAX_PREFIXES, coarsened
@@ -43,7 +44,7 @@ def client(member):
 
 @pytest.fixture
 def gateway(member):
-    with Gateway(member.engine.redis_address) as made:
+    with RespProxy(port_of(member.engine.redis_address)) as made:
         yield made
 
 
@@ -72,7 +73,7 @@ def test_tasks_share_the_sockets_of_their_loop_which_takes_them_along(member, cl
     try:
         for turn in (1, 2, 3):
             run(use(turn))
-        until(lambda: clients(member) == 0)
+        wait_until(lambda: clients(member) == 0)
     finally:
         gc.enable()
 
@@ -101,7 +102,7 @@ def test_a_store_that_is_closed_or_forgotten_leaves_no_socket_in_a_loop(member):
                 store.close()
             del store
             gc.collect()
-            await asyncio.to_thread(until, lambda: clients(member) == 0)
+            await asyncio.to_thread(wait_until, lambda: clients(member) == 0)
 
     asyncio.run(use())
 
@@ -138,13 +139,13 @@ def test_waiting_tasks_keep_their_order_and_delay_no_other_lock(member, client):
     async def use():
         with member.lock("popular"):
             tasks = [asyncio.create_task(take("popular", number)) for number in range(1000)]
-            await asyncio.to_thread(until, lambda: waiting(member) == 1000)
+            await asyncio.to_thread(wait_until, lambda: waiting(member) == 1000)
             await take("free", -1)
             assert clients(member) <= 5
             for task in tasks[50:]:
                 task.cancel()
             await asyncio.wait(tasks[50:])
-            await asyncio.to_thread(until, lambda: waiting(member) == 50)
+            await asyncio.to_thread(wait_until, lambda: waiting(member) == 50)
         await asyncio.gather(*tasks[:50])
 
     asyncio.run(use())
@@ -163,8 +164,8 @@ def test_waiting_threads_keep_their_order(member, gateway, is_old):
         with member.lock(name):
             for number in range(30):
                 pool.submit(take, number)
-                until(lambda: waiting(member) == number + 1)  # noqa: B023
-            assert is_old or len(gateway.clients) == 2
+                wait_until(lambda: waiting(member) == number + 1)  # noqa: B023
+            assert is_old or len(gateway.connections) == 2
         pool.shutdown()
     assert order == list(range(30))
 
@@ -178,13 +179,13 @@ def test_a_free_lock_takes_two_commands_on_the_callers_connection(gateway):
 def test_a_lock_that_is_granted_to_a_cancelled_request_is_released(member, gateway):
     async def use(backend):
         await backend.send_async(locks.encode(locks.TAKE, b"other", 1, 60_000, 0), None)
-        gateway.delay_s = 0.1
+        gateway.replies.delay_s = 0.1
         task = asyncio.create_task(backend.send_async(locks.encode(locks.TAKE, b"late", 2, 60_000, 5000), None))
-        await asyncio.to_thread(until, lambda: member.lock("late").owner())
+        await asyncio.to_thread(wait_until, lambda: member.lock("late").owner())
         task.cancel()
         await asyncio.wait([task])
         if task.cancelled():  # else the reply was faster
-            await asyncio.to_thread(until, lambda: not member.lock("late").owner())
+            await asyncio.to_thread(wait_until, lambda: not member.lock("late").owner())
 
     with tenure.connect(gateway.address) as store:
         asyncio.run(use(store._backend))
@@ -200,11 +201,11 @@ def test_threads_that_wait_in_an_outage_have_few_sockets(gateway):
         gateway.is_stopped = True
         failing = pool.map(get, range(200))
         time.sleep(0.6)
-        assert sum(client.fileno() >= 0 for client in gateway.clients) <= 70
+        assert sum(not one.ended.is_set() for one in gateway.connections) <= 70
         list(failing)
         gateway.is_stopped = False
         gateway.hang_up()
-        gateway.delay_s = 0.02
+        gateway.replies.delay_s = 0.02
         assert list(pool.map(store.get, ["k"] * 200)) == [b"v"] * 200
 
 

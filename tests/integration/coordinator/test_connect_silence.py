@@ -16,9 +16,10 @@ from datetime import timedelta
 
 import pytest
 from tests.harness.certificates import Authority
-from tests.harness.slowness import took_less
-from tests.integration.coordinator.gateway import Gateway
-from tests.integration.sharing.workers import until
+from tests.harness.proxy import port_of
+from tests.harness.resp_proxy import RespProxy
+from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
 
 import tenure
 from tenure.engine._opening import free_addresses
@@ -34,7 +35,7 @@ def member(tmp_path_factory):
 
 @pytest.fixture
 def gateway(member):
-    with Gateway(member.engine.redis_address) as made:
+    with RespProxy(port_of(member.engine.redis_address)) as made:
         yield made
 
 
@@ -103,17 +104,17 @@ def test_one_member_gets_only_a_part_of_the_time(member, gateway, call, is_greet
 def test_a_member_that_is_merely_slow_still_serves(gateway, call, count):
     with tenure.connect([gateway.address] * count) as store:
         call(store, "set", "other", b"")
-        gateway.delay_s = 1.3
+        gateway.replies.delay_s = 1.3
         call(store, "set", "other", b"")
     assert gateway.commands.count(b"TENURE.CALL") == 2
 
 
 def test_a_large_value_that_arrives_slowly_is_no_silence(member, gateway, call):
     member["large"] = value = bytes(range(256)) * 4000
-    gateway.delay_s = 0.05
+    gateway.replies.delay_s = 0.05
     with tenure.connect([gateway.address, "127.0.0.1:1"]) as store:
         assert call(store, "get", "large") == value
-        gateway.delay_s = 0
+        gateway.replies.delay_s = 0
         call(store, "set", "large", value * 8, timeout=60)
     assert member.pop("large") == value * 8
     assert gateway.commands.count(b"GET") == 1
@@ -127,8 +128,8 @@ def test_a_wait_without_a_limit_leaves_a_silent_member(member, gateway, way):
     with ThreadPoolExecutor(1) as pool, tenure.connect([gateway.address, *others]) as store:
         with member.lock(way):
             held = pool.submit(hold_briefly, store.lock(way, ttl=60))
-            until(lambda: waiting(member))
-            gateway.stopped.update(gateway.clients)
+            wait_until(lambda: waiting(member))
+            gateway.stopped.update(gateway.connections)
             gateway.is_stopped = bool(others)
             began = time.monotonic()
         took_less(held.result(20) - began, 2 if others else 2.5)
@@ -139,7 +140,7 @@ def test_a_waiter_keeps_its_connection_and_asks_nothing_while_its_member_serves(
     with ThreadPoolExecutor(1) as pool, tenure.connect([gateway.address, member.engine.redis_address]) as store:
         with member.lock("patient"):
             held = pool.submit(hold_briefly, store.lock("patient"))
-            until(lambda: waiting(member))
+            wait_until(lambda: waiting(member))
             time.sleep(7)
         held.result(20)
     assert gateway.commands.count(b"TENURE.QUEUE") == 1
@@ -183,9 +184,9 @@ def test_a_standby_and_a_watcher_leave_a_stopped_process(tmp_path):
 
 def test_connections_that_died_while_idle_cost_no_attempt(member, gateway, call):
     with tenure.connect(gateway.address) as store, ThreadPoolExecutor(20) as pool:
-        gateway.delay_s = 0.05
+        gateway.replies.delay_s = 0.05
         assert set(pool.map(store.get, ["k"] * 20)) == {b"v"}
-        gateway.delay_s = 0
+        gateway.replies.delay_s = 0
         call(store, "set", "other", b"")
         gateway.hang_up()
         time.sleep(0.05)

@@ -8,7 +8,7 @@ import dataclasses
 from itertools import islice, pairwise
 
 import pytest
-from tests.integration.sharing.workers import until
+from tests.harness.waiting import wait_until
 
 import tenure
 from tenure.engine._opening import free_addresses
@@ -98,7 +98,7 @@ def test_settings_and_watchers_notice_that_the_store_has_begun_again(tmp_path):
             watching = client.watch()
         with tenure.open(tmp_path / "new", redis=address) as new:
             new.json["app/n"] = -1
-            until(lambda: settings.n == -1)
+            wait_until(lambda: settings.n == -1)
             with pytest.raises(Compacted):
                 next(watching)
 

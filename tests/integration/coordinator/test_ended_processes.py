@@ -5,7 +5,8 @@ from __future__ import annotations
 import contextlib
 
 import pytest
-from tests.integration.sharing.workers import Worker, keepers, until
+from tests.harness.waiting import wait_until
+from tests.integration.sharing.workers import Worker, keepers
 
 import tenure
 from tenure.errors import StoreFull
@@ -22,7 +23,7 @@ def put_job(store, limit_s=5):
             store["job"] = JOB
             return True
 
-    until(fits, limit_s)
+    wait_until(fits)
 
 
 @pytest.mark.parametrize("end", ["store.close()", "os.kill(os.getpid(), 9)"])
@@ -34,7 +35,7 @@ def test_attached_processes(tmp_path, end):
             parent.do(f"if (pid := os.fork()) == 0:\n store.pop('job'); {end}; os._exit(0)\nos.waitpid(pid, 0)")
             assert "job" not in store
         parent.finish()
-    until(lambda: not keepers(tmp_path))
+    wait_until(lambda: not keepers(tmp_path))
 
 
 def test_clients_that_close(tmp_path):

@@ -12,8 +12,6 @@ from tests.harness.certificates import Authority
 from tenure import Config
 from tenure.testing import Cluster
 
-pytestmark = pytest.mark.timeout(120)
-
 BEGINNING = """
 import ctypes, gc, json, os, ssl, sys, threading, time, warnings
 import tenure

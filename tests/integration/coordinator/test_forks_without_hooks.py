@@ -13,8 +13,6 @@ import pytest
 import tenure
 from tenure.engine._opening import free_addresses
 
-pytestmark = pytest.mark.timeout(120)
-
 BEGINNING = '''
 import asyncio, ctypes, dataclasses, os, signal, sys, threading, time, traceback, warnings
 import concurrent.futures.thread, logging, random  # they register their hooks now

@@ -4,8 +4,7 @@ import os
 
 import pytest
 import redis
-from tests.harness.slowness import SLOWDOWN
-from tests.integration.redis.cluster import wait_until
+from tests.harness.waiting import SLOWDOWN, wait_until
 
 import tenure
 from tenure.config import Config
@@ -63,9 +62,9 @@ def test_a_snapshot_carries_the_largest_value_and_a_restart_reads_it():
             leader.increment(b"filler")
             return leader.engine.status().first_index > missed
 
-        wait_until(compacted, 40)
+        wait_until(compacted)
         engine = cluster.start(absent)
-        wait_until(lambda: engine.status().counters["snapshots_installed"], 30)
+        wait_until(lambda: engine.status().counters["snapshots_installed"])
         values[b"in the log"] = os.urandom(frame_bytes - (64 << 10))
         cluster.stores[absent].set(b"in the log", values[b"in the log"])
         check_all_have(cluster, values)

@@ -6,12 +6,10 @@ import functools
 import time
 
 import pytest
-from tests.faults.relay import Relay
+from tests.harness.resp_proxy import RespProxy
 
 import tenure
 from tenure.errors import Conflict, InvalidArgument, Timeout
-
-pytestmark = pytest.mark.timeout(120)
 
 
 @pytest.fixture
@@ -22,7 +20,7 @@ def member(tmp_path):
 
 @pytest.fixture
 def relay(member):
-    with Relay(int(member.engine.redis_address.rpartition(":")[2])) as made:
+    with RespProxy(int(member.engine.redis_address.rpartition(":")[2])) as made:
         yield made
 
 

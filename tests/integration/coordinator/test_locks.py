@@ -13,7 +13,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
 
 import tenure
 from tenure._api.locks import claims
@@ -23,8 +24,6 @@ from tenure._store.locks import FOR_EVER_MS, GIVE_BACK, TAKE, decode, encode
 from tenure.engine._network.addresses import parse_dial_address
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, Timeout
 from tenure.testing import Cluster
-
-pytestmark = pytest.mark.timeout(120)
 
 TTL_S = 60.0  # a lock that is left behind would make the next client time out
 SOON_S = 20.0
@@ -54,13 +53,6 @@ def store(request, cluster):
 def waiting(cluster):
     """How many callers wait at the leader."""
     return cluster.leader.engine._core.gauges()["waiting"]
-
-
-def until(condition):
-    end = time.monotonic() + SOON_S
-    while not condition():
-        assert time.monotonic() < end
-        time.sleep(0.002)
 
 
 # ------------------------------------------------------------------------------------------------------------- clocks
@@ -258,7 +250,7 @@ def test_a_cancelled_waiter_is_not_given_the_lock(cluster, store, call):
 
         async with enter("nightly", ttl=TTL_S):
             waiters = [asyncio.create_task(want()) for _ in range(3)]
-            await asyncio.to_thread(until, lambda: waiting(cluster) == 3)
+            await asyncio.to_thread(wait_until, lambda: waiting(cluster) == 3)
             for one in waiters:
                 one.cancel()
             await asyncio.gather(*waiters, return_exceptions=True)
@@ -295,11 +287,11 @@ def test_waiting_clients_get_a_lock_in_order_of_arrival(cluster, store):
         with (store if number % 2 else cluster.leader).lock("in order", ttl=TTL_S, timeout=SOON_S):
             served.append(number)
 
-    until(lambda: waiting(cluster) == 0)
+    wait_until(lambda: waiting(cluster) == 0)
     with ThreadPoolExecutor(6) as pool, cluster.leader.lock("in order", ttl=TTL_S):
         for number in range(6):
             pool.submit(wait_for_it, number)
-            until(lambda arrived=number + 1: waiting(cluster) == arrived)
+            wait_until(lambda arrived=number + 1: waiting(cluster) == arrived)
     assert served == list(range(6))
 
 
@@ -316,7 +308,7 @@ def test_handing_a_lock_on_costs_the_same_in_a_long_queue(tmp_path):
 
         async with store.aio.lock("busy", ttl=600):
             tasks = [asyncio.create_task(take(number)) for number in range(waiters)]
-            await asyncio.to_thread(until, lambda: store.engine.status().counters["waiting"] == waiters)
+            await asyncio.to_thread(wait_until, lambda: store.engine.status().counters["waiting"] == waiters)
             before = time.process_time()
         await last_turn.wait()
         spent_s = time.process_time() - before
@@ -333,7 +325,7 @@ def test_handing_a_lock_on_costs_the_same_in_a_long_queue(tmp_path):
 
 def test_every_waiting_copy_of_a_request_is_answered_when_one_gets_the_lock(cluster):
     where = parse_dial_address("address", cluster.leader.engine.redis_address)
-    until(lambda: waiting(cluster) == 0)
+    wait_until(lambda: waiting(cluster) == 0)
     with contextlib.ExitStack() as stack, ThreadPoolExecutor(3) as pool:
         answers = []
         with cluster.leader.lock("copied", ttl=TTL_S):
@@ -341,7 +333,7 @@ def test_every_waiting_copy_of_a_request_is_answered_when_one_gets_the_lock(clus
                 link = stack.enter_context(contextlib.closing(Connection(where, None, None, SOON_S)))
                 take = encode(TAKE, b"copied", holder, 60_000, FOR_EVER_MS)
                 answers.append(pool.submit(link.ask, [b"TENURE.TAKE", take], SOON_S))
-                until(lambda: waiting(cluster) == len(answers))
+                wait_until(lambda: waiting(cluster) == len(answers))
         token = decode(answers[0].result())
         assert decode(answers[2].result()) == token > 0
         assert not answers[1].done()
@@ -354,7 +346,7 @@ def test_a_lock_that_is_waited_for_ends_with_its_client(cluster):
         with holder.lock("nightly", ttl=TTL_S):
             with tenure.connect(follower(cluster)) as other:
                 waiter = pool.submit(other.lock("nightly", ttl=TTL_S).__enter__)
-                until(lambda: waiting(cluster))
+                wait_until(lambda: waiting(cluster))
             with pytest.raises((Closed, OutcomeUnknown)):
                 waiter.result(SOON_S)
         assert gets_it_soon(holder)
@@ -380,7 +372,7 @@ def test_giving_a_lock_back_ends_the_waiting_of_the_same_holder(cluster):
     ):
         take = encode(TAKE, b"nightly", 5, 60_000, FOR_EVER_MS)
         answer = pool.submit(waiter.ask, [b"TENURE.TAKE", take], SOON_S)
-        until(lambda: waiting(cluster))
+        wait_until(lambda: waiting(cluster))
         other.ask([b"TENURE.CALL", encode(GIVE_BACK, b"nightly", 5)], SOON_S)
         assert decode(answer.result()) == 0
     assert gets_it_soon(cluster.leader)
@@ -407,10 +399,10 @@ def test_an_interrupted_or_killed_waiter_is_not_given_the_lock(cluster, end):
             with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as waiter:
                 try:
                     assert waiter.stdout.readline() == "begins\n"
-                    until(lambda: waiting(cluster))
+                    wait_until(lambda: waiting(cluster))
                     waiter.send_signal(end)
                     assert waiter.stdout.readline() == ("interrupted\n" if end == signal.SIGINT else "")
-                    until(lambda: not waiting(cluster))
+                    wait_until(lambda: not waiting(cluster))
                 finally:
                     waiter.kill()
         assert gets_it_soon(store)
@@ -427,7 +419,7 @@ def test_a_signal_that_interrupts_no_system_call_still_ends_a_wait_without_limit
     ):
         try:
             assert waiter.stdout.readline() == "begins\n"
-            until(lambda: waiting(cluster))
+            wait_until(lambda: waiting(cluster))
             print(file=waiter.stdin, flush=True)
             assert waiter.stdout.readline() == "interrupted\n"
         finally:
@@ -443,7 +435,7 @@ def test_a_lock_that_is_granted_to_a_client_that_has_gone_is_given_back(cluster)
                 killed = Connection(where, None, None, SOON_S)
                 take = encode(TAKE, b"nightly", number + 1, 60_000, FOR_EVER_MS)
                 killed._socket.sendall(b"*2\r\n$11\r\nTENURE.TAKE\r\n$%d\r\n%b\r\n" % (len(take), take))
-                until(lambda: waiting(cluster))
+                wait_until(lambda: waiting(cluster))
                 killed.close()
             assert gets_it_soon(store)
 
@@ -486,6 +478,6 @@ def test_nothing_more_is_done_for_a_cancelled_task(cluster):
 
     with tenure.connect(follower(cluster)) as store:
         asyncio.run(use(store))
-        until(lambda: ended)
-        until(lambda: all(one.name != "tenure-connect" for one in threading.enumerate()))
+        wait_until(lambda: ended)
+        wait_until(lambda: all(one.name != "tenure-connect" for one in threading.enumerate()))
         assert store.get("late") is None

@@ -11,7 +11,7 @@ from fractions import Fraction
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.integration.sharing.workers import until
+from tests.harness.waiting import wait_until
 
 import tenure
 from tenure.errors import Closed, ForkedProcess, InvalidArgument, Timeout
@@ -83,7 +83,7 @@ def test_heartbeats_alone_keep_every_member_fresh(tmp_path, reads):
     with pair(tmp_path, reads=reads) as both:
         began = time.monotonic()
         for store in both:
-            until(lambda store=store: time.monotonic() - began > age_in_memory(store))
+            wait_until(lambda store=store: time.monotonic() - began > age_in_memory(store))
         assert both[1].engine.status().counters["reads"] == 0
 
 
@@ -112,7 +112,7 @@ def test_an_expiry_may_be_as_late_as_a_write_but_no_later(stores):
     follower.get("flags/a")
     leader.close(graceful=False)
     last_known = follower.get("short", max_age=HOUR)  # None only if this machine stalled for the whole TTL
-    until(lambda: time.monotonic() > expired + 0.05)
+    wait_until(lambda: time.monotonic() > expired + 0.05)
     assert follower.get("short", max_age=HOUR, timeout=0) == last_known
     check_every_read(follower, max_age=HOUR, timeout=0)
     with pytest.raises(Timeout):

@@ -10,15 +10,13 @@ from statistics import median
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
 
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.coordinator import Coordinator, KeyValue
 from tenure.engine import NativeEngine
 from tenure.errors import Closed, InvalidArgument, TooLarge
-
-pytestmark = pytest.mark.timeout(120)
 
 
 class Cluster:

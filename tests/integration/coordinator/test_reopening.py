@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_port
-from tests.integration.sharing.workers import until
+from tests.harness.waiting import wait_until
 
 import tenure
 from tenure._dev import file_faults
@@ -65,7 +65,7 @@ def comes_back(store):
         with contextlib.suppress(TenureError):
             return store.increment("attempts", timeout=2)
 
-    until(writes)
+    wait_until(writes)
 
 
 def mapped_stores():
@@ -114,7 +114,7 @@ def test_a_failed_sync_is_followed_by_recovery_from_the_files(tmp_path, shared):
 def test_calls_name_the_failure_while_attempts_fail(tmp_path, caplog):
     with tenure.open(tmp_path) as store:
         fail(store)
-        until(lambda: caplog.text.count("is opened again") >= 2)
+        wait_until(lambda: caplog.text.count("is opened again") >= 2)
         with pytest.raises(MemberFailed, match="stopped: storage"):
             store.get("a", timeout=1)
         file_faults.clear()
@@ -134,10 +134,12 @@ def test_services_and_endpoints_go_on(tmp_path, shared):
             comes_back(store)
             back = time.monotonic()
             store.json["flags/on"] = value
-            until(lambda value=value: flags.on is value)
-            until(lambda back=back: runs and runs[-1] > back)
+            wait_until(lambda value=value: flags.on is value)
+            wait_until(lambda back=back: runs and runs[-1] > back)
             expected = json.dumps(value).encode()
-            until(lambda expected=expected: store["flags/on"] == store._get_now("flags/on", None, None) == expected)
+            wait_until(
+                lambda expected=expected: store["flags/on"] == store._get_now("flags/on", None, None) == expected
+            )
             assert asyncio.run(aio.get("flags/on")) == expected
             with tenure.connect(redis) as remote, DIRECT.open(f"http://{admin}/status") as reply:
                 assert (remote["flags/on"], json.load(reply)["state"]) == (expected, "leader")
@@ -152,14 +154,14 @@ def test_an_adapter_follows_and_the_failed_members_memory_is_freed(tmp_path):
         store["a"] = b"new"
         assert space.leads
         assert asyncio.run(space.read(lambda state: state.get(b"a"))) == b"new"
-        until(lambda: len(mapped_stores()) <= len(before))
+        wait_until(lambda: len(mapped_stores()) <= len(before))
 
 
 @pytest.mark.parametrize("by_engine", [False, True])
 def test_a_store_that_is_closed_meanwhile_stays_closed(tmp_path, by_engine, caplog):
     store = tenure.open(tmp_path)
     fail(store)
-    until(lambda: "cannot be opened yet" in caplog.text)
+    wait_until(lambda: "cannot be opened yet" in caplog.text)
     assert store.engine.state is State.FAILED
     (store.engine if by_engine else store).close()
     file_faults.clear()

@@ -8,15 +8,13 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
 
 import tenure
 from tenure.errors import Refused, TenureError
 from tenure.testing import Cluster
 
 from .serializability import Transaction, judge
-
-pytestmark = pytest.mark.timeout(180)
 
 
 def done(number, began, ended, reads=None, appends=""):

@@ -9,13 +9,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
 from tenure.adapters.space import StoreSpace
 from tenure.errors import Closed, Conflict, InvalidArgument, Timeout
 from tenure.testing import Cluster
-
-pytestmark = pytest.mark.timeout(120)
 
 
 @pytest.fixture(scope="module")

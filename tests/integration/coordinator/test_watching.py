@@ -13,8 +13,6 @@ import pytest
 from tenure.errors import Closed, Compacted, Timeout
 from tenure.testing import Cluster
 
-pytestmark = pytest.mark.timeout(120)
-
 
 @pytest.fixture
 def cluster():

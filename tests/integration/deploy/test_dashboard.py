@@ -15,7 +15,8 @@ from pathlib import Path
 import pytest
 from tests.harness.certificates import Authority
 from tests.harness.ports import free_addresses
-from tests.integration.cli.processes import plain, wait_until
+from tests.harness.waiting import wait_until
+from tests.integration.cli.processes import NO_ANSWER, plain
 
 import tenure.admin
 from tenure.admin.client import exchange
@@ -61,7 +62,7 @@ def test_members_gather_reports_and_certificate_dates_over_https(group):
         _, view = exchange(admins[1], "GET", "/page/group", timeout=10, tls=tenure.admin.client_tls(authority))
         return [bool(one.get("report", {}).get("certificates")) for one in view["members"]] == [True] * 3
 
-    wait_until(complete, "all three reports")
+    wait_until(complete, "all three reports", ignoring=NO_ANSWER)
 
 
 @pytest.mark.long
@@ -83,4 +84,4 @@ def test_every_query_gives_numbers(group, prometheus):
         query = query.replace("$job", "shop").replace("$__rate_interval", "1m")
         # The fallback would hide a misspelt metric. There are notices here, since the certificate expires soon.
         for variant in {query, query.removesuffix(" or vector(0)")}:
-            wait_until(partial(gives_numbers, variant), variant, 40)
+            wait_until(partial(gives_numbers, variant), variant, ignoring=NO_ANSWER)

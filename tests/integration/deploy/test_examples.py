@@ -27,8 +27,6 @@ from tests.harness.names import Names, own_names
 from tenure._configuration.settings_file import parse_settings
 from tenure.engine._network.credentials import new_secret
 
-pytestmark = pytest.mark.timeout(120)
-
 DEPLOY = Path(__file__).parents[3] / "deploy"
 MOUNTED = "/etc/tenure"
 

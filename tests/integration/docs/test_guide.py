@@ -59,7 +59,6 @@ FILE_NAME = re.compile(r"# (\S+\.(?:toml|py))\n")
 # This one rests on batches, so it needs the line that `docs/upgrades.md` names for them.
 WITHOUT_BATCHES = re.compile(r"(class Hasty\(Queue\):\n.*\n\n)(?=    def apply)")
 EARLIER = [page for page in released() if not page.endswith(tuple(ELSEWHERE))]
-pytestmark = pytest.mark.timeout(300)
 SLOW_PAGES = {
     "docs/postgresql.md",
     "docs/operations.md",

@@ -26,7 +26,7 @@ from .documents import ROOT, blocks, commands, released
 DOCUMENT = "docs/recipes.md"
 FILE = re.compile(r"# (\S+\.py)(, at its end)?\n")
 
-pytestmark = [pytest.mark.timeout(300), pytest.mark.uninstrumented]
+pytestmark = pytest.mark.uninstrumented
 
 
 class Recipe:

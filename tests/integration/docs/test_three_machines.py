@@ -15,7 +15,7 @@ from tests.integration.frameworks.instances import Processes, ask, three_members
 from .documents import blocks, commands
 from .test_recipes import DOCUMENT, FILE
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(300), pytest.mark.uninstrumented]
+pytestmark = [pytest.mark.long, pytest.mark.uninstrumented]
 
 # Added to the recipe of the websocket.
 COUNT_TASKS = """

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import signal
-import threading
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
@@ -13,7 +10,8 @@ import boto3
 from botocore.config import Config
 from tests.harness.dynamo import CREDENTIALS
 from tests.harness.ports import free_ports
-from tests.integration.cli.processes import FAST, Served, wait_until
+from tests.harness.waiting import wait_until
+from tests.integration.cli.processes import FAST, NO_ANSWER, Served
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -60,7 +58,7 @@ class Members:
         def leads() -> int:
             return next((id for id in IDS if self.runs(id) and self.served[id].status()["state"] == "leader"), 0)
 
-        return wait_until(leads, "a leader", seconds=60)
+        return wait_until(leads, "a leader", ignoring=NO_ANSWER)
 
     def runs(self, id: int) -> bool:
         return self.served[id].process.poll() is None
@@ -77,59 +75,7 @@ class Members:
             same = len({one["applied_index"] for one in found}) == 1
             return {one["state_hash"] for one in found} if same else set()
 
-        return wait_until(settled, "members that have applied the same", seconds=60)
-
-
-class Balancer:
-    """Passes connections on to members that accept them, in turn. A context manager with a thread of its own."""
-
-    def __init__(self, ports: list[int]) -> None:
-        self.ports = ports
-        self.turn = 0
-        self.loop = asyncio.new_event_loop()
-        self.thread = threading.Thread(target=self.loop.run_forever, daemon=True)
-
-    def __enter__(self) -> Balancer:
-        self.thread.start()
-        serving = asyncio.start_server(self.serve, "127.0.0.1", 0)
-        self.server = asyncio.run_coroutine_threadsafe(serving, self.loop).result(10)
-        self.port = self.server.sockets[0].getsockname()[1]
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        asyncio.run_coroutine_threadsafe(self.end(), self.loop).result(10)
-        self.loop.call_soon_threadsafe(self.loop.stop)
-        self.thread.join(10)
-        self.loop.close()
-
-    async def end(self) -> None:
-        self.server.close()
-        under_way = asyncio.all_tasks() - {asyncio.current_task()}
-        for task in under_way:
-            task.cancel()
-        await asyncio.gather(*under_way, return_exceptions=True)
-
-    async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        for _ in self.ports:
-            self.turn += 1
-            with contextlib.suppress(OSError):
-                there, back = await asyncio.open_connection("127.0.0.1", self.ports[self.turn % len(self.ports)])
-                break
-        else:
-            writer.close()
-            return
-        await asyncio.gather(self.pass_on(reader, back), self.pass_on(there, writer))
-
-    @staticmethod
-    async def pass_on(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
-        try:
-            while part := await source.read(65536):
-                target.write(part)
-                await target.drain()
-        except OSError:
-            pass
-        finally:
-            target.close()
+        return wait_until(settled, "members that have applied the same", ignoring=NO_ANSWER)
 
 
 def client(port: int, **settings):

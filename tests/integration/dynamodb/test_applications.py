@@ -58,7 +58,6 @@ def test_the_aws_command_line(server):
     assert "(ResourceNotFoundException)" in run("describe-table", "--table-name", "others", refused=True)
 
 
-@pytest.mark.timeout(120)
 def test_the_lock_of_terraforms_state(resource, server, tmp_path):
     """Terraform creates the lock, maintains the digest of its state, and is kept out by another's lock."""
     terraform = program("terraform")

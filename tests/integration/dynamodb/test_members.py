@@ -12,16 +12,16 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 from tests.faults.clients import Book
-from tests.harness.slowness import fast_enough
+from tests.harness.proxy import Proxy
+from tests.harness.speed import fast_enough
 
 from tenure.sim.linearizability import Verdict, check
 
-from .members import IDS, Balancer, Members, client
+from .members import IDS, Members, client
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-pytestmark = pytest.mark.timeout(180)
 
 TABLE = {
     "TableName": "things",
@@ -43,8 +43,8 @@ def members(tmp_path) -> Iterator[Members]:
 
 
 @pytest.fixture
-def balancer(members) -> Iterator[Balancer]:
-    with Balancer([members.ports[id] for id in IDS]) as started:
+def balancer(members) -> Iterator[Proxy]:
+    with Proxy(*members.ports.values()) as started:
         yield started
 
 

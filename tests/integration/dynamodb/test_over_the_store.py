@@ -4,7 +4,8 @@ from contextlib import closing
 
 import pytest
 from tests.harness.dynamo import Database
-from tests.integration.cli.processes import wait_until
+from tests.harness.waiting import wait_until
+from tests.integration.cli.processes import NO_ANSWER
 from tests.unit.dynamodb.test_batches import *  # noqa: F403
 from tests.unit.dynamodb.test_indexes import *  # noqa: F403
 from tests.unit.dynamodb.test_queries import *  # noqa: F403
@@ -46,7 +47,9 @@ def test_the_store_forgets_a_token_by_itself(table, monkeypatch):
     put = {"Put": {"TableName": "things", "Item": {"p": {"S": "a"}}}}
     table("TransactWriteItems", TransactItems=[put], ClientRequestToken="mine")
     wait_until(
-        lambda: not any(key.startswith(deduplication.TOKENS.start) for key in table.kept_keys()), "a token that ends"
+        lambda: not any(key.startswith(deduplication.TOKENS.start) for key in table.kept_keys()),
+        "a token that ends",
+        ignoring=NO_ANSWER,
     )
     assert table.get(p="a")
 
@@ -67,7 +70,7 @@ def test_a_follower_with_a_grant_answers_consistent_reads_without_asking():
                     assert follower("Scan", TableName="things", ConsistentRead=True)["Count"] == 1
                 return cluster.engines[id].status().counters["reads"] == before
 
-            wait_until(asks_nobody, "forty reads from memory")
+            wait_until(asks_nobody, "forty reads from memory", ignoring=NO_ANSWER)
 
 
 def clear(writer):

@@ -11,7 +11,8 @@ from botocore.exceptions import ClientError
 from tests.harness.certificates import Authority
 from tests.harness.dynamo import CREDENTIALS, THINGS
 from tests.harness.ports import free_ports
-from tests.integration.cli.processes import Served, tenure, wait_until
+from tests.harness.waiting import wait_until
+from tests.integration.cli.processes import NO_ANSWER, Served, tenure
 
 from tenure.admin import ask_status
 
@@ -94,10 +95,10 @@ def test_access_keys_change_while_it_runs(tmp_path, keys):
         assert not knows(later)
         text = Path(keys).read_text()
         Path(keys).write_text(f"{text}\n{text.replace('shop', 'later').replace('AKID', 'AKIDLATER')}")
-        wait_until(lambda: knows(later), "a key that was added")
+        wait_until(lambda: knows(later), "a key that was added", ignoring=NO_ANSWER)
         assert knows(former)
         Path(keys).write_text(text.replace("AKID", "AKIDLATER"))
-        wait_until(lambda: not knows(former), "a key that was removed")
+        wait_until(lambda: not knows(former), "a key that was removed", ignoring=NO_ANSWER)
         assert knows(later)
     finally:
         member.clean_up()
@@ -117,11 +118,15 @@ def test_what_streams_take_is_limited_and_told(tmp_path):
             return {name: float(value) for name, value, *more in lines if name.startswith("tenure_dynamodb_")}
 
         table.put_item(Item={"p": "a", "s": 0, "a": "x" * 1000})
-        wait_until(lambda: told()["tenure_dynamodb_stream_records"] == 1, "a record that is counted")
+        wait_until(
+            lambda: told()["tenure_dynamodb_stream_records"] == 1, "a record that is counted", ignoring=NO_ANSWER
+        )
         with table.batch_writer() as batch:
             for number in range(1, 50):
                 batch.put_item({"p": "a", "s": number, "a": "x" * 1000})
-        wait_until(lambda: told()["tenure_dynamodb_stream_records"] == 4, "records that are dropped")
+        wait_until(
+            lambda: told()["tenure_dynamodb_stream_records"] == 4, "records that are dropped", ignoring=NO_ANSWER
+        )
         assert 4000 < told()["tenure_dynamodb_stream_bytes"] <= 5000
     finally:
         member.clean_up()

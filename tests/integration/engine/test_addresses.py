@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 from tests.harness.ports import free_addresses
+from tests.harness.waiting import wait_until
 
 from tenure.config import Config
 from tenure.engine import NativeEngine
@@ -13,14 +12,6 @@ from tenure.engine._directory import members_file
 from tenure.errors import AddressUnavailable, InvalidArgument
 
 from .cluster import CLUSTER_ID, Dictionary
-
-
-def eventually(condition, seconds: float = 20.0):
-    deadline = time.monotonic() + seconds
-    while not (found := condition()):
-        assert time.monotonic() < deadline, "what was waited for did not happen"
-        time.sleep(0.02)
-    return found
 
 
 def move(cluster, id: int) -> None:
@@ -41,7 +32,7 @@ def test_every_member_may_come_back_elsewhere(three):
     for id in (1, 2, 3):
         three.engines[id].close()
         move(three, id)
-        eventually(lambda: all_connected(three))
+        wait_until(lambda: all_connected(three))
         assert three.leader().propose(b"moved=%d" % id).index
     found = {id: engine.port for id, engine in three.engines.items()}
     for id, engine in three.engines.items():
@@ -55,17 +46,17 @@ def test_a_member_whose_peers_all_moved_while_it_was_away_is_found(three):
         three.engines[id].close()
         move(three, id)
         place = f"127.0.0.1:{three.engines[id].port}"
-        eventually(lambda: members_file.read(three.folder / str(other)).entry(id).address == place)  # noqa: B023
+        wait_until(lambda: members_file.read(three.folder / str(other)).entry(id).address == place)  # noqa: B023
     three.leader(among=[1, 2]).propose(b"a=1")
     three.start(3)  # at its old address, and with the old addresses of all others
-    eventually(lambda: all_connected(three))
-    eventually(lambda: three.machines[3].values.get(b"a") == b"1")
+    wait_until(lambda: all_connected(three))
+    wait_until(lambda: three.machines[3].values.get(b"a") == b"1")
 
 
 def test_why_a_peer_cannot_be_reached_is_told(three):
-    eventually(lambda: all_connected(three))
+    wait_until(lambda: all_connected(three))
     three.engines[2].close()
-    (peer,) = eventually(lambda: [one for one in three.engines[1].peers() if one.id == 2 and one.trouble])
+    (peer,) = wait_until(lambda: [one for one in three.engines[1].peers() if one.id == 2 and one.trouble])
     assert (peer.address, peer.connected, peer.trouble) == (three.members[2], False, "refused")
     assert 0 <= peer.for_s < 20
 

@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 import pytest
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
 from tenure import errors
 from tenure.engine import State, aio

@@ -7,7 +7,7 @@ import time
 import timeit
 from dataclasses import replace
 
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
 
 from tenure._redis.codec import decode, encode
 from tenure._store.machine import KeyValueMachine

@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 from tests.harness.ports import free_addresses
+from tests.harness.waiting import wait_until
 
 from tenure import errors
 from tenure._host.python.host_core import BOOK_MEMBERS
@@ -20,14 +21,6 @@ from tenure.engine._directory import members_file
 from .cluster import CLUSTER_ID, FAST, Cluster, Dictionary
 
 SMALL_SNAPSHOTS = Config(heartbeat_s=0.05, election_timeout_s=0.4, segment_bytes=4 << 20, snapshot_every=50)
-
-
-def eventually(condition, timeout_s=15.0):
-    deadline = time.monotonic() + timeout_s
-    while not (found := condition()):
-        assert time.monotonic() < deadline, "what was waited for did not happen"
-        time.sleep(0.01)
-    return found
 
 
 def join(cluster: Cluster, id: int, *, config=None, address=None) -> NativeEngine:
@@ -70,11 +63,11 @@ def write(cluster: Cluster, count: int, *, name: bytes = b"k") -> None:
 def same_everywhere(cluster: Cluster) -> None:
     if cluster.machine is Dictionary:
         leader = cluster.leader()
-        eventually(lambda: len({engine.applied_index for engine in cluster.engines.values()}) == 1)
+        wait_until(lambda: len({engine.applied_index for engine in cluster.engines.values()}) == 1)
         wanted = cluster.machines[leader.member_id].values
         assert all(machine.values == wanted for machine in cluster.machines.values())
     else:
-        eventually(
+        wait_until(
             lambda: (
                 len({(engine.applied_index, cluster.machines[id].state_hash) for id, engine in cluster.engines.items()})
                 == 1
@@ -104,7 +97,7 @@ def test_one_member_becomes_three(grow, machine):
         seen = first.add_learner(id, cluster.joined[id])
         assert id in seen.learners
         assert seen.member(id).address == cluster.joined[id]
-        eventually(lambda engine=engine: engine.applied_index >= first.applied_index)
+        wait_until(lambda engine=engine: engine.applied_index >= first.applied_index)
         seen = first.promote(id)
         assert id in seen.voters
         assert not seen.joint
@@ -140,7 +133,7 @@ def test_the_new_members_carry_the_group_on(grow):
         join(cluster, id)
         cluster.engines[1].add_voter(id, cluster.joined[id])
     write(cluster, 10)
-    eventually(lambda: all(engine.configuration().voters == (1, 2, 3) for engine in cluster.engines.values()))
+    wait_until(lambda: all(engine.configuration().voters == (1, 2, 3) for engine in cluster.engines.values()))
     cluster.engines.pop(1).close(graceful=False)
     cluster.machines.pop(1)
     write(cluster, 10, name=b"after")
@@ -186,7 +179,7 @@ def test_a_restart_remembers_the_group(grow):
     join(cluster, 2)
     cluster.engines[1].add_voter(2, cluster.joined[2])
     write(cluster, 120)  # snapshots cover the change, and the log forgets it
-    eventually(lambda: all(members_file.read(cluster.folder / str(id)).entry(2) for id in (1, 2)))
+    wait_until(lambda: all(members_file.read(cluster.folder / str(id)).entry(2) for id in (1, 2)))
     for id in (1, 2):
         cluster.engines[id].close()
     cluster.start(1)
@@ -218,8 +211,8 @@ def test_a_learner_that_skipped_the_changes_by_a_snapshot_learns_every_address(g
     join(cluster, 4)
     cluster.leader().add_learner(4, cluster.joined[4])
     fourth = cluster.engines[4]
-    eventually(lambda: fourth.configuration().member(4))
-    seen = eventually(lambda: (m := fourth.configuration()) and all(one.address for one in m.members) and m)
+    wait_until(lambda: fourth.configuration().member(4))
+    seen = wait_until(lambda: (m := fourth.configuration()) and all(one.address for one in m.members) and m)
     assert {one.id for one in seen.members} == {1, 2, 3, 4}
     assert set(began) == {1}
     same_everywhere(cluster)
@@ -314,7 +307,7 @@ def test_a_change_waits_until_a_new_leader_has_applied_its_log(tmp_path):
         engine.propose(b"key=value")
         engine.add_learner(2, addresses[2])
     with NativeEngine(Held(), config=FAST, **how) as engine, ThreadPoolExecutor(1) as pool:
-        eventually(lambda: engine.state is State.LEADER)
+        wait_until(lambda: engine.state is State.LEADER)
         removal = pool.submit(engine.remove, 2, timeout=20)
         try:
             with pytest.raises((errors.ChangeInProgress, errors.Timeout)):  # the latter if time ends during a query
@@ -380,7 +373,7 @@ def test_a_full_roster_refuses_another_member(tmp_path):
         config=FAST,
     ) as engine:
         engine.wait_for_leader(timeout=15)
-        eventually(lambda: engine.state is State.LEADER)
+        wait_until(lambda: engine.state is State.LEADER)
         with pytest.raises(errors.InvalidArgument, match="256"):
             engine.add_voter(BOOK_MEMBERS + 1, "127.0.0.1:1", timeout=5)
         assert engine.configuration().voters == (1,)

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 from tests.harness.threads import threads_of
 
 import tenure

@@ -8,6 +8,7 @@ import time
 from dataclasses import replace
 
 import pytest
+from tests.harness.waiting import wait_until
 
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
@@ -39,13 +40,6 @@ def different_machine():
     return store.machine()
 
 
-def until(predicate, what, timeout=20.0):
-    deadline = time.monotonic() + timeout
-    while not predicate():
-        assert time.monotonic() < deadline, what
-        time.sleep(0.01)
-
-
 def compared(engine):
     return engine.status().counters["hashes_compared"]
 
@@ -75,7 +69,9 @@ def test_equal_members_are_compared_and_left_alone(cluster):
         first += 200
     under_load = [compared(engine) for engine in followers]
     assert all(after > before for before, after in zip(begin, under_load, strict=True))
-    until(lambda: all(compared(e) > n for e, n in zip(followers, under_load, strict=True)), "compared at rest as well")
+    wait_until(
+        lambda: all(compared(e) > n for e, n in zip(followers, under_load, strict=True)), "compared at rest as well"
+    )
     assert compared(leader) == 0
     assert all(engine.state in (State.LEADER, State.FOLLOWER) for engine in cluster.engines.values())
 
@@ -88,7 +84,7 @@ def test_a_follower_whose_state_differs_stops_and_says_so(cluster, caplog):
     cluster.machine = different_machine
     engine = cluster.start(odd)
     write(leader, 10)
-    until(lambda: engine.state is State.FAILED, "the member has found nothing")
+    wait_until(lambda: engine.state is State.FAILED, "the member has found nothing")
 
     status = engine.status()
     assert status.failure == "state_diverged"
@@ -97,7 +93,7 @@ def test_a_follower_whose_state_differs_stops_and_says_so(cluster, caplog):
     assert caught.value.cause == "state_diverged"
     assert caught.value.own_hash != caught.value.leader_hash
     assert 0 < caught.value.index <= leader.status().last_index
-    until(lambda: any("state_diverged" in record.message for record in caplog.records), "nothing was logged")
+    wait_until(lambda: any("state_diverged" in record.message for record in caplog.records), "nothing was logged")
     record = next(record for record in caplog.records if "state_diverged" in record.message)
     assert (record.event, record.member, record.cause) == ("failed", odd, "state_diverged")
     assert f"{caught.value.leader_hash:016x}" in record.message
@@ -115,11 +111,11 @@ def test_the_member_is_refused_again_when_it_starts_with_the_same_defect(cluster
     for _ in range(2):
         cluster.engines.pop(odd).close()
         engine = cluster.start(odd)
-        until(lambda engine=engine: engine.state is State.FAILED, "the member has found nothing")
+        wait_until(lambda engine=engine: engine.state is State.FAILED, "the member has found nothing")
     cluster.engines.pop(odd).close()
     cluster.machine = KeyValueMachine  # the defect is gone, and nothing of it was written anywhere
     engine = cluster.start(odd)
-    until(lambda: compared(engine) > 0, "the member is not compared")
+    wait_until(lambda: compared(engine) > 0, "the member is not compared")
     assert engine.state is State.FOLLOWER
 
 
@@ -136,11 +132,11 @@ def test_a_member_that_got_a_snapshot_is_compared_too(clusters):
         written += 1000
         assert written < 500_000, "the log is not compacted"
     engine = cluster.start(late)
-    until(lambda: engine.status().counters["snapshots_installed"] == 1, "no snapshot came")
-    until(lambda: compared(engine) > 0, "the member is not compared")
+    wait_until(lambda: engine.status().counters["snapshots_installed"] == 1, "no snapshot came")
+    wait_until(lambda: compared(engine) > 0, "the member is not compared")
     write(leader, 10, first=written)
     before = compared(engine)
-    until(lambda: compared(engine) > before, "the member is not compared any more")
+    wait_until(lambda: compared(engine) > before, "the member is not compared any more")
     assert engine.state is State.FOLLOWER
 
 

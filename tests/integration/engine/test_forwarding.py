@@ -9,6 +9,7 @@ import threading
 import time
 
 import pytest
+from tests.harness.waiting import wait_until
 
 from tenure import errors
 from tenure._host.python.completions import CompletionInbox
@@ -32,13 +33,6 @@ def stores(tmp_path):
 
 def kv_of(cluster, id, **how):
     return Coordinator(cluster.engines[id], close_engine=False, **how).kv
-
-
-def wait_until(condition, limit_s=20.0):
-    deadline = time.monotonic() + limit_s
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.002)
 
 
 def leave_alone(cluster):

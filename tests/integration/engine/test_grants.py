@@ -6,8 +6,8 @@ import time
 
 import pytest
 import redis
-from tests.harness.slowness import fast_enough, took_less
-from tests.integration.cli.processes import wait_until
+from tests.harness.speed import fast_enough, took_less
+from tests.harness.waiting import wait_until
 
 from tenure.config import Config
 from tenure.testing import Cluster

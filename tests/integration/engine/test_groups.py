@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.harness.ports import free_addresses
 from tests.harness.threads import threads_of
+from tests.harness.waiting import wait_until
 
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
@@ -19,17 +20,9 @@ from tenure.errors import InvalidArgument
 from tenure.testing import Cluster
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from pathlib import Path
 
 GROUPS = 8
-
-
-def eventually(true: Callable[[], bool], limit_s: float = 20.0) -> None:
-    end = time.monotonic() + limit_s
-    while not true():
-        assert time.monotonic() < end, "it never came"
-        time.sleep(0.01)
 
 
 def threads_of_the_host() -> list[str]:
@@ -76,7 +69,7 @@ def test_a_host_comes_back_with_all_groups(tmp_path: Path) -> None:
         for number in range(100):
             with_all.kv.of(f"k{number}").increment(f"k{number}")
         cluster.start(2)
-        eventually(
+        wait_until(
             lambda: (
                 [group.applied_index for group in cluster.engines[2].groups]
                 >= [group.applied_index for group in cluster.engines[1].groups]
@@ -91,7 +84,7 @@ def test_a_killed_leader_is_replaced_in_every_group() -> None:
     with Cluster(3, groups=GROUPS) as cluster:
         cluster.stop(1, graceful=False)
         others = list(cluster.engines.values())
-        eventually(lambda: all(any(e.groups[n].state is State.LEADER for e in others) for n in range(GROUPS)))
+        wait_until(lambda: all(any(e.groups[n].state is State.LEADER for e in others) for n in range(GROUPS)))
         ShardedCoordinator.over(others[0]).kv["after"] = b"1"
 
 
@@ -114,7 +107,7 @@ def test_a_member_of_the_first_group_belongs_to_all_groups(tmp_path: Path) -> No
             cluster.engines[cluster.wait_for_leader()].remove(3)
             cluster.stop(3)
             assert all(group.configuration().voters == (1, 2, 4) for group in cluster.engines[1].groups)
-            eventually(lambda: all(group.leader for group in newcomer.groups))
+            wait_until(lambda: all(group.leader for group in newcomer.groups))
             assert ShardedCoordinator.over(newcomer).kv["before"] == b"1"
 
 
@@ -127,9 +120,9 @@ def test_a_lost_disk_is_replaced_in_every_group(tmp_path: Path) -> None:
         shutil.rmtree(tmp_path / "3")
         cluster.start(3)
         back = cluster.engines[3]
-        eventually(lambda: back.member_id == 4 and 4 in back.configuration().voters)
-        eventually(lambda: all(group.configuration().voters == (1, 2, 4) for group in cluster.engines[1].groups))
-        eventually(lambda: len(ShardedCoordinator.over(back).kv) == 50)
+        wait_until(lambda: back.member_id == 4 and 4 in back.configuration().voters)
+        wait_until(lambda: all(group.configuration().voters == (1, 2, 4) for group in cluster.engines[1].groups))
+        wait_until(lambda: len(ShardedCoordinator.over(back).kv) == 50)
 
 
 def test_groups_at_rest_do_not_keep_the_log_of_a_busy_one(tmp_path: Path) -> None:
@@ -139,7 +132,7 @@ def test_groups_at_rest_do_not_keep_the_log_of_a_busy_one(tmp_path: Path) -> Non
         kv = Coordinator(busy, close_engine=False).kv
         for _ in range(60):
             kv.set_many({f"k{number}": bytes(1000) for number in range(1000)})
-        eventually(lambda: len(list((tmp_path / "1").glob("wal-*"))) <= 12)
+        wait_until(lambda: len(list((tmp_path / "1").glob("wal-*"))) <= 12)
 
 
 @pytest.mark.uninstrumented  # there, the heartbeats of one round arrive in several passes
@@ -183,7 +176,7 @@ def test_one_survivor_goes_on_with_every_group(tmp_path: Path) -> None:
         before = ShardedCoordinator.over(cluster.engines[1])
         for number in range(50):
             before.kv[f"k{number}"] = b"1"
-        eventually(lambda: len(ShardedCoordinator.over(cluster.engines[2]).kv) == 50)
+        wait_until(lambda: len(ShardedCoordinator.over(cluster.engines[2]).kv) == 50)
     address = free_addresses([2])[2]
     made = recover(tmp_path / "2", 2, address)
     with NativeEngine(
@@ -194,8 +187,8 @@ def test_one_survivor_goes_on_with_every_group(tmp_path: Path) -> None:
         members={2: address},
         groups=GROUPS,
     ) as engine:
-        eventually(lambda: all(group.leader == 2 for group in engine.groups))
+        wait_until(lambda: all(group.leader == 2 for group in engine.groups))
         after = ShardedCoordinator.over(engine)
-        eventually(lambda: len(after.kv) == 50)  # it asks for no fence: a new leader still applies what it has
+        wait_until(lambda: len(after.kv) == 50)  # it asks for no fence: a new leader still applies what it has
         after.kv["k1"] = b"2"
         assert all(group.configuration().voters == (2,) for group in engine.groups)

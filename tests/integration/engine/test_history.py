@@ -10,7 +10,8 @@ import time
 from bisect import bisect_left
 
 import pytest
-from tests.integration.cli.processes import FAST, environment, wait_until
+from tests.harness.waiting import wait_until
+from tests.integration.cli.processes import FAST, environment
 
 from tenure._core.clock import now_ns
 from tenure.config import Config

@@ -8,6 +8,7 @@ import threading
 import time
 
 import pytest
+from tests.harness.waiting import wait_until
 
 from tenure.config import Config
 from tenure.engine import State
@@ -23,13 +24,6 @@ SMALL = Config(
 WITHOUT_LEASES = Config(heartbeat_s=FAST.heartbeat_s, election_timeout_s=FAST.election_timeout_s, reads="read_index")
 
 
-def until(predicate, what, timeout=20.0):
-    deadline = time.monotonic() + timeout
-    while not predicate():
-        assert time.monotonic() < deadline, what
-        time.sleep(0.01)
-
-
 def counters(engine):
     return engine.status().counters
 
@@ -37,7 +31,7 @@ def counters(engine):
 def caught_up(cluster):
     leader = cluster.leader()
     last = leader.linearizable_read(timeout=10)
-    until(
+    wait_until(
         lambda: all(
             e.state is State.FAILED or e.linearizable_read(timeout=10) >= last for e in cluster.engines.values()
         ),
@@ -98,7 +92,7 @@ def test_a_command_that_raises_is_passed_over_by_all(clusters, how):
     assert caught.value.index == before + 1
     assert leader.propose(b"add ada 1").value == b"6"
     assert same_everywhere(cluster) == {"ada": 6}
-    until(lambda: leader.try_lease_read() is not None, "the lease does not come back")
+    wait_until(lambda: leader.try_lease_read() is not None, "the lease does not come back")
     followers = [id for id, engine in cluster.engines.items() if engine is not leader]
     assert all(caught.value.index not in cluster.machines[id].seen for id in followers), "the leader alone applied it"
     restart(cluster)
@@ -210,10 +204,10 @@ def test_without_snapshots_the_member_stops_and_can_be_started_again(clusters, c
     leader.propose(b"add ada 5")
     with pytest.raises((OutcomeUnknown, MemberFailed)):
         leader.propose(b"break ada", timeout=10)
-    until(lambda: leader.state is State.FAILED, "it goes on with half a command")
+    wait_until(lambda: leader.state is State.FAILED, "it goes on with half a command")
     with pytest.raises(MemberFailed, match=r"for the command at index 3.*restart this member"):
         leader.propose(b"add ada 1")
-    until(lambda: "for the command at index 3" in caplog.text, "the log does not say so")
+    wait_until(lambda: "for the command at index 3" in caplog.text, "the log does not say so")
     restart(cluster)
     assert cluster.leader().propose(b"add ada 1").value == b"6"
 
@@ -224,7 +218,7 @@ def test_without_snapshots_a_group_loses_one_member_at_a_time(clusters):
     first.propose(b"add ada 5")
     with pytest.raises((OutcomeUnknown, MemberFailed)):
         first.propose(b"break ada", timeout=10)
-    until(lambda: first.state is State.FAILED, "it goes on with half a command")
+    wait_until(lambda: first.state is State.FAILED, "it goes on with half a command")
     others = [id for id, engine in cluster.engines.items() if engine is not first]
     assert cluster.leader(among=others).propose(b"add ada 1", timeout=10).value == b"6"
     first.close()
@@ -246,7 +240,7 @@ def test_a_follower_that_raises_alone_stops_and_names_the_command(clusters):
     cluster.machine = Picky
     cluster.start(odd)
     index = leader.propose(b"add ada 5", timeout=10).index
-    until(lambda: cluster.engines[odd].state is State.FAILED, "it follows with another state")
+    wait_until(lambda: cluster.engines[odd].state is State.FAILED, "it follows with another state")
     with pytest.raises(StateDiverged, match="same code") as caught:
         cluster.engines[odd].propose(b"add ada 1")
     assert caught.value.index == index
@@ -272,7 +266,7 @@ def test_new_code_that_cannot_apply_an_old_command_erases_nothing(clusters):
     cluster.machine = Newer
     for id in cluster.members:
         cluster.start(id)
-    until(lambda: sum(e.state is State.FAILED for e in cluster.engines.values()) >= 2, "they go on without it")
+    wait_until(lambda: sum(e.state is State.FAILED for e in cluster.engines.values()) >= 2, "they go on without it")
     cluster.close()
     cluster.machine = Ledger
     for id in cluster.members:
@@ -293,7 +287,9 @@ def test_the_last_command_before_all_were_killed_is_not_erased_either(clusters, 
     cluster.machine = Newer
     for id in cluster.members:
         cluster.start(id)
-    until(lambda: sum(e.state is State.FAILED for e in cluster.engines.values()) > size // 2, "they go on without it")
+    wait_until(
+        lambda: sum(e.state is State.FAILED for e in cluster.engines.values()) > size // 2, "they go on without it"
+    )
     stopped = next(engine for engine in cluster.engines.values() if engine.state is State.FAILED)
     with pytest.raises(StateDiverged, match="older code") as caught:
         stopped.propose(b"add ada 1")
@@ -320,9 +316,9 @@ def test_a_member_that_got_an_old_command_only_now_does_not_erase_it(clusters):
     cluster.machine = Newer
     for id in (first.member_id, late):
         cluster.start(id)
-    until(lambda: cluster.engines[first.member_id].state is State.FAILED, "it goes on without it")
+    wait_until(lambda: cluster.engines[first.member_id].state is State.FAILED, "it goes on without it")
     cluster.start(had)  # its log is shorter: it does not lead
-    until(lambda: cluster.engines[late].state is State.FAILED, "it was erased")
+    wait_until(lambda: cluster.engines[late].state is State.FAILED, "it was erased")
     cluster.close()
     cluster.machine = Ledger
     for id in cluster.members:
@@ -335,11 +331,11 @@ def test_states_are_compared_where_the_machine_has_a_hash(clusters):
     leader = cluster.leader()
     leader.propose(b"add ada 5")
     odd = cluster.follower()
-    until(lambda: counters(odd)["hashes_compared"] > 0, "nothing is compared")
+    wait_until(lambda: counters(odd)["hashes_compared"] > 0, "nothing is compared")
     assert odd.state is State.FOLLOWER
     cluster.machines[odd.member_id].accounts["bob"] = 1
     leader.propose(b"add ada 1")
-    until(lambda: odd.state is State.FAILED, "another state is not found")
+    wait_until(lambda: odd.state is State.FAILED, "another state is not found")
     with pytest.raises(StateDiverged, match="has the hash"):
         odd.propose(b"add ada 1")
     assert sum(engine.state is State.FAILED for engine in cluster.engines.values()) == 1
@@ -352,7 +348,7 @@ def test_a_hash_that_differs_from_process_to_process_is_not_believed(clusters, c
 
     cluster = clusters(1, machine=Salted)
     cluster.leader().propose(b"add ada 5")
-    until(lambda: "differs from process to process" in caplog.text, "nobody says so")
+    wait_until(lambda: "differs from process to process" in caplog.text, "nobody says so")
     assert cluster.leader().propose(b"add ada 1").value == b"6"
 
 
@@ -363,8 +359,8 @@ def test_the_log_is_compacted_and_a_start_goes_on_from_the_snapshot(clusters):
     cluster = clusters(3, machine=Ledger, config=SMALL)
     write(cluster.leader(), 3000)
     leader = cluster.leader()
-    until(lambda: counters(leader)["snapshot_index"] > 3000 - EVERY, "no snapshot was taken")
-    until(lambda: leader.status().last_index - leader.status().first_index < 3 * EVERY, "entries stay in memory")
+    wait_until(lambda: counters(leader)["snapshot_index"] > 3000 - EVERY, "no snapshot was taken")
+    wait_until(lambda: leader.status().last_index - leader.status().first_index < 3 * EVERY, "entries stay in memory")
     assert same_everywhere(cluster) == {"many": 3000}
     restart(cluster)
     assert same_everywhere(cluster) == {"many": 3000}
@@ -377,7 +373,7 @@ def test_a_member_that_was_away_for_long_gets_the_state(clusters):
     gone = cluster.follower().member_id
     cluster.engines.pop(gone).close()
     write(cluster.leader(), 3000)
-    until(lambda: cluster.leader().status().first_index > 1000, "what it lacks is kept for it")
+    wait_until(lambda: cluster.leader().status().first_index > 1000, "what it lacks is kept for it")
     engine = cluster.start(gone)
     assert same_everywhere(cluster) == {"many": 3000}
     assert counters(engine)["snapshots_installed"] == 1
@@ -456,6 +452,6 @@ def test_a_restore_that_raises_later_stops_the_member(clusters, caplog):
     leader = cluster.leader()
     with caplog.at_level(logging.ERROR), pytest.raises((OutcomeUnknown, MemberFailed)):
         leader.propose(b"break ada", timeout=10)
-    until(lambda: leader.state is State.FAILED, "it goes on")
+    wait_until(lambda: leader.state is State.FAILED, "it goes on")
     assert leader.status().failure == "state_machine_restore"
     assert "what is this?" in caplog.text

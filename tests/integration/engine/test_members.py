@@ -8,7 +8,7 @@ import time
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
 from tenure import errors
 from tenure._core.clock import now_ns

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_addresses
+from tests.harness.waiting import wait_until
 
 from tenure import errors
 from tenure.engine import NativeEngine, State
 
 from .cluster import CLUSTER_ID, FAST, Cluster, Dictionary
-from .test_changes import eventually
 
 HOST = 2
 
@@ -102,14 +102,14 @@ def test_a_host_that_waits_to_be_let_in_is_and_one_that_does_not_run_yet_may_be(
     ours.propose(b"a=1")
     members = cluster.members | free_addresses([HOST, 3])
     waits = host(members=members)
-    eventually(lambda: [one.code for one in waits.status().notices] == ["outside"])
+    wait_until(lambda: [one.code for one in waits.status().notices] == ["outside"])
     for change in (lambda: waits.add_learner(HOST, members[HOST]), lambda: waits.replace(3)):
         with pytest.raises(errors.Refused, match="does not belong to the group itself: ask member 1 that does"):
             change()
     ours.add_learner(HOST, members[HOST], timeout=10)
     ours.add_learner(3, members[3], timeout=10)
     late = host(3, members=members)
-    eventually(lambda: waits.applied_index == late.applied_index == ours.applied_index)
+    wait_until(lambda: waits.applied_index == late.applied_index == ours.applied_index)
     assert late.state_machine.values == {b"a": b"1"}
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 import pytest
-from tests.harness.slowness import SLOWDOWN
+from tests.harness.waiting import SLOWDOWN
 
 from tenure._host.python.completions import CompletionInbox
 from tenure._host.python.host_core import PROPOSE

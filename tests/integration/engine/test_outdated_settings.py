@@ -7,7 +7,7 @@ import itertools
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.integration.sharing.workers import until
+from tests.harness.waiting import wait_until
 
 import tenure
 
@@ -41,7 +41,7 @@ class Group:
             group = engine.configuration()
             return engine.member_id in group.voters and not group.joint and {id, former}.isdisjoint(group.voters)
 
-        until(votes)
+        wait_until(votes)
         assert self.stores[id].get("kept", timeout=30) == b"1"
         return engine.member_id
 
@@ -52,7 +52,7 @@ class Group:
                     return make(store.engine)
             return None
 
-        until(is_made)
+        wait_until(is_made)
 
 
 @pytest.fixture
@@ -62,15 +62,13 @@ def group(tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(180)
 def test_after_all_founders_have_lost_their_disks(group):
     assert [group.lose_disk(id) for id in (1, 2, 3)] == [4, 5, 6]
-    until(lambda: not any(one.id < 4 for store in group.stores.values() for one in store.engine.peers()))
+    wait_until(lambda: not any(one.id < 4 for store in group.stores.values() for one in store.engine.peers()))
     assert group.lose_disk(2) == 7
 
 
 @pytest.mark.long
-@pytest.mark.timeout(180)
 def test_after_the_other_founders_have_moved_to_new_machines(group):
     assert group.lose_disk(2) == 4
     for old, (new, address) in zip((1, 3), free_addresses((5, 6)).items(), strict=True):

@@ -7,7 +7,7 @@ import threading
 import time
 
 import pytest
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
 from tenure.config import Config
 from tenure.engine._runtime.outcome import Code

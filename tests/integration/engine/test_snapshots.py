@@ -7,6 +7,7 @@ import re
 import time
 
 import pytest
+from tests.harness.waiting import wait_until
 
 from tenure._dev import file_faults
 from tenure._redis.codec import encode
@@ -59,13 +60,6 @@ def index_of(name):
     return int(re.fullmatch(r"snap-[0-9a-f]{8}-([0-9a-f]{16})-[0-9a-f]{16}", name)[1], 16)
 
 
-def until(predicate, what, timeout=30.0):
-    deadline = time.monotonic() + timeout
-    while not predicate():
-        assert time.monotonic() < deadline, what
-        time.sleep(0.01)
-
-
 def counters(engine):
     return engine.status().counters
 
@@ -76,18 +70,20 @@ def entries_in_memory(engine):
 
 
 def caught_up(cluster, index):
-    until(lambda: all(engine.status().applied_index >= index for engine in cluster.engines.values()), "members lag")
+    wait_until(
+        lambda: all(engine.status().applied_index >= index for engine in cluster.engines.values()), "members lag"
+    )
 
 
 def test_two_files_stay_and_the_log_in_memory_is_bounded(clusters):
     cluster = clusters(1, config=SMALL, machine=KeyValueMachine)
     engine = cluster.leader()
     last = write(engine, 10_000)
-    until(lambda: counters(engine)["snapshot_index"] > last - EVERY, "no snapshot was taken")
-    until(lambda: entries_in_memory(engine) <= 3 * EVERY, "entries stay in memory")
+    wait_until(lambda: counters(engine)["snapshot_index"] > last - EVERY, "no snapshot was taken")
+    wait_until(lambda: entries_in_memory(engine) <= 3 * EVERY, "entries stay in memory")
     assert counters(engine)["snapshots_failed"] == 0
     folder = cluster.folder / "1"
-    until(lambda: len(files(folder, "snap-")) == 2 and not files(folder, "snapnew"), "files are left behind")
+    wait_until(lambda: len(files(folder, "snap-")) == 2 and not files(folder, "snapnew"), "files are left behind")
 
 
 def test_old_segments_of_the_log_go(clusters):
@@ -157,10 +153,10 @@ def test_a_full_disk_costs_a_snapshot_not_the_member(clusters):
     engine = cluster.leader()
     file_faults.configure("fail_open=1+:ENOSPC")
     write(engine, 2 * EVERY * TOGETHER)
-    until(lambda: counters(engine)["snapshots_failed"] >= 1, "no snapshot was tried")
+    wait_until(lambda: counters(engine)["snapshots_failed"] >= 1, "no snapshot was tried")
     file_faults.clear()
     write(engine, EVERY * TOGETHER)
-    until(lambda: counters(engine)["snapshots"] >= 1, "a failed snapshot was not tried again")
+    wait_until(lambda: counters(engine)["snapshots"] >= 1, "a failed snapshot was not tried again")
 
 
 def test_machines_in_python_take_none(clusters):
@@ -191,7 +187,7 @@ def away_and_back(cluster, *, writes, forgotten=True, **how):
     del cluster.engines[gone]
     last = write(cluster.leader(), writes, **how)
     if forgotten:
-        until(lambda: cluster.leader().status().first_index > left_at + 1, "what it lacks is kept for it")
+        wait_until(lambda: cluster.leader().status().first_index > left_at + 1, "what it lacks is kept for it")
     cluster.start(gone)
     return gone, last
 

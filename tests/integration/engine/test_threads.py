@@ -12,7 +12,7 @@ import time
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.integration.redis.cluster import wait_until
+from tests.harness.waiting import wait_until
 
 from tenure._host.python.host_core import PROPOSE, READ
 from tenure._store.machine import KeyValueMachine
@@ -97,7 +97,6 @@ async def ask(engine):
 
 
 @pytest.mark.parametrize("size", [1, 3])
-@pytest.mark.timeout(120)
 def test_everything_at_once_while_several_close(clusters, size):
     """Fails when a call hangs, or ends with what no caller can make sense of; and when an index is promised twice."""
     for _ in range(ROUNDS):
@@ -140,7 +139,6 @@ def test_everything_at_once_while_several_close(clusters, size):
         cluster.close(graceful=False)
 
 
-@pytest.mark.timeout(120)
 def test_a_core_is_ended_once_by_any_number_of_callers(clusters):
     """Fails (by a crash) when two callers join the same threads. Submissions meet the end at every point of it."""
     for _ in range(ROUNDS):

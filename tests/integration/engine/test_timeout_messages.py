@@ -7,7 +7,7 @@ from dataclasses import make_dataclass
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.integration.cli.processes import wait_until
+from tests.harness.waiting import wait_until
 
 import tenure
 from tenure.errors import OutcomeUnknown, Timeout

@@ -2,22 +2,20 @@
 
 from __future__ import annotations
 
-import contextlib
 import random
 import shutil
-import socket
-import threading
-import time
 
 import pytest
-from tests.harness.slowness import fast_enough
+from tests.harness.proxy import Proxy, port_of
+from tests.harness.speed import fast_enough
+from tests.harness.waiting import wait_until
 
 from tenure._dev import file_faults
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 
 from .cluster import BUSY_ELECTION_S, FAST, Cluster
-from .test_snapshots import EVERY, counters, files, until, write
+from .test_snapshots import EVERY, counters, files, write
 
 BEHIND = 3
 KEYS = 3000
@@ -38,72 +36,6 @@ def config(**changes):
     )
 
 
-class Link:
-    """Forwards connections to `port`; may be slowed down and cut. Counts what it forwards to the one dialled."""
-
-    def __init__(self, port):
-        self.port = port
-        self.bytes_per_s = None
-        self.forwarded = 0
-        self.sockets = set()
-        self.lock = threading.Lock()
-        self.listener = socket.socket()
-        self.listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 15)
-        self.listener.bind(("127.0.0.1", 0))
-        self.listener.listen()
-        self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def accept(self):
-        while True:
-            try:
-                near, _ = self.listener.accept()
-            except OSError:
-                return
-            try:
-                far = socket.create_connection(("127.0.0.1", self.port))
-            except OSError:
-                near.close()
-                continue
-            with self.lock:
-                self.sockets |= {near, far}
-            threading.Thread(target=self.carry, args=(near, far), daemon=True).start()
-
-    def carry(self, near, far):
-        """Forward both ways until either side closes. The sockets are closed only when no thread uses them any more."""
-        back = threading.Thread(target=self.pump, args=(far, near, False), daemon=True)
-        back.start()
-        self.pump(near, far, True)
-        back.join()
-        with self.lock:
-            for one in (near, far):
-                one.close()
-                self.sockets.discard(one)
-
-    def pump(self, source, sink, counted):
-        with contextlib.suppress(OSError):
-            while data := source.recv(1 << 13):
-                if counted:
-                    self.forwarded += len(data)
-                    if self.bytes_per_s:
-                        time.sleep(len(data) / self.bytes_per_s)
-                sink.sendall(data)
-        for one in (source, sink):
-            with contextlib.suppress(OSError):
-                one.shutdown(socket.SHUT_RDWR)
-
-    def cut(self):
-        """End what is open now; connections made later are forwarded."""
-        with self.lock:
-            for one in self.sockets:
-                with contextlib.suppress(OSError):
-                    one.shutdown(socket.SHUT_RDWR)
-
-    def close(self):
-        self.listener.close()
-        self.cut()
-
-
 class LinkedCluster(Cluster):
     """Three members; what the others send to the third goes over a link."""
 
@@ -113,7 +45,7 @@ class LinkedCluster(Cluster):
     def start(self, id):
         direct = self.members
         if self.link is None:
-            self.link = Link(int(direct[BEHIND].rpartition(":")[2]))
+            self.link = Proxy(port_of(direct[BEHIND]), buffer_bytes=1 << 15)
         try:
             if id != BEHIND:
                 self.members = {**direct, BEHIND: self.link.address}
@@ -124,7 +56,7 @@ class LinkedCluster(Cluster):
     def leave(self):
         """The third member goes once there is a group, and one of the others leads."""
         self.leader()
-        until(lambda: all(engine.applied_index for engine in self.engines.values()), "a founder is missing")
+        wait_until(lambda: all(engine.applied_index for engine in self.engines.values()), "a founder is missing")
         self.kill()
         return self.leader()
 
@@ -136,7 +68,7 @@ class LinkedCluster(Cluster):
         leader = self.leave()
         last = write(leader, count, **how)
         others = self.engines.values()
-        until(lambda: all(one.status().first_index > self.left_at + 1 for one in others), "the logs reach back")
+        wait_until(lambda: all(one.status().first_index > self.left_at + 1 for one in others), "the logs reach back")
         return leader, last
 
     def kill(self):
@@ -148,9 +80,9 @@ class LinkedCluster(Cluster):
         return self.engines[BEHIND]
 
     def caught_up(self, index, timeout=30.0):
-        until(lambda: self.behind.applied_index >= index, "the member lags", timeout)
+        wait_until(lambda: self.behind.applied_index >= index, "the member lags")
         hashes = {machine.state_hash for id, machine in self.machines.items() if id in self.engines}
-        until(lambda: len({self.machines[id].state_hash for id in self.engines}) == 1, f"states differ: {hashes}")
+        wait_until(lambda: len({self.machines[id].state_hash for id in self.engines}) == 1, f"states differ: {hashes}")
 
 
 @pytest.fixture
@@ -178,7 +110,7 @@ def half_received(cluster, part=0.5):
         found[:] = [(path.name, path.stat().st_size) for path in folder.glob("snapnew-in-*")]
         return found and found[0][1] > part * int(found[0][0].split("-")[5], 16)
 
-    until(there, "nothing is received")
+    wait_until(there, "nothing is received")
     return found[0]
 
 
@@ -186,7 +118,7 @@ def test_what_was_received_survives_a_restart_of_the_receiver(linked):
     """It resumes where it was, although the leader has a later snapshot by then."""
     cluster = linked()
     leader, _ = cluster.run_ahead(6000, keys=KEYS, size=SIZE)
-    cluster.link.bytes_per_s = 4 << 20
+    cluster.link.requests.bytes_per_s = 4 << 20
     cluster.start(BEHIND)
     name, _ = half_received(cluster)
     cluster.kill()
@@ -195,8 +127,8 @@ def test_what_was_received_survives_a_restart_of_the_receiver(linked):
     size = kept.stat().st_size
     before = counters(leader)["snapshot_index"]
     last = write(leader, 1500, first=6000, keys=KEYS, size=SIZE)
-    until(lambda: counters(leader)["snapshot_index"] > before, "no later snapshot was taken")
-    cluster.link.bytes_per_s = None
+    wait_until(lambda: counters(leader)["snapshot_index"] > before, "no later snapshot was taken")
+    cluster.link.requests.bytes_per_s = None
     cluster.start(BEHIND)
     cluster.caught_up(last)
     seen = counters(cluster.behind)
@@ -210,7 +142,7 @@ def test_what_was_received_survives_a_restart_of_the_receiver(linked):
 def test_a_beginning_that_is_damaged_meanwhile_is_used_as_far_as_it_is_sound(linked, damage):
     cluster = linked()
     _, last = cluster.run_ahead(6000, keys=KEYS, size=SIZE)
-    cluster.link.bytes_per_s = 8 << 20
+    cluster.link.requests.bytes_per_s = 8 << 20
     cluster.start(BEHIND)
     name, _ = half_received(cluster)
     cluster.kill()
@@ -219,7 +151,7 @@ def test_a_beginning_that_is_damaged_meanwhile_is_used_as_far_as_it_is_sound(lin
     at = {"header": 100, "middle": len(content) // 2, "end": len(content) - 1, "cut": 0}[damage]
     content[at] ^= damage != "cut"
     path.write_bytes(content[: len(content) // 3] if damage == "cut" else content)
-    cluster.link.bytes_per_s = None
+    cluster.link.requests.bytes_per_s = None
     cluster.start(BEHIND)
     cluster.caught_up(last)
     seen = counters(cluster.behind)
@@ -230,11 +162,11 @@ def test_a_beginning_that_is_damaged_meanwhile_is_used_as_far_as_it_is_sound(lin
 def test_a_connection_that_breaks_costs_a_piece(linked):
     cluster = linked()
     _, last = cluster.run_ahead(6000, keys=KEYS, size=SIZE)
-    cluster.link.bytes_per_s = 8 << 20
+    cluster.link.requests.bytes_per_s = 8 << 20
     cluster.start(BEHIND)
     for part in (0.2, 0.4, 0.6):
         half_received(cluster, part)
-        cluster.link.cut()
+        cluster.link.hang_up()
     cluster.caught_up(last)
     seen = counters(cluster.behind)
     assert seen["snapshots_installed"] == 1
@@ -246,24 +178,24 @@ def test_over_a_slow_link_nothing_is_sent_over_and_over(linked):
     cluster = linked(max_message_bytes=1 << 20, segment_bytes=(2 << 20) + (64 << 10))
     leader, last = cluster.run_ahead(12_000, keys=KEYS, size=600)
     (*_, size) = [path.stat().st_size for path in sorted((cluster.folder / str(leader.member_id)).glob("snap-*"))]
-    cluster.link.bytes_per_s = 200_000
-    before = cluster.link.forwarded
+    cluster.link.requests.bytes_per_s = 200_000
+    before = cluster.link.requests.forwarded_bytes
     cluster.start(BEHIND)
     cluster.caught_up(last, timeout=60)
     assert counters(cluster.behind)["snapshots_installed"] == 1
-    assert cluster.link.forwarded - before < 1.6 * size + 500_000
+    assert cluster.link.requests.forwarded_bytes - before < 1.6 * size + 500_000
 
 
 def test_over_a_slow_link_the_log_is_sent_once(linked):
     """An append takes longer than many heartbeats, and the queue of the link is full before the log has gone."""
     cluster = linked(snapshot_every=1_000_000, max_message_bytes=1 << 20)
     last = write(cluster.leave(), 3000, keys=KEYS, size=SIZE)
-    cluster.link.bytes_per_s = 1 << 20
-    before = cluster.link.forwarded
+    cluster.link.requests.bytes_per_s = 1 << 20
+    before = cluster.link.requests.forwarded_bytes
     cluster.start(BEHIND)
     cluster.caught_up(last, timeout=60)
     assert counters(cluster.behind)["snapshots_installed"] == 0
-    forwarded = cluster.link.forwarded - before
+    forwarded = cluster.link.requests.forwarded_bytes - before
     assert forwarded > 3000 * SIZE
     fast_enough(forwarded < 1.3 * 3000 * SIZE, f"{forwarded} bytes were sent for a log of {3000 * SIZE}")
 
@@ -273,14 +205,14 @@ def test_a_member_that_is_at_a_snapshot_does_not_hold_the_log_for_ever(linked):
     """Above the limit it is offered the latest snapshot, and the leader forgets what it kept."""
     cluster = linked(max_snapshot_hold_bytes=4 << 20)
     leader, _ = cluster.run_ahead(4000, keys=KEYS, size=SIZE)
-    cluster.link.bytes_per_s = 4 << 20
+    cluster.link.requests.bytes_per_s = 4 << 20
     cluster.start(BEHIND)
     half_received(cluster, 0.02)
-    cluster.link.bytes_per_s = 300_000
+    cluster.link.requests.bytes_per_s = 300_000
     held = leader.status().first_index
     last = write(leader, 8000, first=4000, keys=KEYS, size=SIZE)
-    until(lambda: leader.status().first_index > held + 100, "the log is held")
-    cluster.link.bytes_per_s = None
+    wait_until(lambda: leader.status().first_index > held + 100, "the log is held")
+    cluster.link.requests.bytes_per_s = None
     cluster.caught_up(last)
     assert counters(cluster.behind)["snapshots_installed"] >= 1
 
@@ -290,7 +222,7 @@ def test_a_file_that_is_damaged_at_the_leader_is_written_anew(linked):
     _, last = cluster.run_ahead(6000, keys=KEYS, size=SIZE)
     senders = list(cluster.engines.values())  # both, since either may lead by the time that the file is needed
     for sender in senders:
-        until(lambda sender=sender: sender.applied_index >= last, "a member lags")
+        wait_until(lambda sender=sender: sender.applied_index >= last, "a member lags")
         sender.take_snapshot(timeout=30)  # after this one, no other is due
         for file in (cluster.folder / str(sender.member_id)).glob("snap-*"):
             content = bytearray(file.read_bytes())
@@ -306,7 +238,7 @@ def test_another_leader_s_file_is_not_mixed_with_the_first_one_s(linked):
     """The partial file is dropped, or resumed if the new leader has the same bytes. The two are never mixed."""
     cluster = linked()
     leader, last = cluster.run_ahead(6000, keys=KEYS, size=SIZE)
-    cluster.link.bytes_per_s = 4 << 20
+    cluster.link.requests.bytes_per_s = 4 << 20
     cluster.start(BEHIND)
     half_received(cluster, 0.3)
     other = next(id for id in cluster.engines if id not in {leader.member_id, BEHIND})
@@ -329,21 +261,21 @@ def test_a_partial_snapshot_that_is_no_longer_needed_is_deleted(linked):
     useless.write_bytes(b"of an older build")
     cluster.start(BEHIND)
     assert not useless.exists()
-    until(lambda: not left.exists(), "it is kept")
+    wait_until(lambda: not left.exists(), "it is kept")
 
 
 def test_a_copy_of_the_folder_made_while_a_file_is_received_starts(linked, tmp_path):
     """Like a power loss during the transfer: the start finds a partial file that the log does not mention."""
     cluster = linked()
     _, last = cluster.run_ahead(6000, keys=KEYS, size=SIZE)
-    cluster.link.bytes_per_s = 4 << 20
+    cluster.link.requests.bytes_per_s = 4 << 20
     cluster.start(BEHIND)
     half_received(cluster, 0.3)
     shutil.copytree(cluster.folder / str(BEHIND), tmp_path / "copy")
     cluster.kill()
     shutil.rmtree(cluster.folder / str(BEHIND))
     (tmp_path / "copy").rename(cluster.folder / str(BEHIND))
-    cluster.link.bytes_per_s = None
+    cluster.link.requests.bytes_per_s = None
     cluster.start(BEHIND)
     cluster.caught_up(last)
     assert counters(cluster.behind)["snapshots_installed"] == 1

@@ -12,7 +12,8 @@ import time
 from pathlib import Path
 
 from tests.harness.ports import free_addresses
-from tests.integration.sharing.workers import keepers, until
+from tests.harness.waiting import wait_until
+from tests.integration.sharing.workers import keepers
 
 import tenure
 
@@ -90,4 +91,4 @@ class Processes(contextlib.AbstractContextManager):
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait(10)
-        until(lambda: not keepers(self.folder))
+        wait_until(lambda: not keepers(self.folder))

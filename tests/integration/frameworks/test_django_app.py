@@ -11,7 +11,7 @@ import tenure
 
 pytest.importorskip("django")
 
-pytestmark = [pytest.mark.uninstrumented, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.uninstrumented
 
 FILES = {
     "settings.py": """

@@ -14,7 +14,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from tests.harness.ports import free_port
-from tests.integration.sharing.workers import until
+from tests.harness.waiting import wait_until
 from tests.integration.store.ways import WAYS
 
 import tenure
@@ -60,7 +60,7 @@ def theirs(tmp_path_factory):
     with subprocess.Popen(command, cwd=folder, stdout=subprocess.DEVNULL) as server:
         cache = RedisCache(f"redis://127.0.0.1:{port}/1", {})
         try:
-            until(lambda: outcome(cache, "clear") is True)
+            wait_until(lambda: outcome(cache, "clear") is True)
             yield cache
         finally:
             cache._cache.get_client().connection_pool.disconnect()
@@ -94,7 +94,6 @@ CALLS = st.one_of(
 )
 
 
-@pytest.mark.timeout(300)
 @settings(max_examples=30, deadline=None, suppress_health_check=list(HealthCheck))
 @given(st.lists(CALLS, min_size=8, max_size=25))
 def test_it_answers_and_stores_as_redis_cache_does(store, theirs, calls):
@@ -134,7 +133,7 @@ def test_a_leader_reads_from_memory_and_a_follower_does_with_max_age():
         cache_over(follower).set("a", [1])
         for reader, options in ((leader, {}), (follower, {"max_age": 3600})):
             cache = cache_over(reader, **options)
-            until(lambda cache=cache: cache._data.get_now(b":1:a", cache.max_age_s) == cache._dumps([1]))
+            wait_until(lambda cache=cache: cache._data.get_now(b":1:a", cache.max_age_s) == cache._dumps([1]))
         for id in set(cluster.engines) - {follower.engine.member_id}:
             cluster.stop(id, graceful=False)
         assert (cache.get("a"), cache.get_many(["a"]), asyncio.run(cache.aget("a"))) == ([1], {"a": [1]}, [1])

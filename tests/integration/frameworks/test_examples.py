@@ -17,7 +17,7 @@ from tests.integration.frameworks.instances import ask, three_members
 
 from tenure.testing import Cluster
 
-pytestmark = [pytest.mark.long, pytest.mark.uninstrumented, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.long, pytest.mark.uninstrumented]
 
 STOCK = 1_000_000
 

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 from tests.harness.postgresql_server import new_store
-from tests.harness.slowness import SLOWDOWN, took_less
+from tests.harness.speed import took_less
 from tests.harness.threads import threads_of
-from tests.integration.cli.processes import wait_until
+from tests.harness.waiting import SLOWDOWN, wait_until
 
 import tenure
 
@@ -89,7 +89,7 @@ def test_threads_that_wait_for_a_lock_share_descriptors(store):
     with store.lock("popular", ttl=600):
         for thread in threads:
             thread.start()
-        wait_until(lambda: store.waiting() == 1000, "all wait", 60)
+        wait_until(lambda: store.waiting() == 1000, "all wait")
         during = counts()
     for thread in threads:
         thread.join()

@@ -8,8 +8,9 @@ import threading
 import time
 
 import pytest
-from tests.harness.slowness import took_less
-from tests.integration.cli.processes import environment, wait_until
+from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
+from tests.integration.cli.processes import environment
 
 import tenure
 from tenure._api.services.schedule_records import Record

@@ -11,9 +11,10 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
 from tests.integration.hosts.servers import Dropped, is_running
-from tests.integration.sharing.workers import keepers, until
+from tests.integration.sharing.workers import keepers
 
 CRASH = re.compile(r"Traceback|Exception ignored|Fatal Python error|Segmentation|WORKER TIMEOUT|NO MERCY")
 FIRST_RUN_S = 2.0  # a process takes no run before that
@@ -88,7 +89,7 @@ class Judge:
             return len(showing) >= self.host.workers
 
         try:
-            until(have_all)
+            wait_until(have_all)
         except AssertionError as error:
             error.add_note(f"the last answers: {[(one['pid'], one['flags']) for one in self.visits[-6:]]}")
             raise
@@ -105,11 +106,11 @@ class Judge:
     def schedule_goes_on(self):
         """No request helps it."""
         since = time.monotonic()
-        until(lambda: any(run["at"] > since for run in self.diary("runs")))
+        wait_until(lambda: any(run["at"] > since for run in self.diary("runs")))
 
     def role_is_taken(self, former_token):
         begun = time.monotonic()
-        answer = until(lambda: (found := self.ask("claim"))["token"] and found)
+        answer = wait_until(lambda: (found := self.ask("claim"))["token"] and found)
         took_less(time.monotonic() - begun, FREED_S)
         assert answer["token"] > former_token
         return answer
@@ -132,13 +133,13 @@ class Judge:
         assert self.ask("set_flags", "blue", "many")["flags"] == ["blue", 2]
         with self.under_load():
             self.server.recycle(chief["pid"])
-            until(lambda: not is_running(chief["pid"]))
+            wait_until(lambda: not is_running(chief["pid"]))
         workers = self.workers_show("blue", {1, 2})
         chief = self.role_is_taken(chief["token"])
 
         with self.under_load():
             self.server.reload()
-            until(lambda: not any(map(is_running, {*workers, chief["pid"]})))
+            wait_until(lambda: not any(map(is_running, {*workers, chief["pid"]})))
         self.ask("set_flags", "white", 3)
         workers = self.workers_show("white", {3})
         self.watches_miss_nothing()
@@ -147,7 +148,7 @@ class Judge:
         time.sleep(0.2)  # uWSGI skips Python's exit hooks in a worker that is still closing its last request
 
         self.server.stop()
-        until(lambda: not any(map(is_running, workers)) and not keepers(self.server.folder))
+        wait_until(lambda: not any(map(is_running, workers)) and not keepers(self.server.folder))
 
     def check_what_is_left(self, store):
         """`store` is the application's, opened after the server has stopped."""

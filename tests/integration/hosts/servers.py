@@ -16,7 +16,7 @@ import sysconfig
 from pathlib import Path
 
 from tests.harness.ports import free_port
-from tests.integration.sharing.workers import until
+from tests.harness.waiting import wait_until
 
 import tenure
 
@@ -101,7 +101,7 @@ class WebServer(Server):
     def ask(self, *call):
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=ANSWER_S)) as connection:
             try:
-                until(lambda: self._connects(connection))
+                wait_until(lambda: self._connects(connection))
                 connection.request("GET", "/", headers={"Call": json.dumps(call)})
                 response = connection.getresponse()
                 body = response.read()
@@ -128,7 +128,7 @@ class QueueWorker(Server):
     def ask(self, *call):
         reply = self.folder / f"reply-{next(self._numbers)}"
         self.enqueue([reply.name, *call])
-        until(reply.exists, ANSWER_S)
+        wait_until(reply.exists)
         return json.loads(reply.read_text())
 
     def enqueue(self, arguments):

@@ -7,13 +7,13 @@ from functools import partial
 
 import pytest
 from tests.harness.postgresql_server import new_store
+from tests.harness.waiting import wait_until
 from tests.integration.hosts.judge import Judge
 from tests.integration.hosts.table import HOSTS, gunicorn
-from tests.integration.sharing.workers import until
 
 import tenure
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(240), pytest.mark.uninstrumented]
+pytestmark = [pytest.mark.long, pytest.mark.uninstrumented]
 
 IN_EVERY_SHARE = {(host, "shared") for host in ("uwsgi", "gunicorn-gevent-preload", "uvicorn", "celery-prefork")}
 
@@ -82,6 +82,8 @@ def test_a_slow_worker_is_left_alone_until_gevent_has_patched_it(tmp_path):
         judge = Judge(server, opening)
         server.start()
         judge.schedule_goes_on()
-        assert "tenure" not in until(lambda: (tmp_path / "threads").exists() and (tmp_path / "threads").read_text())
+        assert "tenure" not in wait_until(
+            lambda: (tmp_path / "threads").exists() and (tmp_path / "threads").read_text()
+        )
         judge.visit("first")
         server.stop()

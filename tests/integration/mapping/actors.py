@@ -10,8 +10,9 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 from pathlib import Path
+
+from tests.harness.waiting import wait_until
 
 from tenure._core.clock import now_ns
 from tenure._host.exporter import Exporter
@@ -25,14 +26,6 @@ from tenure.store import Store
 
 PATIENCE_S = 60.0
 KEYS = [b"key:%04d" % number for number in range(1000)]
-
-
-def until(condition):
-    deadline = time.monotonic() + PATIENCE_S
-    while not (found := condition()):
-        assert time.monotonic() < deadline, "the condition never came true"
-        time.sleep(0.002)
-    return found
 
 
 def value_of(key, number, size):
@@ -105,7 +98,7 @@ class Member:
             gc.collect()
             return "memfd:tenure-store" not in Path("/proc/self/maps").read_text()
 
-        return until(is_unmapped)
+        return wait_until(is_unmapped)
 
 
 def open_reader(asked_ns, *descriptors):

@@ -4,6 +4,7 @@ import random
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from tests.harness.waiting import wait_until
 
 from tenure._host.exporter import Exporter
 from tenure._redis.codec import encode
@@ -12,7 +13,7 @@ from tenure._store.reading import UNDECIDED
 from tenure._store.watching import Watcher, await_change
 from tenure.errors import Closed, InvalidArgument
 
-from .actors import KEYS, PATIENCE_S, attach, round_of, until
+from .actors import KEYS, PATIENCE_S, attach, round_of
 
 
 def test_every_read_agrees_with_the_machine(member):
@@ -52,7 +53,7 @@ def test_lease_reads_follow_their_cell(member):
     member.store.set("k", b"v")
     assert reads._get_now("k", None, None) is UNDECIDED
     cell.reader = attach(member)
-    until(lambda: reads._get_now("k", None, None) == b"v")
+    wait_until(lambda: reads._get_now("k", None, None) == b"v")
     member.close()
     assert reads._get_now("k", None, None) is UNDECIDED
 

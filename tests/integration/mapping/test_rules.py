@@ -12,13 +12,14 @@ from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_addresses
+from tests.harness.waiting import wait_until
 
 from tenure._core.clock import now_ns
 from tenure._redis.codec import encode
 from tenure._store.attached import Incompatible
 from tenure.engine import State
 
-from .actors import KEYS, PATIENCE_S, Attached, Member, attach, open_reader, round_of, until
+from .actors import KEYS, PATIENCE_S, Attached, Member, attach, open_reader, round_of
 
 MIB = 1 << 20
 LAST_ROUND = 10**6
@@ -44,13 +45,13 @@ def stop_under_a_pin(member, process, write):
         write()
         return member.exporter.revoked > revoked
 
-    until(attempt)
+    wait_until(attempt)
 
 
 @pytest.mark.parametrize("end", ["kill", "close"])
 def test_a1_no_lease_read_after_the_end_of_the_member(holder, end):
     reader = attach(holder)
-    until(reader.try_lease_read)
+    wait_until(reader.try_lease_read)
     getattr(holder, end)()
     assert reader.try_lease_read() is None
     assert not reader.alive
@@ -59,9 +60,9 @@ def test_a1_no_lease_read_after_the_end_of_the_member(holder, end):
 def test_a1_the_lease_of_a_stopped_member_expires(start, tmp_path):
     holder = start(Member, tmp_path / "data", 1, None, 0.4)
     reader = attach(holder)
-    until(reader.try_lease_read)
+    wait_until(reader.try_lease_read)
     holder.stop()
-    until(lambda: reader.try_lease_read() is None)
+    wait_until(lambda: reader.try_lease_read() is None)
     assert reader.alive
 
 
@@ -70,7 +71,7 @@ def test_a2_a_child_of_the_member_inherits_no_mapping_and_leaves_the_lease(holde
     reader = attach(holder)
     assert holder.fork(handlers) == 0
     holder.write_round(1)
-    until(reader.try_lease_read)
+    wait_until(reader.try_lease_read)
     assert round_of(reader.get_many(KEYS)) == 1
 
 
@@ -89,11 +90,11 @@ def test_a4_what_a_killed_reader_held_is_freed(member, start, memory_mib):
     fill(member, 24)
     process.hold()
     member.engine.propose(encode([b"FLUSHALL"]))
-    until(lambda: member.exporter.attached == 1)
+    wait_until(lambda: member.exporter.attached == 1)
     assert memory_mib() > 24
     process.kill()
-    until(lambda: memory_mib() < 12)
-    until(lambda: member.exporter.attached == 0)
+    wait_until(lambda: memory_mib() < 12)
+    wait_until(lambda: member.exporter.attached == 0)
 
 
 def test_a5_a_stopped_reader_costs_at_most_64_mib(member, start, memory_mib):
@@ -141,7 +142,7 @@ def test_a6_a_read_that_outlasts_every_pin_still_ends(member, start):
     while member.exporter.revoked < 2:
         assert times < 10**7
         process.begin("read_repeatedly", key, times := times * 2)
-        until(write_or_see_answer)
+        wait_until(write_or_see_answer)
         assert process.result() == {b"v"}
 
 
@@ -198,7 +199,7 @@ def test_a11_a_former_leader_exports_no_lease_and_its_reader_waits_for_an_index(
         members[id] = Member(tmp_path / str(id), id, addresses, 1.5)
         request.addfinalizer(members[id].close)
     readers = {id: attach(member) for id, member in members.items()}
-    first = until(lambda: next((id for id, reader in readers.items() if reader.try_lease_read()), None))
+    first = wait_until(lambda: next((id for id, reader in readers.items() if reader.try_lease_read()), None))
     members[first].engine.transfer_leadership(3 - first)
     assert readers[first].try_lease_read() is None or members[first].engine.state is State.LEADER
     index = members[3 - first].engine.propose(encode([b"SET", b"k", b"v"])).index
@@ -211,6 +212,6 @@ def test_a12_every_sleeper_notices_the_death_of_the_member(holder, start):
     sleepers = [start(Attached).attach_to(holder) for _ in range(2)]
     sleepers[0].begin("wait_applied", 10**9)
     sleepers[1].begin("await_change")
-    until(lambda: all("(sleeping)" in Path(f"/proc/{one.popen.pid}/status").read_text() for one in sleepers))
+    wait_until(lambda: all("(sleeping)" in Path(f"/proc/{one.popen.pid}/status").read_text() for one in sleepers))
     holder.kill()
     assert [one.result() for one in sleepers] == [False, False]

@@ -2,7 +2,7 @@ import contextlib
 import itertools
 
 import pytest
-from tests.harness.slowness import SLOWDOWN
+from tests.harness.waiting import SLOWDOWN
 
 from tenure import Config
 from tenure._redis.connections import edge

@@ -16,7 +16,7 @@ import sys
 import pytest
 import redis
 from tests.harness.ports import free_port
-from tests.integration.redis.cluster import wait_until
+from tests.harness.waiting import wait_until
 from tests.integration.redis.peers import lacking
 
 OTHER = [pytest.mark.long, pytest.mark.other_server]
@@ -94,7 +94,7 @@ class Importer(subprocess.Popen):
         self.wait()
 
     def wait_for(self, text):
-        wait_until(lambda: text in self.log.read_text() or self.poll() is not None, 600)
+        wait_until(lambda: text in self.log.read_text() or self.poll() is not None, timeout_s=600)
         assert text in self.log.read_text()
 
     def switch(self, code=0):

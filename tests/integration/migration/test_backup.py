@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 from tests.harness.ports import free_addresses
-from tests.integration.redis.cluster import wait_until
+from tests.harness.waiting import wait_until
 
 import tenure
 from tenure import admin

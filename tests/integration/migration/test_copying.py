@@ -10,7 +10,7 @@ import subprocess
 import pytest
 import redis
 from tests.harness.ports import free_port
-from tests.integration.redis.cluster import wait_until
+from tests.harness.waiting import wait_until
 
 from tenure import Config
 from tenure.migration import copying, decoder, server

@@ -2,7 +2,7 @@
 
 import pytest
 from tests.harness.ports import free_port
-from tests.integration.redis.cluster import wait_until
+from tests.harness.waiting import wait_until
 
 import tenure
 from tenure.migration import copying

@@ -8,8 +8,8 @@ import subprocess
 import pytest
 from tests.harness.certificates import Authority
 from tests.harness.ports import free_port
+from tests.harness.waiting import wait_until
 from tests.integration.engine.cluster import BUSY_STALL_S
-from tests.integration.redis.cluster import wait_until
 
 from tenure import Config
 from tenure._redis.connections import edge

@@ -4,7 +4,7 @@ import os
 import signal
 
 import pytest
-from tests.integration.redis.cluster import wait_until
+from tests.harness.waiting import wait_until
 
 from tenure.migration import copying
 from tenure.migration.report import Report

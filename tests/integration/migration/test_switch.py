@@ -5,7 +5,7 @@ import functools
 import time
 
 import pytest
-from tests.integration.redis.cluster import wait_until
+from tests.harness.waiting import wait_until
 
 from tenure.migration import comparison, early_ttls, following
 from tenure.migration.connection import Connection

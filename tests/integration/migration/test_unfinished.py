@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from tests.integration.redis.cluster import wait_until
+from tests.harness.waiting import wait_until
 
 from tenure import admin
 from tenure.migration.copying import copy_to_file

@@ -9,7 +9,7 @@ import struct
 
 import pytest
 from tests.harness.ports import free_port
-from tests.integration.redis.cluster import wait_until
+from tests.harness.waiting import wait_until
 
 from tenure.migration import copying, encoder
 from tenure.migration.report import MigrationError, Report

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import time
 
-from tests.harness.postgresql_network import Network
+from tests.harness.postgresql_proxy import PostgresqlProxy
 from tests.harness.postgresql_server import new_name
-from tests.integration.sharing.workers import Worker, until
+from tests.harness.waiting import wait_until
+from tests.integration.sharing.workers import Worker
 
 import tenure
 
@@ -27,7 +28,7 @@ class Place:
         return store
 
     def network(self, delay_s=0.0):
-        return self.stack.enter_context(Network(self.server.port, delay_s))
+        return self.stack.enter_context(PostgresqlProxy(self.server.port, delay_s))
 
     def worker(self, via=None, launcher=(), arguments=""):
         worker = self.stack.enter_context(Worker(self.url(via), launcher))
@@ -63,7 +64,7 @@ def counts(store):
 
 def await_lease(store, key):
     """Read until a read comes from memory."""
-    until(lambda: (store.get(key), store._backend.leased_view(key.encode()))[1] is not None, 20)
+    wait_until(lambda: (store.get(key), store._backend.leased_view(key.encode()))[1] is not None)
 
 
 def timed(call, *arguments, **named):

@@ -17,7 +17,7 @@ from tests.integration.postgresql.places import Place
 
 import tenure
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(180)]
+pytestmark = pytest.mark.long
 
 
 def output(*arguments):

@@ -8,13 +8,14 @@ import time
 
 import pytest
 from tests.harness.postgresql_server import Server
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
 from tests.integration.postgresql.places import await_lease, counts, is_free
-from tests.integration.sharing.workers import until
 
 from tenure.errors import Conflict, Timeout
 
 pytest.importorskip("psycopg")
+
+from tests.harness.waiting import wait_until
 
 from tenure._postgresql import author, copy, drafts, servers
 from tenure._store.machine import KeyValueMachine
@@ -26,7 +27,7 @@ def lagging_standby(place):
     """It has what was written so far, and gets no more."""
     link = place.network()
     standby = place.stack.enter_context(Server(place.server, via=link.port))
-    link.point(None)
+    link.point()
     return standby
 
 
@@ -60,7 +61,9 @@ def test_p12_no_token_is_given_twice_and_the_loss_is_an_error_in_the_log(own_pla
     assert old["key"] == b"kept"
     assert token_of(old, "door") > max(tokens)
     assert counts(old)["losses"] == 1
-    until(lambda: [one for one in caplog.records if one.levelname == "ERROR" and "has gone back" in one.getMessage()])
+    wait_until(
+        lambda: [one for one in caplog.records if one.levelname == "ERROR" and "has gone back" in one.getMessage()]
+    )
 
 
 def test_p12_a_transaction_does_not_commit_what_it_read_from_lost_rows(own_place, monkeypatch, broken):
@@ -119,7 +122,7 @@ def test_p11_a_write_waits_for_leases_that_lost_rows_may_have_given(own_place, m
     standby.promote()  # already, so that little time passes below
     await_lease(reader, "flags/a")
     reader.get("elsewhere")
-    network.point(None)
+    network.point()
     own_place.open(standby)["flags/a"] = b"new"
     is_stale = False
     with contextlib.suppress(Timeout):

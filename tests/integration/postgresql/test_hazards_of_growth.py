@@ -7,12 +7,13 @@ import os
 import time
 
 import pytest
+from tests.harness.waiting import wait_until
 from tests.integration.postgresql.places import counts
-from tests.integration.sharing.workers import until
 
 from tenure.errors import LockHeld, OutcomeUnknown
 
 psycopg = pytest.importorskip("psycopg")
+
 
 from tenure._postgresql import author, calls, tables, upkeep  # noqa: E402
 
@@ -27,7 +28,9 @@ def hurried(monkeypatch):
 def cut_log(place, store):
     """Write until the present rows are gone."""
     ((last,),) = place.sql("SELECT max(n) FROM @.log")
-    until(lambda: store.set("ballast", os.urandom(60_000)) or place.sql("SELECT min(n) FROM @.log")[0][0] > last + 1)
+    wait_until(
+        lambda: store.set("ballast", os.urandom(60_000)) or place.sql("SELECT min(n) FROM @.log")[0][0] > last + 1
+    )
 
 
 @pytest.mark.usefixtures("hurried")
@@ -67,12 +70,12 @@ def test_a_later_author_repeats_a_snapshot_that_has_failed(place, monkeypatch):
         patch.setattr(tables, "KEPT_MS", 60_000)  # or `first` might repeat it
         for _ in range(2):
             first.set("ballast", os.urandom(60_000))
-        until(lambda: first.set("small", b"") or time.sleep(0.01) or happened.is_set())
+        wait_until(lambda: first.set("small", b"") or time.sleep(0.01) or happened.is_set())
         first.close()
     assert (place.count("snapshots"), place.count("pieces")) == (1, 1)
     time.sleep(0.2)
     later["key"] = b""
-    until(
+    wait_until(
         lambda: (
             place.count("snapshots") == 2
             and place.sql("SELECT id FROM @.pieces") == place.sql("SELECT id FROM @.snapshots WHERE n > 0")
@@ -119,7 +122,6 @@ def test_p18_so_does_a_waiter_that_stands_for_an_hour(place, monkeypatch, broken
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 def test_p16_a_long_transaction_makes_no_poll_dearer(place, broken):
     store = place.open()
     if broken:  # as with one row that names the end of the log

@@ -6,11 +6,12 @@ import time
 
 import pytest
 from tests.faults.wall_clocks import WallClock
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 from tests.integration.postgresql.places import is_free
-from tests.integration.sharing.workers import until
 
 pytest.importorskip("psycopg")
+
+from tests.harness.waiting import wait_until
 
 from tenure._postgresql import author, clock
 
@@ -27,7 +28,7 @@ def test_p07_a_step_forward_frees_no_lock(place, monkeypatch, broken, rival, ste
         time.sleep(2)
     network = place.network()
     place.open(network).lock("door", ttl=10).acquire()
-    network.point(None)  # so that the rival is the first to meet the step
+    network.point()  # so that the rival is the first to meet the step
     if rival == "running":
         other.get("anything")
     place.shift_clock(step_s)
@@ -41,7 +42,7 @@ def test_p07_after_a_step_back_time_goes_on(place, reader):
     began = time.monotonic()
     place.shift_clock(-3600)
     store = store if reader == "running" else place.open()
-    until(lambda: store.get("brief") is None, 10)
+    wait_until(lambda: store.get("brief") is None)
     assert time.monotonic() - began > 0.3
     took_less(time.monotonic() - began, 1.5)
 
@@ -51,7 +52,7 @@ def test_the_date_follows_a_step_that_lasts_and_ttls_do_not(place, monkeypatch):
     store = place.open()
     store.set("key", b"", ex=100)
     place.shift_clock(3600)
-    until(lambda: store.exists("key") and abs(store._backend.date_ms() / 1000 - time.time() - 3600) < 5, 10)
+    wait_until(lambda: store.exists("key") and abs(store._backend.date_ms() / 1000 - time.time() - 3600) < 5)
     assert 80 < store.ttl("key") < 100
 
 
@@ -63,11 +64,11 @@ def test_p08_a_row_that_was_made_long_ago_is_refused(place, broken):
         place.rewrite("exchange_1", "now_ms NOT BETWEEN from_ms AND to_ms", "false")
     store.get("anything")
     happened = network.once(0.6)
-    network.target = None
+    network.targets = ()
     with pytest.raises(Exception, match="no outcome"):
         store.increment("count", timeout=0.2)
     assert happened.is_set()
-    until(lambda: place.count("posts") or other.get("count"))
+    wait_until(lambda: place.count("posts") or other.get("count"))
     assert (other.get("count") == b"1") == broken
 
 
@@ -89,9 +90,9 @@ def test_p08_the_wall_clock_ages_a_copy_and_a_lock_whose_lease_clock_stood_still
             "was = copy.Copy.confirm; copy.Copy.confirm = lambda self, sent: was(self, sent._replace(wall_ns=1 << 62))"
         )
     worker.do("store['flags/a'] = b'old'; held = store.lock('door', ttl=30).acquire()")
-    until(lambda: worker.do("store.get('flags/a') and store._backend.leased_view(b'flags/') is not None"))
+    wait_until(lambda: worker.do("store.get('flags/a') and store._backend.leased_view(b'flags/') is not None"))
     worker.do("store.get('elsewhere')")
-    network.point(None)
+    network.point()
     wall.set(60)
     found = [worker.do(f"store.get('flags/a', timeout=0.01, max_age={max_age})") for max_age in (None, 30)]
     assert [one == b"old" or one.partition(":")[0] for one in found] == [True if broken else "Timeout"] * 2

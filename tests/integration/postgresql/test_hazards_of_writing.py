@@ -10,14 +10,15 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.harness.slowness import fast_enough, took_less
+from tests.harness.speed import fast_enough, took_less
 from tests.integration.postgresql.places import await_lease, counts, timed
-from tests.integration.sharing.workers import until
 
 from tenure._api import commands
 from tenure.errors import NewerFormat, OutcomeUnknown, Timeout
 
 pytest.importorskip("psycopg")
+
+from tests.harness.waiting import wait_until
 
 from tenure._postgresql import calls, copy, leases, rows
 
@@ -39,7 +40,7 @@ def lose_next_append(store, other):
 def test_p01_a_stopped_writer_holds_up_no_other(place):
     stopped, store = place.worker(), place.open()
     stopped.order("while True: store.increment('theirs')")
-    until(lambda: store.get("theirs"))
+    wait_until(lambda: store.get("theirs"))
     for _ in range(10):
         time.sleep(0.05)
         stopped.send_signal(signal.SIGSTOP)
@@ -118,7 +119,7 @@ def test_p04_a_timeout_is_final(place, monkeypatch, broken):
     with pytest.raises(Timeout if broken else OutcomeUnknown):
         store.increment("count", timeout=0.3)
     assert happened.is_set()
-    assert until(lambda: other.get("count")) == b"1"
+    assert wait_until(lambda: other.get("count")) == b"1"
 
 
 def test_p06_an_older_release_leaves_a_newer_post_alone(place, monkeypatch, broken):
@@ -169,7 +170,7 @@ def test_p10_no_reader_has_the_old_value_once_a_write_has_returned(place, monkey
     if broken:
         monkeypatch.setattr(leases.Leases, "closes_in_s", lambda *_: 0)
     reader.get("elsewhere")
-    network.point(None)
+    network.point()
     took_s = timed(writer.set, "flags/a", b"new")
     is_stale = False
     with contextlib.suppress(Timeout):

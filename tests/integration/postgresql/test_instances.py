@@ -12,9 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from tests.harness.certificates import Authority
 from tests.harness.postgresql_server import bouncer
-from tests.harness.slowness import fast_enough, took_less
+from tests.harness.speed import fast_enough, took_less
+from tests.harness.waiting import wait_until
 from tests.integration.postgresql.places import await_lease, counts, is_free, statements, timed
-from tests.integration.sharing.workers import until
 
 import tenure
 from tenure.errors import Closed, InvalidArgument, LockHeld, Timeout, TooLarge
@@ -76,7 +76,7 @@ def test_a_lock_goes_to_its_waiters_in_their_order_before_its_holder_has_it_agai
         with holder.lock("door"):
             for number in range(3):
                 pool.submit(wait, number, place.open())
-                until(lambda: place.sql("SELECT count(DISTINCT id) FROM @.posts")[0][0] > number)  # noqa: B023
+                wait_until(lambda: place.sql("SELECT count(DISTINCT id) FROM @.posts")[0][0] > number)  # noqa: B023
         wait("holder", holder)
     assert order == [0, 1, 2, "holder"]
 
@@ -93,7 +93,7 @@ def test_a_waiter_that_gives_up_never_gets_the_lock(place):
             waiter.lock("door").acquire(timeout=0.2)
         asyncio.run(cancelled())
         waiter.get("anything")
-        until(lambda: not waiter._backend.instance.calls.writes)
+        wait_until(lambda: not waiter._backend.instance.calls.writes)
     assert is_free(holder, "door")
 
 
@@ -102,7 +102,7 @@ def test_a_key_expires_for_all_instances_at_its_time(place):
     one.set("brief", b"here", ex=0.4)
     began = time.monotonic()
     assert (other.ttl("brief") or 0) <= 0.4
-    until(lambda: other.get("brief") is None)
+    wait_until(lambda: other.get("brief") is None)
     took_less(time.monotonic() - began, 0.8)
     assert one.get("brief") is None
 
@@ -137,7 +137,7 @@ def test_all_plain_reads_below_a_leased_prefix_come_from_memory(place, shared):
     reader = place.open(network, read_mostly=["flags/"], shared=shared)
     await_lease(reader, "flags/a")
     reader.get("elsewhere")
-    network.point(None)
+    network.point()
     try:
         assert reader.get("flags/a", timeout=0.01) == b"1"
         assert reader.get_many(["flags/a", "flags/b"], timeout=0.01) == [b"1", None]
@@ -188,7 +188,7 @@ def test_watchers_and_settings_follow_other_instances(place):
     with reader.watch("flags/") as watch:
         writer.json["flags/size"] = 3
         assert next(iter(watch)).value == b"3"
-    until(lambda: flags.size == 3)
+    wait_until(lambda: flags.size == 3)
 
 
 @pytest.mark.long
@@ -228,13 +228,13 @@ def test_closing_ends_waiting_calls_and_the_connection(place):
 
     with holder.lock("door"):
         (waiter := threading.Thread(target=wait)).start()
-        until(lambda: place.count("posts"))
+        wait_until(lambda: place.count("posts"))
         store.close()
         waiter.join()
     assert "closed" in str(errors[0])
     with pytest.raises(Closed):
         store.get("key", max_age=60)
-    until(lambda: not place.sql("SELECT FROM pg_stat_activity WHERE application_name = %s", place.name))
+    wait_until(lambda: not place.sql("SELECT FROM pg_stat_activity WHERE application_name = %s", place.name))
 
 
 def test_a_function_makes_each_connection(place):
@@ -270,9 +270,9 @@ def test_wrong_arguments_are_refused_before_connecting(arguments, complaint):
 @pytest.mark.long
 def test_an_instance_that_refuses_from_memory_learns_that_a_limit_was_reset(place):
     one, other = place.open(), place.open()
-    until(lambda: not one.limit("login", 3, per=3600))
+    wait_until(lambda: not one.limit("login", 3, per=3600))
     other.reset_limit("login", per=3600)
-    until(lambda: one.limit("login", 3, per=3600), 10)
+    wait_until(lambda: one.limit("login", 3, per=3600))
 
 
 @pytest.mark.long

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 from tests.harness.postgresql_server import PASSWORD, url_of
-from tests.integration.sharing.workers import keepers, mapped_stores, until
+from tests.harness.waiting import wait_until
+from tests.integration.sharing.workers import keepers, mapped_stores
 
 from tenure.errors import StorageError
 
@@ -32,20 +33,20 @@ def test_workers_share_one_copy_and_count_each_write_once_while_holders_die(plac
     folder = Path(first.do("str(store._backend._link.directory.path)"))
     for worker in workers:
         worker.order(COUNT)
-    until(lambda: judge.get("count"))
+    wait_until(lambda: judge.get("count"))
     first.kill()
-    (keeper,) = until(lambda: keepers(folder))
-    until(
+    (keeper,) = wait_until(lambda: keepers(folder))
+    wait_until(
         lambda: (
             b"keeper" in (command := Path(f"/proc/{keeper}/cmdline").read_bytes()) and PASSWORD.encode() not in command
         )
     )
     before = judge["count"]
-    until(lambda: judge["count"] != before or before == b"1200")
+    wait_until(lambda: judge["count"] != before or before == b"1200")
     os.kill(keeper, signal.SIGKILL)
     assert max(worker.answer() for worker in workers) == 1200 == int(judge["count"])
     assert [worker.finish() for worker in workers] == [0, 0, 0]
-    until(lambda: not keepers(folder) and connections(place) == 0)
+    wait_until(lambda: not keepers(folder) and connections(place) == 0)
 
 
 def test_stores_of_other_names_or_prefixes_are_not_mixed(place):

@@ -8,10 +8,10 @@ import time
 
 import pytest
 from tests.harness.postgresql_server import PASSWORD, Server, new_folder, url_of
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
 from tests.integration.cli.processes import tenure as command
 from tests.integration.postgresql.places import Place, timed
-from tests.integration.sharing.workers import until
 
 import tenure
 from tenure.errors import DiskFull, InvalidArgument, Timeout, Unauthorized
@@ -50,7 +50,7 @@ def test_a_role_without_create_works_after_the_printed_script(place):
 @pytest.mark.parametrize("shared", [False, pytest.param(True, marks=pytest.mark.long)])
 def test_an_unreachable_server_is_an_outage(place, shared):
     network = place.network()
-    network.point(None)
+    network.point()
     store = place.open(network, shared=shared)
     began = time.monotonic()
     with pytest.raises(Timeout, match=r"had no effect.*cannot be reached.*check that it runs"):
@@ -123,5 +123,5 @@ def test_acknowledged_writes_survive_a_crash_whatever_the_server_defaults_to(sta
             assert later.token > held.token
         assert not held.lost.is_set()
         with pytest.raises(tenure.errors.Compacted):
-            until(lambda: list(watch))
+            wait_until(lambda: list(watch))
     assert store._backend.instance.counts["losses"] == 0

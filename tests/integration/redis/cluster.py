@@ -7,32 +7,23 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from tests.harness.ports import free_port
-from tests.harness.slowness import SLOWDOWN
+from tests.harness.proxy import port_of
+from tests.harness.waiting import SLOWDOWN, wait_until
 
 from tenure._host.python.host_core import CAMPAIGN, HostCore
 from tenure._redis.connections.edge import RedisFrontEnd
 from tenure._store.machine import KeyValueMachine
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
     from pathlib import Path
 
-    from tests.faults.proxy import Network
+    from tests.harness.network import Network
 
 CLUSTER_ID = b"redis-front-test"
 LEADER = 3
 # For members that are expected to keep their leader: the default limits, or longer ones for an instrumented build.
 STEADY = {"election_ticks": 100 * SLOWDOWN, "redis_time_limit_ns": 5 * 10**9 * SLOWDOWN}
-
-
-def wait_until(condition: Callable[[], Any], timeout_s: float = 30.0) -> Any:
-    give_up = time.monotonic() + timeout_s
-    while time.monotonic() < give_up:
-        value = condition()
-        if value:
-            return value
-        time.sleep(0.01)
-    raise AssertionError("it did not come about in time")
 
 
 class Member:
@@ -89,12 +80,8 @@ class Cluster:
         """The addresses as one member has them."""
         if network is None:
             return self.addresses
-        seen = dict(self.addresses)
-        for id, (_, port) in self.addresses.items():
-            if id != dialler:
-                seen[id] = (b"127.0.0.1", free_port())
-                network.add(dialler, id, port, seen[id][1])
-        return seen
+        own = {id: f"127.0.0.1:{port}" for id, (_, port) in self.addresses.items()}
+        return {id: (b"127.0.0.1", port_of(address)) for id, address in network.seen_from(dialler, own).items()}
 
     def start(self, id: int) -> Member:
         return Member(id, self.directory / str(id), self.seen_from[id], self.options)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 import redis
-from tests.faults.proxy import Network
+from tests.harness.network import Network
 
 from . import cluster as clusters
 from .peers import lacking

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 import redis
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
-from tests.integration.redis.cluster import wait_until
 
 from tenure._host.python.host_core import TRANSFER
 
@@ -154,7 +154,6 @@ def test_a_change_of_leader_is_not_noticed(trio: Cluster, closing: ExitStack) ->
     assert sorted(wires[member.id].reply()[1] for member in (old, third)) == [b"4", b"5"]  # type: ignore[index]
 
 
-@pytest.mark.timeout(120)
 def test_every_element_is_delivered_once_while_leaders_move(trio: Cluster) -> None:
     """Workers on all members, and leadership that goes round: what was acknowledged reaches one of them."""
     jobs, workers = 600, 6

@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 import redis
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
-from .cluster import cluster, wait_until
+from .cluster import cluster
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -6,10 +6,9 @@ import time
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
-
-from .cluster import wait_until
 
 if TYPE_CHECKING:
     from .cluster import Member

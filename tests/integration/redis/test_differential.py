@@ -139,7 +139,6 @@ def run(port: int, requests: list[list[bytes]], pipelined: bool) -> list[object]
 
 
 @pytest.mark.long(keep=1)
-@pytest.mark.timeout(300)
 @settings(
     max_examples=300, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
 )
@@ -153,7 +152,6 @@ def test_replies_are_those_of_redis(
         assert comparable(request, mine) == comparable(request, his), request
 
 
-@pytest.mark.timeout(120)
 @settings(
     max_examples=30, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
 )

@@ -9,7 +9,8 @@ import time
 
 import pytest
 import redis
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 from tests.unit.store.test_compaction import memory_files
 
@@ -21,7 +22,6 @@ from tenure.engine._runtime.full_store import fullest
 from tenure.testing import Cluster
 
 from . import cluster as clusters
-from .cluster import wait_until
 
 OK = Status(b"OK")
 LIMIT = 1 << 20

@@ -15,9 +15,10 @@ from typing import Any
 
 import pytest
 import redis
-from tests.faults.proxy import Network
+from tests.harness.network import Network
 from tests.harness.ports import free_port
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 from tests.integration.engine.cluster import BUSY_STALL_S
 
@@ -27,7 +28,7 @@ from tenure.config import Config
 from tenure.engine import NativeEngine
 from tenure.errors import InvalidArgument
 
-from .cluster import CLUSTER_ID, Cluster, Member, cluster, wait_until
+from .cluster import CLUSTER_ID, Cluster, Member, cluster
 from .peers import lacking
 
 CAPTURED: dict[str, Any] = {"capture_output": True, "text": True, "timeout": 60}
@@ -277,10 +278,10 @@ def test_what_a_slow_client_has_asked_for_takes_no_memory_before_it_reads(held_a
         assert wire.call("SET", "v", b"x" * 1_000_000) == Status(b"OK")
         assert len(wire.call("GET", "v")) == 1_000_000
         before, commands = resident_bytes(), follower.counts()["commands"]
-        network.hold(*held_apart.links_of(follower))  # none is confirmed before all have been taken
+        network.cut(*held_apart.links_of(follower))  # none is confirmed before all have been taken
         wire.send(encode("GET", "v") * 400)
         wait_until(lambda: follower.counts()["commands"] == commands + 400)
-        network.let_go()
+        network.heal()
         wait_until(lambda: follower.counts()["read_index_reads"] >= 401)
         time.sleep(0.2)
         assert resident_bytes() - before < 60_000_000
@@ -306,13 +307,13 @@ def test_what_a_client_has_under_way_may_hold_so_many_bytes(patient: Cluster, ne
         assert other.call("SET", "v", b"." * size) == Status(b"OK")
         requests = encode("SET", "v", b"x" * size, "GET") * count
         before, commands = resident_bytes(), follower.counts()["commands"]
-        network.hold((follower.id, leader.id))
+        network.cut((follower.id, leader.id))
         sender = threading.Thread(target=slow.send, args=(requests,))
         sender.start()
         wait_until(lambda: follower.counts()["commands"] > commands)
         time.sleep(0.7)
         held, taken = resident_bytes() - before, follower.counts()["commands"] - commands
-        network.let_go()
+        network.heal()
         replies = [slow.reply() for _ in range(count)]
         sender.join()
         # ThreadSanitizer remembers accesses, in memory
@@ -444,11 +445,10 @@ def test_expired_keys_are_removed_quickly_without_being_read(one: Member) -> Non
         for begin in range(0, count, 500):
             wire.send(b"".join(encode("SET", f"gone{i}", "", "PX", 1) for i in range(begin, begin + 500)))
             assert [wire.reply() for _ in range(500)] == [Status(b"OK")] * 500
-        wait_until(lambda: wire.call("DBSIZE") == 0, 4)
+        wait_until(lambda: wire.call("DBSIZE") == 0)
 
 
 @pytest.mark.figures
-@pytest.mark.timeout(120)
 def test_commands_that_take_long_do_not_take_the_loop_for_long(tmp_path: Path, io_threads: int) -> None:
     """Each hashes a large value again. Between two of them all other clients have a turn."""
     patience = {"redis_time_limit_ns": 60_000_000_000}
@@ -500,7 +500,6 @@ def outcome_kind(reply: object) -> str:
 
 
 @pytest.mark.long(keep=1)
-@pytest.mark.timeout(120)
 @pytest.mark.parametrize("through", ["follower", "leader"])
 def test_a_lost_leader_leaves_every_outcome_explicit(trio: Cluster, through: str) -> None:
     """Counters: what was acknowledged is there, what was refused is not, what is unknown may be."""
@@ -532,7 +531,7 @@ def test_a_lost_leader_leaves_every_outcome_explicit(trio: Cluster, through: str
         thread.start()
     time.sleep(0.5)
     leader.close(at_once=True)
-    new = wait_until(lambda: next((m for m in trio.members.values() if m.open and m.leads()), None), 30)
+    new = wait_until(lambda: next((m for m in trio.members.values() if m.open and m.leads()), None))
     time.sleep(0.5 if through == "leader" else 6.0)  # a follower's clients wait out the time limit at most
     stop.set()
     for thread in threads:

@@ -7,18 +7,19 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import TYPE_CHECKING
 
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Status, Wire, encode
 
 from tenure._host.python.host_core import CHANGE, TRANSFER, HostCore
 from tenure.engine._runtime.outcome import OK
 
-from .cluster import cluster, wait_until
+from .cluster import cluster
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.faults.proxy import Network
+    from tests.harness.network import Network
 
     from .cluster import Cluster, Member
 
@@ -40,12 +41,12 @@ def test_a_leader_that_comes_back_answers_what_it_is_asked_now(held_apart: Clust
     with Wire(old.port) as waiting, Wire(old.port) as wire:
         assert wire.call("SET", "a", 1) == Status(b"OK")
         committed = old.core.gauges()["commit_index"]
-        network.hold(*held_apart.links_of(old))
+        network.cut(*held_apart.links_of(old))
         send_one_by_one(old, waiting, committed, 20)
         new = held_apart.leader(old)
         with Wire(new.port) as there:
             assert there.call("SET", "b", 1) == Status(b"OK")
-        network.let_go()
+        network.heal()
         wait_until(lambda: old.core.gauges()["applied_index"] == new.core.gauges()["applied_index"])
         new.core.call(TRANSFER, None, old.id, -1)
         wait_until(old.leads)
@@ -68,10 +69,10 @@ def test_a_change_of_the_group_is_told_its_own_outcome_by_a_leader_that_came_bac
     with Wire(old.port) as waiting, Wire(old.port) as wire:
         assert wire.call("SET", "a", 1) == Status(b"OK")
         committed = old.core.gauges()["commit_index"]
-        network.hold(*held_apart.links_of(old))
+        network.cut(*held_apart.links_of(old))
         send_one_by_one(old, waiting, committed, 20)
         new = held_apart.leader(old)
-        network.let_go()
+        network.heal()
         wait_until(lambda: old.core.gauges()["applied_index"] == new.core.gauges()["applied_index"])
         new.core.call(TRANSFER, None, old.id, -1)
         wait_until(old.leads)
@@ -100,11 +101,11 @@ def test_a_queue_that_is_full_for_a_moment_leaves_what_was_sent_its_outcome(
         with Wire(follower.port) as wire:
             assert wire.call("SET", "a", "1") == Status(b"OK")
             link = (follower.id, leader.id)
-            network.hold(link)
+            network.cut(link)
             wire.send(b"".join(encode("SET", f"k{i}", b"x" * 60_000) for i in range(100)))
             wait_until(lambda: follower.core.gauges()["forwarded"] > 5)
             time.sleep(0.3)
-            network.let_go(link)
+            network.heal(link)
             assert [wire.reply() for _ in range(100)] == [Status(b"OK")] * 100
 
 
@@ -141,12 +142,12 @@ def test_a_read_reports_a_key_as_expired_only_if_no_pending_command_can_find_it(
         # A key in doubt has the ceiling raised, beyond the end of the other.
         assert writer.call("SET", "short", "", "PX", 1) == Status(b"OK")
         wait_until(lambda: reader.call("GET", "short") is None)
-        network.hold(*held_apart.links_of(leader))
+        network.cut(*held_apart.links_of(leader))
         writer.send(encode("GETSET", "k", "new"))
         time.sleep(max(0.0, until - time.monotonic()) + 0.02)
         reader.send(encode("GET", "k"))
         time.sleep(0.05)  # long enough to answer at once
-        network.let_go()
+        network.heal()
         before, seen = writer.reply(), reader.reply()
         # The key is found and then it has a new value, or it was not there.
         assert (before, seen) in ((b"old", b"new"), (None, None), (None, b"new"))

@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
 from tenure._host import forwarder
@@ -15,12 +16,12 @@ from tenure._host.python.host_core import DELIVER
 from tenure._redis.codec import encode as command
 from tenure._store import deduplication
 
-from .cluster import cluster, wait_until
+from .cluster import cluster
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.faults.proxy import Network
+    from tests.harness.network import Network
 
     from .cluster import Cluster, Member
 
@@ -52,7 +53,7 @@ def test_what_is_refused_without_a_leader_was_not_carried_out_by_the_last_one(
         inbox, finished = CompletionInbox(), []
         with Wire(follower.port) as wire:
             assert wire.call("SET", "a", 1) == Status(b"OK")
-            network.hold((leader.id, follower.id))
+            network.cut((leader.id, follower.id))
             wire.send(encode("INCR", "by-client"))
             numbered = [deduplication.encode(SESSION, n, 1, command((b"INCR", b"by-caller"))) for n in (1, 2)]
             waits = beside.submit(follower.core.call, DELIVER, numbered[0], 1, time.monotonic_ns() + LIMIT_NS)
@@ -79,7 +80,7 @@ def test_nothing_is_sent_again_after_its_answer_may_have_been_forgotten(held_apa
     leader, follower, third = take_sides(held_apart)
     with Wire(follower.port) as wire:
         assert wire.call("SET", "a", 1) == Status(b"OK")
-        network.hold((leader.id, follower.id))
+        network.cut((leader.id, follower.id))
         wire.send(encode("INCR", "n"))
         wait_until(lambda: third.machine.get(b"n") == b"1")
         forwarder._suspend(DAY_NS)
@@ -104,7 +105,7 @@ def test_a_client_blocked_at_the_next_leader_can_be_unblocked_and_has_taken_noth
         id = waits.call("CLIENT", "ID")
         waits.send(encode("BLPOP", "q", 0))
         wait_until(lambda: leader.core.gauges()["waiting"] == 1)
-        network.hold((leader.id, follower.id))
+        network.cut((leader.id, follower.id))
         leader.close()
         wait_until(lambda: held_apart.leader().core.gauges()["waiting"] == 1)
         assert wire.call("CLIENT", "UNBLOCK", id) == 1
@@ -118,7 +119,7 @@ def test_a_read_between_writes_does_not_show_those_behind_it_when_the_leader_was
     leader, follower, third = take_sides(held_apart)
     with Wire(follower.port) as wire, Wire(follower.port) as other:
         assert wire.call("SET", "a", 1) == Status(b"OK")
-        network.hold((leader.id, follower.id))
+        network.cut((leader.id, follower.id))
         wire.send(encode("RPUSH", "q", "job") + encode("LRANGE", "q", 0, -1) + encode("DEL", "q") + encode("INCR", "n"))
         wait_until(lambda: third.machine.get(b"n") == b"1")
         other.send(encode("SETNX", "n", 5))  # of another connection, which has an order of its own
@@ -140,7 +141,7 @@ def test_a_read_at_a_leader_has_the_fate_of_the_write_behind_it(held_apart: Clus
     with Wire(leader.port) as wire:
         assert wire.call("SET", "a", 1) == Status(b"OK")
         last = leader.core.gauges()["last_index"]
-        network.hold(*((m.id, leader.id) for m in others))
+        network.cut(*((m.id, leader.id) for m in others))
         wire.send(encode("RPUSH", "q", "job"))
         wait_until(lambda: all(m.core.gauges()["last_index"] > last for m in others))
         commands = leader.counts()["commands"]
@@ -148,9 +149,9 @@ def test_a_read_at_a_leader_has_the_fate_of_the_write_behind_it(held_apart: Clus
         wait_until(lambda: leader.counts()["commands"] > commands)
         wire.send(encode("DEL", "q"))
         wait_until(lambda: all(m.core.gauges()["last_index"] > last + 1 for m in others))
-        network.hold(*((leader.id, m.id) for m in others))
+        network.cut(*((leader.id, m.id) for m in others))
         held_apart.leader(leader)
-        network.let_go()
+        network.heal()
         assert [wire.reply() for _ in range(3)] == [1, [b"job"], 1]
 
 
@@ -162,7 +163,7 @@ def test_a_read_that_a_leader_gives_back_at_its_end_may_be_asked_again(tmp_path:
         with Wire(follower.port) as wire:
             assert wire.call("SET", "a", 1) == Status(b"OK")
             last = leader.core.gauges()["last_index"]
-            network.hold(*((m.id, leader.id) for m in others))  # two of four are no majority
+            network.cut(*((m.id, leader.id) for m in others))  # two of four are no majority
             wire.send(encode("RPUSH", "q", "job"))
             wait_until(lambda: all(m.core.gauges()["last_index"] > last for m in others))
             sent = follower.core.gauges()["forwarded"]
@@ -184,12 +185,12 @@ def test_what_the_last_leader_carried_out_is_known_to_its_successor_that_had_sen
     leader, follower, third = take_sides(held_apart)
     with Wire(follower.port) as wire:
         assert wire.call("SET", "a", 1) == Status(b"OK")
-        network.hold((leader.id, third.id))  # which can win no election then
+        network.cut((leader.id, third.id))  # which can win no election then
         network.slow(leader.id, delay_s=0.1, bytes_per_s=1 << 20)
         last = follower.core.gauges()["last_index"]
         wire.send(encode("INCR", "n"))
         wait_until(lambda: follower.core.gauges()["last_index"] > last)
-        network.hold((leader.id, follower.id))  # before the answer, which comes after two more delays
+        network.cut((leader.id, follower.id))  # before the answer, which comes after two more delays
         wait_until(lambda: leader.machine.get(b"n") == b"1")
         leader.close()
         network.hurry(leader.id)
@@ -206,15 +207,15 @@ def test_what_a_former_leader_passes_on_is_carried_out_once(held_apart: Cluster)
     with Wire(first.port) as wire:
         assert wire.call("SET", "a", 1) == Status(b"OK")
         last = first.core.gauges()["last_index"]
-        network.hold(*held_apart.links_of(first))
+        network.cut(*held_apart.links_of(first))
         wire.send(encode("INCR", "n"))
         wait_until(lambda: first.core.gauges()["last_index"] > last)
         second = held_apart.leader(first)
         (third,) = (m for m in held_apart.members.values() if m not in (first, second))
         network.slow(first.id, delay_s=0.1, bytes_per_s=1 << 20)
-        network.let_go()
+        network.heal()
         wait_until(lambda: second.machine.get(b"n") == b"1")
-        network.hold((second.id, first.id))
+        network.cut((second.id, first.id))
         wait_until(lambda: third.machine.get(b"n") == b"1")
         second.close()
         network.hurry(first.id)

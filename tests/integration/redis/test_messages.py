@@ -7,9 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 import redis
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire
-
-from .cluster import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

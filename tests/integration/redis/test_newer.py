@@ -7,10 +7,10 @@ import time
 import pytest
 import redis
 from redis.cache import CacheConfig
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire
 
 from . import cluster as clusters
-from .cluster import wait_until
 
 OK = Status(b"OK")
 

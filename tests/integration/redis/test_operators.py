@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 import redis
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 from tests.harness.wire import Error, Status, Wire, encode
 
 from .cluster import cluster

@@ -13,9 +13,8 @@ from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_port
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Status, Wire
-
-from .cluster import wait_until
 
 CHILD = Path(__file__).parents[3] / "benchmarks" / "resp.py"
 
@@ -56,7 +55,6 @@ def count(port: int, is_over: threading.Event) -> list[object]:
 
 @pytest.mark.long(keep=2)
 @pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "silent"])
-@pytest.mark.timeout(120)
 def test_a_leader_that_is_gone(tmp_path: Path, io_threads: int, how: signal.Signals) -> None:
     ports = {id: free_port() for id in (1, 2, 3)}
     common = {"ports": ports, "fsync": True, "io_threads": io_threads}

@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
 from tenure._api.repetitions import as_repetition
@@ -14,13 +15,13 @@ from tenure._host.python.host_core import DELIVER
 from tenure._redis.codec import encode as command
 from tenure._store import deduplication, locks, transaction
 
-from .cluster import cluster, wait_until
+from .cluster import cluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from tests.faults.proxy import Network
+    from tests.harness.network import Network
 
     from .cluster import Member
 
@@ -45,11 +46,11 @@ class Pair:
     def first_copy_lost(self, count: int = 1) -> Iterator[None]:
         """The `count` requests that the follower forwards in this block reach the leader only as repetitions."""
         before = self.sent()
-        self.network.hold(self.requests)
+        self.network.cut(self.requests)
         yield
         wait_until(lambda: self.sent() >= before + count)
         self.network.drop(self.requests)
-        self.network.let_go()
+        self.network.heal()
 
 
 @pytest.fixture
@@ -102,7 +103,7 @@ def test_the_conflict_of_a_repeated_transaction_is_kept(pair: Pair) -> None:
 @pytest.mark.parametrize("words", [("INCR", "n"), ("TENURE.CALL", INCREMENT)], ids=["redis", "connect"])
 def test_a_write_that_took_effect_is_not_refused_as_busy(pair: Pair, words: tuple[str, str | bytes]) -> None:
     pytest.importorskip("lupa")
-    pair.network.hold(pair.answers)
+    pair.network.cut(pair.answers)
     pair.forwarded.send(encode(*words))
     wait_until(lambda: pair.leader.machine.get(b"n") == b"1")
     with Wire(pair.leader.port) as script, Wire(pair.follower.port) as behind:
@@ -110,7 +111,7 @@ def test_a_write_that_took_effect_is_not_refused_as_busy(pair: Pair, words: tupl
         wait_until(lambda: isinstance(pair.direct.call("SET", "a", 2), Error))
         before = pair.sent()
         pair.network.drop(pair.requests, pair.answers)
-        pair.network.let_go()
+        pair.network.heal()
         wait_until(lambda: pair.sent() > before)
         behind.call("SCRIPT", "KILL")  # it reaches the leader after the repetition
         assert isinstance(script.reply(), Error)
@@ -132,11 +133,11 @@ def test_a_lock_stays_held_when_the_connection_of_its_late_copy_ends(pair: Pair)
     take = locks.encode(locks.TAKE, b"job", 5, 1_000_000)
     assert locks.decode(pair.direct.call("TENURE.TAKE", as_repetition(take)))
     before, clients = pair.sent(), pair.follower.counts()["clients"]
-    pair.network.hold(pair.answers)
+    pair.network.cut(pair.answers)
     with Wire(pair.follower.port) as late:
         late.send(encode("TENURE.TAKE", take))
         wait_until(lambda: pair.sent() > before)
     wait_until(lambda: pair.follower.counts()["clients"] == clients)
-    pair.network.let_go()
+    pair.network.heal()
     wait_until(lambda: pair.sent() > before + 1)  # the release
     assert not locks.decode(pair.forwarded.call("TENURE.TAKE", locks.encode(locks.TAKE, b"job", 6, 1000)))

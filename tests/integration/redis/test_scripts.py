@@ -10,18 +10,19 @@ import pytest
 import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Wire
 
 from tenure._redis.scripting.script_runs import limit_scripts
 
-from .cluster import cluster, wait_until
+from .cluster import cluster
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
 
-    from tests.faults.proxy import Network
+    from tests.harness.network import Network
 
     from .cluster import Cluster, Member
 
@@ -235,10 +236,10 @@ def test_a_script_goes_to_the_next_leader_when_its_own_is_cut_off(tmp_path: Path
         with running(old, lambda other: other.eval(script, 0)) as ended:
             with client_of(old) as there:
                 wait_until(lambda: told_busy(there))
-            network.hold(*apart.links_of(old))
+            network.cut(*apart.links_of(old))
             with client_of(apart.leader(old)) as client:
                 client.set("stop", 1)
-                network.let_go()
+                network.heal()
                 assert ended.result() == "ended"
                 assert client.get("runs") == "1"
 

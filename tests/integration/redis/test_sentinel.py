@@ -13,12 +13,13 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import redis
 from redis.sentinel import MasterNotFoundError, Sentinel
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
 import tenure
 from tenure._host.python.host_core import TRANSFER
 
-from .cluster import cluster, wait_until
+from .cluster import cluster
 
 if TYPE_CHECKING:
     from .cluster import Cluster, Member

@@ -6,9 +6,8 @@ import time
 from typing import TYPE_CHECKING, Any
 
 import redis
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Wire
-
-from .cluster import wait_until
 
 if TYPE_CHECKING:
     from .cluster import Member

@@ -8,9 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
-from tests.integration.redis.cluster import wait_until
 
 import tenure
 from tenure._store import locks
@@ -214,11 +214,11 @@ def test_a_client_leaves_a_member_that_is_cut_off(held_apart, network):
         other.call("TENURE.TAKE", take(b"role", 100))
         answer = pool.submit(store._backend.send, take(b"role", 1), 30)
         wait_until(lambda: waiting(held_apart))
-        network.hold(*held_apart.links_of(follower))
+        network.cut(*held_apart.links_of(follower))
         began = time.monotonic()
         release(other, b"role", 100)
         try:
             assert locks.decode(answer.result(30))
         finally:
-            network.let_go(*held_apart.links_of(follower))
+            network.heal(*held_apart.links_of(follower))
         took_less(time.monotonic() - began, 5)  # the member first needs an election timeout to miss its leader

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.harness.ports import free_port
 from tests.harness.threads import threads_of
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
 from tenure._host.python.host_core import TRANSFER
@@ -19,13 +20,13 @@ from tenure.engine import NativeEngine
 from tenure.engine._network.redis_clients import MAX_IO_THREADS
 from tenure.errors import InvalidArgument
 
-from .cluster import CLUSTER_ID, Cluster, Member, cluster, wait_until
+from .cluster import CLUSTER_ID, Cluster, Member, cluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from tests.faults.proxy import Network
+    from tests.harness.network import Network
 
 
 REFUSALS = (b"UNKNOWN", b"CLUSTERDOWN", b"TRYAGAIN")
@@ -162,7 +163,7 @@ def test_an_answer_that_comes_after_its_timeout_is_dropped(tmp_path: Path, netwo
             with Wire(where.port) as wire, Wire(where.port) as reader:
                 assert wire.call("SET", "late", 0) == Status(b"OK")
                 gone = [Wire(where.port) for _ in range(8)]
-                network.hold(*made.links_of(where))
+                network.cut(*made.links_of(where))
                 wire.send(encode("INCR", "late") * 100)
                 for one in gone:
                     one.send(encode("INCR", "late") * 10)
@@ -172,7 +173,7 @@ def test_an_answer_that_comes_after_its_timeout_is_dropped(tmp_path: Path, netwo
                     one.close()
                 reader.send(encode("GET", "late") * 10)
                 assert {bytes(wire.reply()).split()[0] for _ in range(100)} == {b"UNKNOWN"}
-                network.let_go()
+                network.heal()
                 for _ in range(10):
                     reader.reply()
                 wait_until(lambda wire=wire: wire.call("SET", "late", 0) == Status(b"OK"))
@@ -181,7 +182,6 @@ def test_an_answer_that_comes_after_its_timeout_is_dropped(tmp_path: Path, netwo
             made.follower()
 
 
-@pytest.mark.timeout(120)
 def test_leadership_moves_under_pipelines(tmp_path: Path) -> None:
     """Replies stay in order, and counters say what was acknowledged."""
     with cluster(tmp_path, 3, redis_io_threads=2) as made:

@@ -15,7 +15,8 @@ import pytest
 import redis
 from tests.harness.certificates import Authority
 from tests.harness.ports import free_port
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
+from tests.harness.waiting import wait_until
 
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
@@ -23,7 +24,7 @@ from tenure.engine import NativeEngine, State
 from tenure.engine._network.credentials import new_secret
 from tenure.errors import InvalidArgument
 
-from .cluster import CLUSTER_ID, wait_until
+from .cluster import CLUSTER_ID
 
 PASSWORD = "a password"
 
@@ -167,7 +168,6 @@ def test_a_client_that_says_goodbye_gets_its_answers_first(secure: SecureCluster
     assert received == b"+OK\r\n+OK\r\n"
 
 
-@pytest.mark.timeout(120)
 def test_secrets_and_certificates_change_while_the_group_runs(secure: SecureCluster, tmp_path: Path) -> None:
     old, new = secure.secret.read_text(), new_secret()
     term = secure.leader().status().term

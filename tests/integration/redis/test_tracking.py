@@ -10,15 +10,16 @@ import pytest
 import redis
 from redis.cache import CacheConfig
 from redis.connection import CacheProxyConnection
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Status, Wire, parse
 
-from .cluster import cluster, wait_until
+from .cluster import cluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from tests.faults.proxy import Network
+    from tests.harness.network import Network
 
     from .cluster import Cluster, Member
 
@@ -209,9 +210,9 @@ def test_a_member_that_catches_up_by_a_snapshot_invalidates_caches(tmp_path: Pat
         leader, behind = made.leader(), made.follower()
         with Wire(behind.port, timeout_s=50) as reader, Wire(leader.port) as writer:
             reader.run("HELLO 3; CLIENT TRACKING ON; GET cached")
-            network.hold(*made.links_of(behind))
+            network.cut(*made.links_of(behind))
             for number in range(200):
                 writer.call("SET", "cached" if number == 100 else "filler", bytes(1 << 19))
             wait_until(lambda: leader.core.gauges()["first_index"] > 20)
-            network.let_go()
+            network.heal()
             assert told(reader) is None

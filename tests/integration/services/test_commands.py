@@ -11,9 +11,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from click.testing import CliRunner
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
+from tests.harness.waiting import wait_until
 from tests.integration.cli import processes
-from tests.integration.sharing.workers import until
 
 import tenure
 from tenure._api.codec import locks
@@ -98,11 +98,11 @@ def test_schedules_shows_the_last_and_the_next_run(cluster, run):
 def test_a_process_runs_what_schedules_asks_for(connect, run):
     runs = queue.Queue()
     schedule = connect().every("@yearly", name="report", tz="Europe/Berlin")(runs.put)
-    (row,) = map(json.loads, until(lambda: run("schedules", "--json").output).splitlines())
+    (row,) = map(json.loads, wait_until(lambda: run("schedules", "--json").output).splitlines())
     assert (row["last_run"], datetime.fromisoformat(row["next_run"])) == (None, schedule.next_run())
     assert run("schedules", "--run", "report").exit_code == 0
     assert runs.get(timeout=30).attempt == 1
-    until(lambda: json.loads(run("schedules", "--json").output)["state"] == "done")
+    wait_until(lambda: json.loads(run("schedules", "--json").output)["state"] == "done")
 
 
 def test_schedules_asks_for_a_run_of_a_known_schedule(cluster, run):

@@ -8,8 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
 import pytest
-from tests.harness.slowness import fast_enough, took_less
-from tests.integration.cli.processes import wait_until
+from tests.harness.speed import fast_enough, took_less
+from tests.harness.waiting import wait_until
 
 import tenure
 from tenure._api import codec, codec_python, commands, problems

@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
 
 from tenure._api.services.limit_credit import CLAIM
 

@@ -12,8 +12,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.harness.slowness import took_less
-from tests.integration.cli.processes import wait_until
+from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
 
 import tenure
 from tenure._api import problems

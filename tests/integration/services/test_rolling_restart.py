@@ -18,14 +18,15 @@ from zoneinfo import ZoneInfo
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.harness.slowness import fast_enough, took_less
+from tests.harness.speed import fast_enough, took_less
+from tests.harness.waiting import wait_until
 from tests.integration.cli import processes
-from tests.integration.cli.processes import environment, wait_until
+from tests.integration.cli.processes import NO_ANSWER, environment
 
 import tenure
 from tenure._api.services.schedule_records import Record
 
-pytestmark = [pytest.mark.long, pytest.mark.figures, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.long, pytest.mark.figures]
 
 INSTANCES = (1, 2, 3)
 WORKERS = ("threads", "threads", "asyncio", "connect")
@@ -60,7 +61,7 @@ class Service:
             worker.stdin.close()
         assert [worker.wait(60) for worker in self.workers[id]] == [0] * len(WORKERS)
         del self.workers[id]
-        wait_until(lambda: not self.listens(id), "the member ends with its last worker", 60)
+        wait_until(lambda: not self.listens(id), "the member ends with its last worker", ignoring=NO_ANSWER)
 
     def listens(self, id):
         host, port = self.redis[id - 1].split(":")
@@ -86,9 +87,9 @@ class Service:
             assert all(worker.poll() is None for worker in self.running())
             return {worker.pid for worker in self.running()} <= {one["pid"] for one in self.events("ready")}
 
-        wait_until(all_are_ready, "every worker is ready", 60)
+        wait_until(all_are_ready, "every worker is ready", ignoring=NO_ANSWER)
         wanted = len(self.events("run", name="tick")) + ticks
-        wait_until(lambda: len(self.events("run", name="tick")) >= wanted, "the schedule goes on", 60)
+        wait_until(lambda: len(self.events("run", name="tick")) >= wanted, "the schedule goes on", ignoring=NO_ANSWER)
 
     def windows(self, kind):
         found = defaultdict(list)
@@ -112,7 +113,7 @@ def service(tmp_path):
         worker.kill()
         worker.wait()
         worker.stdin.close()
-    wait_until(lambda: not any(map(service.listens, INSTANCES)), "all members end", 60)
+    wait_until(lambda: not any(map(service.listens, INSTANCES)), "all members end", ignoring=NO_ANSWER)
 
 
 @pytest.fixture
@@ -199,13 +200,16 @@ def test_rolling_restart(service, store):
                 service.start(id)
                 service.serve_for(1)
                 use_the_shell(service, id)
-        wait_until(lambda: watched() == list(written), "`tenure watch` has printed each change once")
+        wait_until(
+            lambda: watched() == list(written), "`tenure watch` has printed each change once", ignoring=NO_ANSWER
+        )
     wait_until(
         lambda: store.json["visits"] == store.json["orders"]["count"] == len(service.events("exact")),
         "each write has counted once",
+        ignoring=NO_ANSWER,
     )
     assert store.ttl("visits") < 3600
-    wait_until(lambda: service.events("run", name="daily"), "the daily run", 30)
+    wait_until(lambda: service.events("run", name="daily"), "the daily run", ignoring=NO_ANSWER)
     ticks = service.events("run", name="tick")
     for worker in service.running():  # all at once, since the last instance has no majority
         service.stopped_at[worker.pid] = time.monotonic()
@@ -213,6 +217,7 @@ def test_rolling_restart(service, store):
     wait_until(
         lambda: {worker.pid for worker in service.running()} <= {one["pid"] for one in service.events("drained")},
         "no request is under way, which would fail without a majority",
+        ignoring=NO_ANSWER,
     )
     for worker in service.running():
         worker.stdin.close()
@@ -237,15 +242,21 @@ def test_workers_that_are_killed_during_a_run(service, store):
     service.serve_for(1)
     changes = store.watch("tenure:schedule:not retried")
     store["kill/not retried"] = b"1"
-    (killed,) = wait_until(lambda: service.events("run", name="not retried"), "the run that kills its worker", 30)
+    (killed,) = wait_until(
+        lambda: service.events("run", name="not retried"), "the run that kills its worker", ignoring=NO_ANSWER
+    )
     failed = next(change.json for change in changes if change.json["state"] == "failed")
     assert (failed["due_ms"] / 1000, failed["token"]) == (killed["due"], killed["token"])
 
     store["kill/retried"] = b"1"
     # The worker that died above may have been in a run of this schedule too, which has its own second attempt.
-    (first,) = wait_until(lambda: service.events("run", name="retried", attempt=1), "the run that kills its worker", 30)
+    (first,) = wait_until(
+        lambda: service.events("run", name="retried", attempt=1), "the run that kills its worker", ignoring=NO_ANSWER
+    )
     (second,) = wait_until(
-        lambda: service.events("run", name="retried", due=first["due"], attempt=2), "the second attempt", 30
+        lambda: service.events("run", name="retried", due=first["due"], attempt=2),
+        "the second attempt",
+        ignoring=NO_ANSWER,
     )
     assert second["token"] > first["token"]
     assert service.events("run", name="not retried") == [killed]

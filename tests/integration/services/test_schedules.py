@@ -11,7 +11,7 @@ import time
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from tests.integration.cli.processes import wait_until
+from tests.harness.waiting import wait_until
 
 import tenure
 from tenure._api import problems

@@ -13,8 +13,8 @@ import pydantic
 import pytest
 import redis
 from tests.harness.ports import free_addresses
-from tests.harness.slowness import took_less
-from tests.integration.cli.processes import wait_until
+from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
 
 import tenure
 from tenure._api import problems
@@ -349,10 +349,10 @@ def test_settings_say_when_they_have_lost_the_group(caplog):
         time.sleep(feeds.STALE_S + 1)
         assert feed.is_current, "an idle group is not a lost one"
         cluster.stop(2, graceful=False)
-        wait_until(lambda: "'span/' may be out of date: the leader" in caplog.text, "the warning", 30)
+        wait_until(lambda: "'span/' may be out of date: the leader" in caplog.text, "the warning")
         assert not feed.is_current
         cluster.start(2)
-        wait_until(lambda: feed.is_current, "the group is back", 40)
+        wait_until(lambda: feed.is_current, "the group is back")
         wait_until(
             lambda: any("current again" in one.message for one in problems.listed(cluster.stores[1]._backend)),
             "a notice",

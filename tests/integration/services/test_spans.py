@@ -5,7 +5,7 @@ import dataclasses
 from datetime import timedelta
 
 import pytest
-from tests.integration.cli.processes import wait_until
+from tests.harness.waiting import wait_until
 
 import tenure
 from tenure._api import spans

@@ -9,7 +9,7 @@ from datetime import timedelta
 from itertools import islice
 
 import pytest
-from tests.integration.cli.processes import wait_until
+from tests.harness.waiting import wait_until
 
 from tenure._api import watchers
 from tenure.errors import Closed, Compacted, InvalidArgument, Timeout

@@ -3,7 +3,8 @@ from __future__ import annotations
 import contextlib
 
 import pytest
-from tests.integration.sharing.workers import Worker, keepers, until
+from tests.harness.waiting import wait_until
+from tests.integration.sharing.workers import Worker, keepers
 
 import tenure
 
@@ -12,7 +13,7 @@ import tenure
 def directory(tmp_path):
     """Its path is too long for the address of a socket."""
     yield tmp_path / ("deep" * 30) / "data"
-    until(lambda: not keepers(tmp_path))
+    wait_until(lambda: not keepers(tmp_path))
 
 
 @pytest.fixture

@@ -14,14 +14,13 @@ from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.integration.sharing.workers import OPEN, until
+from tests.harness.waiting import wait_until
+from tests.integration.sharing.workers import OPEN
 
 import tenure
 from tenure._shared import attachment, channels, messages, socket_backend
 from tenure.engine import State
 from tenure.errors import Closed, DirectoryLocked, InvalidArgument, OutcomeUnknown, StorageError, Timeout, TooLarge
-
-pytestmark = pytest.mark.timeout(120)
 
 
 def add_one(transaction):
@@ -181,7 +180,7 @@ def test_a_write_that_no_leader_took_is_refused_for_good(directory, tmp_path, mo
     monkeypatch.setattr(socket_backend, "DIAGNOSIS_S", 30)
     group = {"cluster": "shop", "members": free_addresses([1, 2])}
     with tenure.open(directory, shared=True, **group) as store:
-        until(lambda: store.engine.status().notices)
+        wait_until(lambda: store.engine.status().notices)
         with pytest.raises(Timeout, match=r"never will be.*member 2"):
             store.increment("n", timeout=0.1)
         with pytest.raises(Timeout, match="never will be"):
@@ -284,7 +283,7 @@ def test_attaching_again_and_again_leaves_no_descriptors(holder, directory):
     for _ in range(10):
         with tenure.open(directory, shared=True) as store:
             store.increment("n")
-    until(lambda: all(sockets(pid) <= count for pid, count in before.items()))
+    wait_until(lambda: all(sockets(pid) <= count for pid, count in before.items()))
 
 
 def test_a_malformed_frame_ends_only_its_connection(store):

@@ -13,14 +13,13 @@ from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.harness.slowness import took_less
-from tests.integration.sharing.workers import OPEN, until
+from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
+from tests.integration.sharing.workers import OPEN
 
 import tenure
 from tenure._shared import attachment, socket_backend
 from tenure.errors import Timeout
-
-pytestmark = pytest.mark.timeout(120)
 
 LIMIT = 128
 SMALL_FILES = "config=tenure.Config(segment_bytes=1 << 17, max_message_bytes=1 << 16, call_timeout_s=40)"
@@ -69,7 +68,7 @@ def test_many_waiting_calls_starve_neither_other_processes_nor_the_log(worker, d
         attached = store._backend.attachment(None)
         with store.lock("job", ttl=100):
             waiting = [pool.submit(take) for _ in range(150)]
-            until(lambda: attached._common and len(attached._common._pending) >= 150 - attachment.MAX_CHANNELS)
+            wait_until(lambda: attached._common and len(attached._common._pending) >= 150 - attachment.MAX_CHANNELS)
             assert len(descriptors(holder)) < before + attachment.MAX_CHANNELS + 10
             other.do(OPEN)
             assert other.do("for _ in range(8): store['page'] = bytes(50_000)") is None
@@ -120,7 +119,7 @@ def test_the_log_and_a_snapshot_wait_for_a_descriptor(worker, directory):
         holder.do("snapshot = threading.Thread(target=store._backend.link()._holder.tenant.engine.take_snapshot)")
         holder.do("snapshot.start()")
         writes = pool.submit(lambda: [write() for _ in range(8)])
-        until(lambda: "too many files are open" in holder.do("log.getvalue()"))
+        wait_until(lambda: "too many files are open" in holder.do("log.getvalue()"))
         holder.do(RELEASE_ALL)
         assert writes.result() == list(range(3, 11))
         holder.do("snapshot.join()")
@@ -169,6 +168,6 @@ server = dynamodb.serve(store, address["dynamodb"])
     with contextlib.ExitStack() as stack:
         clients = [stack.enter_context(socket.create_connection((host, int(port)))) for _ in range(3)]
         begun = time.monotonic()
-        until(lambda: all(map(is_closed, clients)))
+        wait_until(lambda: all(map(is_closed, clients)))
         took_less(time.monotonic() - begun, 1.0)  # a silent client is closed later in any case
         assert member.do("store.engine.take_snapshot(timeout=20) and None") is None

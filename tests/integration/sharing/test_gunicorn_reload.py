@@ -12,9 +12,10 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.integration.sharing.workers import keepers, until
+from tests.harness.waiting import wait_until
+from tests.integration.sharing.workers import keepers
 
-pytestmark = [pytest.mark.timeout(180), pytest.mark.long]
+pytestmark = pytest.mark.long
 
 APPLICATION = """
 import pathlib, time
@@ -62,16 +63,16 @@ def test_a_reload_with_a_changed_setting_loses_no_request(tmp_path):
         with subprocess.Popen(command, cwd=tmp_path, pass_fds=[listener.fileno()]) as gunicorn:
             try:
                 slow = pool.submit(ask, "/slow")
-                until((tmp_path / "begun").exists)
+                wait_until((tmp_path / "begun").exists)
                 running = [pool.submit(count) for _ in range(2)]
-                until(lambda: len(counts) > 10)
+                wait_until(lambda: len(counts) > 10)
                 (tmp_path / "limit").write_text("1000")
                 gunicorn.send_signal(signal.SIGHUP)
-                until(lambda: ask("/limit") == 1000)
+                wait_until(lambda: ask("/limit") == 1000)
                 assert ask("/large") != 0
                 (tmp_path / "may-end").touch()
                 counts.append(slow.result())
-                until(lambda: ask("/large") == 0)
+                wait_until(lambda: ask("/large") == 0)
                 over.set()
                 for one in running:
                     one.result()
@@ -81,4 +82,4 @@ def test_a_reload_with_a_changed_setting_loses_no_request(tmp_path):
                 gunicorn.terminate()
     assert gunicorn.returncode == 0
     assert sorted(counts) == list(range(1, len(counts) + 1))
-    until(lambda: not keepers(tmp_path))
+    wait_until(lambda: not keepers(tmp_path))

@@ -14,14 +14,13 @@ from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.integration.sharing.workers import OPEN, keepers, mapped_stores, until
+from tests.harness.waiting import wait_until
+from tests.integration.sharing.workers import OPEN, keepers, mapped_stores
 
 import tenure
 from tenure._shared import link
 from tenure._storage.directory import identity_of
 from tenure.errors import InvalidArgument, OutcomeUnknown, TooLarge
-
-pytestmark = pytest.mark.timeout(120)
 
 SMALL = tenure.Config(call_timeout_s=40, max_unit_bytes=1000)
 
@@ -66,7 +65,7 @@ def test_a_changed_setting_applies_when_the_last_old_process_has_left(worker, di
         assert store.increment("n") == 1
         assert not is_small(store)
         old[1].finish()
-        until(lambda: is_small(store))
+        wait_until(lambda: is_small(store))
         assert bystander.do("store.increment('n')") == 2
         assert [next(changes).value, next(changes).value] == [b"1", b"2"]
         with tenure.connect(store.engine.redis_address, password="sesame") as client:
@@ -86,7 +85,7 @@ def test_the_newest_process_decides_even_after_a_kill(holder, worker, directory)
     between.do("store = tenure.open(directory, shared=True, config=tenure.Config(max_unit_bytes=5000))")
     with tenure.open(directory, shared=True, config=SMALL) as store:
         holder.kill()
-        until(lambda: is_small(store))
+        wait_until(lambda: is_small(store))
 
 
 def test_a_command_with_other_arguments_changes_nothing_for_the_service(directory):
@@ -117,7 +116,7 @@ def test_stores_of_one_process_count_separately_and_a_pickle_asks_for_nothing(di
     with old, pickle.loads(pickle.dumps(old)) as copy, tenure.open(directory, shared=True, config=SMALL):
         assert not is_small(copy)
         old.close()
-        until(lambda: is_small(copy))
+        wait_until(lambda: is_small(copy))
 
 
 def test_members_does_not_change_the_membership(worker, directory):
@@ -138,7 +137,9 @@ def test_arguments_that_cannot_be_opened_are_tried_once_for_each_generation(hold
         with tenure.open(directory, shared=True, config=SMALL, **given) as store:
             holder.finish()
             assert not is_small(store)
-            until(lambda: any(one.levelname == "ERROR" and str(port) in one.getMessage() for one in caplog.records))
+            wait_until(
+                lambda: any(one.levelname == "ERROR" and str(port) in one.getMessage() for one in caplog.records)
+            )
             keeper = store.holder_pid
             with tenure.open(directory, shared=True, **given):
                 assert "could not be opened with the new arguments" in caplog.text
@@ -146,7 +147,7 @@ def test_arguments_that_cannot_be_opened_are_tried_once_for_each_generation(hold
             squatter.close()
             with tenure.open(directory, shared=True, config=SMALL, **given, cluster="tenure") as later:
                 store.close()
-                until(lambda: is_small(later))
+                wait_until(lambda: is_small(later))
                 socket.create_connection(("127.0.0.1", port)).close()
 
 
@@ -171,9 +172,9 @@ def test_every_write_counts_once_and_locks_stay_during_a_hand_over(directory, ca
         own = mapped_stores() - former
         running = [pool.submit(count) for _ in range(3)]
         try:
-            until(lambda: len(counts) > 50)
+            wait_until(lambda: len(counts) > 50)
             store._backend.link()._holder.hand_over("a test says so")
-            until(lambda: [store.holder_pid] == keepers(directory))
+            wait_until(lambda: [store.holder_pid] == keepers(directory))
         finally:
             over.set()
         for one in running:
@@ -198,7 +199,7 @@ def test_a_keeper_makes_way_for_the_next_installation(holder, worker, directory,
             shutil.rmtree(tmp_path / "release")
         else:
             old.finish()
-        until(lambda: store.holder_pid != former)
+        wait_until(lambda: store.holder_pid != former)
         assert b"/release" not in Path(f"/proc/{store.holder_pid}/environ").read_bytes()
         assert store.increment("n") == 2
         assert starts(directory) == 3
@@ -212,7 +213,7 @@ def test_on_sigterm_another_service_starts_the_next_keeper(holder, worker, direc
     monkeypatch.setattr(link, "this_service", lambda: "another service")
     with tenure.open(directory, shared=True) as store:
         os.kill(former, signal.SIGTERM)
-        until(lambda: former not in keepers(directory))
+        wait_until(lambda: former not in keepers(directory))
         assert ending.do("store.increment('n')") == 2
         assert f"PPid:\t{os.getpid()}\n" in Path(f"/proc/{store.holder_pid}/status").read_text()
 
@@ -222,5 +223,5 @@ def test_on_sigterm_a_keeper_does_not_wait_for_ever_for_its_own_service(holder, 
     holder.finish()
     store.increment("n")
     os.kill(former := store.holder_pid, signal.SIGTERM)
-    until(lambda: former not in keepers(directory))
+    wait_until(lambda: former not in keepers(directory))
     assert store.increment("n") == 2

@@ -10,8 +10,6 @@ import pytest
 
 from tenure._shared.channels import REPLY, AsyncChannel, Channel
 
-pytestmark = pytest.mark.timeout(120)
-
 
 def delete_in_a_thread(store, attachment, connection):
     attachment._idle.append(Channel(connection))

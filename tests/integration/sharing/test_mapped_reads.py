@@ -11,7 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.integration.sharing.workers import OPEN, until
+from tests.harness.waiting import wait_until
+from tests.integration.sharing.workers import OPEN
 
 import tenure
 from tenure._shared.socket_backend import SocketBackend
@@ -64,7 +65,7 @@ def test_closing_one_store_ends_only_its_own_reads_and_watchers(store, directory
     store["k"] = b"v"
     with ThreadPoolExecutor() as pool, tenure.open(directory, shared=True) as other:
         waiting = pool.submit(next, other.watch())
-        until(lambda: other.get("k") == other._get_now("k", None, None))
+        wait_until(lambda: other.get("k") == other._get_now("k", None, None))
     assert isinstance(waiting.exception(), Closed)
     with pytest.raises(Closed):
         other.get("k")
@@ -102,7 +103,7 @@ def test_an_idle_process_lets_go_of_a_dead_holders_memory(holder, worker):
     idle.do(f"{OPEN}; store.get('k')")
     (former,) = idle.do(MAPPED_STORES)
     holder.kill()
-    until(lambda: former not in (idle.do(MAPPED_STORES) or {former}))
+    wait_until(lambda: former not in (idle.do(MAPPED_STORES) or {former}))
 
 
 @pytest.mark.parametrize("differs", ["_store.attached.LAYOUT", "_shared.attachment.__version__"])

@@ -15,7 +15,7 @@ from tests.harness.ports import free_addresses
 import tenure
 from tenure.engine._directory import recovery
 
-pytestmark = [pytest.mark.timeout(120), pytest.mark.skipif(os.geteuid() != 0, reason="only root can act for two users")]
+pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="only root can act for two users")]
 
 SERVICE = (4242, 4343)
 WITHOUT_PRIVILEGES = """

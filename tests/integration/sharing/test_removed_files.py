@@ -5,7 +5,8 @@ from __future__ import annotations
 import shutil
 
 import pytest
-from tests.integration.sharing.workers import OPEN, until
+from tests.harness.waiting import wait_until
+from tests.integration.sharing.workers import OPEN
 
 import tenure
 from tenure.engine import State
@@ -28,7 +29,7 @@ def replace_by_a_copy(directory):
 
 def remove(directory):
     """The member may write a file while the directory is emptied."""
-    until(lambda: shutil.rmtree(directory, ignore_errors=True) or not directory.exists())
+    wait_until(lambda: shutil.rmtree(directory, ignore_errors=True) or not directory.exists())
 
 
 @pytest.mark.parametrize("shared", [False, True])
@@ -48,18 +49,18 @@ def test_an_idle_member_stops_answering_reads(tmp_path, caplog):
     with tenure.open(tmp_path / "data") as store:
         store["key"] = b"value"
         remove(tmp_path / "data")
-        until(lambda: store.engine.state is State.FAILED)
+        wait_until(lambda: store.engine.state is State.FAILED)
         assert store.engine.status().failure == "directory_removed"
         with pytest.raises(MemberFailed):
             store.get("key", max_age=1000)
-        until(lambda: "directory was removed or moved" in caplog.text)
+        wait_until(lambda: "directory was removed or moved" in caplog.text)
 
 
 def test_a_moved_directory_has_all_that_was_acknowledged(tmp_path):
     with tenure.open(tmp_path / "data") as store:
         store["key"] = b"value"
         move(tmp_path / "data")
-        until(lambda: store.engine.state is State.FAILED)
+        wait_until(lambda: store.engine.state is State.FAILED)
     with tenure.open(tmp_path / "moved") as store:
         assert store["key"] == b"value"
 

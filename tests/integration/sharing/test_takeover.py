@@ -14,13 +14,12 @@ from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.integration.sharing.workers import OPEN, keepers, mapped_stores, until
+from tests.harness.waiting import wait_until
+from tests.integration.sharing.workers import OPEN, keepers, mapped_stores
 
 import tenure
 from tenure._shared import link
 from tenure.errors import MemberFailed, OutcomeUnknown, Timeout
-
-pytestmark = pytest.mark.timeout(120)
 
 AS_PID_1 = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--kill-child"]
 
@@ -31,7 +30,7 @@ def stop(process):
 
 
 def next_holder(store, former):
-    until(lambda: store.holder_pid != former)
+    wait_until(lambda: store.holder_pid != former)
     return store.holder_pid
 
 
@@ -49,7 +48,7 @@ def test_every_write_counts_once_while_holder_and_keeper_end(holder, store, dire
 
     def progress():
         goal = len(counts) + 100
-        until(lambda: len(counts) > goal)
+        wait_until(lambda: len(counts) > goal)
 
     with store.lock("job", ttl=100) as lock, ThreadPoolExecutor(3) as threads:
         running = [threads.submit(count), threads.submit(count), threads.submit(asyncio.run, count_in_tasks())]
@@ -69,7 +68,7 @@ def test_every_write_counts_once_while_holder_and_keeper_end(holder, store, dire
         assert not lock.lost.is_set()
     assert sorted(counts) == list(range(1, len(counts) + 1))
     store.close()
-    until(lambda: not keepers(directory))
+    wait_until(lambda: not keepers(directory))
     assert not (directory / "member.sock").exists()
     with tenure.open(directory) as alone:
         assert int(alone["n"]) == len(counts)
@@ -89,7 +88,7 @@ def test_watchers_keep_no_memory_of_an_ended_holder_and_miss_nothing(holder, sto
             holders = mapped_stores(holder.pid) & mapped_stores()
             assert holders
             holder.kill()
-            until(lambda: not mapped_stores() & holders)
+            wait_until(lambda: not mapped_stores() & holders)
         finally:
             may_start.set()
             store.set_many({"n": b"3", "later": b"x"}, timeout=40)
@@ -196,7 +195,7 @@ def test_the_keeper_logs_through_an_attached_process(worker, directory, caplog):
     first.do("store = tenure.open(directory, shared=True, config=tenure.Config(fsync='never'))")
     with tenure.open(directory, shared=True):
         first.kill()
-        until(lambda: 'fsync="never"' in caplog.text)
+        wait_until(lambda: 'fsync="never"' in caplog.text)
         assert keepers(directory)
 
 
@@ -204,12 +203,12 @@ def test_sigterm_to_all_processes_leaves_nothing(holder, worker, directory):
     other = worker()
     other.do(OPEN)
     holder.terminate()
-    (keeper,) = until(lambda: keepers(directory))  # it is probably still starting
+    (keeper,) = wait_until(lambda: keepers(directory))  # it is probably still starting
     os.kill(keeper, signal.SIGTERM)
     assert other.do("store.increment('n'), store.holder_pid") == (1, keeper)
     os.kill(keeper, signal.SIGTERM)
     other.terminate()
-    until(lambda: not keepers(directory))
+    wait_until(lambda: not keepers(directory))
     assert not (directory / "member.sock").exists()
 
 
@@ -224,7 +223,7 @@ def test_on_sigterm_the_keeper_hands_leadership_over(worker, directory, tmp_path
         if store.engine.leader == 2:
             peer.engine.transfer_leadership(1)
         os.kill(store.holder_pid, signal.SIGTERM)
-        until(lambda: peer.engine.leader == 2)
+        wait_until(lambda: peer.engine.leader == 2)
         assert store.increment("n") == 2
 
 
@@ -243,7 +242,7 @@ def test_a_takeover_never_continues_with_another_directory(holder, store, direct
     moved = directory.rename(directory.with_name("moved"))
     directory.mkdir()
     holder.kill()
-    until(lambda: "was replaced" in caplog.text)
+    wait_until(lambda: "was replaced" in caplog.text)
     with pytest.raises(Timeout, match="was replaced"):
         store.increment("n", timeout=0.05)
     moved.rename(directory)
@@ -259,7 +258,7 @@ def test_as_pid_1_no_process_is_left_not_even_a_zombie(holder, worker, directory
     assert init.do("store.increment('n')") == 1
     (keeper,) = keepers(directory)
     init.do("store.close()")
-    until(lambda: not Path(f"/proc/{keeper}").exists())
+    wait_until(lambda: not Path(f"/proc/{keeper}").exists())
     assert init.finish() == 0
 
 

@@ -6,7 +6,8 @@ import shutil
 import subprocess
 
 import pytest
-from tests.integration.sharing.workers import OPEN, until
+from tests.harness.waiting import wait_until
+from tests.integration.sharing.workers import OPEN
 
 A_DAY_AHEAD = ("unshare", "--time", "--boottime=86400", "--kill-child")
 
@@ -21,5 +22,5 @@ def test_the_groups_time_does_not_jump(worker, directory):
         if turn == 0:
             holder.do("store.set('session', b'alive', ex=3600)")
         assert 3400 < holder.do("store.ttl('session') or 0") <= 3600
-        until((directory / "time").exists)
+        wait_until((directory / "time").exists)
         assert holder.finish() == 0

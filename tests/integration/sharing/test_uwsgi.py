@@ -15,7 +15,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from tests.integration.sharing.workers import keepers, until
+from tests.harness.waiting import wait_until
+from tests.integration.sharing.workers import keepers
 
 import tenure
 
@@ -23,7 +24,6 @@ import tenure
 PROGRAM = Path(os.environ.get("TENURE_UWSGI") or Path(sys.executable).with_name("uwsgi"))
 
 pytestmark = [
-    pytest.mark.timeout(180),
     pytest.mark.uninstrumented,
     pytest.mark.skipif(not PROGRAM.exists(), reason="uWSGI is not installed for this interpreter"),
 ]
@@ -113,7 +113,7 @@ def serve(tmp_path):
             os.killpg(server.pid, signal.SIGKILL)
         server.wait()
         print(server.log.read_text())
-    until(lambda: not keepers(tmp_path))
+    wait_until(lambda: not keepers(tmp_path))
 
 
 @pytest.fixture(params=["connect", "shared"])
@@ -138,10 +138,10 @@ def test_workers_get_their_own_answers_and_the_master_has_no_thread(serve, openi
     assert sorted(one["visit"] for one in answers) == list(range(1, 31))
     assert [one["threads"] for one in answers] == [[]] * 30
     with open_store() as store:
-        until(lambda: store.get("tenure:limit:3600000:k") == b"31")
+        wait_until(lambda: store.get("tenure:limit:3600000:k") == b"31")
         store.json["app/n"] = 2
-        until(lambda: server.ask("/")["n"] == 2)
-        assert b"ran/0" not in until(lambda: list(store.keys("ran/")))
+        wait_until(lambda: server.ask("/")["n"] == 2)
+        assert b"ran/0" not in wait_until(lambda: list(store.keys("ran/")))
     if "--master" in options:
         assert len(list(Path(f"/proc/{server.pid}/task").iterdir())) == 1
 
@@ -153,7 +153,7 @@ def test_workers_run_a_schedule_without_a_request_and_the_programs_hook_is_calle
     with tenure.open(tmp_path / "data", redis="127.0.0.1:0") as member:
         line = f"tenure.connect({member.engine.redis_address!r}); {HOOK}"
         serve(APPLICATION.format(opening=line, ending=""), "--master")
-        until(lambda: "ran/1" in member)
+        wait_until(lambda: "ran/1" in member)
     assert (tmp_path / "hook").exists()
 
 
@@ -162,7 +162,7 @@ def test_the_first_call_starts_a_schedule_if_the_program_has_replaced_the_hook(s
     line, open_store = opening
     serve(APPLICATION.format(opening=line, ending=HOOK), options).ask("/")
     with open_store() as store:
-        until(lambda: "ran/1" in store)
+        wait_until(lambda: "ran/1" in store)
 
 
 def test_a_schedule_that_the_master_has_stopped_does_not_start_in_a_worker(serve, tmp_path):
@@ -178,18 +178,18 @@ def application(environ, start_response):
 def test_a_shared_store_outlasts_a_killed_worker_a_killed_keeper_and_a_reload(serve, tmp_path):
     server = serve(APPLICATION.format(opening=SHARED.format(tmp_path / "data"), ending=""), "--master")
     os.kill(worker := server.ask("/")["pid"], signal.SIGKILL)
-    until(lambda: not Path(f"/proc/{worker}").exists())
+    wait_until(lambda: not Path(f"/proc/{worker}").exists())
     assert server.ask("/")["visit"] == 2
     (keeper,) = keepers(tmp_path)
     os.kill(keeper, signal.SIGKILL)
     answer = server.ask("/")
     assert answer["visit"] == 3
     server.send_signal(signal.SIGHUP)
-    until(lambda: not Path(f"/proc/{answer['pid']}").exists())
+    wait_until(lambda: not Path(f"/proc/{answer['pid']}").exists())
     assert server.ask("/")["visit"] == 4
     server.send_signal(signal.SIGINT)
     assert server.wait(60) == 0
-    until(lambda: not keepers(tmp_path))
+    wait_until(lambda: not keepers(tmp_path))
 
 
 def test_the_master_itself_replaces_a_killed_keeper(serve, tmp_path):
@@ -203,7 +203,7 @@ def test_the_keepers_log_reaches_a_worker(serve, tmp_path):
     ending = "import logging; logging.basicConfig(level=logging.INFO, format='%(process)d: %(message)s')"
     server = serve(APPLICATION.format(opening=SHARED.format(tmp_path / "data"), ending=ending), "--master")
     worker = server.ask("/")["pid"]
-    until(lambda: f"{worker}: member 1 is leader" in server.log.read_text())
+    wait_until(lambda: f"{worker}: member 1 is leader" in server.log.read_text())
 
 
 def test_a_member_that_is_not_shared_warns_in_the_master(serve):

@@ -6,7 +6,6 @@ import ast
 import contextlib
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 PROGRAM = """
@@ -63,11 +62,3 @@ def keepers(directory):
 def mapped_stores(pid="self"):
     """The inodes of the files in memory that a process has mapped."""
     return {line.split()[4] for line in Path(f"/proc/{pid}/maps").read_text().splitlines() if "memfd:tenure" in line}
-
-
-def until(condition, limit_s=40):
-    deadline = time.monotonic() + limit_s
-    while not (found := condition()):
-        assert time.monotonic() < deadline, "the condition was never met"
-        time.sleep(0.02)
-    return found

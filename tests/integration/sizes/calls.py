@@ -8,7 +8,7 @@ import json
 import math
 
 import pytest
-from tests.integration.redis.cluster import wait_until
+from tests.harness.waiting import wait_until
 
 from tenure._api.services.limit_windows import MAX_KEY_BYTES
 from tenure._api.services.schedule_plans import MAX_NAME_BYTES

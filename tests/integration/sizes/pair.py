@@ -5,7 +5,8 @@ from __future__ import annotations
 import random
 import reprlib
 
-from tests.harness.slowness import SLOWDOWN, fast_enough
+from tests.harness.speed import fast_enough
+from tests.harness.waiting import SLOWDOWN
 from tests.harness.wire import Error, Wire, encode
 from tests.integration.migration.data import VIEWS
 

@@ -6,7 +6,7 @@ import contextlib
 import os
 
 import pytest
-from tests.harness.slowness import SLOWDOWN
+from tests.harness.waiting import SLOWDOWN
 from tests.integration.migration.servers import OTHER_PROGRAMS, redis_server
 from tests.release_check.programs import REDIS_8
 

@@ -13,8 +13,8 @@ import threading
 from collections import Counter, defaultdict
 
 from tests.harness.dynamo import Database
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Wire
-from tests.integration.redis.cluster import wait_until
 
 import tenure
 from tenure.adapters.space import StoreSpace

@@ -16,7 +16,7 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
-from tests.integration.sharing.workers import until
+from tests.harness.waiting import wait_until
 from tests.integration.store.awaited import Awaited
 from tests.integration.store.ways import WAYS
 
@@ -219,7 +219,7 @@ def test_as_a_dictionary(plain, needs):
     with needs("state_hash"):
         before = plain.state_hash
         plain["a"] = b"2"
-        until(lambda: plain.state_hash != before)
+        wait_until(lambda: plain.state_hash != before)
 
 
 # -------------------------------------------------------------------------------------------- snapshots, transactions
@@ -311,7 +311,7 @@ def test_settings(store, plain, needs):
         settings = store.settings("app/", dataclasses.make_dataclass("Settings", [("workers", int, 1)]))
         assert settings.workers == 2
         plain["app/workers"] = b"3"
-        until(lambda: settings.workers == 3)
+        wait_until(lambda: settings.workers == 3)
 
 
 @pytest.mark.usefixtures("starts_runs")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 
 import pytest
-from tests.integration.sharing.workers import until
+from tests.harness.waiting import wait_until
 from tests.integration.store.ways import WAYS
 
 
@@ -24,4 +24,4 @@ def python_calls_of_get(store):
 def test_get_passes_no_python_frame(way, tmp_path):
     with WAYS[way].open(tmp_path / "data") as store:
         store["key"] = b"value"
-        until(lambda: python_calls_of_get(store) == [], 10)  # the first read maps the store, and a lease may lapse
+        wait_until(lambda: python_calls_of_get(store) == [])  # the first read maps the store, and a lease may lapse

@@ -8,7 +8,8 @@ from dataclasses import dataclass
 from unittest import mock
 
 from tests.harness.postgresql_server import new_store
-from tests.integration.sharing.workers import Worker, keepers, until
+from tests.harness.waiting import wait_until
+from tests.integration.sharing.workers import Worker, keepers
 
 import tenure
 from tenure.coordinator import ShardedCoordinator
@@ -45,7 +46,7 @@ def attached(folder, *, mapped=True):
             assert store.holder_pid == holder.pid
             assert store._backend.attachment(None).mapped == mapped
             yield store
-    until(lambda: not keepers(folder))
+    wait_until(lambda: not keepers(folder))
 
 
 @contextlib.contextmanager
@@ -66,7 +67,7 @@ def shared_postgresql(folder):
         with tenure.open(url, shared=True) as store:
             assert store.holder_pid == holder.pid
             yield store
-    until(lambda: not keepers(store._backend._link.directory.path))
+    wait_until(lambda: not keepers(store._backend._link.directory.path))
 
 
 @contextlib.contextmanager

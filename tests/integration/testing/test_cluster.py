@@ -7,7 +7,7 @@ import sys
 import time
 
 import pytest
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
 from tenure.errors import InvalidArgument
 from tenure.testing import Cluster

@@ -61,7 +61,7 @@ def run(tmp_path):
     return run_pytest
 
 
-pytestmark = [pytest.mark.timeout(180), pytest.mark.uninstrumented]
+pytestmark = pytest.mark.uninstrumented
 
 
 def test_the_setting_acts_before_a_conftest_imports_the_application(run):

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 import pytest
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
 import tenure
 from tenure.errors import InvalidArgument, LockHeld, Timeout, TooLarge

@@ -29,8 +29,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from tests.faults.clients import Book, Connection, Load, NoAnswerError
-from tests.faults.cluster import ROOT, Cluster, wait_until, wrong_with
+from tests.faults.cluster import ROOT, Cluster, wrong_with
 from tests.faults.pipelines import Pipelines, judge_pipelines
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Wire
 from tests.soak.campaign.judges import (
     LATE_S,
@@ -234,7 +235,7 @@ class Campaign:
         began = time.monotonic()
         try:
             # On a busy machine, a short run could otherwise be over before they have imported their modules.
-            wait_until("the forked workers have started", self.workers_have_started, START_S)
+            wait_until(self.workers_have_started, "the forked workers have started")
             with self.load, self.pipelines:
                 for thread in self.threads:
                     thread.start()

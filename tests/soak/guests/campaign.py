@@ -22,8 +22,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
 from tests.harness.ports import free_addresses
+from tests.harness.waiting import wait_until
 from tests.integration.hosts.servers import Dropped
-from tests.integration.sharing.workers import keepers, until
+from tests.integration.sharing.workers import keepers
 from tests.soak.guests.machine import WORKERS, Machine
 
 ARRIVAL_S = 0.1
@@ -122,10 +123,10 @@ class Campaign:
     def mistyped_flags(self):
         """The typo stays through the next faults, so that new workers meet it."""
         for value in (self.random.randrange(2, 100), self.random.choice(["many", None, [], 1.5])):
-            until(lambda value=value: self.ask(self.random.choice(self.machines), "write", "size", value)["at"])
+            wait_until(lambda value=value: self.ask(self.random.choice(self.machines), "write", "size", value)["at"])
 
     def stopped_members(self):
-        holder = until(self.random.choice(self.machines).status)["pid"]
+        holder = wait_until(self.random.choice(self.machines).status)["pid"]
         os.kill(holder, signal.SIGSTOP)
         try:
             time.sleep(self.random.uniform(1, 4))
@@ -178,7 +179,7 @@ class Campaign:
         self.answers.clear()
         with ThreadPoolExecutor(WORKERS) as pool:
             for machine in self.machines:
-                until(
+                wait_until(
                     lambda one=machine: (
                         [*pool.map(self.work, [one] * WORKERS)] and all(map(self.answers.get, one.workers))
                     )
@@ -216,5 +217,5 @@ def run(folder, *, seconds, seed):
     for machine in machines:
         if machine.mains and (found := CRASH.search(log := machine.log.read_text(errors="replace"))):
             campaign.result.wrong.append(f"the log of machine {machine.id} says: {log[found.start() :][:6000]}")
-    until(lambda: not keepers(folder))
+    wait_until(lambda: not keepers(folder))
     return campaign.result

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+from tests.harness.waiting import wait_until
 from tests.integration.hosts.servers import WebServer, is_running
 from tests.integration.hosts.table import Host
-from tests.integration.sharing.workers import until
 
 from tenure.admin import ask_status
 from tenure.errors import TenureError
@@ -43,7 +43,7 @@ class Machine(WebServer):
         """Start or reload it, and wait until the new workers have begun and the old ones have gone."""
         before, old, self.workers = self.begun(), self.workers, set()
         how()
-        until(lambda: len(self.begun() - before) >= WORKERS and not any(map(is_running, old)))
+        wait_until(lambda: len(self.begun() - before) >= WORKERS and not any(map(is_running, old)))
         self.workers = self.begun() - before
         assert len(self.workers) == WORKERS, f"a new worker of machine {self.id} has exited"
 

@@ -17,9 +17,10 @@ import threading
 import time
 from typing import TYPE_CHECKING
 
-from tests.faults.cluster import wait_until, wrong_with
-from tests.faults.relay import Relay
+from tests.faults.cluster import wrong_with
 from tests.harness.ports import free_ports
+from tests.harness.resp_proxy import RespProxy
+from tests.harness.waiting import wait_until
 from tests.soak.campaign.campaign import Result
 from tests.soak.campaign.judges import Holding, judge_holdings
 from tests.soak.hosts.machine import Machine, finish, launch
@@ -53,7 +54,7 @@ class Campaign:
             places = {"members": addresses[:3], "redis": addresses[3 + at], "admin": addresses[6 + at]}
             machine = Machine(folder, id=at + 1, **places, **self.common)
             self.machines.append(stack.enter_context(contextlib.closing(machine)))
-        self.relays = [stack.enter_context(Relay(port)) for port in ports[3:6]]
+        self.relays = [stack.enter_context(RespProxy(port)) for port in ports[3:6]]
         for relay in self.relays:
             relay.keeps = lambda: self.source.random() < KEPT_SHARE
             relay.copies = lambda: self.source.random() < 0.5
@@ -81,7 +82,7 @@ class Campaign:
             machine.fill_disk()  # again, since a snapshot frees room
             return machine.ask().get("failure") == "disk_full"
 
-        wait_until("a member fails for its full disk", has_failed, HEAL_S)
+        wait_until(has_failed, "a member fails for its full disk")
         time.sleep(self.source.uniform(0.2, 2.0))
         machine.free_disk()
         self.result.faults["full disks"] += 1
@@ -100,7 +101,7 @@ class Campaign:
         if count == MAX_A_DAY:
             return
         machine = self.machines[count % 3]
-        former = wait_until("its member is known", lambda: machine.ask().get("member_id"), HEAL_S)
+        former = wait_until(lambda: machine.ask().get("member_id"), "its member is known")
         machine.lose_disk()
 
         def has_its_vote() -> bool:
@@ -108,7 +109,7 @@ class Campaign:
             id = group.get("asked", 0)
             return id > max(former, 3) and id in group["voters"] and former not in group["voters"]
 
-        wait_until("the member is back under a new id", has_its_vote, HEAL_S)
+        wait_until(has_its_vote, "the member is back under a new id")
         self.result.faults["members replaced"] += 1
 
     def all_serve(self) -> None:
@@ -118,7 +119,7 @@ class Campaign:
                 return store.get("served") == value and machine.ask().get("state") in ("leader", "follower")
             return False
 
-        wait_until("every member serves", lambda: all(map(serves, self.machines)), HEAL_S)
+        wait_until(lambda: all(map(serves, self.machines)), "every member serves")
 
     # ---- the whole
 
@@ -167,7 +168,7 @@ class Campaign:
             stores = [stack.enter_context(tenure.open(one.directory, shared=True)) for one in self.machines]
             for machine in self.machines:
                 finish(self.folder, machine.name, machine.service)
-            wait_until("the states are equal", lambda: len({store.state_hash for store in stores}) == 1, HEAL_S)
+            wait_until(lambda: len({store.state_hash for store in stores}) == 1, "the states are equal")
 
     def judge(self) -> None:
         history = [one for path in self.folder.glob("workers-*.jsonl") for one in read_history(path)]

@@ -13,7 +13,8 @@ import urllib.request
 from typing import TYPE_CHECKING, Any
 
 from tests.faults.cluster import PACKAGES, ROOT
-from tests.integration.sharing.workers import keepers, until
+from tests.harness.waiting import wait_until
+from tests.integration.sharing.workers import keepers
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -74,23 +75,23 @@ class Machine:
         finish(self.folder, self.name, self.service)
         if self.holder.poll() is None:
             self.holder.communicate(timeout=60)
-        until(lambda: not keepers(self.directory))
+        wait_until(lambda: not keepers(self.directory))
 
     def reload(self) -> None:
         """New workers begin before the old ones end."""
         name, old = self.name, self.service
         self.starts += 1
         self.service = self.launch("attached")
-        until(lambda: list(self.folder.glob(f"workers-{self.name}.*")))
+        wait_until(lambda: list(self.folder.glob(f"workers-{self.name}.*")))
         finish(self.folder, name, old)
 
     def kill_holder(self) -> None:
-        until(lambda: list(self.folder.glob(f"workers-{self.name}.*")))  # they start the next one
+        wait_until(lambda: list(self.folder.glob(f"workers-{self.name}.*")))  # they start the next one
         if self.holder.poll() is None:
             self.holder.kill()
             self.holder.communicate()
         else:
-            os.kill(until(lambda: keepers(self.directory))[0], signal.SIGKILL)
+            os.kill(wait_until(lambda: keepers(self.directory))[0], signal.SIGKILL)
 
     def fill_disk(self) -> None:
         with contextlib.suppress(OSError), (self.disk / "filler").open("ab", buffering=0) as filler:

@@ -11,10 +11,10 @@ import subprocess
 import sys
 import time
 
-from tests.harness.postgresql_network import Network
+from tests.harness.postgresql_proxy import PostgresqlProxy
 from tests.harness.postgresql_server import Server
 from tests.harness.tree import ROOT
-from tests.integration.sharing.workers import until
+from tests.harness.waiting import wait_until
 from tests.soak.postgresql.judge import Verdict, judge
 
 INSTANCES = 8
@@ -28,7 +28,7 @@ class World:
         self.numbers = itertools.count()
         self.primary = stack.enter_context(Server(fsync="off"))
         self.add_standby()
-        self.network = stack.enter_context(Network(self.primary.port))
+        self.network = stack.enter_context(PostgresqlProxy(self.primary.port))
         self.instances = [self.new_instance() for _ in range(INSTANCES)]
 
     def add_standby(self):
@@ -38,10 +38,10 @@ class World:
 
     def await_standby(self):
         """Afterwards it has all that an instance has seen or will see."""
-        until(lambda: self.primary.sql(IN_STEP, "0/0"))
+        wait_until(lambda: self.primary.sql(IN_STEP, "0/0"))
         time.sleep(0.5)  # each session has read the setting by then
         ((written,),) = self.primary.sql("SELECT pg_current_wal_lsn()")
-        until(lambda: self.primary.sql(IN_STEP, written))
+        wait_until(lambda: self.primary.sql(IN_STEP, written))
 
     def new_instance(self):
         name = f"i{next(self.numbers)}"
@@ -100,7 +100,7 @@ def run(folder, operations, seed, limit_s) -> Verdict:
     with contextlib.ExitStack() as stack:
         world = World(folder, seed, stack)
         kinds = [world.kills, world.freezes, world.crashes, world.promotions, world.bad_networks]
-        until(world.answered)
+        wait_until(world.answered)
         while kinds and time.monotonic() < deadline:
             time.sleep(world.chance.uniform(0.5, 3))
             (fault := kinds.pop(world.chance.randrange(len(kinds))))()

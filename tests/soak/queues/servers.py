@@ -8,11 +8,10 @@ import time
 from typing import TYPE_CHECKING, Protocol
 
 from tests.harness.ports import free_ports
+from tests.harness.proxy import Proxy, port_of
 
 from tenure.admin.client import exchange
 from tenure.cli.demo_cluster import DemoCluster, Watch
-
-from .address import Address
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -82,4 +81,6 @@ def server(at: str, directory: Path) -> Iterator[Server]:
         cluster.start()
         stack.enter_context(Watch(cluster))
         members = [one.redis for one in cluster.members.values()]
-        yield Group(cluster, members[-1] if at == "follower" else stack.enter_context(Address(members)).name)
+        yield Group(
+            cluster, members[-1] if at == "follower" else stack.enter_context(Proxy(*map(port_of, members))).address
+        )

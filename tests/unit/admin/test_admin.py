@@ -12,7 +12,7 @@ from contextlib import suppress
 
 import pytest
 from tests.harness.ports import free_port
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
 from tenure._store.machine import KeyValueMachine
 from tenure.admin import AdminServer, Latencies, ask_status

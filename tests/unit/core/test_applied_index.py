@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 import pytest
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
 from tenure._core.applied_index import AppliedIndex, WaitResult
 from tenure._dev import core_stress

@@ -4,7 +4,7 @@ import time
 
 import pytest
 from tests.harness.dynamo import Refusal, invalid, refused, values
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
 
 def write(db, *requests, **more):

@@ -2,7 +2,7 @@
 
 import pytest
 from tests.harness.dynamo import Refusal, invalid, refused, value
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
 ITEM = {
     "p": "k",

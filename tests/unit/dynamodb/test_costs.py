@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 from tests.harness.dynamo import invalid
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
 KEY = {"p": {"S": "k"}}
 

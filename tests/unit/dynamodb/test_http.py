@@ -13,7 +13,8 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from tests.harness.memory_space import MemorySpace
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
 
 from tenure.adapters.dynamodb import serve
 from tenure.errors import AddressUnavailable, InvalidArgument
@@ -144,22 +145,15 @@ def test_bodies_that_find_no_room_are_refused_for_a_while(server, monkeypatch):
         socket.create_connection((server.host, server.port), timeout=10) as other,
     ):
         one.sendall(head + b"x" * 80_000)
-        until(lambda: server._clients.held_bytes == 80_000)
+        wait_until(lambda: server._clients.held_bytes == 80_000)
         other.sendall(head + b"x" * 80_000)
         answer = other.recv(1000)
         assert answer.startswith(b"HTTP/1.1 503 ")
         assert b"x-amz-retry-after: " in answer
-        until(lambda: server._clients.held_bytes == 80_000)
+        wait_until(lambda: server._clients.held_bytes == 80_000)
         one.sendall(b"x" * 10_000)
         assert one.recv(100).startswith(b"HTTP/1.1 400 ")
-    until(lambda: server._clients.held_bytes == 0)
-
-
-def until(condition):
-    deadline = time.monotonic() + 10
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.001)
+    wait_until(lambda: server._clients.held_bytes == 0)
 
 
 @pytest.mark.parametrize(

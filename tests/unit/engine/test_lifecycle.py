@@ -11,7 +11,7 @@ import threading
 import time
 
 import pytest
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
 from tenure.engine._runtime import lifecycle as module
 from tenure.engine._runtime.lifecycle import Lifecycle

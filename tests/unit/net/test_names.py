@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from tests.harness.names import Names, own_names
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 from tests.unit.net.network import connected, endpoint, pump_for, pump_until
 
 

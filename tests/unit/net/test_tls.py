@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import socket
 import ssl
 import subprocess
 import sys
@@ -14,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from tests.harness.certificates import Authority
+from tests.harness.proxy import Proxy
 from tests.unit.net.network import (
     PATIENCE_S,
     RawHost,
@@ -41,51 +41,25 @@ def sharing(*secrets: tuple[bytes, bytes]) -> SecureContext:
     return secret_context(list(secrets))
 
 
-class Wire:
-    """A proxy between a dialler and `target` that records the traffic and may change it."""
+@pytest.fixture
+def wire_to():
+    """Makes a proxy in front of an endpoint, which records the traffic and may change it."""
+    with contextlib.ExitStack() as stack:
 
-    def __init__(self, target: Endpoint, change: Callable[[bytes], bytes] = lambda data: data) -> None:
-        self.change = change
-        self.seen = b""
-        self._target = target
-        self._listener = socket.create_server(("127.0.0.1", 0))
-        self._listener.setblocking(False)
-        self.port = self._listener.getsockname()[1]
-        self._ends: dict[socket.socket, socket.socket] = {}
-        self._opened = [self._listener]
+        def make(target: Endpoint, change: Callable[[bytes], bytes] = lambda data: data) -> Proxy:
+            wire = stack.enter_context(Proxy(target.port))
+            wire.requests.recorded = wire.replies.recorded = bytearray()
+            wire.requests.change = wire.replies.change = change
+            return wire
 
-    def carry(self) -> None:
-        with contextlib.suppress(BlockingIOError):
-            dialler = self._listener.accept()[0]
-            other = socket.create_connection(("127.0.0.1", self._target.port))
-            for one in (dialler, other):
-                one.setblocking(False)
-            self._opened += [dialler, other]
-            self._ends |= {dialler: other, other: dialler}
-        for source, sink in list(self._ends.items()):
-            with contextlib.suppress(OSError):
-                data = source.recv(1 << 16)
-                self.seen += data
-                if data:
-                    sink.setblocking(True)
-                    sink.sendall(self.change(data))
-                    sink.setblocking(False)
-                else:
-                    sink.shutdown(socket.SHUT_WR)
-                    del self._ends[source]
-
-    def close(self) -> None:
-        for one in self._opened:
-            one.close()
-
-    __del__ = close
+        yield make
 
 
-def joined(one: Endpoint, other: Endpoint, wire: Wire) -> None:
+def joined(one: Endpoint, other: Endpoint, wire: Proxy) -> None:
     """`one` reaches `other` by the wire, and `other` cannot dial back."""
     one.add_peer(other.id, "127.0.0.1", wire.port)
     other.add_peer(one.id, "127.0.0.1", 1)
-    pump_until(lambda: wire.carry() or one.statistics(other.id)["connected"], one, other)
+    pump_until(lambda: one.statistics(other.id)["connected"], one, other)
 
 
 # ---- what travels
@@ -122,54 +96,54 @@ def test_a_peer_that_sends_much_is_read_in_bounded_steps() -> None:
     assert arrived == payloads
 
 
-def test_an_eavesdropper_learns_nothing() -> None:
+def test_an_eavesdropper_learns_nothing(wire_to) -> None:
     secrecy = b"the price of tomorrow"
     for tls, is_seen in ((None, True), (sharing(FIRST), False)):
         one, other = (endpoint(id, tls=tls) for id in (1, 2))
-        wire = Wire(other)
+        wire = wire_to(other)
         joined(one, other, wire)
         one.send(append(1, 2, secrecy))
-        pump_until(lambda: wire.carry() or other.received(), one, other)  # noqa: B023 - used at once
-        assert (secrecy in wire.seen) is is_seen
-        assert (b"TNRE" in wire.seen) is is_seen
+        pump_until(other.received, one, other)
+        assert (secrecy in wire.requests.recorded) is is_seen
+        assert (b"TNRE" in wire.requests.recorded) is is_seen
 
 
-def test_a_changed_byte_ends_the_connection_before_anything_of_it_is_believed() -> None:
+def test_a_changed_byte_ends_the_connection_before_anything_of_it_is_believed(wire_to) -> None:
     one, other = (endpoint(id, tls=sharing(FIRST)) for id in (1, 2))
-    wire = Wire(other)
+    wire = wire_to(other)
     joined(one, other, wire)
-    wire.change = lambda data: data[:-1] + bytes([data[-1] ^ 1])
+    wire.requests.change = lambda data: data[:-1] + bytes([data[-1] ^ 1])
     one.send(heartbeat(1, 2))
-    pump_until(lambda: wire.carry() or not one.statistics(2)["connected"], one, other)
+    pump_until(lambda: not one.statistics(2)["connected"], one, other)
     assert other.received() == []
 
 
 @pytest.mark.parametrize("position", [5, 11, 50, 80, 120, -1])
-def test_a_handshake_that_is_changed_on_its_way_comes_to_nothing(position: int) -> None:
+def test_a_handshake_that_is_changed_on_its_way_comes_to_nothing(wire_to, position: int) -> None:
     one, other = (endpoint(id, tls=sharing(FIRST)) for id in (1, 2))
 
     def changed(data: bytes) -> bytes:
         at = position % len(data)
         return data[:at] + bytes([data[at] ^ 1]) + data[at + 1 :]
 
-    wire = Wire(other, changed)
+    wire = wire_to(other, changed)
     one.add_peer(2, "127.0.0.1", wire.port)
     other.add_peer(1, "127.0.0.1", 1)
     one.set_handshake_timeout(200_000_000)
     other.set_handshake_timeout(200_000_000)
-    pump_until(lambda: wire.carry() or min(len(host.totals()["closed"]) for host in (one, other)), one, other)
+    pump_until(lambda: min(len(host.totals()["closed"]) for host in (one, other)), one, other)
     assert not one.statistics(2)["connected"]
 
 
-def test_a_cut_is_no_message() -> None:
+def test_a_cut_is_no_message(wire_to) -> None:
     one, other = (endpoint(id, tls=sharing(FIRST)) for id in (1, 2))
-    wire = Wire(other)
+    wire = wire_to(other)
     joined(one, other, wire)
-    wire.change = lambda data: data[: len(data) // 2]
+    wire.requests.change = lambda data: data[: len(data) // 2]
     one.send(append(1, 2, b"x" * 10_000))
-    one.pump()
-    wire.carry()
-    wire.close()
+    before = wire.requests.forwarded_bytes
+    pump_until(lambda: wire.requests.forwarded_bytes > before, one)
+    wire.hang_up()
     pump_until(lambda: other.totals()["closed"], other)
     assert other.received() == []
 

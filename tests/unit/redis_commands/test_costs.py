@@ -7,7 +7,7 @@ import time
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
 from tenure._dev.redis_by_hand import RedisByHand
 

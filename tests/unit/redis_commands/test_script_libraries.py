@@ -8,7 +8,7 @@ import re
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.harness.slowness import SLOWDOWN
+from tests.harness.waiting import SLOWDOWN
 
 from tenure._redis.scripting.script_runs import limit_scripts
 

@@ -9,7 +9,7 @@ import threading
 import time
 
 import pytest
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
 from tenure._dev.redis_by_hand import RedisByHand
 from tenure._redis.scripting.script_runs import limit_scripts

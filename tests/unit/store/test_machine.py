@@ -8,7 +8,7 @@ import threading
 import time
 
 import pytest
-from tests.harness.slowness import fast_enough
+from tests.harness.speed import fast_enough
 
 from tenure._redis.codec import ReplyError, decode, encode
 from tenure._store.machine import KeyValueMachine

@@ -13,7 +13,7 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
 from tenure._dev.tree_stress import VersionedMap
 from tenure._redis.codec import encode
@@ -161,7 +161,6 @@ def test_a_full_space_refuses_what_grows_and_keeps_everything():
 
 
 @pytest.mark.figures
-@pytest.mark.timeout(180)
 def test_no_step_is_long_after_a_million_keys_were_dropped():
     """A step that is long by itself is long every time; one that another process disturbed is not."""
     longest = []
@@ -219,7 +218,6 @@ def main() -> None:
 
 
 @pytest.mark.figures
-@pytest.mark.timeout(120)
 def test_the_room_that_churn_takes_settles() -> None:
     """Fails when one item of a hundred is not used again."""
     done = subprocess.run(

@@ -8,7 +8,7 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.harness.slowness import took_less
+from tests.harness.speed import took_less
 
 from tenure._dev.tree_stress import NumberQueue, VersionedMap
 
@@ -165,7 +165,6 @@ def test_a_queue_in_blocks_is_a_queue(seed):
 
 
 @pytest.mark.figures
-@pytest.mark.timeout(120)
 @pytest.mark.parametrize("reader", [pinned, held])
 def test_no_step_is_long_after_a_reader_let_go(reader):
     """A step that is long by itself is long every time; one that another process disturbed is not."""

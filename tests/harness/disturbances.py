@@ -1,0 +1,69 @@
+"""`--disturb` makes bad luck repeatable: a test that depends on a quiet machine fails under it.
+
+- `--disturb=freeze` stops the run's processes for 0.7 s after each second.
+- `--disturb=disk` stalls `fdatasync` for 0.7 s in every two seconds.
+
+A test whose subject is time itself opts out with `@pytest.mark.undisturbed("the reason")`.
+
+This is a pytest plugin; `conftest.py` registers it.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import pytest
+
+HERE = Path(__file__).parent
+MARK = "DISTURBED_RUN"  # no name that begins with TENURE_, since tests remove those
+
+
+def add_option(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--disturb",
+        choices=("freeze", "disk"),
+        action="append",
+        default=[],
+        help="stop all processes, or stall the disk, again and again",
+    )
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Runs before the workers start, so they inherit the environment."""
+    chosen = config.getoption("--disturb")
+    if not chosen or hasattr(config, "workerinput"):
+        return
+    if not config.getoption("numprocesses", None):
+        raise pytest.UsageError("--disturb acts on the workers: add -n 1, or more")
+    if "disk" in chosen:
+        stall_the_disk(config)
+    if "freeze" in chosen:
+        start_freezer(config)
+
+
+def stall_the_disk(config: pytest.Config) -> None:
+    folder = tempfile.TemporaryDirectory(prefix="stalling-disk-")
+    config.add_cleanup(folder.cleanup)
+    Path(folder.name).chmod(0o755)  # PostgreSQL runs as another user
+    library = f"{folder.name}/stalling_disk.so"
+    subprocess.run(["gcc", "-O1", "-shared", "-fPIC", "-o", library, HERE / "stalling_disk.c"], check=True)
+    os.environ["LD_PRELOAD"] = ":".join(filter(None, (os.environ.get("LD_PRELOAD"), library)))
+
+
+def start_freezer(config: pytest.Config) -> None:
+    os.environ[MARK] = pid = str(os.getpid())
+    command = [sys.executable, "-P", HERE / "freezer.py", pid, f"{MARK}={pid}"]
+    # In a session of its own, Ctrl-C cannot end it while processes are stopped.
+    freezer = subprocess.Popen(command, stdin=subprocess.PIPE, start_new_session=True)
+    config.add_cleanup(freezer.communicate)
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if mark := item.get_closest_marker("undisturbed"):
+        (reason,) = mark.args
+        if item.config.getoption("--disturb"):
+            pytest.skip(f"not under a disturbance: {reason}")

@@ -1,0 +1,79 @@
+"""A network between members that can be cut and slowed: one proxy for each member that dials and each that listens.
+
+`netns.py` has the same interface with the kernel's own network.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import TYPE_CHECKING, Self
+
+from tests.harness.proxy import Direction, Proxy, port_of
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+
+class Network:
+    """A context manager. A pair is (sender, receiver), whichever of them has dialled.
+
+    Members need `tells_address=False`. Otherwise they learn each other's own addresses, and bypass the proxies.
+    """
+
+    kind = "proxy"
+
+    def __init__(self, *, buffer_bytes: int | None = None) -> None:
+        self.directions: defaultdict[tuple[int, int], Direction] = defaultdict(Direction)
+        self._proxies: dict[tuple[int, int], Proxy] = {}
+        self._buffer_bytes = buffer_bytes
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        while self._proxies:
+            self._proxies.popitem()[1].close()
+
+    def seen_from(self, dialler: int, addresses: Mapping[int, str]) -> dict[int, str]:
+        """The addresses that this member must be given, so that it reaches the others through proxies."""
+        for target, address in addresses.items():
+            if target != dialler and (dialler, target) not in self._proxies:
+                self._proxies[dialler, target] = Proxy(
+                    port_of(address),
+                    requests=self.directions[dialler, target],
+                    replies=self.directions[target, dialler],
+                    buffer_bytes=self._buffer_bytes,
+                )
+        return {id: own if id == dialler else self._proxies[dialler, id].address for id, own in addresses.items()}
+
+    def links_of(self, id: int) -> list[tuple[int, int]]:
+        """The pairs between a member and all others, both ways."""
+        return [pair for pair in list(self.directions) if id in pair]
+
+    def cut(self, *pairs: tuple[int, int]) -> None:
+        """From now on nothing that the sender sends reaches the receiver."""
+        for pair in pairs:
+            self.directions[pair].cut()
+
+    def heal(self, *pairs: tuple[int, int]) -> None:
+        """Deliver what was kept back on these links, or on all links if none are given."""
+        for pair in pairs or list(self.directions):
+            self.directions[pair].heal()
+
+    def drop(self, *pairs: tuple[int, int]) -> None:
+        """End the connections that the first of each pair has made to the second. What was kept back is lost."""
+        for pair in pairs:
+            self._proxies[pair].hang_up()
+
+    def slow(self, id: int, *, delay_s: float, bytes_per_s: int) -> None:
+        """Add latency and limit the bandwidth on this member's links, in both directions."""
+        for pair in self.links_of(id):
+            self.directions[pair].delay_s, self.directions[pair].bytes_per_s = delay_s, bytes_per_s
+
+    def hurry(self, id: int) -> None:
+        """Undo `slow`."""
+        for pair in self.links_of(id):
+            self.directions[pair].hurry()

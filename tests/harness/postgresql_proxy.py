@@ -1,0 +1,72 @@
+"""A proxy in front of PostgreSQL, which loses or delays chosen statements.
+
+Run as `python -m tests.harness.postgresql_proxy PORT TARGET DELAY_S`, it delays without sharing a GIL with its clients.
+"""
+
+from __future__ import annotations
+
+import sys
+import threading
+from typing import TYPE_CHECKING, Literal
+
+from tests.harness.postgresql_server import url_of
+from tests.harness.proxy import Connection, Proxy, shut_down
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+Fault = Literal["lose", "unheard", "deaf"] | float
+EXECUTED_S = 0.5  # a late statement's connection ends with its reply, or after this time
+
+
+class PostgresqlProxy(Proxy):
+    """A proxy for one server at a time. `point` is what a failover does to the server's name.
+
+    Attributes:
+        fault: is given each Query message, and returns None or what happens to it:
+            "lose": its connection ends before it arrives; "unheard": after it has arrived, without the reply;
+            a number: its connection ends, and it arrives so many seconds later;
+            "deaf": it arrives, but nobody reads the reply any more.
+    """
+
+    def __init__(self, target: int, delay_s: float = 0.0, port: int = 0) -> None:
+        self.fault: Callable[[bytes], Fault | None] = lambda query: None
+        self._deaf: set[Connection] = set()
+        super().__init__(target, port=port, buffer_bytes=1 << 16)
+        self.requests.delay_s = self.replies.delay_s = delay_s
+        self.url = url_of(self.port)
+
+    def once(self, fault: Fault, word: bytes = b"exchange_1") -> threading.Event:
+        """Have one fault happen to the next statement that has this word. Returns an event that is set then."""
+        happened = threading.Event()
+        self.fault = lambda query: fault if word in query and not happened.is_set() and not happened.set() else None
+        return happened
+
+    def read_requests(self, connection: Connection) -> Iterator[bytes]:
+        for chunk in self.chunks(connection.client):
+            fault = self.fault(chunk) if chunk.startswith(b"Q") else None
+            if fault is None:
+                yield chunk
+                continue
+            if fault == "deaf":
+                self._deaf.add(connection)
+                yield chunk
+                connection.ended.wait()
+            elif fault != "lose":
+                shut_down(connection.client)
+                connection.ended.wait(0 if fault == "unheard" else fault)
+                yield chunk
+                connection.ended.wait(EXECUTED_S)
+            return
+
+    def read_replies(self, connection: Connection) -> Iterator[bytes]:
+        for chunk in self.chunks(connection.server):
+            if connection in self._deaf:
+                connection.ended.wait()
+            yield chunk
+
+
+if __name__ == "__main__":
+    with PostgresqlProxy(int(sys.argv[2]), float(sys.argv[3]), int(sys.argv[1])):
+        print("ready", flush=True)
+        sys.stdin.read()

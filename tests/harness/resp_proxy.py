@@ -1,0 +1,88 @@
+"""A proxy between `tenure.connect` and a member, which knows their commands.
+
+It can make the member look stopped or old. It can also keep a write back and hang up, as a load balancer may. The
+client then sends the write again, and the test delivers the first copy when it likes.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import queue
+from typing import TYPE_CHECKING, BinaryIO
+
+from tests.harness.proxy import Connection, Proxy
+from tests.harness.wire import Wire, encode
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+WRITES = (b"TENURE.CALL", b"TENURE.TAKE", b"TENURE.QUEUE")
+TAGGED_WAITS = (b"TENURE.QUEUE", b"TENURE.POLL", b"TENURE.CANCEL")
+
+
+class RespProxy(Proxy):
+    """A proxy for one member.
+
+    Attributes:
+        commands: the names of all that it has received.
+        is_old: whether the member seems not to know tagged waits.
+        is_stopped: whether it swallows everything, on all connections.
+        stopped: the connections on which it does so in any case.
+        keeps: is asked for each write whether it is kept back.
+        copies: is asked for each write that is kept back whether the member gets it now, too. Its answer is lost.
+        kept: the commands that were kept back.
+    """
+
+    def __init__(self, member_port: int) -> None:
+        self.commands: list[bytes] = []
+        self.is_old = self.is_stopped = False
+        self.stopped: set[Connection] = set()
+        self.keeps: Callable[[], bool] = lambda: False
+        self.copies: Callable[[], bool] = lambda: False
+        self.kept: queue.Queue[list[bytes]] = queue.Queue()
+        super().__init__(member_port)
+
+    def keep_next(self, count: int = 1) -> None:
+        """Keep the next `count` writes back."""
+        answers = iter([True] * count)
+        self.keeps = lambda: next(answers, False)
+
+    def deliver(self, command: list[bytes]) -> object:
+        """Give the member a command that was kept back, and return its reply."""
+        if command[0] == b"TENURE.QUEUE":  # the leader gets the same
+            command = [b"TENURE.TAKE", command[2]]
+        with Wire(self.targets[0]) as wire:
+            return wire.call(*command)
+
+    def read_requests(self, connection: Connection) -> Iterator[bytes]:
+        with connection.client.makefile("rb") as stream:
+            while command := next_command(stream):
+                self.commands.append(command[0])
+                if command[0] in WRITES and self.keeps():
+                    self.kept.put(command)
+                    if self.copies():
+                        with contextlib.suppress(EOFError):
+                            self.deliver(command)
+                    return
+                if self.is_old and command[0] in TAGGED_WAITS:
+                    connection.client.sendall(b"-ERR unknown command '%b', with args beginning with: \r\n" % command[0])
+                elif not self._swallows(connection):
+                    yield encode(*command)
+
+    def read_replies(self, connection: Connection) -> Iterator[bytes]:
+        return (chunk for chunk in self.chunks(connection.server) if not self._swallows(connection))
+
+    def _swallows(self, connection: Connection) -> bool:
+        return self.is_stopped or connection in self.stopped
+
+
+def next_command(stream: BinaryIO) -> list[bytes]:
+    """The arguments of the next command; none if the connection ends before its last byte."""
+    header = stream.readline()
+    command = []
+    for _ in range(int(header[1:]) if header.endswith(b"\n") else 0):
+        line = stream.readline()
+        if not line.endswith(b"\n") or len(argument := stream.read(int(line[1:]) + 2)) < int(line[1:]) + 2:
+            return []
+        command.append(argument[:-2])
+    return command

@@ -1,0 +1,86 @@
+"""How a test waits: for an event, and with one generous limit that only a hang reaches."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import time
+import weakref
+from typing import TYPE_CHECKING, Protocol, TypeVar
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+T = TypeVar("T")
+
+SLOWDOWN = 5 if "TENURE_SANITIZED" in os.environ else 1  # how much more time an instrumented build gets
+HANG_S = 60.0 if SLOWDOWN == 1 else 200.0  # also the timeout for calls that are expected to succeed
+FIRST_STEP_S = 0.001
+LAST_STEP_S = 0.02
+
+
+class Described(Protocol):
+    def describe(self) -> str:
+        """The status and the last lines of the logs."""
+
+
+# The clusters and processes that are running. A wait that gives up describes them.
+running: weakref.WeakSet[Described] = weakref.WeakSet()
+
+
+def wait_until(
+    condition: Callable[[], T | None],
+    what: str = "",
+    *,
+    ignoring: type[Exception] | tuple[type[Exception], ...] = (),
+    timeout_s: float = HANG_S,
+) -> T:
+    """Call `condition` until its result is true, and return that result.
+
+    Args:
+        condition: is called at least once.
+        what: goes into the message of a failure.
+        ignoring: errors of `condition` that count as false.
+        timeout_s: only for work that may need more than `HANG_S`.
+    """
+    __tracebackhide__ = True
+    last_error = None
+    for pause_s in pauses(timeout_s):
+        try:
+            if found := condition():
+                return found
+        except ignoring as error:
+            last_error = repr(error)
+        time.sleep(pause_s)
+    raise given_up(what, timeout_s, last_error)
+
+
+async def wait_until_async(condition: Callable[[], T | None], what: str = "") -> T:
+    """`wait_until` that lets the event loop run."""
+    __tracebackhide__ = True
+    for pause_s in pauses(HANG_S):
+        if found := condition():
+            return found
+        await asyncio.sleep(pause_s)
+    raise given_up(what, HANG_S, None)
+
+
+def pauses(timeout_s: float) -> Iterator[float]:
+    """Growing pauses until the timeout. The last one follows it, so a stalled process still checks once more."""
+    end = time.monotonic() + timeout_s
+    pause_s = FIRST_STEP_S
+    while time.monotonic() < end:
+        yield pause_s
+        pause_s = min(1.3 * pause_s, LAST_STEP_S)
+    yield 0.0
+
+
+def given_up(what: str, timeout_s: float, last_error: str | None) -> AssertionError:
+    lines = [f"waited {timeout_s:g} s in vain: {what or 'the condition stayed false'}"]
+    if last_error is not None:
+        lines.append(f"the last error was {last_error}")
+    for one in list(running):
+        with contextlib.suppress(Exception):  # it may be closing, and must not hide the wait's failure
+            lines.append(one.describe())
+    return AssertionError("\n".join(lines))
