@@ -1,0 +1,130 @@
+"""Members of one cluster in this process: real sockets, real directories, real syncs."""
+
+from __future__ import annotations
+
+import dataclasses
+import time
+import warnings
+from typing import TYPE_CHECKING, Any
+
+from tests.harness import waiting
+from tests.harness.cluster import Cluster, MemberState
+from tests.harness.timing import STABLE
+
+import tenure.testing
+from tenure._host.python.host_core import CAMPAIGN
+from tenure._store.machine import KeyValueMachine
+from tenure.config import UnsafeConfigWarning
+from tenure.engine import NativeEngine, State
+from tenure.errors import TenureError
+from tenure.store import Store
+
+if TYPE_CHECKING:
+    import os
+    from collections.abc import Callable, Iterable
+
+    from tests.harness.network import Network
+
+    from tenure.config import Config
+
+CLUSTER_ID = "test"
+
+
+class LocalCluster(tenure.testing.Cluster, Cluster):
+    """The users' test cluster, with the interface of the harness.
+
+    Attributes:
+        config: the settings of the members that start from now on.
+        machines: the state machine that each member was last started with.
+    """
+
+    def __init__(
+        self,
+        size: int = 3,
+        *,
+        config: Config = STABLE,
+        machine: Callable[[], Any] = KeyValueMachine,
+        directory: str | os.PathLike[str] | None = None,
+        redis: bool = False,
+        groups: int = 1,
+        network: Network | None = None,
+        is_elected: bool = True,
+        **engine_arguments: Any,
+    ) -> None:
+        """Start the members, and wait until all of them know their leader, which is member 1 with `STABLE`.
+
+        Args:
+            network: puts proxies between the members. The caller closes it.
+            is_elected: False returns at once, and leaves the first election to the members.
+            engine_arguments: for each `NativeEngine`, such as `io_threads`, `redis_password` or `front_ends`.
+
+        The others are those of `tenure.testing.Cluster`.
+        """
+        if network is not None:
+            with warnings.catch_warnings(action="ignore", category=UnsafeConfigWarning):
+                config = dataclasses.replace(config, tells_address=False)
+        self.config, self.network = config, network
+        self.machines: dict[int, Any] = {}
+        self._is_elected, self._engine_arguments = is_elected, engine_arguments
+        waiting.running.add(self)
+        super().__init__(size, machine=machine, directory=directory, config=config, redis=redis, groups=groups)
+
+    def _found(self) -> None:
+        if self._is_elected:
+            self.elect(1)
+            self.follower_ids()
+            if self._groups > 1:
+                super()._found()
+
+    def running(self) -> list[int]:
+        return sorted(id for id, engine in self.engines.copy().items() if engine.state is not State.CLOSED)
+
+    def start(self, id: int, **engine_arguments: Any) -> NativeEngine:
+        """The arguments replace those of the cluster, for this start."""
+        assert id not in self.running(), f"member {id} is already running"
+        machine = engine_arguments.pop("state_machine", None)
+        self.machines[id] = machine = self._machine() if machine is None else machine
+        usual = {
+            "directory": self.directory / str(id),
+            "cluster_id": CLUSTER_ID,
+            "member_id": id,
+            "members": self.addresses if self.network is None else self.network.seen_from(id, self.addresses),
+            "config": self.config,
+            "redis": self._redis,
+            "groups": self._groups,
+        }
+        self.engines[id] = engine = NativeEngine(machine, **usual | self._engine_arguments | engine_arguments)
+        if isinstance(machine, KeyValueMachine):
+            self.stores[id] = Store(engine)
+        return engine
+
+    def kill(self, id: int) -> None:
+        self.stop(id, graceful=False)
+
+    def campaign(self, id: int) -> None:
+        self.engines[id]._core.call(CAMPAIGN, None, 0, time.monotonic_ns() + 1_000_000_000)
+
+    def state(self, id: int) -> MemberState | None:
+        engine = self.engines[id]
+        try:
+            before, state_hash = engine.applied_index, getattr(self.machines[id], "state_hash", None)
+            status = engine.status()
+            has_lease = engine.lease_duration_ns == 0 or engine.try_lease_read() is not None
+        except TenureError:
+            return None
+        is_serving = status.state is State.LEADER and has_lease
+        return MemberState(status.term, status.leader, is_serving, status.last_index, before, state_hash)
+
+    def leading_engine(self, *, among: Iterable[int] | None = None) -> NativeEngine:
+        return self.engines[self.leader_id(among=among)]
+
+    def following_engines(self) -> list[NativeEngine]:
+        return [self.engines[id] for id in self.follower_ids()]
+
+    def describe(self) -> str:
+        """Members log through `logging`, which pytest shows by itself."""
+        return "\n".join(f"---- member {id}: {engine.status()}" for id, engine in sorted(self.engines.items()))
+
+    def close(self) -> None:
+        waiting.running.discard(self)
+        super().close()

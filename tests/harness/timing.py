@@ -1,0 +1,37 @@
+"""The two timing profiles of test clusters. Derive others with `dataclasses.replace`."""
+
+from __future__ import annotations
+
+import dataclasses
+import warnings
+from typing import Any
+
+from tests.harness.waiting import HANG_S
+
+from tenure.config import Config, UnsafeConfigWarning
+
+# A stall of five seconds changes no leader and ends no lease. The harness starts the first election. A leader that
+# stops gracefully still hands over at once.
+STABLE = Config(
+    heartbeat_s=0.05,
+    election_timeout_s=10.0,
+    stall_limit_s=HANG_S,
+    call_timeout_s=HANG_S,
+    shutdown_timeout_s=10.0,
+    segment_bytes=4 << 20,
+)
+# For tests that need an election. Any stall may cause another one, so they must accept further elections.
+FAILOVER = dataclasses.replace(STABLE, election_timeout_s=0.5, shutdown_timeout_s=2.0)
+
+
+def without_sync(config: Config) -> Config:
+    """The same without `fdatasync`, for tests that write much and cut no power."""
+    with warnings.catch_warnings(action="ignore", category=UnsafeConfigWarning):
+        return dataclasses.replace(config, fsync="never")
+
+
+def settings_of(config: Config) -> dict[str, Any]:
+    """The settings that differ from the defaults, for a member in another process."""
+    usual = Config()
+    names = (field.name for field in dataclasses.fields(Config))
+    return {name: getattr(config, name) for name in names if getattr(config, name) != getattr(usual, name)}
