@@ -40,20 +40,23 @@ def violations(user: str, names) -> list[str]:
     return [name for name in names if upward(user, package_of(name))]
 
 
-@pytest.mark.parametrize("path", SOURCE_FILES, ids=lambda path: str(path.relative_to(SOURCES)))
-def test_a_compiled_source_uses_only_what_stands_below_it(path):
-    assert not violations(package_of(module_name(path)), imported_names(path))
+def test_a_compiled_source_uses_only_what_stands_below_it():
+    found = {str(path): violations(package_of(module_name(path)), imported_names(path)) for path in SOURCE_FILES}
+    assert {path: names for path, names in found.items() if names} == {}
 
 
-@pytest.mark.parametrize("path", SOURCE_FILES, ids=lambda path: str(path.relative_to(SOURCES)))
-def test_what_is_cimported_is_found_where_no_tenure_is_installed(path):
-    """`from package cimport module` finds the module by the installed package: no wheel could be built elsewhere."""
+def cimported_without_declarations(path) -> list[str]:
     named = [package for package, compiled, _ in FROM_IMPORT.findall(path.read_text()) if compiled]
     copies = {"_dev.proof.raft": "_raft", "_dev.proof.evaluator": "_host.evaluator"}
     ours = {package for package in named if package.startswith("tenure")}
     for copy, source in copies.items():
         ours = {package.replace(copy, source) for package in ours}
-    assert [name for name in sorted(ours) if not (SOURCES / name.replace(".", "/")).with_suffix(".pxd").exists()] == []
+    return [name for name in sorted(ours) if not (SOURCES / name.replace(".", "/")).with_suffix(".pxd").exists()]
+
+
+def test_what_is_cimported_is_found_where_no_tenure_is_installed():
+    """`from package cimport module` finds the module by the installed package: no wheel could be built elsewhere."""
+    assert {str(path): names for path in SOURCE_FILES if (names := cimported_without_declarations(path))} == {}
 
 
 def test_every_compiled_package_has_its_place_in_the_order():
