@@ -6,6 +6,8 @@ import contextlib
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.harness.waiting import wait_until
+
 EXITING = 0x4  # PF_EXITING, among the kernel's flags of a thread
 
 
@@ -25,3 +27,26 @@ def threads_of(process: int | str = "self") -> list[Thread]:
             if not int(fields[6]) & EXITING:
                 found.append(Thread(name, fields[0], int(task.name)))
     return found
+
+
+def sleeps_of(thread_id: int) -> int | None:
+    """How often a thread of any process has gone to sleep. None unless it is asleep now."""
+    lines = Path(f"/proc/{thread_id}/task/{thread_id}/status").read_text().splitlines()
+    status = dict(line.split(":\t", 1) for line in lines if ":\t" in line)
+    return int(status["voluntary_ctxt_switches"]) if status["State"].startswith("S") else None
+
+
+def wait_until_asleep(*thread_ids: int) -> None:
+    """Wait until each thread has slept through one pause of this one. A thread that only waits for the GIL does not."""
+    before: dict[int, int | None] = {}
+    pending = set(thread_ids)
+
+    def all_have_slept() -> bool:
+        for id in list(pending):
+            sleeps = sleeps_of(id)
+            if sleeps is not None and sleeps == before.get(id):
+                pending.remove(id)
+            before[id] = sleeps
+        return not pending
+
+    wait_until(all_have_slept, "the threads are asleep")

@@ -11,7 +11,6 @@ import re
 import subprocess
 import sys
 import tempfile
-import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterable, Iterator
@@ -21,8 +20,8 @@ from typing import Any
 
 import redis
 from tests.harness.ports import free_port
+from tests.harness.waiting import HANG_S, wait_until
 
-LIMIT_S = 60.0
 TOKEN = "a-token-for-the-surface"
 ABSENT = 2
 SAMPLE = re.compile(r"tenure_(\w+?)(?:\{(.*)\})? \S+")
@@ -37,6 +36,7 @@ def running_member(*, dynamodb: bool) -> Iterator[dict[str, Any]]:
         arguments += ["--member", f"1=127.0.0.1:{free_port()}", "--member", f"{ABSENT}=127.0.0.1:{free_port()},learner"]
         arguments += ["--redis", f"127.0.0.1:{free_port()}", "--admin", f"127.0.0.1:{free_port()}", "--io-threads", "1"]
         arguments += ["--admin-token-file", f"{folder}/token", "--set", "election_timeout_s=0.2"]
+        arguments += ["--set", f"stall_limit_s={HANG_S}"]
         arguments += ["--exercise", "100", "--until-input-ends", "--log-level", "error"]
         arguments += ["--dynamodb", f"127.0.0.1:{free_port()}"] if dynamodb else []
         member = subprocess.Popen(
@@ -46,7 +46,7 @@ def running_member(*, dynamodb: bool) -> Iterator[dict[str, Any]]:
             assert member.stdout is not None
             yield json.loads(member.stdout.readline())
         finally:
-            member.communicate(timeout=LIMIT_S)
+            member.communicate(timeout=HANG_S)
 
 
 def asked(address: str, path: str, request: dict[str, Any] | None = None) -> str:
@@ -55,7 +55,7 @@ def asked(address: str, path: str, request: dict[str, Any] | None = None) -> str
     headers = {"Content-Type": "application/json", "Authorization": f"Bearer {TOKEN}"}
     try:
         with urllib.request.urlopen(
-            urllib.request.Request(f"http://{address}{path}", body, headers), timeout=LIMIT_S
+            urllib.request.Request(f"http://{address}{path}", body, headers), timeout=HANG_S
         ) as answer:
             return str(answer.read().decode())
     except urllib.error.HTTPError as error:
@@ -64,14 +64,13 @@ def asked(address: str, path: str, request: dict[str, Any] | None = None) -> str
 
 def wait_until_measured(address: str) -> None:
     """Wait until the member leads, misses its peer and has measured its load. Only then does it report every field."""
-    limit = time.monotonic() + LIMIT_S
-    while time.monotonic() < limit:
+
+    def is_measured() -> bool:
         status = json.loads(asked(address, "/status"))
         missed = all(one["trouble"] for one in status.get("peers", ()))
-        if status["state"] == "leader" and missed and len(status.get("latencies", {})) > 2:
-            return
-        time.sleep(0.02)
-    raise TimeoutError("the member does not lead")
+        return status["state"] == "leader" and missed and len(status.get("latencies", {})) > 2
+
+    wait_until(is_measured, "the member leads")
 
 
 def fields(value: Any, path: str = "") -> Iterator[tuple[str, str]]:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import threading
 
+from tests.harness.waiting import HANG_S
+
 from tenure.engine.protocol import Change, MemberChange, MemberInfo, Membership
 from tenure.errors import AlreadyMember, NotALearner, NotLeader, UnknownMember, WouldLoseQuorum
 
@@ -99,7 +101,7 @@ class FakeMembers:
 
     def _begin(self, what: tuple, *, anybody: bool = False) -> None:
         self.asked.append(what)
-        self.gate.wait(30)
+        self.gate.wait(HANG_S)
         if self.refusals:
             raise self.refusals.pop(0)
         if not anybody and self.leader != self.member_id:

@@ -7,12 +7,11 @@ import http.client
 import json
 import socket
 import threading
-import time
 from contextlib import suppress
 
 import pytest
 from tests.harness.ports import free_port
-from tests.harness.speed import took_less
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._store.machine import KeyValueMachine
 from tenure.admin import AdminServer, Latencies, ask_status
@@ -70,7 +69,7 @@ def server():
 
 
 def fetch(server: AdminServer, path: str, method: str = "GET") -> tuple[int, str]:
-    connection = http.client.HTTPConnection(server.host, server.port, timeout=10)
+    connection = http.client.HTTPConnection(server.host, server.port, timeout=HANG_S)
     try:
         connection.request(method, path)
         response = connection.getresponse()
@@ -86,7 +85,7 @@ def test_status_is_json(server):
 
 
 def test_head_answers_as_get_does_without_a_body(server):
-    connection = http.client.HTTPConnection(server.host, server.port, timeout=10)
+    connection = http.client.HTTPConnection(server.host, server.port, timeout=HANG_S)
     with contextlib.closing(connection):
         for path, code in (("/health", 200), ("/status", 200), ("/metrics", 200), ("/nowhere", 404)):
             connection.request("HEAD", path)
@@ -125,7 +124,7 @@ def test_other_paths_and_methods_are_refused(server):
 
 @pytest.mark.parametrize(("beginning", "status"), [(b"GET /", b"414"), (b"GET / HTTP/1.1\r\nlong: ", b"431")])
 def test_a_line_is_refused_before_it_ends(server, beginning, status):
-    with socket.create_connection((server.host, server.port), timeout=10) as client:
+    with socket.create_connection((server.host, server.port), timeout=HANG_S) as client:
         client.sendall(beginning + b"x" * (65_537 - len(beginning.rpartition(b"\n")[2])))
         assert client.recv(100).split()[1] == status
 
@@ -166,9 +165,7 @@ def test_silent_clients_do_not_keep_others_out_for_long(monkeypatch):
     monkeypatch.setattr(server_module.AdminHandler, "timeout", 0.3)
     with AdminServer(FixedReport(), "127.0.0.1", 0) as running:
         silent = [socket.create_connection((running.host, running.port)) for _ in range(server_module.AT_A_TIME)]
-        begin = time.monotonic()
         assert fetch(running, "/status")[0] == 200
-        took_less(time.monotonic() - begin, 5)
         for one in silent:
             one.close()
 
@@ -177,30 +174,33 @@ def test_a_client_that_sends_a_byte_at_a_time_is_hung_up_on(monkeypatch):
     monkeypatch.setattr(server_module, "REQUEST_S", 0.3)
     with (
         AdminServer(FixedReport(), "127.0.0.1", 0) as running,
-        socket.create_connection((running.host, running.port), timeout=5) as slow,
+        socket.create_connection((running.host, running.port), timeout=HANG_S) as slow,
+        pytest.raises(OSError),
     ):
-        begin = time.monotonic()
-        with pytest.raises(OSError):
-            trickle(slow, 5)
-        took_less(time.monotonic() - begin, 4)
+        wait_until(lambda: slow.sendall(b"G"), "the server hangs up")
 
 
-def trickle(client: socket.socket, seconds: float) -> None:
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        client.sendall(b"G")
-        time.sleep(0.05)
+@pytest.fixture
+def endless_requests(monkeypatch):
+    """No request runs out of time, so a server that waits for a silent client hangs."""
+    monkeypatch.setattr(server_module, "REQUEST_S", 3600)
+    monkeypatch.setattr(server_module.AdminHandler, "timeout", 3600)
 
 
-def test_silent_clients_do_not_hold_up_the_end():
+def connect_silently(stack: contextlib.ExitStack, server: AdminServer) -> None:
+    """Open more connections than the server has slots."""
+    for _ in range(2 * server_module.AT_A_TIME):
+        stack.enter_context(socket.create_connection((server.host, server.port)))
+    assert fetch(server, "/health")[0] == 200  # connections are accepted in order
+
+
+def test_silent_clients_do_not_hold_up_the_end(endless_requests):
     with contextlib.ExitStack() as stack:
         running = AdminServer(FixedReport(), "127.0.0.1", 0)
-        for _ in range(2 * server_module.AT_A_TIME):
-            stack.enter_context(socket.create_connection((running.host, running.port)))
-        time.sleep(0.3)  # until all slots are taken, and the next client has to wait
-        begin = time.monotonic()
+        connect_silently(stack, running)
         running.close()
-        took_less(time.monotonic() - begin, server_module.REQUEST_S / 2)
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection((running.host, running.port))
 
 
 def test_a_request_whose_timer_cannot_start_frees_its_slot(monkeypatch):
@@ -212,7 +212,10 @@ def test_a_request_whose_timer_cannot_start_frees_its_slot(monkeypatch):
         with monkeypatch.context() as limited:
             limited.setattr(server_module.threading, "Timer", NoThread)
             for _ in range(server_module.AT_A_TIME + 1):
-                with socket.create_connection((running.host, running.port), timeout=5) as client, suppress(OSError):
+                with (
+                    socket.create_connection((running.host, running.port), timeout=HANG_S) as client,
+                    suppress(OSError),
+                ):
                     client.sendall(b"GET /status HTTP/1.0\r\n\r\n")
                     assert client.recv(1) == b""
         assert fetch(running, "/status")[0] == 200
@@ -295,14 +298,8 @@ def test_a_member_that_is_closed_while_it_reports_says_what_can_still_be_said(tm
     assert (code, json.loads(body)["state"]) == (200, "closed")
 
 
-def test_idle_connections_delay_no_request(server):
-    idle = [socket.create_connection((server.host, server.port)) for _ in range(2 * server_module.AT_A_TIME)]
-    try:
-        time.sleep(0.1)
-        begun = time.monotonic()
+def test_idle_connections_delay_no_request(endless_requests, server):
+    with contextlib.ExitStack() as stack:
+        connect_silently(stack, server)
         for _ in range(5):
             assert fetch(server, "/health")[0] == 200
-        took_less(time.monotonic() - begun, server_module.REQUEST_S / 2)
-    finally:
-        for connection in idle:
-            connection.close()

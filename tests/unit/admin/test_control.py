@@ -7,10 +7,10 @@ import http.client
 import json
 import socket
 import threading
-import time
 
 import pytest
 from tests.harness.ports import free_port
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure import errors
 from tenure.admin import AdminClient, AdminServer, MemberControl, wire
@@ -67,7 +67,7 @@ class Endpoint:
         self.address = f"127.0.0.1:{self.server.port}"
 
     def fetch(self, method: str, path: str, body: object = None, headers: dict | None = None):
-        connection = http.client.HTTPConnection("127.0.0.1", self.server.port, timeout=20)
+        connection = http.client.HTTPConnection("127.0.0.1", self.server.port, timeout=HANG_S)
         try:
             content = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
             connection.request(method, path, content, JSON if headers is None else headers)
@@ -279,7 +279,7 @@ def test_a_form_is_refused(leader, content_type):
 
 
 def test_a_preflight_is_no_invitation(leader):
-    connection = http.client.HTTPConnection("127.0.0.1", leader.server.port, timeout=10)
+    connection = http.client.HTTPConnection("127.0.0.1", leader.server.port, timeout=HANG_S)
     connection.request("OPTIONS", "/v1/members", headers={"Origin": "http://evil.example"})
     response = connection.getresponse()
     assert response.status == 501
@@ -305,7 +305,7 @@ def test_paths_and_methods(leader):
 
 def test_an_endpoint_without_a_control_only_tells():
     with AdminServer(NoReport(), "127.0.0.1", 0) as server:
-        connection = http.client.HTTPConnection("127.0.0.1", server.port, timeout=10)
+        connection = http.client.HTTPConnection("127.0.0.1", server.port, timeout=HANG_S)
         connection.request("GET", "/v1/members")
         assert connection.getresponse().status == 404
         connection.close()
@@ -324,7 +324,7 @@ def test_an_engine_that_cannot_change_says_so(endpoints):
 
 @pytest.mark.parametrize("length", ["65537", "99999999999999999999", "-1", "1e3", "", None])
 def test_a_body_of_no_sensible_length_is_refused_before_it_is_read(leader, length):
-    with socket.create_connection(("127.0.0.1", leader.server.port), timeout=10) as stranger:
+    with socket.create_connection(("127.0.0.1", leader.server.port), timeout=HANG_S) as stranger:
         header = b"" if length is None else b"Content-Length: %s\r\n" % length.encode()
         stranger.sendall(b"POST /v1/members HTTP/1.0\r\nContent-Type: application/json\r\n" + header + b"\r\n")
         answer = stranger.makefile("rb").read()
@@ -333,7 +333,7 @@ def test_a_body_of_no_sensible_length_is_refused_before_it_is_read(leader, lengt
 
 
 def test_a_chunked_body_is_refused(leader):
-    with socket.create_connection(("127.0.0.1", leader.server.port), timeout=10) as stranger:
+    with socket.create_connection(("127.0.0.1", leader.server.port), timeout=HANG_S) as stranger:
         stranger.sendall(b"POST /v1/snapshot HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n")
         assert b" 411 " in stranger.makefile("rb").read()[:20]
 
@@ -346,15 +346,13 @@ def test_operations_are_bounded_and_status_is_never_kept_waiting(leader):
     ]
     for one in slow:
         one.start()
-    deadline = time.monotonic() + 20
-    while len(leader.engine.asked) < len(slow) and time.monotonic() < deadline:
-        time.sleep(0.01)
+    wait_until(lambda: len(leader.engine.asked) >= len(slow))
     status, answer, _ = leader.post("/v1/snapshot", {})
     assert (status, answer["error"]["code"]) == (503, "overloaded")
     assert leader.fetch("GET", "/status")[0] == 200
     leader.engine.gate.set()
     for one in slow:
-        one.join(20)
+        one.join(HANG_S)
     assert leader.post("/v1/snapshot", {})[0] == 200
 
 
@@ -488,7 +486,7 @@ def test_another_web_server_is_no_member():
         thread.start()
         with pytest.raises(ProtocolError):
             AdminClient([address]).get("/v1/members")
-        thread.join(5)
+        thread.join(HANG_S)
 
 
 @pytest.mark.parametrize(
@@ -517,4 +515,4 @@ def test_an_answer_that_does_not_tell_leaves_the_outcome_of_a_change_unknown(ans
         thread.start()
         with pytest.raises(OutcomeUnknown):
             AdminClient([address]).post("/v1/members", {"change": "remove", "id": 3}, timeout=0.5)
-        thread.join(5)
+        thread.join(HANG_S)

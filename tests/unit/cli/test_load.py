@@ -9,6 +9,7 @@ import time
 from types import SimpleNamespace
 
 import pytest
+from tests.harness.waiting import wait_until
 
 from tenure.cli.demo_redis import RedisClients, RedisConnection, RedisError
 from tenure.cli.exercise import COUNTER, Exerciser
@@ -55,9 +56,7 @@ def serve():
 
 def counts_after(address: str, calls: int) -> dict[str, int]:
     clients = RedisClients([address], rate=1000)
-    deadline = time.monotonic() + 20
-    while sum(clients.counts.values()) < calls and time.monotonic() < deadline:
-        time.sleep(0.005)
+    wait_until(lambda: sum(clients.counts.values()) >= calls)
     clients.close()
     return clients.counts
 
@@ -136,9 +135,7 @@ class FakeGroup:
 def exercised(group: FakeGroup) -> dict:
     exerciser = Exerciser(group, group, rate=2000)
     try:
-        deadline = time.monotonic() + 20
-        while sum(exerciser.report()["fences"].values()) < 100 and time.monotonic() < deadline:
-            time.sleep(0.005)
+        wait_until(lambda: sum(exerciser.report()["fences"].values()) >= 100)
         return exerciser.report()
     finally:
         exerciser.close()

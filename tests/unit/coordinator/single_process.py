@@ -96,7 +96,7 @@ class SingleProcessEngine:
 class DurationEngine(SingleProcessEngine):
     """A `LeaseProvider` that only says how long a confirmation is worth."""
 
-    def __init__(self, lease_duration_ns: int = 5_000_000_000) -> None:
+    def __init__(self, lease_duration_ns: int = 3_600_000_000_000) -> None:
         super().__init__()
         self.lease_duration_ns = lease_duration_ns
         self.callbacks: list[Callable[[], None]] = []

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import threading
-import time
 
 import pytest
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._core.clock import now_ns
 from tenure.coordinator import Coordinator
@@ -15,6 +15,19 @@ from tenure.errors import Closed, InvalidArgument, NotLeader, OutcomeUnknown, Ov
 from .single_process import DurationEngine, LeaseKeepingEngine, SingleProcessEngine
 
 SECOND = 1_000_000_000
+HOUR = 3600 * SECOND
+GRAIN_NS = 2**21  # a lease's end is rounded down to about this
+
+
+def let_pass(duration_ns: int) -> None:
+    until_ns = now_ns() + duration_ns
+    wait_until(lambda: now_ns() > until_ns)
+
+
+def end_of_lease(coordinator: Coordinator) -> tuple[int, int]:
+    """The earliest and the latest instant at which the lease may end."""
+    before, remaining = now_ns(), coordinator.lease_remaining_ns
+    return before + remaining, now_ns() + remaining
 
 
 def test_the_engines_of_these_tests_are_what_they_claim():
@@ -85,22 +98,21 @@ def test_no_lease_before_the_first_commit():
 
 
 def test_a_commit_extends_the_lease_from_the_instant_before_its_dispatch():
-    engine = DurationEngine(lease_duration_ns=SECOND)
-    engine.before_commit = lambda: time.sleep(0.2)
+    engine, committing = DurationEngine(lease_duration_ns=HOUR), []
+    engine.before_commit = lambda: (committing.append(now_ns()), let_pass(10 * GRAIN_NS))
     coordinator = Coordinator(engine)
     before = now_ns()
     coordinator.dispatch(b"a")
-    after = now_ns()
     assert coordinator.try_lease_read() == 1
-    remaining = coordinator.lease_remaining_ns
-    assert remaining <= SECOND - 200_000_000
-    assert before + SECOND - 2**21 < after + remaining  # not much before either
+    earliest, latest = end_of_lease(coordinator)
+    assert earliest <= committing[0] + HOUR
+    assert before + HOUR - GRAIN_NS < latest  # not much before either
     assert engine.quorum_reads == 0
 
 
 def test_a_commit_that_took_longer_than_the_duration_gives_no_lease():
     engine = DurationEngine(lease_duration_ns=50_000_000)
-    engine.before_commit = lambda: time.sleep(0.06)
+    engine.before_commit = lambda: let_pass(50_000_000)
     coordinator = Coordinator(engine)
     coordinator.dispatch(b"a")
     assert coordinator.try_lease_read() is None
@@ -110,7 +122,7 @@ def test_the_lease_ends_by_itself():
     engine = DurationEngine(lease_duration_ns=30_000_000)
     coordinator = Coordinator(engine)
     coordinator.dispatch(b"a")
-    time.sleep(0.04)
+    let_pass(30_000_000)
     assert coordinator.try_lease_read() is None
     assert coordinator.lease_read(timeout=1) == 1
     assert engine.quorum_reads == 1
@@ -278,18 +290,18 @@ def test_an_older_completion_never_shortens_a_lease():
     def first_waits() -> None:
         engine.before_commit = lambda: None
         entered.set()
-        assert go_on.wait(10)
+        assert go_on.wait(HANG_S)
 
     engine.before_commit = first_waits
     slow = threading.Thread(target=coordinator.dispatch, args=(b"slow",))
     slow.start()
-    assert entered.wait(10)
-    time.sleep(0.1)
+    assert entered.wait(HANG_S)
+    let_pass(10 * GRAIN_NS)
     coordinator.dispatch(b"fast")
-    ends = now_ns() + coordinator.lease_remaining_ns
+    earliest, _ = end_of_lease(coordinator)
     go_on.set()
-    slow.join(10)
-    assert abs(now_ns() + coordinator.lease_remaining_ns - ends) < 20_000_000
+    slow.join(HANG_S)
+    assert end_of_lease(coordinator)[1] >= earliest
 
 
 # ---------------------------------------------------------------------------------------------------------------- end

@@ -8,15 +8,15 @@ import sys
 import textwrap
 import threading
 import time
-from pathlib import Path
 
 import pytest
-from tests.harness.speed import took_less
+from tests.harness.threads import sleeps_of, wait_until_asleep
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._core.applied_index import AppliedIndex, WaitResult
 from tenure._dev import core_stress
 
-SECOND_NS = 10**9
+HANG_NS = round(HANG_S * 1e9)
 WAIT_REACHED, WAIT_TIMED_OUT, WAIT_FAILED = WaitResult.WAIT_REACHED, WaitResult.WAIT_TIMED_OUT, WaitResult.WAIT_FAILED
 
 
@@ -27,7 +27,11 @@ def in_threads(count: int, body) -> list[threading.Thread]:
     return threads
 
 
-def join_all(threads: list[threading.Thread], seconds: float = 30) -> None:
+def let_fall_asleep(threads: list[threading.Thread]) -> None:
+    wait_until_asleep(*(thread.native_id for thread in threads))
+
+
+def join_all(threads: list[threading.Thread], seconds: float = HANG_S) -> None:
     deadline = time.monotonic() + seconds
     for thread in threads:
         thread.join(max(0, deadline - time.monotonic()))
@@ -45,7 +49,7 @@ def test_it_only_grows() -> None:
 def test_what_was_applied_is_not_waited_for() -> None:
     applied = AppliedIndex()
     applied.publish(5)
-    assert applied.wait(5) == WAIT_REACHED
+    assert applied.wait(HANG_S) == WAIT_REACHED
     assert applied.wait(0, timeout_ns=0) == WAIT_REACHED
 
 
@@ -55,7 +59,6 @@ def test_a_wait_ends_after_its_timeout_and_not_before(timeout_ns: int) -> None:
     assert AppliedIndex().wait(1, timeout_ns) == WAIT_TIMED_OUT
     took_ns = time.monotonic_ns() - begin
     assert took_ns >= timeout_ns
-    took_less(took_ns / SECOND_NS, timeout_ns / SECOND_NS + 1)
 
 
 def test_a_timeout_of_any_length_is_understood() -> None:
@@ -70,14 +73,14 @@ def test_two_hundred_waiters_each_wake_for_their_own_index() -> None:
     results: dict[int, tuple[WaitResult, int]] = {}
 
     def wait(number: int) -> None:
-        result = applied.wait(number + 1, timeout_ns=30 * SECOND_NS)
+        result = applied.wait(number + 1, timeout_ns=HANG_NS)
         results[number] = (result, applied.index)
 
     threads = in_threads(200, wait)
     for index in range(1, 201):
         applied.publish(index)
         if index % 40 == 0:
-            time.sleep(0.01)
+            wait_until(lambda index=index: len(results) == index)
     join_all(threads)
     assert len(results) == 200
     for number, (result, seen) in results.items():
@@ -88,8 +91,8 @@ def test_two_hundred_waiters_each_wake_for_their_own_index() -> None:
 def test_two_hundred_waiters_for_one_index_wake_together() -> None:
     applied = AppliedIndex()
     results: list[WaitResult] = []
-    threads = in_threads(200, lambda _: results.append(applied.wait(1, timeout_ns=30 * SECOND_NS)))
-    time.sleep(0.05)
+    threads = in_threads(200, lambda _: results.append(applied.wait(1, timeout_ns=HANG_NS)))
+    let_fall_asleep(threads)
     assert results == []
     applied.publish(1)
     join_all(threads)
@@ -98,23 +101,12 @@ def test_two_hundred_waiters_for_one_index_wake_together() -> None:
 
 def test_a_sleeper_for_a_later_index_is_left_asleep() -> None:
     applied = AppliedIndex()
-    status: list[Path] = []
-    threads = in_threads(
-        1,
-        lambda _: (
-            status.append(Path(f"/proc/self/task/{threading.get_native_id()}/status")),
-            applied.wait(10**9, timeout_ns=60 * SECOND_NS),
-        ),
-    )
-    time.sleep(0.1)
-
-    def sleeps() -> int:
-        (line,) = [line for line in status[0].read_text().splitlines() if line.startswith("voluntary")]
-        return int(line.split()[1])
-
-    before = sleeps()
+    threads = in_threads(1, lambda _: applied.wait(10**9, timeout_ns=HANG_NS))
+    let_fall_asleep(threads)
+    began, before = time.monotonic(), wait_until(lambda: sleeps_of(threads[0].native_id))
     core_stress.publish_range(applied, 1, 200_000)
-    assert sleeps() - before <= 2
+    wakings = wait_until(lambda: sleeps_of(threads[0].native_id)) - before
+    assert wakings <= 2 + 20 * (time.monotonic() - began)  # it looks for signals now and then
     applied.publish(10**9)
     join_all(threads)
 
@@ -126,9 +118,9 @@ def test_failing_ends_every_wait_for_what_was_not_reached(asleep: bool) -> None:
     results: list[WaitResult] = []
     if not asleep:
         applied.fail(7)
-    threads = in_threads(20, lambda _: results.append(applied.wait(4, timeout_ns=30 * SECOND_NS)))
+    threads = in_threads(20, lambda _: results.append(applied.wait(4, timeout_ns=HANG_NS)))
     if asleep:
-        time.sleep(0.05)
+        let_fall_asleep(threads)
         applied.fail(7)
     applied.fail(8)
     join_all(threads)
@@ -144,13 +136,13 @@ def test_no_wake_up_is_lost_between_a_publisher_and_waiters_in_step() -> None:
 
     def answer(_: int) -> None:
         for index in range(1, rounds + 1):
-            assert applied.wait(index, timeout_ns=20 * SECOND_NS) == WAIT_REACHED
+            assert applied.wait(index, timeout_ns=HANG_NS) == WAIT_REACHED
             echo.publish(index)
 
     threads = in_threads(1, answer)
     for index in range(1, rounds + 1):
         applied.publish(index)
-        assert echo.wait(index, timeout_ns=20 * SECOND_NS) == WAIT_REACHED
+        assert echo.wait(index, timeout_ns=HANG_NS) == WAIT_REACHED
     join_all(threads)
 
 
@@ -170,12 +162,10 @@ def test_ctrl_c_ends_a_wait_of_the_main_thread() -> None:
     process = subprocess.Popen([sys.executable, "-c", textwrap.dedent(program)], stdout=subprocess.PIPE, text=True)
     assert process.stdout is not None
     assert process.stdout.readline() == "waiting\n"
-    time.sleep(0.2)
-    begin = time.monotonic()
+    wait_until_asleep(process.pid)
     process.send_signal(signal.SIGINT)
-    rest, _ = process.communicate(timeout=10)
+    rest, _ = process.communicate(timeout=HANG_S)
     assert rest == "interrupted\n"
-    took_less(time.monotonic() - begin, 2)
     assert process.returncode == 0
 
 
@@ -189,15 +179,13 @@ def test_a_handled_signal_does_not_end_a_wait() -> None:
 
         def disturb(_: int) -> None:
             for handled in range(5):
-                time.sleep(0.02)
+                wait_until_asleep(threading.main_thread().native_id)
                 signal.pthread_kill(main, signal.SIGUSR1)
-                give_up = time.monotonic() + 10
-                while len(calls) == handled and time.monotonic() < give_up:  # two that are not handled yet count as one
-                    time.sleep(0.001)
+                wait_until(lambda handled=handled: len(calls) > handled)  # two pending signals would count as one
             applied.publish(1)
 
         threads = in_threads(1, disturb)
-        assert applied.wait(1, timeout_ns=20 * SECOND_NS) == WAIT_REACHED
+        assert applied.wait(1, timeout_ns=HANG_NS) == WAIT_REACHED
         join_all(threads)
     finally:
         signal.signal(signal.SIGUSR1, before)

@@ -267,6 +267,7 @@ ENTRY = b'{"Put":{"TableName":"things","Item":{"p":{"S":"a"}}}}'
     ],
     ids=lambda one: one if isinstance(one, str) else "",
 )
+@pytest.mark.speed
 def test_huge_requests_are_refused_before_they_are_read(table, operation, opening, entry, end):
     body = opening + b",".join([entry] * (15_000_000 // len(entry))) + end
     began = time.process_time()

@@ -265,6 +265,7 @@ def test_substitutions_must_make_sense(table, members, message):
         ":" * 4000,
     ],
 )
+@pytest.mark.speed
 def test_hostile_conditions_are_judged_in_milliseconds(table, text):
     import time
 

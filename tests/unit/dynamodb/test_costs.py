@@ -30,6 +30,7 @@ def items(table):
 
 
 @pytest.mark.parametrize("exists", [False, True])
+@pytest.mark.speed
 def test_an_update_is_refused_as_soon_as_its_values_are_too_large(table, exists):
     if exists:
         table.put(p="k")
@@ -49,6 +50,7 @@ def test_an_update_is_refused_as_soon_as_its_values_are_too_large(table, exists)
     ("test", "count"),
     [("b < :v", 500), ("b >= :v", 0), ("b BETWEEN :v AND :v", 0), ("begins_with(b, :v)", 0), ("contains(b, :v)", 0)],
 )
+@pytest.mark.speed
 def test_a_large_binary_is_not_decoded_for_each_item(items, test, count):
     given = {":v": binary(b"\1" * 2_000_000)}
     with within(0.5):
@@ -65,6 +67,7 @@ def test_a_legacy_filter_has_a_limit(table):
         table("Scan", TableName="things", ScanFilter=conditions | {"more": {"ComparisonOperator": "NULL"}})
 
 
+@pytest.mark.speed
 def test_a_long_list_of_attributes_is_not_searched_for_each_item(items):
     with within(1):
         found = items("Scan", TableName="things", AttributesToGet=["n", *map(str, range(60_000))])["Items"]

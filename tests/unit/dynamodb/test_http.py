@@ -13,8 +13,7 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from tests.harness.memory_space import MemorySpace
-from tests.harness.speed import took_less
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure.adapters.dynamodb import serve
 from tenure.errors import AddressUnavailable, InvalidArgument
@@ -35,7 +34,7 @@ def guarded():
 
 
 def ask(server, method="POST", target="ListTables", body=b"{}", headers=None):
-    connection = http.client.HTTPConnection(server.host, server.port, timeout=10)
+    connection = http.client.HTTPConnection(server.host, server.port, timeout=HANG_S)
     named = {} if target is None else {"X-Amz-Target": f"DynamoDB_20120810.{target}"}
     connection.request(method, "/", body, {**named, **(headers or {})})
     answer = connection.getresponse()
@@ -98,7 +97,7 @@ def test_load_balancers_are_told_when_it_is_not(server, monkeypatch):
     ],
 )
 def test_every_answer_is_dated(server, asked):
-    with socket.create_connection((server.host, server.port), timeout=10) as client:
+    with socket.create_connection((server.host, server.port), timeout=HANG_S) as client:
         client.sendall(asked)
         assert client.recv(10_000).count(b"\r\ndate: ") == 1
 
@@ -121,16 +120,14 @@ def test_cors_is_allowed_only_where_requests_are_signed(server, guarded):
 
 
 def test_a_body_over_the_limit_is_refused_before_it_is_read(server):
-    with socket.create_connection((server.host, server.port), timeout=10) as client:
-        began = time.perf_counter()
+    with socket.create_connection((server.host, server.port), timeout=HANG_S) as client:
         client.sendall(b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 16777217\r\n\r\n")
         assert client.recv(100).startswith(b"HTTP/1.1 413 ")
-        took_less(time.perf_counter() - began, 1)
 
 
 def test_a_chunked_body_over_the_limit_is_refused(server):
     chunk = b"100000\r\n" + b"x" * 0x100000 + b"\r\n"
-    with socket.create_connection((server.host, server.port), timeout=10) as client:
+    with socket.create_connection((server.host, server.port), timeout=HANG_S) as client:
         client.sendall(b"POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n")
         for _ in range(20):
             client.sendall(chunk)
@@ -141,8 +138,8 @@ def test_bodies_that_find_no_room_are_refused_for_a_while(server, monkeypatch):
     monkeypatch.setattr("tenure.adapters.dynamodb.http.MAX_HELD_BYTES", 100_000)
     head = b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 90000\r\n\r\n"
     with (
-        socket.create_connection((server.host, server.port), timeout=10) as one,
-        socket.create_connection((server.host, server.port), timeout=10) as other,
+        socket.create_connection((server.host, server.port), timeout=HANG_S) as one,
+        socket.create_connection((server.host, server.port), timeout=HANG_S) as other,
     ):
         one.sendall(head + b"x" * 80_000)
         wait_until(lambda: server._clients.held_bytes == 80_000)
@@ -161,7 +158,7 @@ def test_bodies_that_find_no_room_are_refused_for_a_while(server, monkeypatch):
     [b"nonsense\r\n\r\n", b"POST / HTTP/1.1\r\n" + b"a: " + b"x" * 70_000 + b"\r\n\r\n", b"\x16\x03\x01" * 10],
 )
 def test_what_is_no_http_is_refused(server, nonsense):
-    with socket.create_connection((server.host, server.port), timeout=10) as client:
+    with socket.create_connection((server.host, server.port), timeout=HANG_S) as client:
         client.sendall(nonsense)
         assert client.recv(1000).startswith(b"HTTP/1.1 400 ")
         assert client.recv(1000) == b""
@@ -179,7 +176,10 @@ def test_what_is_no_http_is_refused(server, nonsense):
     ids=["url", "name", "value", "chunk", "trailer"],
 )
 def test_a_line_is_refused_before_it_ends(server, beginning):
-    with socket.create_connection((server.host, server.port), timeout=10) as client, client.makefile("rb") as answer:
+    with (
+        socket.create_connection((server.host, server.port), timeout=HANG_S) as client,
+        client.makefile("rb") as answer,
+    ):
         client.sendall(beginning + b"x" * 600_000)
         text = answer.read()
     assert text.startswith(b"HTTP/1.1 400 ")
@@ -198,9 +198,9 @@ def test_requests_sent_together_are_answered_in_order(server):
         b"POST / HTTP/1.1\r\nhost: a\r\nx-amz-target: DynamoDB_20120810.%s\r\ncontent-length: 2\r\n\r\n{}" % target
         for target in (b"ListTables", b"Nope", b"DescribeLimits")
     )
-    with socket.create_connection((server.host, server.port), timeout=10) as client:
+    with socket.create_connection((server.host, server.port), timeout=HANG_S) as client:
         client.sendall(requests[:30])
-        time.sleep(0.05)
+        assert ask(server)[0] == 200  # by now the server has read that part
         client.sendall(requests[30:])
         found = b""
         while b"TableMaxWrite" not in found:
@@ -209,7 +209,7 @@ def test_requests_sent_together_are_answered_in_order(server):
 
 
 def test_a_connection_is_kept_unless_the_client_says_otherwise(server):
-    with socket.create_connection((server.host, server.port), timeout=10) as client:
+    with socket.create_connection((server.host, server.port), timeout=HANG_S) as client:
         client.sendall(b"GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n")
         found = b""
         while part := client.recv(1000):

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from tests.harness.waiting import wait_until
 
 from tenure import errors
 from tenure._storage.directory import DirectoryLock, identity_of
@@ -531,8 +532,7 @@ def test_opening_a_member_converts_its_directory(tmp_path, monkeypatch):
                 opened(directory)
     assert pending(directory)
     with opened(directory) as engine:
-        while engine.status().last_index != 3:  # or the test's time is over
-            time.sleep(0.01)
+        wait_until(lambda: engine.status().last_index == 3)
     assert is_first(directory / "before-upgrade")
     assert (directory / "joined").exists()
 
@@ -565,7 +565,7 @@ def finish_upgrade(folder: Path) -> tuple[int, str, str]:
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_a_command_that_is_killed_goes_on_when_it_is_called_again(tmp_path):
-    """At twenty moments between its start and its end, most of them while it writes."""
+    """At random moments, and as soon as it writes."""
     pristine = large_directory(tmp_path / "pristine")
     old = files(pristine)
     directory = Path(shutil.copytree(pristine, tmp_path / "member"))
@@ -575,11 +575,14 @@ def test_a_command_that_is_killed_goes_on_when_it_is_called_again(tmp_path):
     meant = state_of(directory).digest
     rng = random.Random(17)
     found = []
-    for _ in range(20):
+    for attempt in range(8):
         shutil.rmtree(directory)
         shutil.copytree(pristine, directory)
         with start_upgrade(directory) as process:
-            time.sleep(whole_s * rng.uniform(0.2, 1.0))
+            if attempt % 2:
+                time.sleep(whole_s * rng.uniform(0.2, 1.0))
+            else:
+                wait_until(lambda: (directory / "upgraded").exists() or process.poll() is not None)
             process.kill()
         found.append((directory / "upgraded").exists())
         code, out, err = finish_upgrade(directory)

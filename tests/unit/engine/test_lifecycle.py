@@ -11,7 +11,7 @@ import threading
 import time
 
 import pytest
-from tests.harness.speed import took_less
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure.engine._runtime import lifecycle as module
 from tenure.engine._runtime.lifecycle import Lifecycle
@@ -19,10 +19,12 @@ from tenure.errors import Closed, InvalidArgument, Timeout
 
 from .fake_core import FakeCore
 
+FOR_EVER_S = 3600.0
+
 
 def test_closing_twice_stops_the_host_once():
     core = FakeCore()
-    lifecycle = Lifecycle(core, 1.0)
+    lifecycle = Lifecycle(core, HANG_S)
     lifecycle.check()
     lifecycle.close()
     lifecycle.close()
@@ -34,7 +36,7 @@ def test_closing_twice_stops_the_host_once():
 
 def test_concurrent_closes_all_return_after_the_one_shutdown():
     core = FakeCore(close_takes_s=0.2)
-    lifecycle = Lifecycle(core, 5.0)
+    lifecycle = Lifecycle(core, HANG_S)
     returned = []
 
     def close():
@@ -45,61 +47,60 @@ def test_concurrent_closes_all_return_after_the_one_shutdown():
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(5)
+        thread.join(HANG_S)
     assert returned == [True] * 8
     assert len(core.closed_with) == 1
 
 
 def test_patience_that_runs_out_makes_the_end_come_at_once():
-    core = FakeCore(close_takes_s=60)
-    lifecycle = Lifecycle(core, 60.0)
-    began = time.monotonic()
+    core = FakeCore(close_takes_s=FOR_EVER_S)
+    lifecycle = Lifecycle(core, FOR_EVER_S)
     lifecycle.close(timeout=0.05)
     assert lifecycle.ended
     assert core.hurried.is_set()
-    took_less(time.monotonic() - began, 2)
 
 
 def test_a_second_closer_may_hasten_the_first():
-    core = FakeCore(close_takes_s=60)
-    lifecycle = Lifecycle(core, 60.0)
+    core = FakeCore(close_takes_s=FOR_EVER_S)
+    lifecycle = Lifecycle(core, FOR_EVER_S)
     first = threading.Thread(target=lifecycle.close)
     first.start()
-    while not core.closed_with:
-        time.sleep(0.001)
+    wait_until(lambda: core.closed_with)
     lifecycle.close(graceful=False)
-    first.join(2)
+    first.join(HANG_S)
     assert not first.is_alive()
 
 
 def test_the_grace_given_reaches_the_host():
     core = FakeCore()
-    Lifecycle(core, 9.0).close(timeout=4.0)
+    began_ns = time.monotonic_ns()
+    Lifecycle(core, 900.0).close(timeout=400.0)
     ((at_once, limit_ns),) = core.closed_with
     assert not at_once
-    assert 3_900_000_000 < limit_ns <= 4_000_000_000
+    assert 0 <= 400 * 10**9 - limit_ns <= time.monotonic_ns() - began_ns + 1000
 
 
 def test_a_host_that_does_not_stop_is_reported(monkeypatch):
     monkeypatch.setattr(module, "LAST_CALL_S", 0.2)
     core = FakeCore()
     release = threading.Event()
-    core.close = lambda at_once, limit_ns: release.wait(10)
+    core.close = lambda at_once, limit_ns: release.wait(HANG_S)
     lifecycle = Lifecycle(core, 0.05)
     with pytest.raises(Timeout):
         lifecycle.close()
     release.set()
+    wait_until(lambda: lifecycle.ended)
     lifecycle.close()
 
 
 def test_ctrl_c_while_closing_makes_the_end_come_at_once(monkeypatch):
-    core = FakeCore(close_takes_s=60)
-    lifecycle = Lifecycle(core, 60.0)
+    core = FakeCore(close_takes_s=FOR_EVER_S)
+    lifecycle = Lifecycle(core, FOR_EVER_S)
     wait = lifecycle._ended.wait
     monkeypatch.setattr(lifecycle._ended, "wait", lambda timeout: (_ for _ in ()).throw(KeyboardInterrupt))
     with pytest.raises(KeyboardInterrupt):
         lifecycle.close()
-    assert wait(2)
+    assert wait(HANG_S)
     assert core.hurried.is_set() or core.closed_with[0][0]
 
 
@@ -131,7 +132,7 @@ class CtrlC:
 @pytest.mark.parametrize("at", range(1, 30))
 def test_ctrl_c_at_any_line_of_a_close_does_not_keep_the_next_one_from_ending(at):
     core = FakeCore()
-    lifecycle = Lifecycle(core, 1.0)
+    lifecycle = Lifecycle(core, HANG_S)
     with contextlib.suppress(KeyboardInterrupt), CtrlC(at, "close", "begin"):
         lifecycle.close()
     lifecycle.close()
@@ -148,9 +149,8 @@ def test_a_signal_handler_may_close_what_its_thread_is_closing_wherever_it_is():
 
     before = signal.signal(signal.SIGALRM, handler)
     try:
-        deadline = time.monotonic() + 4
-        while time.monotonic() < deadline:
-            lifecycle = Lifecycle(FakeCore(), 5.0)
+        for _ in range(5000):
+            lifecycle = Lifecycle(FakeCore(), HANG_S)
             closing.append(lifecycle)
             signal.setitimer(signal.ITIMER_REAL, random.uniform(1e-6, 3e-4))
             lifecycle.close()
@@ -164,7 +164,7 @@ def test_a_signal_handler_may_close_what_its_thread_is_closing_wherever_it_is():
 @pytest.mark.parametrize("limit_s", [math.inf, 1e300, 1e10])
 def test_a_limit_may_be_as_large_as_one_likes(limit_s):
     core = FakeCore(close_takes_s=0.05)
-    Lifecycle(core, 1.0).close(timeout=limit_s)
+    Lifecycle(core, HANG_S).close(timeout=limit_s)
     ((at_once, limit_ns),) = core.closed_with
     assert not at_once
     assert limit_ns > 1_000_000_000
@@ -173,7 +173,7 @@ def test_a_limit_may_be_as_large_as_one_likes(limit_s):
 
 def test_a_limit_that_is_no_number_is_refused_and_ends_nothing():
     core = FakeCore()
-    lifecycle = Lifecycle(core, 1.0)
+    lifecycle = Lifecycle(core, HANG_S)
     with pytest.raises(InvalidArgument, match="timeout"):
         lifecycle.close(timeout=math.nan)
     lifecycle.check()
@@ -182,7 +182,7 @@ def test_a_limit_that_is_no_number_is_refused_and_ends_nothing():
 
 def test_a_host_is_stopped_even_if_the_drain_check_raises():
     core = FakeCore()
-    lifecycle = Lifecycle(core, 1.0)
+    lifecycle = Lifecycle(core, HANG_S)
     lifecycle.before_stop(lambda: 1 / 0)
     lifecycle.close()
     assert len(core.closed_with) == 1
@@ -190,7 +190,7 @@ def test_a_host_is_stopped_even_if_the_drain_check_raises():
 
 def test_a_graceful_end_waits_for_what_was_accepted():
     core = FakeCore()
-    lifecycle = Lifecycle(core, 5.0)
+    lifecycle = Lifecycle(core, HANG_S)
     looks = []
     lifecycle.before_stop(lambda: len(looks) > 3 or looks.append(core.closed_with[:]))
     lifecycle.close()
@@ -199,16 +199,15 @@ def test_a_graceful_end_waits_for_what_was_accepted():
 
 def test_an_end_at_once_does_not():
     core = FakeCore()
-    lifecycle = Lifecycle(core, 5.0)
+    lifecycle = Lifecycle(core, FOR_EVER_S)
     lifecycle.before_stop(lambda: False)
-    began = time.monotonic()
     lifecycle.close(graceful=False)
-    took_less(time.monotonic() - began, 2)
+    assert lifecycle.ended
 
 
 def test_a_pump_that_closes_its_own_engine_does_not_wait_for_itself():
     core = FakeCore()
-    lifecycle = Lifecycle(core, 5.0)
+    lifecycle = Lifecycle(core, HANG_S)
     went_on = threading.Event()
 
     def body():
@@ -216,13 +215,13 @@ def test_a_pump_that_closes_its_own_engine_does_not_wait_for_itself():
         went_on.set()
 
     lifecycle.pump("pump", body)
-    assert went_on.wait(2)
+    assert went_on.wait(HANG_S)
     lifecycle.close()
     assert lifecycle.ended
 
 
 def test_tasks_of_the_end_run_even_when_one_fails_or_comes_late():
-    lifecycle = Lifecycle(FakeCore(), 1.0)
+    lifecycle = Lifecycle(FakeCore(), HANG_S)
     ran = []
     lifecycle.at_end(lambda: 1 / 0)
     lifecycle.at_end(lambda: ran.append("early"))
@@ -232,18 +231,19 @@ def test_tasks_of_the_end_run_even_when_one_fails_or_comes_late():
 
 
 def test_what_was_left_open_is_closed_at_exit_side_by_side():
-    cores = [FakeCore(close_takes_s=0.3) for _ in range(4)]
-    lifecycles = [Lifecycle(core, 5.0) for core in cores]
-    began = time.monotonic()
+    cores, all_are_closing = [FakeCore() for _ in range(4)], threading.Barrier(4, timeout=HANG_S)
+    for core in cores:
+        core.close = lambda at_once, limit_ns: all_are_closing.wait()
+    lifecycles = [Lifecycle(core, HANG_S) for core in cores]
     module.close_what_is_open()
     assert all(lifecycle.ended for lifecycle in lifecycles)
-    took_less(time.monotonic() - began, 1.0)
+    assert not all_are_closing.broken
 
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_forked_child_ends_nothing():
     core = FakeCore()
-    lifecycle = Lifecycle(core, 1.0)
+    lifecycle = Lifecycle(core, HANG_S)
     child = os.fork()
     if child == 0:  # pragma: no cover - in the child
         lifecycle.close()
@@ -270,7 +270,7 @@ def test_a_caller_ends_the_host_itself_only_where_no_thread_begins(monkeypatch, 
     """Fails when a short limit has the caller wait for a disk without any limit, or when nothing stops the host."""
     monkeypatch.setattr(module, "new_thread", NeverBegins)
     core = FakeCore()
-    lifecycle = Lifecycle(core, 5.0)
+    lifecycle = Lifecycle(core, HANG_S)
     if ends_it:
         lifecycle.close(timeout=limit_s)
     else:

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import socket
+import termios
 import time
 from collections.abc import Callable
+
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._dev.endpoint import Endpoint, encode_message
 from tenure._dev.raft.node import Entry, Message
@@ -14,7 +18,7 @@ from tenure._net.handshake import build_hello, parse_hello, parse_refused
 
 CLUSTER = b"one test cluster"
 LARGE = 1 << 30
-PATIENCE_S = 20.0
+PASSES = 1000  # of an endpoint's loop, between two pauses of a wait
 
 
 def endpoint(id: int, **options) -> Endpoint:
@@ -29,20 +33,32 @@ def introduce(*endpoints: Endpoint, address: str = "127.0.0.1") -> None:
                 one.add_peer(other.id, address, other.port)
 
 
-def pump_until(condition: Callable[[], object], *endpoints: Endpoint, patience_s: float = PATIENCE_S) -> None:
-    """Drive the endpoints until the condition holds; fail when it never does."""
-    deadline = time.monotonic() + patience_s
-    while not condition():
-        assert time.monotonic() < deadline, "what was waited for did not happen"
+def pump_until(condition: Callable[[], object], *endpoints: Endpoint) -> None:
+    """Drive the endpoints until the condition holds."""
+
+    def holds_after_passes() -> bool:
+        for _ in range(PASSES):
+            if condition():
+                return True
+            for one in endpoints:
+                one.pump(1)
+        return False
+
+    wait_until(holds_after_passes)
+
+
+def pump_idle(*endpoints: Endpoint) -> None:
+    """Drive the endpoints until they have handled what was sent to them. Loopback delivers while the sender sends."""
+    for _ in range(10):
         for one in endpoints:
             one.pump(1)
 
 
 def pump_for(seconds: float, *endpoints: Endpoint) -> None:
-    deadline = time.monotonic() + seconds
-    while time.monotonic() < deadline:
-        for one in endpoints:
-            one.pump(1)
+    """Drive the endpoints until at least this time has passed."""
+    end = time.monotonic() + seconds
+    pump_until(lambda: time.monotonic() > end, *endpoints)
+    pump_idle(*endpoints)
 
 
 def connected(*endpoints: Endpoint) -> bool:
@@ -78,7 +94,7 @@ class RawPeer:
 
     def __init__(self, connection: socket.socket) -> None:
         self.socket = connection
-        self.socket.settimeout(PATIENCE_S)
+        self.socket.settimeout(HANG_S)
         self.unparsed = b""
         self.ended = False
 
@@ -98,6 +114,10 @@ class RawPeer:
     def send(self, data: bytes) -> None:
         self.socket.sendall(data)
 
+    def is_delivered(self) -> bool:
+        """Whether the other side's kernel has acknowledged all that was sent."""
+        return fcntl.ioctl(self.socket, termios.TIOCOUTQ, bytes(4)) == bytes(4)
+
     def read(self, most: int = 1 << 20) -> bytes:
         """What is there now, without waiting."""
         self.socket.setblocking(False)
@@ -108,7 +128,7 @@ class RawPeer:
         except ConnectionError:
             data = b""
         finally:
-            self.socket.settimeout(PATIENCE_S)
+            self.socket.settimeout(HANG_S)
         self.ended = self.ended or not data
         return data
 

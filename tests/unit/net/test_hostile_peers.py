@@ -22,6 +22,7 @@ from tests.unit.net.network import (
     mesh,
     message_frame,
     pump_for,
+    pump_idle,
     pump_until,
 )
 
@@ -107,7 +108,7 @@ def test_a_long_frame_is_paid_for_only_as_far_as_it_has_come() -> None:
     one.add_peer(2, "127.0.0.1", 1)
     peer = RawPeer.shaken(one)
     peer.send(b"TNRE\x01\x04\x00\x00" + bytes(4) + struct.pack("<I", 1 << 20) + bytes(4) + bytes(1000))
-    pump_for(0.02, one)
+    pump_idle(one)
     assert one.received() == []
     assert one.statistics(2)["received_messages"] == 0
     peer.close()
@@ -321,7 +322,7 @@ def test_a_half_open_connection_gives_way_to_a_new_one() -> None:
     one = host()
     silent = RawPeer.shaken(one)
     silent.send(message_frame(append(2, 1, bytes(500)))[:300])  # and never the rest
-    pump_for(0.02, one)
+    pump_idle(one)
     alive = RawPeer.shaken(one)
     alive.send(message_frame(heartbeat(2, 1, term=8)))
     got: list = []
@@ -335,7 +336,7 @@ def test_a_dialler_that_gave_up_does_not_displace_a_living_connection() -> None:
     given_up.send(hello_frame())
     given_up.close()  # the host is busy, so the connection is closed before its HELLO is read
     alive = RawPeer.shaken(one)
-    pump_for(0.02, one)
+    pump_idle(one)
     assert closed(one, "superseded") == 0
     alive.send(message_frame(heartbeat(2, 1)))
     pump_until(one.received, one)
@@ -364,6 +365,7 @@ def test_a_peer_that_accepts_and_never_answers_is_given_up_and_dialled_again() -
     assert not one.send(heartbeat(1, 2))
 
 
+@pytest.mark.long
 def test_a_peer_that_shook_hands_may_be_silent() -> None:
     one = host()
     one.set_handshake_timeout(DEADLINE_NS)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import time
 
+import pytest
 from tests.harness.names import Names, own_names
 from tests.harness.speed import took_less
-from tests.unit.net.network import connected, endpoint, pump_for, pump_until
+from tests.unit.net.network import connected, endpoint, pump_idle, pump_until
 
 
 @own_names
@@ -68,11 +69,12 @@ def test_an_open_connection_outlives_a_wrong_address() -> None:
     two.add_peer(1, "127.0.0.1", one.port)
     pump_until(lambda: connected(one, two), one, two)
     one.set_peer_destinations(2, ("127.0.0.1", 1))
-    pump_for(0.1, one, two)
+    pump_idle(one, two)
     assert one.statistics(2)["connected"]
     assert one.statistics(2)["reconnects"] == 0
 
 
+@pytest.mark.speed
 def test_the_end_waits_for_no_name() -> None:
     one = endpoint(1)
     one.add_peer(2, "a-name-that-nobody-has.invalid", 1)

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 from tests.harness.certificates import Authority
 from tests.harness.proxy import Proxy
+from tests.harness.waiting import HANG_S
 from tests.unit.net.network import (
-    PATIENCE_S,
     RawHost,
     RawPeer,
     append,
@@ -25,7 +25,7 @@ from tests.unit.net.network import (
     hello_frame,
     introduce,
     mesh,
-    pump_for,
+    pump_idle,
     pump_until,
 )
 
@@ -186,7 +186,7 @@ def test_a_secret_that_is_taken_back_ends_what_rests_on_it() -> None:
     one, other = endpoint(1, tls=sharing(FIRST)), endpoint(2, tls=sharing(FIRST))
     mesh(one, other)
     one.set_tls(sharing(SECOND, FIRST))
-    pump_for(0.05, one, other)
+    pump_idle(one, other)
     assert connected(one, other)
     other.set_tls(sharing(SECOND))
     assert not other.statistics(1)["connected"]
@@ -317,7 +317,7 @@ def test_a_flood_of_handshakes_is_served_bit_by_bit(tmp_path) -> None:
     for stranger in strangers:
         stranger.send(client_hello())
     waiting = set(strangers)
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + HANG_S
     while waiting:
         assert time.monotonic() < deadline
         one.pump()

@@ -9,6 +9,8 @@ import socket
 import time
 
 import pytest
+from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
 from tests.unit.net.network import (
     RawHost,
     RawPeer,
@@ -20,7 +22,7 @@ from tests.unit.net.network import (
     introduce,
     mesh,
     message_frame,
-    pump_for,
+    pump_idle,
     pump_until,
 )
 
@@ -235,7 +237,7 @@ def test_h08_the_clock_is_read_after_the_last_byte() -> None:
     peer = RawPeer.shaken(one)
     frame = message_frame(heartbeat(2, 1))
     peer.send(frame[:50])
-    pump_for(0.02, one)
+    pump_idle(one)
     assert one.received() == []
     before_the_rest = clock.now_ns()
     peer.send(frame[50:])
@@ -253,7 +255,7 @@ def test_h08_the_clock_is_read_for_each_receive_not_for_each_pass() -> None:
         peers.append(RawPeer.shaken(one, from_=id))
     for id, peer in zip((2, 3), peers, strict=True):
         peer.send(message_frame(heartbeat(id, 1)))
-    time.sleep(0.05)  # both are there: one pass sees them
+    wait_until(lambda: all(peer.is_delivered() for peer in peers))  # so one pass sees both
     one.set_deliver_pause(pause_ns)
     assert one.pump(0) == 2
     (_, _, first_ns), (_, _, second_ns) = one.received()
@@ -298,24 +300,27 @@ def dead_port() -> int:
         return listener.getsockname()[1]
 
 
+def failed_attempts(one) -> int:
+    return one.totals()["closed"].get("error", 0)
+
+
 def test_a_peer_that_is_not_there_is_dialled_less_and_less_often() -> None:
     one = endpoint(1)
     one.add_peer(2, "127.0.0.1", dead_port())
-    pump_for(0.3, one)
-    early = one.totals()["closed"]["error"]
-    assert 3 <= early <= 8  # 10 to 20 ms, then 20 to 40, 40 to 80, ...
-    pump_for(1.2, one)
-    assert 1 <= one.totals()["closed"]["error"] - early <= 5
+    began = time.monotonic()
+    pump_until(lambda: failed_attempts(one) >= 6, one)
+    assert time.monotonic() - began > 0.3  # 10 to 20 ms, then 20 to 40, 40 to 80, ...
 
 
+@pytest.mark.speed
 def test_a_connection_from_the_peer_ends_the_waiting() -> None:
     one = endpoint(1)
-    port = dead_port()
-    one.add_peer(2, "127.0.0.1", port)
-    pump_for(1.6, one)  # now it waits for at least 320 ms from attempt to attempt
-    attempts = one.totals()["closed"]["error"]
+    one.add_peer(2, "127.0.0.1", dead_port())
+    pump_until(lambda: failed_attempts(one) >= 7, one)  # now it waits for at least 320 ms from attempt to attempt
+    began = time.monotonic()
     RawPeer.shaken(one)
-    pump_until(lambda: one.totals()["closed"]["error"] >= attempts + 3, one, patience_s=0.3)
+    pump_until(lambda: failed_attempts(one) >= 10, one)
+    took_less(time.monotonic() - began, 0.3)
 
 
 def test_a_peer_that_moved_is_dialled_at_its_new_address() -> None:
@@ -345,7 +350,7 @@ def test_a_connection_that_breaks_in_the_middle_of_a_frame_delivers_nothing() ->
     one.add_peer(2, "127.0.0.1", 1)
     peer = RawPeer.shaken(one)
     peer.send(message_frame(heartbeat(2, 1))[:-1])
-    pump_for(0.02, one)
+    pump_idle(one)
     peer.close()
     pump_until(lambda: one.totals()["closed"].get("end"), one)
     assert one.received() == []

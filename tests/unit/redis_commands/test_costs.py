@@ -46,12 +46,14 @@ def numbers(count: int) -> list[bytes]:
         ((b"ZADD", b"k", b"1"), b"ZRANDMEMBER"),
     ],
 )
+@pytest.mark.speed
 def test_more_random_members_than_a_reply_can_hold_are_refused(store, fill, draw):
     store.call(*fill, b"v")
     assert quickly(store, draw, b"k", b"-%d" % 10**15) == TOO_LARGE
     assert len(split(store.call(draw, b"k", b"-1000"))) == 1001
 
 
+@pytest.mark.speed
 def test_a_sample_of_a_large_set_costs_only_its_own_size(store):
     store.call(b"SADD", b"k", *numbers(200_000))
     samples = [split(store.call(b"SRANDMEMBER", b"k", b"5000"))[1:] for _ in range(2)]
@@ -63,6 +65,7 @@ def test_a_sample_of_a_large_set_costs_only_its_own_size(store):
     took_less(store.spent_ns / 1e9, 4 * few_ns / 1e9)
 
 
+@pytest.mark.speed
 def test_many_small_sets_are_combined_at_the_cost_of_their_members(store):
     names = numbers(20_000)
     store.call(b"EVAL", b"for i = 0, 19999 do redis.call('sadd', i, i) end", b"0")
@@ -93,6 +96,7 @@ def test_a_union_that_merges_on_the_way_adds_every_score(store):
     assert store.call(b"ZSCORE", b"sum", b"7") == b"$4\r\n7700\r\n"
 
 
+@pytest.mark.speed
 def test_many_bit_fields_copy_their_string_once(store):
     store.call(b"SETRANGE", b"k", b"4000000", b"x")
     fields = [word for at in range(2000) for word in (b"INCRBY", b"u8", b"#%d" % (at % 1000), b"1")]
@@ -112,6 +116,7 @@ def test_many_bit_fields_change_as_in_redis(both: Comparison):
         both.call(b"GET", b"k")
 
 
+@pytest.mark.speed
 def test_sort_refuses_a_result_that_cannot_fit_before_it_builds_it(store):
     store.call(b"RPUSH", b"list", *numbers(10_000))
     assert quickly(store, b"SORT", b"list", *[b"GET", b"#"] * 5000) == TOO_LARGE
@@ -133,6 +138,7 @@ def test_a_pattern_has_a_limit_after_its_plain_beginning(store, command):
     assert store.call(*command, b"*" + b"a" * 4096).startswith(b"-ERR a pattern has at most 4096 bytes")
 
 
+@pytest.mark.speed
 def test_a_library_is_deleted_in_one_pass(store):
     for name in (b"a", b"b", b"c"):
         body = b"for i = 1, 8000 do redis.register_function('%b' .. i, function() return i end) end" % name
@@ -150,16 +156,19 @@ def test_a_library_is_deleted_in_one_pass(store):
         b"local t = ('x'):rep(3e7) for i = 1, 900 do t = {map = {a = t}} end return t",
     ],
 )
+@pytest.mark.speed
 def test_a_result_that_takes_too_long_to_convert_ends_its_script(store, script):
     assert quickly(store, b"EVAL", script, b"0", limit_s=2) == LATE
     assert store.call(b"EVAL", b"return {1, {2}}", b"0") == b"*2\r\n:1\r\n*1\r\n:2\r\n"
 
 
+@pytest.mark.speed
 def test_a_library_cannot_match_a_pattern_without_end_while_it_loads(store):
     library = b"#!lua name=slow\nlocal found = ('a'):rep(60):find(('a*'):rep(30) .. 'b')"
     assert b"FUNCTION LOAD timeout" in quickly(store, b"FUNCTION", b"LOAD", library, limit_s=2)
 
 
+@pytest.mark.speed
 def test_table_insert_refuses_to_move_billions_of_slots(store):
     reply = quickly(store, b"EVAL", b"table.insert({}, -2e9, 1)", b"0")
     assert b"bad argument #2 to 'insert' (position out of bounds)" in reply

@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 
 import pytest
+from tests.harness.waiting import HANG_S
 
 from tenure import errors
 from tenure._dev import file_faults
@@ -172,7 +173,7 @@ def test_a_sync_may_stall_until_told_without_holding_the_interpreter(open_log):
         thread.start()
         assert not done.wait(0.1)
         file_faults.let_syncs_go()
-        assert done.wait(10)
+        assert done.wait(HANG_S)
         thread.join()
 
 

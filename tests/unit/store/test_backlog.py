@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import random
-import time
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from tests.harness.threads import wait_until_asleep
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._bench.load import apply_all, evaluated
 from tenure._store.machine import KeyValueMachine
@@ -134,9 +136,11 @@ def test_a_watcher_gets_every_change_with_its_own_version():
 
 def test_a_watcher_that_waits_is_woken_by_a_run():
     machine = KeyValueMachine()
-    with ThreadPoolExecutor() as pool:
-        woken = pool.submit(await_change, machine, 0, 20)
-        time.sleep(0.05)  # it is asleep by now, unless the machine is busy
+    with ThreadPoolExecutor(1) as pool:
+        thread_id = pool.submit(threading.get_native_id).result()
+        woken = pool.submit(await_change, machine, 0, HANG_S)
+        wait_until(woken.running)
+        wait_until_asleep(thread_id)
         apply_all(machine, evaluated(100, value_bytes=8, key_space=20))
         assert journal_version(machine) == 100
-        assert woken.result(10)
+        assert woken.result(HANG_S)

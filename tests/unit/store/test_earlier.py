@@ -3,6 +3,7 @@
 import time
 
 import pytest
+from tests.harness.waiting import wait_until
 
 from tenure._api import commands
 from tenure._redis import codec  # noqa: F401 - teaches the store its language
@@ -46,8 +47,7 @@ def test_a_basis_says_whether_anything_is_undecided():
     assert (machine.view.life(b"a"), machine.view.life(b"a", False, 1)) == (-1, None)
     assert machine.read_life(b"session", LED, wall_ms=machine.expiry(b"session") - 7) == 7
     machine.apply(commands.set(b"short", b"v", ex=None, px=1))
-    time.sleep(0.01)
-    assert machine.read(b"short", LED) is UNDECIDED
+    wait_until(lambda: machine.read(b"short", LED) is UNDECIDED)
     assert machine.read(b"short", SETTLED) == b"v"
     with pytest.raises(ValueError, match="basis"):
         machine.read(b"a", 3)

@@ -433,9 +433,10 @@ assert evicted_keys_of(cache.machine) > 250
 """
 
 
-@pytest.mark.figures
+@pytest.mark.long
+@pytest.mark.uninstrumented  # a sanitizer needs more addresses than the limit allows
 def test_large_values_are_evicted_before_the_addresses_run_out():
-    subprocess.run([sys.executable, "-c", FEW_ADDRESSES], cwd=Path(__file__).parents[3], check=True, timeout=60)
+    subprocess.run([sys.executable, "-c", FEW_ADDRESSES], cwd=Path(__file__).parents[3], check=True)
 
 
 @pytest.mark.parametrize("line", ["SET k 2 NX", "SETNX k 2", "PERSIST k", "SADD k m", "INCR k", "EXPIRE k 100"])

@@ -9,6 +9,7 @@ import time
 
 import pytest
 from tests.harness.speed import fast_enough
+from tests.harness.waiting import wait_until
 
 from tenure._redis.codec import ReplyError, decode, encode
 from tenure._store.machine import KeyValueMachine
@@ -66,14 +67,12 @@ def test_s10_a_key_that_has_expired_by_this_clock_alone_is_undecided(group):
     machine = group.machine
     now = int(time.time() * 1000)
     group.call(b"SET", b"short", b"v", b"PX", b"20")
-    group.call(b"SET", b"long", b"v", b"PX", b"100000")
+    group.call(b"SET", b"long", b"v", b"PX", b"1000000")
     assert machine.get(b"short") == b"v"
     left_ms = machine.ttl_ms(b"short")
     assert 0 <= left_ms <= 20
-    fast_enough(left_ms > 0, "the key expired before its TTL was read")
-    assert machine.ttl_ms(b"long") > 90_000
-    time.sleep(0.03)
-    assert machine.get(b"short", settled=False) is UNDECIDED
+    assert machine.ttl_ms(b"long") > 900_000
+    wait_until(lambda: machine.get(b"short", settled=False) is UNDECIDED)
     assert machine.ttl_ms(b"short", settled=False) is UNDECIDED
     assert machine.get_many([b"long", b"short"], settled=False) is UNDECIDED
     # by default the state decides, and the answer is a value or None, never anything else

@@ -92,7 +92,7 @@ def test_adopting_one_state_after_the_other_takes_no_more_than_one(store):
     assert other.digest == store.digest
 
 
-@pytest.mark.figures
+@pytest.mark.uninstrumented  # a sanitizer touches pages of its own
 def test_a_large_value_that_changes_often_takes_no_new_memory_each_time(store):
     """The machine has to clear memory that it hands out, which takes longer than everything else that a change does."""
     store.begin_atomic_write()
