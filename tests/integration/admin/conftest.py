@@ -5,17 +5,17 @@ from __future__ import annotations
 import contextlib
 
 import pytest
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
 
 import tenure.admin
-from tenure.testing import Cluster
 
 from .endpoints import TOKEN
 
 
 @pytest.fixture
 def cluster():
-    with Cluster(redis=True) as running:
+    with LocalCluster(redis=True) as running:
         yield running
 
 
@@ -32,7 +32,7 @@ def endpoints(cluster):
 
 @pytest.fixture(scope="module")
 def store():
-    with Cluster(1, redis=True) as running:
+    with LocalCluster(1, redis=True) as running:
         yield running.leader
 
 

@@ -68,7 +68,6 @@ def tab_to(page, control):
     pytest.fail(f"the keyboard does not reach {control}")
 
 
-@pytest.mark.long
 def test_a_follower_shows_the_whole_group_and_its_troubles(page, cluster, endpoints):
     for _ in range(50):
         cluster.stores[1].increment("visits")
@@ -196,7 +195,6 @@ def unlock(page, endpoint):
     enter(page, TOKEN)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("width", [1180, 360])
 def test_an_operator_mends_a_mistyped_flag_and_runs_a_failed_job_again(page, shop, width):
     store, settings = shop
@@ -233,7 +231,6 @@ def test_an_operator_mends_a_mistyped_flag_and_runs_a_failed_job_again(page, sho
         expect(headline).to_have_text("The group is working")
 
 
-@pytest.mark.long
 def test_a_store_without_a_member_has_facts_and_its_editor_overwrites_no_change(page, shop):
     store, _ = shop
     row = page.locator("#setting-rows tbody tr", has_text="shop/banner")

@@ -91,6 +91,7 @@ def test_a_lost_lock_is_counted(store):
     assert registry_of(store).get_sample_value("tenure_locks_lost_total", PROCESS) == 1
 
 
+@pytest.mark.speed
 def test_a_member_without_a_majority_reports_what_it_has_in_time(cluster):
     store = cluster.followers[0]
     store["kept"] = b"1"

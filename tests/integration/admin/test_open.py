@@ -10,6 +10,7 @@ import sys
 import pytest
 from click.testing import CliRunner
 from tests.harness.ports import free_addresses
+from tests.harness.processes import Process
 from tests.harness.waiting import wait_until
 from tests.integration.cli.processes import NO_ANSWER, environment
 from tests.integration.sharing.workers import keepers
@@ -78,7 +79,7 @@ with tenure.open(sys.argv[1], shared=True, admin=sys.argv[2], admin_token=sys.ar
 def test_the_endpoint_and_its_token_follow_a_shared_member(tmp_path):
     address = free_addresses([1])[1]
     command = [sys.executable, "-c", HOLDER, tmp_path, address, TOKEN]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment()) as holder:
+    with Process(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment()) as holder:
         assert holder.stdout.readline()
         with tenure.open(tmp_path, shared=True) as store:
             store["kept"] = b"1"

@@ -13,7 +13,7 @@ from statistics import median
 import pytest
 from tests.harness.speed import took_less
 
-pytestmark = pytest.mark.alone
+pytestmark = pytest.mark.undisturbed("a benchmark measures time")
 
 FIELDS = {"name", "value", "unit", "reference", "ratio", "goal", "met"}
 SAMPLE_FIELDS = {"n", "min", "p50", "p90", "p99", "p99.9", "max"}
@@ -26,7 +26,6 @@ def tenure(*arguments, **kwargs):
         [sys.executable, "-m", "tenure.cli", *arguments],
         capture_output=True,
         text=True,
-        timeout=100,
         env=environment,
         check=False,
         **kwargs,
@@ -57,6 +56,7 @@ def findings(short_run):
     return json.loads((short_run[0] / "found.json").read_text())
 
 
+@pytest.mark.figures
 def test_it_ends_in_time(short_run):
     took_less(short_run[2], 45)
 

@@ -30,7 +30,6 @@ def test_a_port_without_a_server_is_not_the_leader(tmp_path):
     assert not etcd.leads(1)
 
 
-@pytest.mark.long
 @pytest.mark.usefixtures("installed")
 def test_both_clusters_write_what_they_count(tmp_path):
     live = LiveCluster(tmp_path, 64)

@@ -13,7 +13,7 @@ import pytest
 from tests.harness.compiled_sources import ROOT
 from tests.harness.postgresql_server import programs
 
-pytestmark = [pytest.mark.long, pytest.mark.every_share, pytest.mark.uninstrumented]
+pytestmark = [pytest.mark.undisturbed("a benchmark measures time"), pytest.mark.uninstrumented]
 
 FOLDER = ROOT / "benchmarks"
 NO_SCRIPTS = {"conftest", "observers", "options"}
@@ -50,10 +50,6 @@ NEEDS = {
     "web_service": "wrk",
     "resp": "redis-benchmark",
 }
-# These count on a leader that stays, or on answers within a limit.
-DISTURBED_BY_LOAD = {
-    "attached", "backlogs", "failover", "grants", "limits", "long_log", "memory", "resp", "snapshots", "web_service",
-}  # fmt: skip
 
 
 def run(*arguments, cwd):
@@ -65,9 +61,7 @@ def run(*arguments, cwd):
     return done.stdout
 
 
-@pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=pytest.mark.alone if name in DISTURBED_BY_LOAD else ()) for name in SCRIPTS]
-)
+@pytest.mark.parametrize("name", SCRIPTS)
 def test_a_script_has_a_quick_mode(name, tmp_path):
     if name in NEEDS and not shutil.which(NEEDS[name]):
         pytest.skip(f"needs {NEEDS[name]}")
@@ -76,13 +70,11 @@ def test_a_script_has_a_quick_mode(name, tmp_path):
     assert re.search(ENDS[name], run(FOLDER / f"{name}.py", "--quick", cwd=tmp_path), re.MULTILINE)
 
 
-@pytest.mark.alone
 def test_the_microbenchmarks_run_without_timing(tmp_path):
     printed = run("-m", "pytest", FOLDER, "--benchmark-disable", "-p", "no:cacheprovider", cwd=tmp_path)
     assert re.search(r"\b12 passed, 2 skipped\b", printed), printed
 
 
-@pytest.mark.alone
 def test_the_microbenchmarks_print_reads_side_by_side_and_save_them(tmp_path):
     arguments = ["--benchmark-max-time=0.02", "--benchmark-json=reads.json", "-p", "no:cacheprovider"]
     printed = run("-m", "pytest", FOLDER / "test_cluster.py", *arguments, cwd=tmp_path)

@@ -27,6 +27,7 @@ for key in sys.argv[2:]:
 SERVER = """
 import contextlib, ctypes, shlex, socket, sys, threading, time
 import key_server
+from tenure import Config
 from tenure.testing import Cluster
 
 @contextlib.contextmanager
@@ -42,7 +43,8 @@ def serving(store, max_age):
             server.join()
 
 without_the_gil, with_the_gil = ctypes.CDLL(None).system, ctypes.PyDLL(None).system
-with Cluster(3) as cluster:
+# Without a lease the server would wait for the GIL, so the lease must outlast any stall.
+with Cluster(3, config=Config(election_timeout_s=10, stall_limit_s=60)) as cluster:
     follower = cluster.followers[0]
     follower.set_many({"small": b"hello", "large": bytes(100_000)})
     with serving(cluster.leader, 0) as client:
@@ -84,14 +86,11 @@ def follow_the_manual(python: Path, folder: Path, headers: Path | None = None) -
     assert run(python, "-W", "error", "-c", SERVER).splitlines() == ANSWERS
 
 
-@pytest.mark.alone  # a starved leader has no lease, and its server would wait for the GIL
 def test_the_example_answers_while_python_holds_the_gil(tmp_path):
     is_installed = interface_folder() == PACKAGE.parent
     follow_the_manual(Path(sys.executable), tmp_path, None if is_installed else interface_folder())
 
 
-@pytest.mark.alone
-@pytest.mark.every_share
 @pytest.mark.timeout(900)  # it may wait until the wheel is built
 def test_the_example_is_built_against_a_fresh_wheel(installed_python, tmp_path):
     follow_the_manual(installed_python, tmp_path)

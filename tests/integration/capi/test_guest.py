@@ -12,6 +12,7 @@ from types import ModuleType
 
 import pytest
 from tests.harness.speed import fast_enough
+from tests.harness.waiting import HANG_S
 
 from tenure._core import clock
 from tenure._core.applied_index import AppliedIndex
@@ -55,6 +56,7 @@ def test_the_handle_outlives_the_python_objects(guest: ModuleType) -> None:
     assert reader.read() == 3
 
 
+@pytest.mark.speed
 def test_the_loop_runs_without_the_gil(guest: ModuleType, member: tuple[Lease, AppliedIndex, Fence]) -> None:
     """The loop ends because this thread, which needs the GIL for it, withdraws the lease while the loop runs."""
     lease, _, fence = member
@@ -65,7 +67,7 @@ def test_the_loop_runs_without_the_gil(guest: ModuleType, member: tuple[Lease, A
     thread.start()
     time.sleep(0.05)
     lease.invalidate()
-    thread.join(10)
+    thread.join(HANG_S)
     assert held
     fast_enough(held[0] > 1000, "the loop had too little time to read")
 

@@ -9,12 +9,15 @@ import struct
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import redis
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.postgresql_server import new_store
 from tests.harness.speed import fast_enough
+from tests.harness.timing import STABLE
 from tests.harness.waiting import wait_until
 from tests.integration.engine.ledger import Ledger
 from tests.integration.sharing.workers import OPEN, Worker, keepers
@@ -24,7 +27,6 @@ from tenure._dev import file_faults
 from tenure.coordinator import Coordinator
 from tenure.engine import State
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown
-from tenure.testing import Cluster
 
 FOR_EVER = 1e6
 SLOW_CLOCKS = {"acpi_pm", "hpet", "jiffies", "xen"}
@@ -116,7 +118,7 @@ def test_the_engine_of_a_shared_store_is_accepted(guest, attached):
 
 
 def test_each_group_has_its_own_keys(guest):
-    with Cluster(1, groups=2) as cluster:
+    with LocalCluster(1, groups=2) as cluster:
         first, second = cluster.engines[1].groups
         Coordinator(second, close_engine=False).kv.set("key", b"second")
         assert answer(guest, guest.Reader(second), b"key") == b"second"
@@ -124,7 +126,7 @@ def test_each_group_has_its_own_keys(guest):
 
 
 def test_another_state_machine_has_a_lease_but_no_keys(guest):
-    with Cluster(1, machine=Ledger) as cluster:
+    with LocalCluster(1, machine=Ledger) as cluster:
         reader = guest.Reader(cluster.engines[1])
         assert wait_until(lambda: reader.read() > 0)
         assert reader.get(b"key") == guest.ASK
@@ -168,7 +170,7 @@ def test_a_key_is_not_read_after_its_ttl(guest, store):
 
 
 def test_a_follower_answers_only_within_max_age(guest):
-    with Cluster(3) as cluster:
+    with LocalCluster(3) as cluster:
         follower = cluster.followers[0]
         follower["key"] = b"value"
         reader = guest.Reader(follower)
@@ -176,14 +178,14 @@ def test_a_follower_answers_only_within_max_age(guest):
         for id, store in list(cluster.stores.items()):
             if store is not follower:
                 cluster.stop(id, graceful=False)
-        wait_until(lambda: reader.get(b"key") == guest.ASK)  # at once, unless an election has made it the leader
+        assert reader.get(b"key") == guest.ASK
         time.sleep(0.3)
         assert reader.get(b"key") == reader.get(b"key", 0.2) == reader.read() == guest.ASK
         assert reader.get(b"key", FOR_EVER) == b"value"
 
 
 def test_a_follower_answers_under_a_grant(guest):
-    with Cluster(3, config=tenure.Config(reads="everywhere")) as cluster:
+    with LocalCluster(3, config=replace(STABLE, reads="everywhere", promise_s=0.5)) as cluster:
         follower = cluster.followers[0]
         cluster.leader["key"] = b"value"
         reader = guest.Reader(follower)
@@ -193,12 +195,12 @@ def test_a_follower_answers_under_a_grant(guest):
         for id, store in list(cluster.stores.items()):
             if store is not follower:
                 cluster.stop(id, graceful=False)
-        time.sleep(0.3)
+        time.sleep(0.5)  # no grant outlasts the promises
         assert reader.get(b"key") == reader.read_locally() == guest.ASK
 
 
 def test_a_deposed_leader_asks(guest):
-    with Cluster(3) as cluster:
+    with LocalCluster(3) as cluster:
         leader, successor = cluster.leader, cluster.followers[0]
         leader["key"] = b"old"
         reader = guest.Reader(leader)
@@ -347,6 +349,7 @@ def test_a_read_makes_no_system_call(guest, holder, tmp_path, max_age):
     assert status == 0, "it made a system call" if status == -signal.SIGSYS else status
 
 
+@pytest.mark.speed
 def test_a_reader_whose_pin_was_revoked_returns_nothing_from_freed_memory(guest, holding, tmp_path):
     """The reading process is stopped in mid-copy, and the holder reuses the memory of its value."""
     size = 4 << 20
@@ -393,7 +396,6 @@ def test_a_handle_follows_a_member_that_is_opened_again(guest, own):
     assert reader.get(b"key", FOR_EVER) == guest.ASK
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("shared", [False, True])
 def test_over_postgresql_a_handle_reads_leased_prefixes_and_recent_copies(guest, shared):
     with tenure.open(new_store(), read_mostly=["flags/"], shared=shared) as store:

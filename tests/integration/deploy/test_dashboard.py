@@ -6,22 +6,23 @@ import contextlib
 import json
 import math
 import shutil
-import subprocess
 import urllib.parse
 import urllib.request
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 import pytest
 from tests.harness.certificates import Authority
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
+from tests.harness.processes import Process
+from tests.harness.timing import STABLE
 from tests.harness.waiting import wait_until
 from tests.integration.cli.processes import NO_ANSWER, plain
 
 import tenure.admin
 from tenure.admin.client import exchange
-from tenure.config import Config
-from tenure.testing import Cluster
 
 DASHBOARD = Path(__file__).parents[3] / "deploy" / "grafana-dashboard.json"
 
@@ -32,8 +33,8 @@ def group(tmp_path):
     authority = Authority(tmp_path)
     own = authority.issue()
     certificate = shutil.copy(own.certificate, f'{tmp_path}/a "quoted\\ label.crt')
-    config = Config(certificate_file=certificate, key_file=own.key, authority_file=authority.certificate)
-    with Cluster(config=config) as cluster, contextlib.ExitStack() as stack:
+    config = replace(STABLE, certificate_file=certificate, key_file=own.key, authority_file=authority.certificate)
+    with LocalCluster(config=config) as cluster, contextlib.ExitStack() as stack:
         admins = free_addresses(cluster.stores)
         https = tenure.admin.ServerCertificate(certificate, own.key)
         for id, store in cluster.stores.items():
@@ -50,9 +51,8 @@ def prometheus(group, tmp_path):
     (tmp_path / "scrape.yml").write_text(json.dumps({"scrape_configs": [job]}))
     address = free_addresses([0])[0]
     command = ["prometheus", "--config.file=scrape.yml", "--storage.tsdb.path=data", f"--web.listen-address={address}"]
-    with subprocess.Popen(command, cwd=tmp_path, env=plain()) as process:
+    with Process(command, cwd=tmp_path, env=plain()):
         yield address
-        process.kill()
 
 
 def test_members_gather_reports_and_certificate_dates_over_https(group):
@@ -65,7 +65,6 @@ def test_members_gather_reports_and_certificate_dates_over_https(group):
     wait_until(complete, "all three reports", ignoring=NO_ANSWER)
 
 
-@pytest.mark.long
 @pytest.mark.skipif(shutil.which("prometheus") is None, reason="needs prometheus")
 def test_every_query_gives_numbers(group, prometheus):
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))

@@ -11,7 +11,6 @@ import os
 import ssl
 import subprocess
 import sys
-import time
 import tomllib
 import urllib.request
 from collections.abc import Iterable, Iterator
@@ -23,6 +22,8 @@ import pytest
 import yaml
 from tests.harness.certificates import Authority
 from tests.harness.names import Names, own_names
+from tests.harness.processes import Process
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._configuration.settings_file import parse_settings
 from tenure.engine._network.credentials import new_secret
@@ -147,15 +148,12 @@ def started(names: Names, example) -> Iterator[dict[str, str]]:
             (own / "settings").mkdir()
             (own / "settings" / "cluster.toml").write_text(settings.replace(f"{MOUNTED}/secrets", str(secrets)))
             line = [part.replace(MOUNTED, str(own)) for part in command]
-            with (own / "log").open("w") as log:
-                running.append(
-                    subprocess.Popen(line, env=os.environ | {"PATH": path} | environment, stdout=log, stderr=log)
-                )
+            running.append(Process(line, env=os.environ | {"PATH": path} | environment, log=own / "log"))
         yield addresses
     finally:
         for one in running:
             one.terminate()
-        ended = [one.wait(20) for one in running]
+        ended = [one.wait(HANG_S) for one in running]
     assert ended == [0, 0, 0], said(folder, members)
 
 
@@ -175,21 +173,20 @@ def check(names: Names, example, scheme: str) -> None:
         return None
 
     with started(names, example) as addresses:
-        deadline = time.monotonic() + 60
-        while not all(answers(address, "/health") for address in addresses.values()):
-            assert time.monotonic() < deadline, said(names.folder, addresses)
-            time.sleep(0.1)
-        leaders = {answers(address, "/status")["leader"] for address in addresses.values()}
-        assert len(leaders) == 1
+        wait_until(lambda: all(answers(address, "/health") for address in addresses.values()), "all are healthy")
+
+        def have_one_leader() -> bool:
+            leaders = {(answers(address, "/status") or {}).get("leader") for address in addresses.values()}
+            return len(leaders) == 1 and None not in leaders
+
+        wait_until(have_one_leader)
 
 
-@pytest.mark.long
 @own_names
 def test_the_pods_of_the_manifest_find_each_other(names: Names) -> None:
     check(names, pods, "https")
 
 
-@pytest.mark.long
 @own_names
 def test_the_services_of_the_compose_file_find_each_other(names: Names) -> None:
     check(names, services, "http")

@@ -14,7 +14,7 @@ import pytest
 ROOT = Path(__file__).parents[3]
 OF_THE_IMAGE = re.compile(r"(?<![\w.])/(source|wheels|data)\b")
 
-pytestmark = [pytest.mark.long, pytest.mark.alone, pytest.mark.uninstrumented, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.uninstrumented, pytest.mark.timeout(900)]
 
 
 def steps() -> list[tuple[str, str]]:
