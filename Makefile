@@ -4,9 +4,10 @@ PYTHON ?= python3
 # Another interpreter than the default one has an environment of its own, and no linters: some have no build for it.
 OTHER := $(filter-out python3,$(PYTHON))
 VENV ?= $(if $(OTHER),.venv-$(notdir $(PYTHON)),.venv)
-GROUPS := $(if $(OTHER),--group build --group test,--group dev)
+GROUPS := $(if $(OTHER),--group build --group test,--group quick)
 BIN := $(VENV)/bin
 READY := $(VENV)/ready
+TOOLS := $(VENV)/tools
 PYTEST_ARGS ?=
 
 # The tests start hundreds of Python processes. Without cached bytecode, each would compile the whole package again.
@@ -23,10 +24,10 @@ export CCACHE_SLOPPINESS := pch_defines,time_macros,include_file_ctime,include_f
 endif
 endif
 
-.PHONY: build test unit faults lint format tsan asan dist clean
+.PHONY: build test test-system unit faults lint ruff format tsan asan dist clean
 .DEFAULT_GOAL := build
 
-# The environment: this package, editable and not yet compiled, and the development tools. Made anew when its inputs change.
+# The environment: this package, editable and not yet compiled, and what `make test` needs. Made anew when its inputs change.
 $(READY): pyproject.toml setup.py
 	$(PYTHON) -c 'import sys; assert sys.version_info >= (3, 11), "tenure needs Python 3.11 or later: make PYTHON=..."'
 	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
@@ -35,34 +36,36 @@ $(READY): pyproject.toml setup.py
 	TENURE_ONLY=nothing $(BIN)/python -m pip install --quiet --no-build-isolation --editable .
 	touch $@
 
+# Servers and frameworks for the system tests, the other linters, and the manual's tools.
+$(TOOLS): $(READY)
+	$(BIN)/python -m pip install --quiet --prefer-binary $(if $(OTHER),$(GROUPS),--group dev)
+	touch $@
+
 # Compiles what changed since the last time, in place.
 build: $(READY)
 	$(BIN)/python setup.py --quiet build_ext --inplace
 
-# By workers that take a file at a time, more than processors, since most tests wait for clocks of real processes; those marked
-# `alone` or `figures` wait until nothing else runs (tests/harness/turns.py).
+# There are more workers than processors, since many tests wait for real processes. tests/harness/tiers.py has the tiers.
 WORKERS ?= 4
-test: $(if $(OTHER),build,lint)
-	$(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(PYTEST_ARGS)
+PYTEST = $(BIN)/python -m pytest -n $(WORKERS)
+test: build $(if $(OTHER),,ruff)
+	$(PYTEST) --tier quick $(PYTEST_ARGS)
+	@echo '`make test-system` adds real servers, clients and browsers, killed and cut-off members, the wheel, and longer searches.'
 
-# What `test` leaves out for its length: all of it, or one of six shares, `make long SHARE=6`. The hash of the tree chooses
-# which; `TENURE_SHARE=2 make long SHARE=6` runs the second.
-.PHONY: long
-SHARE ?= 1
-long: build
-	$(BIN)/python -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder --long $(SHARE) $(PYTEST_ARGS)
+test-system: build $(TOOLS)
+	$(PYTEST) --tier system $(PYTEST_ARGS)
 
 unit: build
 	$(BIN)/python -m pytest tests/unit $(PYTEST_ARGS)
 
-faults: build
+faults: build $(TOOLS)
 	$(BIN)/python -m pytest tests/faults $(PYTEST_ARGS)
 
 # A cluster with members of this build and of the newest release's (tests/releases.txt), or of the commit PREVIOUS, compiled
 # below build/previous: upgraded and downgraded.
 .PHONY: mixed
 PREVIOUS ?=
-mixed: build
+mixed: build $(TOOLS)
 	TENURE_FAULTS_PREVIOUS=$(PREVIOUS) $(BIN)/python -m pytest tests/faults/test_mixed_*.py $(PYTEST_ARGS)
 
 # Every module against the stable ABI, which the wheel for CPython 3.12 and later is built for.
@@ -72,12 +75,12 @@ stable-abi: build
 
 # The tables of the manual that are made from the code: settings, errors, metrics, commands.
 .PHONY: reference
-reference: build
+reference: build $(TOOLS)
 	$(BIN)/python -m tests.integration.docs.reference
 
 # The manual as a site with search, in build/docs. A broken link fails it. It compiles nothing.
 .PHONY: docs
-docs: $(READY)
+docs: $(TOOLS)
 	NO_MKDOCS_2_WARNING=1 $(BIN)/python -m mkdocs build
 
 # Half an hour under load: flat memory and descriptors, or exit status 1.
@@ -102,10 +105,11 @@ demo:
 	TENURE_ONLY=_core,_host,_net,_raft,_redis,_storage,_store $(BIN)/python setup.py --quiet build_ext --inplace
 	$(BIN)/tenure demo $(DEMO_ARGS)
 
-# A minute; what it finds also lands under build/bench.
+# Every bound on time, rate or memory, on a quiet machine. What `tenure bench` finds also lands under build/bench.
 .PHONY: bench
-bench: build
+bench: build $(TOOLS)
 	$(BIN)/python -m tenure.cli bench --goals --json build/bench/findings.json --plot build/bench
+	$(BIN)/python -m pytest --speed $(PYTEST_ARGS)
 
 # Lease reads beside ReadIndex under pytest-benchmark: a table, and reads.json and reads.png under build/microbenchmarks.
 .PHONY: microbenchmarks
@@ -114,9 +118,11 @@ microbenchmarks: build
 	$(BIN)/python -m pytest benchmarks/test_cluster.py --quiet --benchmark-json build/microbenchmarks/reads.json \
 		--benchmark-columns median,iqr,min,rounds --benchmark-sort mean --benchmark-name short $(PYTEST_ARGS)
 
-lint: build
+ruff: $(READY)
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check
+
+lint: build ruff $(TOOLS)
 	$(BIN)/lint-imports
 	$(BIN)/python -m tests.circles
 	+$(MAKE) --no-print-directory --jobs=2 --output-sync lint-cython lint-layout lint-types lint-stubs
@@ -152,10 +158,10 @@ build-tsan: $(READY)
 build-asan: $(READY)
 	TENURE_SANITIZE=address $(call SANITIZED_BUILD,asan)
 
-tsan: build-tsan
+tsan: build-tsan $(TOOLS)
 	$(SANITIZED_RUN) thread $(SANITIZED_TESTS)
 
-asan: build-asan
+asan: build-asan $(TOOLS)
 	$(SANITIZED_RUN) address $(SANITIZED_TESTS)
 
 # The quick form of the test of sizes under ASan, as in CI. It compiles only what a member runs, without optimization.
@@ -165,11 +171,11 @@ asan-sizes: $(READY)
 		$(call SANITIZED_BUILD,asan)
 	$(SANITIZED_RUN) address tests/integration/sizes/test_sizes.py::test_quickly
 
-# All that CI leaves out, or some parts of it: `make release-check PARTS="long tsan"`. `PARTS=table` runs nothing. It ends with a
+# All that CI leaves out, or some parts of it: `make release-check PARTS="bench tsan"`. `PARTS=table` runs nothing. It ends with a
 # table of what ran and what was skipped; the logs are in build/release-check.
 .PHONY: release-check
 PARTS ?=
-release-check: $(READY)
+release-check: $(TOOLS)
 	$(BIN)/python -m tests.release_check $(PARTS)
 
 # Coverage-guided fuzzing, a minute for each target; needs clang. `make fuzz FUZZ_SECONDS=600 TARGET=resp`, and for an input that

@@ -20,13 +20,10 @@ import pytest
 
 sys.path.append(str(Path(__file__).parents[1]))  # an installed wheel is tested from another folder
 
-from tests.harness import disturbances, leftovers, lengthy, speed, turns
+from tests.harness import disturbances, leftovers, scheduling, speed, tiers
 from tests.harness.compiled_sources import ROOT, SDIST_LOCK, compiled_modules, same_version, trouble_with
-from tests.harness.turns import needs_the_wheel, one_at_a_time, shared_folder
-
-# No deadline: the time of one example depends on the machine and on instrumentation, not on the code under test.
-hypothesis.settings.register_profile("tenure", deadline=None)
-hypothesis.settings.load_profile("tenure")
+from tests.harness.file_lock import one_at_a_time
+from tests.harness.scheduling import needs_the_wheel, shared_folder
 
 pytest.register_assert_rewrite(
     "tests.integration.hosts.judge", "tests.integration.hosts.servers", "tests.integration.migration.data"
@@ -57,18 +54,31 @@ class FreshModulesOnly(importlib.abc.MetaPathFinder):
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    for plugin in (disturbances, lengthy, speed):
+    for plugin in (disturbances, speed, tiers):
         plugin.add_option(parser)
     parser.addoption(
         "--allow-stale", action="store_true", help="run although a compiled module is older than a source of it"
     )
 
 
+def configure_hypothesis(config: pytest.Config) -> None:
+    """The same examples in every run, unless `--hypothesis-seed` chooses others. Their time is not judged."""
+    hypothesis.settings.register_profile(
+        "tenure",
+        derandomize=config.getoption("--hypothesis-seed", None) is None,
+        database=None,
+        deadline=None,
+        suppress_health_check=[hypothesis.HealthCheck.too_slow],
+    )
+    hypothesis.settings.load_profile("tenure")
+
+
 def pytest_configure(config: pytest.Config) -> None:
+    configure_hypothesis(config)
     # A background run ignores SIGINT. Child processes would inherit that, and the Ctrl-C tests would fail.
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
-    for plugin in (disturbances, leftovers, lengthy, speed, turns):
+    for plugin in (disturbances, leftovers, scheduling, speed, tiers):
         config.pluginmanager.register(plugin, plugin.__name__)
     if config.getoption("--allow-stale"):
         return

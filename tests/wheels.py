@@ -23,7 +23,7 @@ from pathlib import Path
 
 import yaml
 from tests.harness.compiled_sources import ROOT, SDIST_LOCK, same_version
-from tests.harness.turns import one_at_a_time
+from tests.harness.file_lock import one_at_a_time
 
 import tenure
 

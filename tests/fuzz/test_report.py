@@ -120,7 +120,7 @@ def test_a_compiler_without_the_libraries_is_none(tmp_path, monkeypatch):
         build.find_compiler()
 
 
-@pytest.mark.long
+@pytest.mark.system
 def test_every_module_that_a_target_touches_is_instrumented():
     modules = build.modules_under_test()
     assert {

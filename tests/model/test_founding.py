@@ -11,7 +11,7 @@ pytestmark = pytest.mark.timeout(600)  # the largest takes 3 s of one idle core
 BREAKS = {"all": "two groups", "echo": "two groups", "blank": "lost entry"}
 
 
-@pytest.mark.long
+@pytest.mark.system
 @pytest.mark.parametrize("start", BEGINNINGS)
 def test_with_every_rule_there_is_one_group_and_it_is_never_stuck(start: str) -> None:
     found = explore(start=start)
@@ -32,7 +32,7 @@ def test_two_disks_lost_during_the_founding_are_one_too_many() -> None:
     assert explore(disks=2).broken == "stuck"
 
 
-@pytest.mark.long
+@pytest.mark.system
 def test_the_command_tells_the_way(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["--terms", "1"]) == 0
     assert "1 loses its disk" in capsys.readouterr().out

@@ -58,7 +58,7 @@ LARGE |= {"grants", "grants-aside"}
 
 
 @pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=pytest.mark.long if name in LARGE else ()) for name in WORLDS]
+    "name", [pytest.param(name, marks=pytest.mark.system if name in LARGE else ()) for name in WORLDS]
 )
 def test_with_every_guard_no_state_breaks_an_invariant(name: str) -> None:
     result = with_every_guard(name)
@@ -77,7 +77,7 @@ def test_without_a_guard_its_invariant_fails(name: str) -> None:
         assert result.violation in breaks(result), result.explain()
 
 
-@pytest.mark.long
+@pytest.mark.system
 @pytest.mark.parametrize("name", [name for name, gap in GAPS.items() if gap.breaks is None])
 def test_defence_in_depth_breaks_nothing_alone(name: str) -> None:
     result = without(name)
@@ -85,7 +85,7 @@ def test_defence_in_depth_breaks_nothing_alone(name: str) -> None:
     assert result.exhausted
 
 
-@pytest.mark.long
+@pytest.mark.system
 def test_every_rule_is_used_in_some_world() -> None:
     fired = dict.fromkeys(model_search.ACTIONS, 0)
     for name in WORLDS:
@@ -219,7 +219,7 @@ def rows(heading: str) -> dict[str, list[str]]:
     return {row[0]: row[1:] for row in cells}
 
 
-@pytest.mark.long
+@pytest.mark.system
 def test_the_document_tells_what_the_gaps_do() -> None:
     documented = rows("Gaps")
     assert list(documented) == list(GAPS)
@@ -229,7 +229,7 @@ def test_the_document_tells_what_the_gaps_do() -> None:
         assert length == (str(result.depth) if gap.breaks else "-"), name
 
 
-@pytest.mark.long
+@pytest.mark.system
 def test_the_document_tells_what_the_worlds_hold() -> None:
     documented = rows("Worlds")
     assert list(documented) == [*WORLDS, *LONG_WORLDS]

@@ -16,13 +16,13 @@ SEEDS = {
 }  # fmt: skip
 
 
-@pytest.mark.long(keep=2)
+@pytest.mark.system(keep=2)
 @pytest.mark.parametrize("rule", [name for name in RULES if name not in NOT_REACHED])
 def test_a_schedule_fails_only_without_its_rule(rule):
     assert first_fault([SEEDS[rule]], rule) is not None
     assert first_fault([SEEDS[rule]]) is None
 
 
-@pytest.mark.long
+@pytest.mark.system
 def test_no_schedule_breaks_a_promise():
     assert first_fault(range(300)) is None

@@ -19,6 +19,8 @@ translate = runpy.run_path("setup.py")["translate_sharing"]
 translate.__globals__["read_common"] = lambda work, context, known: set.intersection(*(one.cimports for one in work))
 now, most, done, free = fork.Value("i"), fork.Value("i"), fork.Value("i"), fork.Semaphore(jobs - 1)
 
+give_up = time.monotonic() + 60
+
 def module(number):
     def run(context):
         if number == killed:
@@ -26,6 +28,8 @@ def module(number):
         with now:
             now.value += 1
             most.value = max(most.value, now.value)
+        while most.value < min(jobs, 2) and time.monotonic() < give_up:
+            time.sleep(0.01)
         time.sleep(0.1)
         with now:
             now.value -= 1

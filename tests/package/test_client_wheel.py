@@ -71,7 +71,6 @@ def test_it_connects_and_says_how_to_get_a_member(installed, tmp_path):
     assert "cannot run a member. Members run on Linux" in done.stderr
 
 
-@pytest.mark.long
 def test_a_type_checker_finds_its_types(installed):
     pytest.importorskip("mypy")
     done = run(sys.executable, "-m", "mypy", "--python-executable", "venv/bin/python", "program.py", cwd=installed)
@@ -79,7 +78,6 @@ def test_a_type_checker_finds_its_types(installed):
     assert "Found 1 error" in done.stdout
 
 
-@pytest.mark.long
 def test_a_type_checker_and_python_find_the_old_import_paths(installed):
     pytest.importorskip("mypy")
     (installed / "earlier.py").write_text(EARLIER_PROGRAM)

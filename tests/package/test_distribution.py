@@ -183,7 +183,6 @@ def test_a_build_never_leaves_the_package_without_its_version(tmp_path):
     assert version.read_text() == '__version__ = "7.9"\n'
 
 
-@pytest.mark.long
 def test_it_builds_where_processes_are_not_forked(tmp_path):
     """As Python does from 3.14 on: its workers import the script that began them."""
     for name in ("setup.py", "pyproject.toml", "README.md", "LICENSE"):

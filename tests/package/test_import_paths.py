@@ -74,8 +74,6 @@ def test_no_file_hides_a_row_of_the_table():
     assert [module for module in MOVED if is_source(module)] == []
 
 
-@pytest.mark.long
-@pytest.mark.every_share
 def test_every_old_module_can_be_the_first_import():
     command = [sys.executable, "-c", IMPORT_EACH]
     ran = subprocess.run(command, input=json.dumps(list(MOVED)), capture_output=True, text=True, check=True)

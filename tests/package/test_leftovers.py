@@ -3,22 +3,20 @@
 import os
 import subprocess
 import sys
-import time
 from pathlib import Path
 
-import pytest
+from tests.harness.waiting import wait_until
 
 TESTS = Path(__file__).parents[1]
 
 LEAVES = """
 import pathlib, subprocess, sys
 def test_one():
-    child = subprocess.Popen([sys.executable, "-c", "import time; time.sleep(60)"])
+    child = subprocess.Popen([sys.executable, "-c", "import time; time.sleep(3600)"])
     pathlib.Path("left").write_text(str(child.pid))
 """
 
 
-@pytest.mark.long
 def test_a_process_that_is_left_fails_its_file_and_no_other(tmp_path):
     (tmp_path / "pytest.ini").write_text("[pytest]\n")
     (tmp_path / "test_a.py").write_text(LEAVES)
@@ -30,7 +28,4 @@ def test_a_process_that_is_left_fails_its_file_and_no_other(tmp_path):
     assert "test_a.py left processes running" in ran.stdout, ran.stdout + ran.stderr
     assert "2 passed, 1 error" in ran.stdout
     pid = int((tmp_path / "left").read_text())
-    end = time.monotonic() + 10
-    while Path(f"/proc/{pid}").exists():
-        assert time.monotonic() < end
-        time.sleep(0.01)
+    wait_until(lambda: not Path(f"/proc/{pid}").exists())

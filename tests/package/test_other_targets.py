@@ -65,8 +65,6 @@ def every_module():
 
 
 @needs_the_gil
-@pytest.mark.long
-@pytest.mark.every_share
 def test_every_module_compiles_for_the_stable_abi(tmp_path):
     assert complaints("g++", [STABLE_ABI], every_module(), tmp_path) == ""
 
@@ -78,7 +76,6 @@ def test_a_macro_outside_the_stable_abi_is_found(tmp_path):
     assert "PyBytes_GET_SIZE" in complaints("g++", [STABLE_ABI], [source], tmp_path)
 
 
-@pytest.mark.long
 def test_every_module_compiles_for_aarch64(tmp_path):
     """With this machine's pyconfig.h: both processors have 64 bits and the same byte order."""
     require(CROSS_COMPILER)

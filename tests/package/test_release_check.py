@@ -93,7 +93,7 @@ def test_a_failure_stops_no_other_part_and_counts_until_the_tree_changes(tmp_pat
 @pytest.mark.parametrize(
     ("status", "output", "outcome"),
     [
-        (0, "== 3 passed in 1.00s ==\n4 passed, 1 repeated in 61.00s (0:01:01)", PASSED),
+        (0, "== 3 passed in 1.00s ==\n4 passed in 61.00s (0:01:01)", PASSED),
         (66, "== 3 passed in 1.00s ==\n1 reported", FAILED),
         (0, "== 3 passed, 1 error in 1.00s ==", FAILED),
         (0, "nothing to do", FAILED),

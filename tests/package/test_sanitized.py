@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
 from tests import sanitized
+from tests.harness.waiting import wait_until
 
 import tenure
 
@@ -110,10 +110,7 @@ def test_a_process_below_with_modules_of_another_build_is_noticed(tmp_path, ours
     child = subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE)
     try:
         watch.start()
-        end = time.monotonic() + 30
-        while child.pid not in watch.instrumented | watch.strangers.keys():
-            assert time.monotonic() < end, "the process below was not seen"
-            time.sleep(0.01)
+        wait_until(lambda: child.pid in watch.instrumented | watch.strangers.keys(), "the process is seen")
     finally:
         watch.over.set()
         watch.join()

@@ -99,7 +99,6 @@ def brought_by(names):
     return found | {name.replace("-", "_") for name in found}
 
 
-@pytest.mark.long
 def test_its_test_environment_has_what_its_tests_import(workflow, tmp_path):
     """Fails when a wheel would not be published since its tests cannot even be collected."""
     said = builder(workflow)["env"]

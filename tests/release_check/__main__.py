@@ -10,8 +10,8 @@ import argparse
 import sys
 from pathlib import Path
 
+from tests.harness.file_lock import one_at_a_time
 from tests.harness.tree import ROOT, working_tree
-from tests.harness.turns import one_at_a_time
 from tests.release_check.parts import Step, parts
 from tests.release_check.results import FAILED, Result
 from tests.release_check.running import result_file, run_step

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import sys
 from dataclasses import dataclass, field
 
@@ -24,13 +25,26 @@ class Step:
     left_out: str = ""  # what the row does not cover, and why
 
 
+def bench() -> list[Step]:
+    return [Step("bounds on time, rate and memory", (*MAKE, "--old-file=build", "bench"))]
+
+
 def long() -> list[Step]:
-    """The tests that need another build or server are left to the parts that have it."""
-    elsewhere = "--ignore tests/faults/test_mixed_versions.py --ignore tests/faults/test_first_version.py"
-    arguments = f"PYTEST_ARGS={elsewhere} -m 'not other_server' -k 'not mod_wsgi'"
+    """What CI runs with fixed seeds and few rounds, or not at all. A step's log shows its seed in the command."""
+    seed = random.randrange(10**9)
+    seeds = (
+        f"TENURE_FAULTS_SEED={seed}",
+        f"TENURE_SIZES_SEED={seed}",
+        "TENURE_FAULTS_LONG=1",
+        "TENURE_SIZES_ROUNDS=10",
+    )
+    elsewhere = ("--ignore", "tests/faults/test_mixed_versions.py", "--ignore", "tests/faults/test_first_version.py")
+    campaigns = ("env", *seeds, *PYTEST, "-n", "3", *elsewhere, "tests/faults", "tests/integration/sizes")
     in_apache = (*PYTEST, "tests/integration/hosts", "-k", "mod_wsgi")
     return [
-        Step("all shares", (*MAKE, "--old-file=build", "long", "SHARE=1", arguments)),
+        Step("tests of minutes", (*PYTEST, "-n", "3", "--tier", "release", "-m", "not other_server", *elsewhere)),
+        Step("faults and sizes at full length", (*campaigns, "--tier", "system", "-m", "not other_server")),
+        Step("properties with a fresh seed", (*PYTEST, "-n", "2", "-m", "hypothesis", f"--hypothesis-seed={seed}")),
         Step("in Apache", in_apache, program=MOD_WSGI, variables={"TENURE_MOD_WSGI": PROGRAM}),
     ]
 
@@ -48,8 +62,8 @@ def mixed() -> list[Step]:
 
 def sanitized(target: str) -> list[Step]:
     """Instrumented tests compute more than others, so there are fewer workers than in `make test`."""
-    arguments = "PYTEST_ARGS=--short -n 3 --dist loadfile --no-loadscope-reorder"
-    left_out = f"the long tests, for their length; `make {target}` has them"
+    arguments = "PYTEST_ARGS=--tier quick --tier system -n 3"
+    left_out = f"the tests with the mark `release`, for their length; `make {target}` has them"
     return [Step("unit and integration tests", (*MAKE, target, arguments), f"build-{target}", left_out=left_out)]
 
 
@@ -63,7 +77,7 @@ def wheels() -> list[Step]:
 
 def server(program: Program) -> list[Step]:
     folders = ("tests/integration/migration", "tests/integration/sizes", "tests/unit/redis_commands")
-    command = (*PYTEST, "-n", "2", "--dist", "loadfile", "-m", "other_server", *folders)
+    command = (*PYTEST, "-n", "2", "-m", "other_server", *folders)
     variables = {"TENURE_REDIS_SERVERS": PROGRAM}
     left_out = "the replies to commands that Redis 7.0 has, since tenure words them as that version does"
     return [Step("import and export", command, program=program, variables=variables, left_out=left_out)]
@@ -72,12 +86,13 @@ def server(program: Program) -> list[Step]:
 def postgresql() -> list[Step]:
     """The other parts use Debian's server."""
     tests = ("tests/integration/postgresql", "tests/integration/store", "tests/faults/test_postgresql_campaign.py")
-    command = (*PYTEST, "-n", "2", "--dist", "loadfile", "-k", "postgresql", *tests)
+    command = (*PYTEST, "-n", "2", "-k", "postgresql", *tests)
     return [Step("the newest server", command, program=POSTGRESQL, variables={"TENURE_POSTGRESQL": PROGRAM})]
 
 
 def parts() -> dict[str, list[Step]]:
     return {
+        "bench": bench(),
         "long": long(),
         "mixed": mixed(),
         "tsan": sanitized("tsan"),

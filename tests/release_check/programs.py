@@ -15,8 +15,8 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.harness.file_lock import one_at_a_time
 from tests.harness.tree import ROOT
-from tests.harness.turns import one_at_a_time
 
 # The wheels are compiled against the headers, and tested in environments that pip fills.
 DESCRIBE_PYTHON = """

@@ -49,8 +49,6 @@ def result_of(tree: str, status: int, seconds: float, output: str) -> Result:
     notes = [f"failed: {test}" for test in dict.fromkeys(FAILURE.findall(output))]
     notes += [f"{number} skipped: {reason}" for reason, number in skips.items()]
     notes += [f"{number} with a known fault: {why}" for why, number in Counter(KNOWN_FAULT.findall(output)).items()]
-    if counts["repeated"]:
-        notes.append(f"{counts['repeated']} repeated, because the machine was too slow")
     if status != 0 or counts["failed"]:
         outcome = FAILED
         notes.insert(0, f"exit status {status}")

@@ -10,8 +10,8 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from tests.harness.file_lock import one_at_a_time
 from tests.harness.tree import ROOT, working_tree
-from tests.harness.turns import one_at_a_time
 from tests.release_check.parts import MAKE, PROGRAM, Step
 from tests.release_check.programs import Missing, locate
 from tests.release_check.results import SKIPPED, UNFINISHED, Result, result_of

@@ -222,7 +222,7 @@ def test_what_is_not_played_says_why() -> None:
     assert "defence in depth" in render(rows)
 
 
-@pytest.mark.long
+@pytest.mark.system
 def test_a_guard_that_is_not_needed_is_not_as_expected(monkeypatch: pytest.MonkeyPatch) -> None:
     """The table fails when the lack of a guard goes unnoticed: here the guard of another hazard is left out."""
     monkeypatch.setitem(SCENARIOS, "H20", SCENARIOS["H12"])

@@ -48,7 +48,7 @@ def lacking(total: Counter[str], least: dict[str, int]) -> dict[str, tuple[int, 
     return {name: (total[name], wanted) for name, wanted in least.items() if total[name] < wanted}
 
 
-@pytest.mark.long(keep=8)
+@pytest.mark.system(keep=8)
 @pytest.mark.parametrize("name", COVERAGE)
 def test_nothing_is_found(name: str) -> None:
     seeds, least = COVERAGE[name]
@@ -61,7 +61,7 @@ def test_nothing_is_found(name: str) -> None:
     assert not lacking(total, least), f"seen less than wanted: {lacking(total, least)}; all: {dict(total)}"
 
 
-@pytest.mark.long
+@pytest.mark.system
 @pytest.mark.parametrize("grants", [False, True])
 def test_nothing_is_found_in_worlds_drawn_at_random(grants: bool) -> None:
     coverage = Coverage()

@@ -52,7 +52,7 @@ def test_a_majority_that_stays_down_is_found_and_one_that_returns_is_not(down_ms
     assert [str(one).partition(": ")[2].partition(" (")[0] for one in report.violations] == [NO_PROGRESS] * found
 
 
-@pytest.mark.long
+@pytest.mark.system
 def test_a_planted_deadlock_is_made_small() -> None:
     """Of three members and three spares; nothing may name a member that is gone."""
     report = Simulation(DEADLOCKED, random_profile(DEADLOCKED), {"lost-wakeup"}, record=True).run(operations=5_000)

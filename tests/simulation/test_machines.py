@@ -20,7 +20,7 @@ def what(report) -> list[str]:
     return [found.what for found in report.violations if isinstance(found, MachineViolation)]
 
 
-@pytest.mark.long(keep=4)
+@pytest.mark.system(keep=4)
 @pytest.mark.parametrize("profile", ["calm", "swarm", "crashes", "snapshots", "membership"])
 @pytest.mark.parametrize(
     "workload",
@@ -41,7 +41,7 @@ def test_a_correct_machine_passes(profile: str, workload: Workload) -> None:
         assert total["restarts"] > 0
 
 
-@pytest.mark.long(keep=2)
+@pytest.mark.system(keep=2)
 @pytest.mark.parametrize(
     ("machine", "profile", "found"),
     [
@@ -73,7 +73,7 @@ def test_the_same_seed_is_the_same_run() -> None:
     assert another.fingerprint != one.fingerprint
 
 
-@pytest.mark.long
+@pytest.mark.system
 def test_a_stale_read_is_found_by_the_users_model_alone() -> None:
     """Without a guard of the lease, and with the monitor silent."""
     profile = SCENARIOS["H20"].profile

@@ -38,7 +38,7 @@ def failing(name: str) -> Schedule:
 OF_THE_CORE = sorted(name for name in GUARDS.keys() - HAZARDS.keys() if name.startswith("H"))
 
 
-@pytest.mark.long
+@pytest.mark.system
 @pytest.mark.parametrize("name", OF_THE_CORE)
 def test_a_failing_seed_is_printed_as_a_scenario_that_fails_without_the_guard(name: str, tmp_path: Path) -> None:
     whole = failing(name)

@@ -38,7 +38,7 @@ def test_the_same_seed_is_the_same_run() -> None:
     assert one.history == other.history
 
 
-@pytest.mark.long
+@pytest.mark.system
 def test_a_day_of_expiring_keys() -> None:
     """Clients that ask seldom, keys with TTLs of up to a minute, and clocks that differ: the members always agree."""
     idle = dataclasses.replace(
@@ -65,7 +65,7 @@ def test_a_day_of_expiring_keys() -> None:
     assert 0 < max(alive) < 30, "of all of them, those of the last minute"
 
 
-@pytest.mark.long(keep=1)
+@pytest.mark.system(keep=1)
 @pytest.mark.parametrize("name", ["swarm", "retries", "snapshots", "membership"])
 def test_watchers_lock_holders_and_tellers_are_told_the_same(name: str) -> None:
     profile = dataclasses.replace(PROFILES[name], store=True, observers=True)

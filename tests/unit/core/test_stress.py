@@ -85,7 +85,7 @@ def test_the_applied_index_never_goes_back_for_any_reader() -> None:
     assert set(results[3]) == {WaitResult.WAIT_REACHED}  # type: ignore[call-overload]
 
 
-@pytest.mark.long(keep=2)
+@pytest.mark.system(keep=2)
 @pytest.mark.parametrize("with_epoll", [False, True], ids=["futex", "epoll"])
 @pytest.mark.parametrize("capacity", [2, 16, 4096])
 def test_everything_pushed_arrives_once_and_in_each_producers_order(with_epoll: bool, capacity: int) -> None:

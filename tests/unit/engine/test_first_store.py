@@ -562,7 +562,7 @@ def finish_upgrade(folder: Path) -> tuple[int, str, str]:
     return process.returncode, out, err
 
 
-@pytest.mark.long
+@pytest.mark.system
 @pytest.mark.timeout(600)
 def test_a_command_that_is_killed_goes_on_when_it_is_called_again(tmp_path):
     """At random moments, and as soon as it writes."""

@@ -204,7 +204,7 @@ def cut_after(monkeypatch, steps: int) -> list[str]:
     return seen
 
 
-@pytest.mark.long
+@pytest.mark.system
 def test_a_crash_at_any_step_leaves_a_directory_that_is_one_or_the_other_or_refused(directory, tmp_path, monkeypatch):
     pristine = tmp_path / "pristine"
     shutil.copytree(directory, pristine)

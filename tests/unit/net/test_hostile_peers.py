@@ -365,7 +365,7 @@ def test_a_peer_that_accepts_and_never_answers_is_given_up_and_dialled_again() -
     assert not one.send(heartbeat(1, 2))
 
 
-@pytest.mark.long
+@pytest.mark.system
 def test_a_peer_that_shook_hands_may_be_silent() -> None:
     one = host()
     one.set_handshake_timeout(DEADLINE_NS)

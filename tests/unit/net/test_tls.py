@@ -307,7 +307,7 @@ def test_a_plain_hello_is_answered_in_the_clear_and_let_no_further() -> None:
     assert peer.refusal(one) == "credentials"
 
 
-@pytest.mark.long
+@pytest.mark.system
 def test_a_flood_of_handshakes_is_served_bit_by_bit(tmp_path) -> None:
     """Signatures of such a key take milliseconds: more than one a pass would add up before heartbeats get a turn."""
     ours = Authority(tmp_path)

@@ -97,7 +97,7 @@ def other_request(rng: random.Random) -> list[bytes]:
     )
 
 
-@pytest.mark.long
+@pytest.mark.system
 @pytest.mark.other_server
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("names", [6, 700], ids=["small", "large"])
@@ -107,7 +107,7 @@ def test_generated_sequences_get_the_replies_of_redis_8(redis_8, protocol, names
         both.call(*(field_request(rng, names) if rng.random() < 0.8 else other_request(rng)))
 
 
-@pytest.mark.long
+@pytest.mark.system
 @pytest.mark.other_server
 @pytest.mark.parametrize("size", [1, 100], ids=["listpack", "hashtable"])
 def test_dumps_with_field_ttls_go_both_ways(redis_8, size):
@@ -123,7 +123,7 @@ def test_dumps_with_field_ttls_go_both_ways(redis_8, size):
         both.call(b"OBJECT", b"ENCODING", b"copy")
 
 
-@pytest.mark.long
+@pytest.mark.system
 @pytest.mark.other_server
 def test_newer_commands_are_declared_as_redis_8_declares_them(redis_8):
     redis_8.client.call(b"HELLO", b"2")

@@ -30,7 +30,7 @@ def request(rng: random.Random, things: int) -> list[bytes]:
     )
 
 
-@pytest.mark.long(keep=2)
+@pytest.mark.system(keep=2)
 @pytest.mark.parametrize("things", [50, 3000, 10**9])
 def test_replies_are_those_of_a_real_server(both: Comparison, things: int):
     rng = random.Random(things)

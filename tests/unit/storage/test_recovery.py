@@ -73,7 +73,7 @@ def test_the_segment_reads_as_described(written):
     assert not any(data[found[-1][1] :])
 
 
-@pytest.mark.long(keep=1)
+@pytest.mark.system(keep=1)
 @pytest.mark.parametrize("how", ["zeros", "garbage", "short"])
 def test_a_tail_torn_at_any_byte_is_cut_and_never_read_again(written, open_log, folder, how):
     path, data, found = written
@@ -98,7 +98,7 @@ def test_a_tail_torn_at_any_byte_is_cut_and_never_read_again(written, open_log, 
             assert log.torn_offset == 0
 
 
-@pytest.mark.long
+@pytest.mark.system
 def test_every_flipped_bit_below_the_last_recorded_sync_is_damage(written, open_log, folder):
     path, data, found = written
     end = found[-1][0]

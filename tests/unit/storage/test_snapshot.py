@@ -79,7 +79,7 @@ def test_bytes_behind_the_end_are_damage(folder, tmp_path):
         read(folder)
 
 
-@pytest.mark.long
+@pytest.mark.system
 def test_every_flipped_bit_is_found(folder, tmp_path):
     folder.write(GROUP, SNAPSHOT, [b"first", b"second"])
     whole = file_of(tmp_path).read_bytes()

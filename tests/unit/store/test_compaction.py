@@ -146,7 +146,7 @@ def test_values_that_copies_share_stay_shared_and_cause_no_endless_work():
     assert group.follower.bytes_in_use == group.control.bytes_in_use
 
 
-@pytest.mark.long(keep=2)
+@pytest.mark.system(keep=2)
 @pytest.mark.parametrize("seed", range(8))
 def test_moves_among_writes_rollbacks_snapshots_and_loads_lose_and_leak_nothing(seed):
     group, rng, snapshots = Group(), random.Random(seed), []

@@ -433,7 +433,7 @@ assert evicted_keys_of(cache.machine) > 250
 """
 
 
-@pytest.mark.long
+@pytest.mark.system
 @pytest.mark.uninstrumented  # a sanitizer needs more addresses than the limit allows
 def test_large_values_are_evicted_before_the_addresses_run_out():
     subprocess.run([sys.executable, "-c", FEW_ADDRESSES], cwd=Path(__file__).parents[3], check=True)

@@ -96,7 +96,7 @@ def test_writers_alone_free_what_a_reader_held_back():
     assert tree.bytes_in_use < waiting / 2
 
 
-@pytest.mark.long(keep=3)
+@pytest.mark.system(keep=3)
 @pytest.mark.parametrize("seed", range(12))
 def test_readers_come_and_go_while_memory_is_reclaimed(seed):
     rng = random.Random(seed)

@@ -73,7 +73,7 @@ def versions(machine: KeyValueMachine, then: Snapshot) -> dict[bytes, bytes]:
     return dict(then.page(b"", None, False, 100_000)[0])
 
 
-@pytest.mark.long(keep=2)
+@pytest.mark.system(keep=2)
 @pytest.mark.parametrize("seed", range(6))
 def test_a_range_has_changed_if_a_key_of_it_has_and_not_else(group, seed):
     rng = random.Random(seed)

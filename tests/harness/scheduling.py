@@ -1,0 +1,75 @@
+"""Deals the tests to the workers of a run (`pytest -n 4`), so that none is left with a long file while the others idle.
+
+Workers take one file at a time, since the fixtures of a file are expensive. Where tests are long and share nothing,
+they take one test at a time.
+
+This is a pytest plugin; `conftest.py` registers it.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+from xdist.scheduler import LoadFileScheduling
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from xdist.workermanage import WorkerController
+
+ONE_BY_ONE = ("tests/simulation/", "tests/model/", "tests/integration/hosts/")
+SHORT_FILES = "tests/unit/"
+
+
+def needs_the_wheel(item: pytest.Item) -> bool:
+    return "distributions" in getattr(item, "fixturenames", ())
+
+
+def in_order(items: list[pytest.Item]) -> list[pytest.Item]:
+    """Sort by file. Short files come last, to fill the gaps. Before them come those that need the wheel.
+
+    The very first file needs the wheel, too. So one worker builds it while the others have work.
+    """
+    wheel = list(dict.fromkeys(item.path for item in items if needs_the_wheel(item)))
+
+    def rank(item: pytest.Item) -> int:
+        if item.path in wheel:
+            return 0 if item.path == wheel[0] else 2
+        return 3 if item.nodeid.startswith(SHORT_FILES) else 1
+
+    return sorted(items, key=rank)
+
+
+def shared_folder(config: pytest.Config, factory: pytest.TempPathFactory) -> Path:
+    """The temporary folder that all workers of this run share. It contains their own folders."""
+    folder = factory.getbasetemp()
+    return folder.parent if hasattr(config, "workerinput") else folder
+
+
+class Scheduling(LoadFileScheduling):
+    """Decides whether a worker takes a whole file or a single test."""
+
+    def _split_scope(self, nodeid: str) -> str:
+        return nodeid if nodeid.startswith(ONE_BY_ONE) else super()._split_scope(nodeid)
+
+    def remove_node(self, node: WorkerController) -> str | None:
+        """Mark the test that crashed its worker as done, or xdist would give it to the next worker. Returns it."""
+        for tests in self.assigned_work[node].values():
+            for nodeid, completed in tests.items():
+                if not completed:
+                    tests[nodeid] = True
+                    super().remove_node(node)
+                    return nodeid
+        return super().remove_node(node)
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> Scheduling:
+    config.option.loadscopereorder = False  # keeps the order of `in_order`
+    return Scheduling(config, log)
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    items[:] = in_order(items)

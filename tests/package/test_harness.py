@@ -1,0 +1,134 @@
+"""The harness does what other tests count on: it disturbs, it proxies, and it explains a wait that gives up."""
+
+import os
+import socket
+import subprocess
+import sys
+import threading
+import time
+from types import SimpleNamespace
+
+import pytest
+from tests.harness import scheduling
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.processes import Process
+from tests.harness.proxy import Proxy
+from tests.harness.tree import ROOT
+from tests.harness.waiting import HANG_S, wait_until
+
+CONFTEST = """
+from tests.harness import disturbances
+pytest_addoption = lambda parser: disturbances.add_option(parser)
+pytest_configure = lambda config: config.pluginmanager.register(disturbances)
+"""
+FROZEN = """
+import signal, sys
+from tests.harness.processes import Process
+from tests.harness.threads import threads_of
+from tests.harness.waiting import wait_until
+
+def test_it():
+    continued = []
+    signal.signal(signal.SIGCONT, lambda *_: continued.append(1))
+    with Process([sys.executable, "-c", "input()"], stdin=-1) as child:
+        child.freeze()
+        wait_until(lambda: len(continued) > 2)
+        assert [thread.state for thread in threads_of(child.pid)] == ["T"]
+"""
+STALLED = """
+import os, time
+from tests.harness.waiting import wait_until
+
+def test_it(tmp_path):
+    with open(tmp_path / "file", "w") as file:
+        for _ in range(2):
+            began = wait_until(lambda: (now := time.monotonic()) % 2 < 0.3 and now)
+            os.fdatasync(file)
+            assert time.monotonic() - began > 0.35
+"""
+OPTED_OUT = """
+import pytest
+
+@pytest.mark.undisturbed("it measures time")
+def test_other(): assert False
+"""
+
+
+@pytest.mark.undisturbed("it disturbs a run of its own")
+@pytest.mark.parametrize(("disturbance", "text"), [("freeze", FROZEN), ("disk", STALLED)], ids=["freeze", "disk"])
+def test_a_disturbance_reaches_the_workers(tmp_path, disturbance, text):
+    (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = undisturbed\n")
+    (tmp_path / "conftest.py").write_text(CONFTEST)
+    (tmp_path / "test_some.py").write_text(text + OPTED_OUT)
+    command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "-p", "xdist", "-n", "1"]
+    environment = os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, (str(ROOT), os.environ.get("PYTHONPATH"))))}
+    ran = subprocess.run(
+        [*command, f"--disturb={disturbance}"],
+        cwd=tmp_path,
+        env=environment,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert "1 passed, 1 skipped" in ran.stdout, ran.stdout + ran.stderr
+
+
+def test_a_wait_that_gives_up_describes_members_and_processes(tmp_path):
+    program = [sys.executable, "-c", "print('the last words')"]
+    with LocalCluster(1), Process(program, log=tmp_path / "log") as process:
+        process.wait()
+        with pytest.raises(AssertionError, match="in vain: a miracle") as failure:
+            wait_until(lambda: 1 / 0, "a miracle", ignoring=ZeroDivisionError, timeout_s=0.01)
+    for part in ("ZeroDivisionError", "member 1: Status(", "ended with 0", "\nthe last words"):
+        assert part in str(failure.value)
+
+
+@pytest.fixture
+def proxied():
+    """A proxy, and the client's and the server's end of one connection through it."""
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        Proxy(listener.getsockname()[1]) as proxy,
+        socket.create_connection(("127.0.0.1", proxy.port), HANG_S) as client,
+        listener.accept()[0] as server,
+    ):
+        yield proxy, client, server
+
+
+def test_a_cut_keeps_one_direction_back_until_it_heals(proxied):
+    proxy, client, server = proxied
+    proxy.requests.recorded = bytearray()
+    proxy.requests.cut()
+    client.sendall(b"request")
+    server.sendall(b"reply")
+    assert client.recv(100) == b"reply"
+    wait_until(lambda: proxy.requests.recorded == b"request")
+    assert proxy.requests.forwarded_bytes == 0
+    proxy.requests.heal()
+    assert server.recv(100) == b"request"
+
+
+def test_a_slow_direction_delays_bytes_by_their_size(proxied):
+    proxy, client, server = proxied
+    proxy.replies.delay_s, proxy.replies.bytes_per_s = 0.05, 1000
+    began = time.monotonic()
+    server.sendall(bytes(100))
+    assert client.recv(1000) == bytes(100)
+    assert time.monotonic() - began >= 0.15
+
+
+def test_closing_ends_connections_that_wait_and_all_threads(proxied):
+    proxy, client, server = proxied
+    proxy.requests.cut()
+    client.sendall(b"lost")
+    proxy.close()
+    assert server.recv(100) == b""
+    assert "proxy" not in [thread.name for thread in threading.enumerate()]
+
+
+def test_one_worker_builds_the_wheel_at_once_and_short_files_come_last():
+    def item(path, *fixtures):
+        return SimpleNamespace(path=path, nodeid=f"tests/{path}::test", fixturenames=fixtures)
+
+    items = [item("unit/a"), item("b"), item("c"), item("c", "distributions"), item("d", "distributions"), item("e")]
+    assert [one.path for one in scheduling.in_order(items)] == ["c", "c", "b", "e", "d", "unit/a"]
