@@ -74,6 +74,7 @@ def test_every_command_in_the_seeds_succeeds():
 def test_every_command_has_a_seed(made):
     text = re.sub(r"\r\n\$\d+\r\n", " ", b"".join(made["redis"].values()).decode("latin-1"))
     names = {row["name"].upper().replace("|", " ") for row in commands() if "session" not in row["flags"]}
+    names -= {row["name"].upper().partition("|")[0] for row in commands() if "|" in row["name"]}  # mere containers
     missing = {name for name in names if not re.search(rf"\b{name}\s", text)}
     assert missing == {"SCRIPT KILL", "FUNCTION KILL", "TENURE.CHANGES"}  # these need a paused script or a journal
 
