@@ -49,7 +49,7 @@ def test_it_only_grows() -> None:
 def test_what_was_applied_is_not_waited_for() -> None:
     applied = AppliedIndex()
     applied.publish(5)
-    assert applied.wait(HANG_S) == WAIT_REACHED
+    assert applied.wait(5) == WAIT_REACHED
     assert applied.wait(0, timeout_ns=0) == WAIT_REACHED
 
 
