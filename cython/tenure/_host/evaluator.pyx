@@ -184,6 +184,13 @@ cdef Batch* open_batch(Evaluator* e) noexcept nogil:
     return e.open
 
 
+cdef void await_fence(Evaluator* e, Batch* b) noexcept nogil:
+    """Queue a batch that changed nothing."""
+    b.seen = e.last_logged
+    if b.evaluated.size == 0 or not e.unfenced.push(b):
+        batch_answer(b, ERR_MEMORY, 0)
+
+
 cdef void close_batch(Evaluator* e, int64_t now_ns) noexcept nogil:
     """Append what was evaluated since the last entry to the log, if it changed anything."""
     cdef Batch* b = open_batch(e)
@@ -200,9 +207,7 @@ cdef void close_batch(Evaluator* e, int64_t now_ns) noexcept nogil:
             batch_answer(b, ERR_MEMORY, 0)
         return
     if entry == NULL:
-        b.seen = e.last_logged
-        if b.evaluated.size == 0 or not e.unfenced.push(b):
-            batch_answer(b, ERR_MEMORY, 0)
+        await_fence(e, b)
         return
     b.completion.done = batch_logged
     caller.waiter = NULL
@@ -361,6 +366,14 @@ cdef inline bint undo_for_own_entry(Evaluator* e, int code) noexcept nogil:
     return code == EVALUATION_DONE and e.machine.withdraw(e.member.machine.self)
 
 
+cdef inline void spare_neighbours(Evaluator* e) noexcept nogil:
+    """The open batch changed nothing before the last request. Close it without that one if the log will refuse the entry."""
+    cdef Batch* b = e.open
+    if b != NULL and e.machine.entry_bytes(e.member.machine.self) > e.member.raft.config.max_entry_bytes:
+        e.open = NULL
+        await_fence(e, b)
+
+
 cdef void evaluate_one(Evaluator* e, const Request* r, int64_t now_ns) noexcept nogil:
     """Takes over its request."""
     cdef void* machine = e.member.machine.self
@@ -374,6 +387,8 @@ cdef void evaluate_one(Evaluator* e, const Request* r, int64_t now_ns) noexcept 
         close_batch(e, now_ns)
         e.answer.clear()
         code = e.machine.evaluate(machine, r.ticket, r.request.bytes(), r.request.size, e.now_ms, &e.answer)
+    elif bytes == 0:
+        spare_neighbours(e)
     if code == EVALUATION_PAUSED:
         e.paused = r[0]
     elif code == EVALUATION_BLOCKED:

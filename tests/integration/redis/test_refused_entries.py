@@ -1,0 +1,29 @@
+"""An entry that the log refuses for its size fails only the request that made it so large."""
+
+from __future__ import annotations
+
+import pytest
+
+from . import cluster as clusters
+from .wire import Error, Wire, encode
+
+UNIT = 1 << 20
+
+
+@pytest.fixture(scope="module")
+def group(tmp_path_factory):
+    with clusters.cluster(tmp_path_factory.mktemp("refused"), 3, max_unit_bytes=UNIT, **clusters.STEADY) as made:
+        made.elect_now()
+        yield made
+
+
+@pytest.mark.parametrize("role", ["leader", "follower"])
+def test_neighbours_that_change_nothing_get_their_answers(group, role):
+    with Wire(getattr(group, role)().port) as wire:
+        for n in range(3):
+            wire.call("SADD", "set", b"%d" % n * (UNIT // 2))
+        alone = wire.call("SUNIONSTORE", "copy", "set")
+        assert isinstance(alone, Error)
+        for _ in range(5):
+            wire.send(encode("DEL", "absent") + encode("SUNIONSTORE", "copy", "set") + encode("DEL", "copy"))
+            assert [wire.reply() for _ in range(3)] == [0, alone, 0]
