@@ -9,18 +9,20 @@ from libc.string cimport memchr, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
-    FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, is_word, parse_float, read_key,
-    reply_array, reply_bulk, reply_error, reply_nil, reply_syntax, reply_wrong_type, take_integer,
+    FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, has_expired, is_word, parse_float,
+    read_key, reply_array, reply_bulk, reply_error, reply_nil, reply_syntax, reply_wrong_type, take_integer,
 )
 from tenure._redis.commands.collections cimport reply_can_hold
 from tenure._redis.commands.lists cimport store_list
 from tenure._redis.commands.live_fields cimport peek_field
 from tenure._redis.encodings.scored cimport member_of
 from tenure._redis.table cimport declare
+from tenure._store.effects cimport end_of, key_find
 from tenure._store.elements cimport (
     TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STRING, Element, Walk, value_bytes, walk_element, walk_first,
     walk_next,
 )
+from tenure._store.field_ends cimport has_only_expired_fields
 from tenure._store.node cimport Item, Key
 from tenure._store.tree cimport key_compare
 
@@ -110,6 +112,16 @@ cdef Key value_of(Call* c, const Item* item, bint in_hash, Key field) noexcept n
     return element.value if peek_field(c, item, field, &element) else none
 
 
+cdef const Item* read_without_removal(Call* c, Key key) noexcept nogil:
+    """A pattern stands for any number of keys, so removing the expired ones could exceed the size of an entry."""
+    cdef const Item* item = key_find(c.base, c.root, c.database, key)
+    if item != NULL and has_expired(c, end_of(item)):
+        return NULL
+    if item != NULL and item.type == TYPE_HASH and has_only_expired_fields(c.base, c.root, c.database, item, c.now_ms):
+        return item
+    return read_key(c, key)
+
+
 cdef Key look_up(Call* c, Key pattern, Key element) noexcept nogil:
     """What a pattern stands for; bytes null: nothing."""
     cdef Vec[char] name
@@ -133,7 +145,7 @@ cdef Key look_up(Call* c, Key pattern, Key element) noexcept nogil:
     name.put(element.bytes, element.size)
     name.put(behind.bytes, behind.size)
     c.lost = c.lost or name.failed
-    key = value_of(c, read_key(c, Key(name.data, <uint32_t>name.size)), in_hash, field)
+    key = value_of(c, read_without_removal(c, Key(name.data, <uint32_t>name.size)), in_hash, field)
     name.release()
     return key
 

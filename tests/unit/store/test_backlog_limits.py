@@ -1,0 +1,23 @@
+"""Expired items neither fail a command that only passes them, nor make an entry that the log would refuse."""
+
+from __future__ import annotations
+
+import pytest
+
+from .test_expired_backlog import ONLY_THE_TIME, Leader
+
+UNIT = 65536
+
+
+@pytest.mark.parametrize("command", ["SORT", "SORT_RO"])
+@pytest.mark.parametrize(("write", "pattern"), [("SET @ 7 PX 1", "@"), ("HSETEX @ PX 1 FIELDS 1 f 7", "@->f")])
+def test_sort_skips_the_expired_keys_of_its_patterns(command, write, pattern):
+    leader, prefix = Leader(UNIT), "k" * 2000
+    for n in range(1000):
+        leader(write.replace("@", f"{prefix}{n}"))
+        leader(f"RPUSH l {n}")
+    pattern = pattern.replace("@", f"{prefix}*")
+    line = f"{command} l BY {pattern} LIMIT 0 2 GET {pattern}"
+    assert (leader(line), leader.logged) == ([b"7", b"7"], 0)
+    leader.now_ms += 1
+    assert (leader(line), leader.logged) == ([None, None], ONLY_THE_TIME)
