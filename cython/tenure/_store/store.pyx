@@ -375,14 +375,15 @@ cdef inline bint copy_into(Vec[char]* copy, Key* bytes) noexcept nogil:
     return True
 
 
-cdef inline bint put_expiry_event(Store* s, uint32_t event_class, const char* event, uint32_t database, Key key) noexcept nogil:
+cdef inline bint put_expiry_event(
+        Store* s, uint32_t event_class, const char* event, uint32_t database, Key key, uint32_t field_size) noexcept nogil:
     """An expiry has up to four events that repeat its key. Leave them out if the log would refuse the removal with them."""
-    return 5 * <uint64_t>key.size > s.head.most_value or put_event(&s.head, event_class, event, database, key)
+    return 5 * <uint64_t>key.size + field_size > s.head.most_value or put_event(&s.head, event_class, event, database, key)
 
 
 cdef bint store_expire_field(Store* s, uint32_t database, Key key, Key field) noexcept nogil:
     cdef size_t noted = s.head.changed.size
-    cdef bint done = put_expiry_event(s, NOTIFY_HASH, b"hexpired", database, key) and drop_element(
+    cdef bint done = put_expiry_event(s, NOTIFY_HASH, b"hexpired", database, key, field.size) and drop_element(
         &s.head, database, key, field)
     s.head.changed.size = min(noted, s.head.changed.size)       # these changes already have their events
     s.expired_fields += done
@@ -394,12 +395,15 @@ cdef bint store_expire_fields(Store* s, uint32_t database, Key key, uint64_t cou
     cdef size_t noted = s.head.changed.size
     cdef uint64_t left = count
     cdef Vec[char] key_copy, field_copy     # each removal may free the items that they are in
-    cdef Key field
+    cdef Key field = Key(NULL, 0)
+    cdef bint is_whole = count == elements_count(base, key_find(base, &s.versions.head, database, key))
+    if not is_whole:
+        first_field_end(base, field_ends_find(base, &s.versions.head, database, key), &field)
     memset(&key_copy, 0, sizeof(key_copy))
     memset(&field_copy, 0, sizeof(field_copy))
-    cdef bint done = copy_into(&key_copy, &key) and put_expiry_event(s, NOTIFY_HASH, b"hexpired", database, key)
-    if done and count == elements_count(base, key_find(base, &s.versions.head, database, key)):
-        done = drop_key(&s.head, database, key) and put_expiry_event(s, NOTIFY_GENERIC, b"del", database, key)
+    cdef bint done = copy_into(&key_copy, &key) and put_expiry_event(s, NOTIFY_HASH, b"hexpired", database, key, field.size)
+    if done and is_whole:
+        done = drop_key(&s.head, database, key) and put_expiry_event(s, NOTIFY_GENERIC, b"del", database, key, 0)
         left = 0
     while done and left:
         first_field_end(base, field_ends_find(base, &s.versions.head, database, key), &field)
@@ -414,7 +418,7 @@ cdef bint store_expire_fields(Store* s, uint32_t database, Key key, uint64_t cou
 
 cdef bint store_expire(Store* s, uint32_t database, Key key) noexcept nogil:
     cdef size_t noted = s.head.changed.size
-    cdef bint room = put_expiry_event(s, NOTIFY_EXPIRED, b"expired", database, key) and drop_key(&s.head, database, key)
+    cdef bint room = put_expiry_event(s, NOTIFY_EXPIRED, b"expired", database, key, 0) and drop_key(&s.head, database, key)
     s.head.changed.size = min(noted, s.head.changed.size)       # these changes already have their events
     s.expired_keys += room and database != OWN_DATABASE
     return room

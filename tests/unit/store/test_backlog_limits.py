@@ -21,3 +21,13 @@ def test_sort_skips_the_expired_keys_of_its_patterns(command, write, pattern):
     assert (leader(line), leader.logged) == ([b"7", b"7"], 0)
     leader.now_ms += 1
     assert (leader(line), leader.logged) == ([None, None], ONLY_THE_TIME)
+
+
+def test_the_events_of_a_long_field_do_not_make_its_removal_too_large():
+    leader, key, field = Leader(16 * UNIT), b"k" * (3 * UNIT), b"f" * (12 * UNIT)
+    leader("HSET", key, b"stays", b"1", field, b"v")
+    leader("HPEXPIRE", key, b"1", b"FIELDS", b"1", field)
+    leader("TENURE.NOTICES KEA")
+    leader.now_ms += 1
+    assert 0 < leader.collect() <= 16 * UNIT
+    assert leader.collect() == 0
