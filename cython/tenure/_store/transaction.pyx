@@ -9,7 +9,7 @@ from tenure._core.vec cimport Vec
 from tenure._store.codec cimport NUMBER_BYTES, Reader, number_bytes, put_bytes, put_number, take_bytes, take_number
 from tenure._store.effects cimport NEVER, drop_key, key_find, put_string
 from tenure._store.elements cimport value_bytes
-from tenure._store.expired_keys cimport expired_count, live_between
+from tenure._store.expired_keys cimport expired_count, is_expired, live_between
 from tenure._store.keyspace_events cimport NOTIFY_STRING, put_change_events
 from tenure._store.machine cimport LANGUAGE_TRANSACTION, Language, add_language
 from tenure._store.node cimport BY_KEY, DATABASES, FORM_BLOB, Item, Key, item_bytes, item_key
@@ -56,7 +56,7 @@ cdef bint range_unchanged(
         item = cursor_item(&c)
         if item == NULL or (end != NULL and key_compare(item_key(item, BY_KEY), end[0]) >= 0):
             return True
-        if item.birth > version:
+        if item.birth > version and not is_expired(item, <int64_t>root.time_ms):
             return False
         cursor_next(&c)
     return True

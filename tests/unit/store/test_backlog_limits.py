@@ -31,3 +31,16 @@ def test_the_events_of_a_long_field_do_not_make_its_removal_too_large():
     leader.now_ms += 1
     assert 0 < leader.collect() <= 16 * UNIT
     assert leader.collect() == 0
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+@pytest.mark.parametrize(("key", "commits"), [("new", True), ("read", False)])
+def test_a_key_that_came_and_expired_conflicts_with_a_range_only_if_it_replaced_one(key, commits, is_removed):
+    leader = Leader()
+    leader("SET read v")
+    then = leader.machine.hold()
+    leader(f"SET {key} w PX 1")
+    leader.now_ms += 1
+    if is_removed:
+        leader.collect()
+    assert leader.commits(then, ranges=[(b"a", b"s")]) == commits
