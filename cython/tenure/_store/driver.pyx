@@ -151,6 +151,8 @@ cdef class Driver:
             with nogil:
                 while code == EVALUATION_PAUSED:
                     code = self.machine.evaluation.resume(self.store, &answer, False)
+            if answer.failed:
+                raise MemoryError("no memory for an answer")
             return code, PyBytes_FromStringAndSize(answer.data, answer.size)
         finally:
             answer.release()
@@ -185,6 +187,8 @@ cdef class Driver:
         """End the evaluation, and return its effects. They are empty if nothing was changed."""
         cdef uint64_t size = store_entry_bytes(self.store)
         try:
+            if self.store.entry.failed:     # a cut entry would stop every instance
+                raise MemoryError("no memory for an entry")
             return PyBytes_FromStringAndSize(self.store.entry.data + BLOB_HEADER_BYTES, size) if size else b""
         finally:
             store_follow(self.store)
