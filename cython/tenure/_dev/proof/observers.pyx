@@ -1,6 +1,6 @@
 """Simulated watchers, lock holders and bank tellers, and the checks on what they observe."""
 
-from libc.stdint cimport INT64_MIN, int32_t, int64_t, uint32_t, uint64_t
+from libc.stdint cimport INT64_MIN, int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memcpy, memset
 from libcpp.atomic cimport memory_order_relaxed
@@ -20,6 +20,7 @@ from tenure._store.codec cimport Reader, put_bytes, put_number, take_number
 from tenure._store.effects cimport key_find
 from tenure._store.elements cimport value_bytes
 from tenure._store.journal cimport JOURNAL_GONE, JOURNAL_READ, Journal, JournalCode, Record, journal_read
+from tenure._store.journal_summary cimport SUMMARY, atomic_write_bytes
 from tenure._store.locks cimport LOCK_GIVE_BACK, LOCK_TAKE
 from tenure._store.machine cimport LANGUAGE_LOCK, LANGUAGE_TRANSACTION
 from tenure._store.node cimport Item, Key, Root
@@ -41,6 +42,7 @@ cdef enum:
     ACCOUNTS = 6
     BALANCE = 1000              # initial balance of each account
     NOBODY = -1                 # instead of a holder's number: the request is a teller's
+    NO_CHANGE = 1               # instead of a checksum: the write concerns no watcher
 
 cdef int64_t ABSENT = INT64_MIN
 
@@ -152,17 +154,29 @@ cdef void holder_step(World* w, Member* m, int32_t at, int64_t now_ns) noexcept 
 
 # ------------------------------------------------------------------------------------------------------------- watchers
 
-cdef void told(World* w, const Member* m, const Record* record) noexcept nogil:
-    """Versions are the same everywhere, so all watchers must see the same changes for a version."""
-    cdef uint64_t said = <uint64_t>crc32c(0, record.entry.data, record.size) << 32 | <uint64_t>(record.behind - record.before)
-    while w.told.size <= record.before:
+cdef void compare_change(World* w, const Member* m, uint64_t before, uint64_t seen) noexcept nogil:
+    """Versions are the same everywhere, so all watchers must see the same change after a version."""
+    while w.told.size <= before:
         if not w.told.push(0):
             w.no_memory = True
             return
-    if w.told.data[record.before] == 0:
-        w.told.data[record.before] = said
-    elif w.told.data[record.before] != said:
-        violate(w, VIOLATION_WATCHER, m, 0, record.before, record.behind)
+    if w.told.data[before] == 0:
+        w.told.data[before] = seen
+    elif w.told.data[before] != seen:
+        violate(w, VIOLATION_WATCHER, m, 0, before, before + 1)
+
+
+cdef void compare_record(World* w, const Member* m, const Record* record) noexcept nogil:
+    """Members cut their records differently, and only some leave out the writes that concern no watcher."""
+    cdef const char* at = record.entry.data + 1
+    cdef const char* end = record.entry.data + record.size
+    cdef uint64_t version, size = 0
+    cdef bint is_watched = False        # stays so for a summary: no simulated write is large enough to need one with keys
+    for version in range(record.before, record.behind):
+        if <uint8_t>record.entry.data[0] != SUMMARY:
+            size = atomic_write_bytes(at, end, &is_watched)
+        compare_change(w, m, version, <uint64_t>crc32c(0, at, size) << 32 | size if is_watched else NO_CHANGE)
+        at += size
     count(w, COUNT_WATCHED)
 
 
@@ -183,10 +197,10 @@ cdef void watcher_step(World* w, const Member* m, Watcher* mine) noexcept nogil:
         mine.at = record.next
         if record.behind <= mine.version:
             continue                    # already seen at another member
-        if record.before != mine.version and (mine.follows or record.before < mine.version):
+        if mine.follows and record.before != mine.version:
             violate(w, VIOLATION_WATCHER, m, 0, record.before, mine.version)
         mine.follows = True             # what was not known here any more was left out by name
-        told(w, m, &record)
+        compare_record(w, m, &record)
         mine.version = record.behind
     if code == JOURNAL_GONE:
         mine.member = 0                 # the state was replaced by a snapshot: start again
