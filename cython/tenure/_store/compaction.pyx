@@ -14,6 +14,7 @@ cdef enum:
     MIN_VISITS = 256            # of one step of relocation
     MAX_VISITS = 65536
     VISITS_PER_CHANGE = 16      # a walk must end before writes have replaced much of the store
+    BYTES_PER_VISIT = 64        # that relocation may copy in place of one
 
 
 cdef inline uint64_t free_bytes(const Space* s) noexcept nogil:
@@ -91,13 +92,13 @@ cdef bint compaction_sweep(Compaction* c, Versions* v, uint64_t limit_bytes) noe
     return c.next_slab != 0 or v.space.emptied != 0
 
 
-cdef bint may_relocate(Compaction* c, const Versions* v, uint64_t full_bytes) noexcept nogil:
-    """A hold keeps the originals, so only a little is moved while the same one stays open."""
+cdef uint64_t movable_bytes(Compaction* c, const Versions* v, uint64_t full_bytes) noexcept nogil:
+    """For the next step. A hold keeps the originals, so all steps share this amount while the same one stays open."""
     cdef uint64_t in_use = v.space.in_use, margin = tolerance(v.space)
     cdef bint is_about_full = in_use - min(margin, in_use) < full_bytes < in_use + 2 * margin
     if oldest_hold(v) != c.oldest_hold or v.seen.size == 0:
         c.oldest_hold, c.moved_before_hold = oldest_hold(v), c.relocation.moved_bytes
-    return c.relocation.moved_bytes - c.moved_before_hold < margin and not is_about_full
+    return 0 if is_about_full else margin - min(c.relocation.moved_bytes - c.moved_before_hold, margin)
 
 
 cdef void compaction_relocate(Compaction* c, Versions* v, uint64_t full_bytes) noexcept nogil:
@@ -105,7 +106,8 @@ cdef void compaction_relocate(Compaction* c, Versions* v, uint64_t full_bytes) n
     cdef uint64_t visits = min(MIN_VISITS + VISITS_PER_CHANGE * changes, <uint64_t>MAX_VISITS)
     if v.head.version == (v.sealed.data[v.sealed.size - 1].record.version if v.sealed.size > v.sealed_from else v.committed):
         return                  # readers of this version must keep finding the originals
-    if may_relocate(c, v, full_bytes) and relocation_step(&c.relocation, v, <int64_t>visits):
+    visits = min(visits, movable_bytes(c, v, full_bytes) // BYTES_PER_VISIT)
+    if visits and relocation_step(&c.relocation, v, <int64_t>visits):
         relocation_reset(&c.relocation)
         c.relocates = False
         c.relocated_version = v.head.version

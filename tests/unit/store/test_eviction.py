@@ -458,3 +458,22 @@ def test_a_store_in_which_only_settings_could_be_evicted_is_full_until_their_not
     cache.host.propose(notice_request(locks.GIVE_BACK, settings_catalog.PREFIX + b"flag"), cache.now_ms)
     assert cache.fill("more", 3) == 0
     assert cache.left("flag") == 0
+
+
+@pytest.mark.parametrize("has_snapshot", [False, True])
+def test_the_moves_of_one_large_entry_do_not_fill_a_store_that_has_free_space(has_snapshot):
+    limit = 20 << 20
+    cache, names = Cache(limit=limit), [f"{n:06}" for n in range(36_000)]
+    for first in range(0, len(names), 500):
+        cache.call("MSET", *(word for name in names[first : first + 500] for word in (name, bytes(480))))
+    cache.call("DEL", *names[::2])
+    while cache.used < 0.87 * limit:  # another size, so the gaps stay
+        cache.call("SET", f"large{cache.used}", bytes(200_000))
+    snapshot = cache.machine.hold() if has_snapshot else None
+    for _ in range(5):
+        cache.host.evaluate(
+            encode([b"MSET", *(word for n in range(5000) for word in (b"n%d" % n, b"1"))]), cache.now_ms
+        )
+        assert cache.host.log()
+        assert cache.call("SET", "small", 1) == b"OK"
+    del snapshot
