@@ -86,6 +86,9 @@ def check_caches(**_: object) -> list[Any]:
             found.append(checks.Warning(message, hint="Give sessions a cache of their own.", id="tenure.W004"))
         if alias == "default" and cache.evictable is None and has_sessions(alias):
             message = "The default cache has the sessions, so none of its entries is evicted at a memory limit."
-            hint = 'Give sessions a cache of their own, or set "evictable" in OPTIONS.'
+            hint = (
+                'Give sessions a cache of their own, and add "evictable": True to the OPTIONS of the default cache: '
+                "the store keeps its protection until then. If nothing is to be evicted, set that option to False."
+            )
             found.append(checks.Info(message, hint=hint, id="tenure.I001"))
     return found
