@@ -1,0 +1,46 @@
+"""Expired items neither fail a command that only passes them, nor make an entry that the log would refuse."""
+
+from __future__ import annotations
+
+import pytest
+
+from .test_expired_backlog import ONLY_THE_TIME, Leader
+
+UNIT = 65536
+
+
+@pytest.mark.parametrize("command", ["SORT", "SORT_RO"])
+@pytest.mark.parametrize(("write", "pattern"), [("SET @ 7 PX 1", "@"), ("HSETEX @ PX 1 FIELDS 1 f 7", "@->f")])
+def test_sort_skips_the_expired_keys_of_its_patterns(command, write, pattern):
+    leader, prefix = Leader(UNIT), "k" * 2000
+    for n in range(1000):
+        leader(write.replace("@", f"{prefix}{n}"))
+        leader(f"RPUSH l {n}")
+    pattern = pattern.replace("@", f"{prefix}*")
+    line = f"{command} l BY {pattern} LIMIT 0 2 GET {pattern}"
+    assert (leader(line), leader.logged) == ([b"7", b"7"], 0)
+    leader.now_ms += 1
+    assert (leader(line), leader.logged) == ([None, None], ONLY_THE_TIME)
+
+
+def test_the_events_of_a_long_field_do_not_make_its_removal_too_large():
+    leader, key, field = Leader(16 * UNIT), b"k" * (3 * UNIT), b"f" * (12 * UNIT)
+    leader("HSET", key, b"stays", b"1", field, b"v")
+    leader("HPEXPIRE", key, b"1", b"FIELDS", b"1", field)
+    leader("TENURE.NOTICES KEA")
+    leader.now_ms += 1
+    assert 0 < leader.collect() <= 16 * UNIT
+    assert leader.collect() == 0
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+@pytest.mark.parametrize(("key", "commits"), [("new", True), ("read", False)])
+def test_a_key_that_came_and_expired_conflicts_with_a_range_only_if_it_replaced_one(key, commits, is_removed):
+    leader = Leader()
+    leader("SET read v")
+    then = leader.machine.hold()
+    leader(f"SET {key} w PX 1")
+    leader.now_ms += 1
+    if is_removed:
+        leader.collect()
+    assert leader.commits(then, ranges=[(b"a", b"s")]) == commits
