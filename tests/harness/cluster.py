@@ -13,7 +13,8 @@ from tests.harness.waiting import wait_until
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
-CAMPAIGN_AGAIN_S = 0.1
+FIRST_PAUSE_S = 0.05  # between campaigns
+LAST_PAUSE_S = 3.0
 
 
 class MemberState(NamedTuple):
@@ -88,16 +89,21 @@ class Cluster(abc.ABC):
 
         The candidate is `id`, or else the member with the longest log. Returns the leader, which may be another one.
         """
-        next_campaign = 0.0
+        next_campaign, pause_s = 0.0, FIRST_PAUSE_S
 
         def has_leader() -> bool:
-            nonlocal next_campaign
+            nonlocal next_campaign, pause_s
             states = self._states()
             if any(state.leader == other for other, state in states.items()):
                 return True
             if states and time.monotonic() >= next_campaign:
-                self.campaign(id or max(states, key=lambda other: states[other].last_index))
-                next_campaign = time.monotonic() + CAMPAIGN_AGAIN_S
+                candidate = id or max(states, key=lambda other: states[other].last_index)
+                # A member gives no vote while it believes in a leader. A campaign of its own ends that belief.
+                believers = [other for other, state in states.items() if state.leader not in (None, *states)]
+                for other in dict.fromkeys([*believers, candidate]):
+                    self.campaign(other)
+                # A new campaign discards the votes for the last one, which wait for disks. So the pauses grow.
+                next_campaign, pause_s = time.monotonic() + pause_s, min(1.4 * pause_s, LAST_PAUSE_S)
             return False
 
         wait_until(has_leader, "a member is elected")

@@ -35,6 +35,7 @@ class LocalCluster(tenure.testing.Cluster, Cluster):
 
     Attributes:
         config: the settings of the members that start from now on.
+        machine: makes the state machines of the members that start from now on.
         machines: the state machine that each member was last started with.
     """
 
@@ -63,7 +64,7 @@ class LocalCluster(tenure.testing.Cluster, Cluster):
         if network is not None:
             with warnings.catch_warnings(action="ignore", category=UnsafeConfigWarning):
                 config = dataclasses.replace(config, tells_address=False)
-        self.config, self.network = config, network
+        self.config, self.machine, self.network = config, machine, network
         self.machines: dict[int, Any] = {}
         self._is_elected, self._engine_arguments = is_elected, engine_arguments
         waiting.running.add(self)
@@ -83,7 +84,7 @@ class LocalCluster(tenure.testing.Cluster, Cluster):
         """The arguments replace those of the cluster, for this start."""
         assert id not in self.running(), f"member {id} is already running"
         machine = engine_arguments.pop("state_machine", None)
-        self.machines[id] = machine = self._machine() if machine is None else machine
+        self.machines[id] = machine = self.machine() if machine is None else machine
         usual = {
             "directory": self.directory / str(id),
             "cluster_id": CLUSTER_ID,
@@ -101,6 +102,16 @@ class LocalCluster(tenure.testing.Cluster, Cluster):
     def kill(self, id: int) -> None:
         self.stop(id, graceful=False)
 
+    def start_all(self) -> None:
+        """Start the founders that are not running. `elect` gets them a leader."""
+        for id in sorted(self.addresses.keys() - self.running()):
+            self.start(id)
+
+    def stop_all(self, *, graceful: bool = True) -> None:
+        """Stop all members, the leader last, so that none takes over. They can be started again."""
+        for id in sorted(self.engines, key=lambda id: self.engines[id].state is State.LEADER):
+            self.stop(id, graceful=graceful)
+
     def campaign(self, id: int) -> None:
         self.engines[id]._core.call(CAMPAIGN, None, 0, time.monotonic_ns() + 1_000_000_000)
 
@@ -111,6 +122,8 @@ class LocalCluster(tenure.testing.Cluster, Cluster):
             status = engine.status()
             has_lease = engine.lease_duration_ns == 0 or engine.try_lease_read() is not None
         except TenureError:
+            return None
+        if status.state is State.FAILED:
             return None
         is_serving = status.state is State.LEADER and has_lease
         return MemberState(status.term, status.leader, is_serving, status.last_index, before, state_hash)
@@ -123,7 +136,7 @@ class LocalCluster(tenure.testing.Cluster, Cluster):
 
     def describe(self) -> str:
         """Members log through `logging`, which pytest shows by itself."""
-        return "\n".join(f"---- member {id}: {engine.status()}" for id, engine in sorted(self.engines.items()))
+        return "\n".join(f"---- member {id}: {self.engines[id].status()}" for id in self.running())
 
     def close(self) -> None:
         waiting.running.discard(self)

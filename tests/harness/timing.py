@@ -1,4 +1,4 @@
-"""The two timing profiles of test clusters. Derive others with `dataclasses.replace`."""
+"""The timing profiles of test clusters. Derive others with `dataclasses.replace`."""
 
 from __future__ import annotations
 
@@ -22,6 +22,11 @@ STABLE = Config(
 )
 # For tests that need an election. Any stall may cause another one, so they must accept further elections.
 FAILOVER = dataclasses.replace(STABLE, election_timeout_s=0.5, shutdown_timeout_s=2.0)
+# For tests that kill the leader or restart all members, and then call `elect`, which must wait for the promises.
+# A stall may end a lease, but changes no leader.
+SHORT_PROMISES = dataclasses.replace(STABLE, promise_s=0.3)
+# For tests that must fail if something waits for an election timeout. A leader without a quorum leads on.
+NO_ELECTIONS = dataclasses.replace(STABLE, election_timeout_s=3600.0)
 
 
 def without_sync(config: Config) -> Config:
