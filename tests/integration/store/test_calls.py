@@ -1,6 +1,7 @@
 """Every call of a store, through both faces, over every way in `ways.py`.
 
-`store` is the blocking store or its `aio`, and `plain` is always the blocking one.
+`store` is the blocking store or its `aio`, and `plain` is always the blocking one. Tests for which real time must pass
+are marked `long`.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.store.awaited import Awaited
 from tests.integration.store.ways import WAYS
 
@@ -72,13 +73,13 @@ def needs(way, request):
 
 
 def test_a_store_that_answers_is_ready(store):
-    assert store.is_ready(timeout=30) is True
+    assert store.is_ready(timeout=HANG_S) is True
 
 
 def test_set_get_and_delete(store):
     assert (store.get("a"), store.get("a", 5), store.exists("a")) == (None, 5, False)
     store.set("a", b"1")
-    assert (store.get("a"), store.get(bytearray(b"a"), timeout=5), store.exists(b"a")) == (b"1", b"1", True)
+    assert (store.get("a"), store.get(bytearray(b"a"), timeout=HANG_S), store.exists(b"a")) == (b"1", b"1", True)
     assert (store.delete("a", "b"), store.delete("a"), store.delete()) == (1, 0, 0)
 
 
@@ -127,6 +128,7 @@ def test_ttls(store):
     assert (store.persist("a"), store.persist("a"), store.ttl("a")) == (True, False, math.inf)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "read",
     [
@@ -139,7 +141,7 @@ def test_ttls(store):
 )
 def test_a_key_that_one_read_found_expired_is_gone_for_all(store, read):
     store.set("a", b"1", px=15)
-    while read(store) is not None:
+    while read(store) is not None:  # without a pause, so that a read finds the expiry before the leader does
         pass
     assert (store.get("a"), store.get_many(["a"]), store.ttl("a"), list(store.keys())) == (None, [None], None, [])
 
@@ -279,11 +281,11 @@ def test_watch(store, plain, needs):
 
 @pytest.mark.parametrize("take", [lambda store: store.lock, lambda store: store.elected], ids=["lock", "elected"])
 def test_locks_and_roles(store, plain, take):
-    with take(store)("job") as lock:
+    with take(store)("job", ttl=HANG_S) as lock:
         assert isinstance(lock, tenure.Lock | tenure.AsyncLock)
         with pytest.raises(Timeout), take(plain)("job", timeout=0):
             pass
-    with take(plain)("job", timeout=5) as later:
+    with take(plain)("job", timeout=HANG_S) as later:
         assert later.token > lock.token
 
 
@@ -314,24 +316,26 @@ def test_settings(store, plain, needs):
         wait_until(lambda: settings.workers == 3)
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("starts_runs")
 def test_every(plain, needs):
     runs = queue.Queue()
     with needs("every"):
         schedule = plain.every(timedelta(seconds=0.1), name="blocking")(runs.put)
         assert isinstance(schedule, tenure.Schedule)
-        assert isinstance(runs.get(timeout=30), tenure.Run)
+        assert isinstance(runs.get(timeout=HANG_S), tenure.Run)
         schedule.stop()
         assert isinstance(schedule.last_run(), tenure.LastRun)
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("starts_runs")
 def test_every_with_asyncio(plain, needs):
     async def first_run():
         runs = asyncio.Queue()
         schedule = plain.aio.every(timedelta(seconds=0.1), name="asyncio")(runs.put)
         try:
-            return await asyncio.wait_for(runs.get(), 30)
+            return await asyncio.wait_for(runs.get(), HANG_S)
         finally:
             await asyncio.to_thread(schedule.stop)
 

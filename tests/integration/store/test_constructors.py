@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S
 
 import tenure
 from tenure.coordinator import AsyncKeyValue, AsyncLock, Coordinator, KeyValue, Lock, Transaction
@@ -13,7 +15,7 @@ from tenure.errors import Closed, InvalidArgument, Timeout
 
 @pytest.fixture
 def store(tmp_path):
-    with tenure.open(tmp_path) as opened:
+    with tenure.open(tmp_path, config=STABLE) as opened:
         yield opened
 
 
@@ -33,17 +35,17 @@ def test_keys_and_transactions(store):
     coordinator, machine = store.coordinator, store.engine.state_machine
     keys = KeyValue(coordinator, machine)
     keys["a"] = b"1"
-    with Transaction(coordinator, machine, 5.0) as transaction:
+    with Transaction(coordinator, machine, HANG_S) as transaction:
         transaction["b"] = transaction["a"] * 2
     assert asyncio.run(AsyncKeyValue(coordinator, store.engine.aio, machine, keys).get("b")) == store["b"] == b"11"
 
 
 def test_locks(store):
     async def take():
-        async with AsyncLock(store.coordinator, b"job", 10.0, 0) as lock:
+        async with AsyncLock(store.coordinator, b"job", HANG_S, 0) as lock:
             return lock.token
 
-    with Lock(store.coordinator, b"job", 10.0, None) as first, pytest.raises(Timeout):
+    with Lock(store.coordinator, b"job", HANG_S, None) as first, pytest.raises(Timeout):
         asyncio.run(take())
     assert asyncio.run(take()) > first.token
 
@@ -65,13 +67,13 @@ def test_a_closed_member_still_has_its_size_and_its_hash(store):
 
 
 def test_a_connection_is_a_store_and_says_what_it_lacks(tmp_path):
-    with tenure.open(tmp_path, redis="127.0.0.1:0") as member:
-        store = tenure.connect(member.engine.redis_address, password="secret")
+    with tenure.open(tmp_path, redis="127.0.0.1:0", config=STABLE) as member:
+        store = tenure.connect(member.engine.redis_address, password="secret", timeout=HANG_S)
         assert isinstance(store, tenure.Store)
         assert repr(store) == f"<Store connected to {member.engine.redis_address}>"
         for name in ("engine", "coordinator", "holder_pid"):
             with pytest.raises(AttributeError, match=f"has no `{name}`, since its members run elsewhere"):
                 getattr(store, name)
-        store.close(graceful=False, timeout=1)
+        store.close(graceful=False, timeout=HANG_S)
         with pytest.raises(Closed):
             store.get("a")

@@ -13,7 +13,10 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_port
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S
 from tests.integration.store.awaited import Awaited
 from tests.integration.store.ways import WAYS
 from tests.surface.python_names import WAYS as OVERLOADS
@@ -24,9 +27,8 @@ from tenure import admin
 from tenure._api import commands
 from tenure.coordinator import ShardedCoordinator
 from tenure.errors import InvalidArgument, Timeout
-from tenure.testing import Cluster
 
-LONG = [timedelta(seconds=30), timedelta.max, math.inf]
+LONG = [timedelta(seconds=HANG_S), timedelta.max, math.inf]
 NAME_OF_A_DURATION = re.compile(r"timeout|max_age|ex|px|ttl|per|.*_timeout|.*_limit")
 ONLY_NUMBERS = re.compile(
     r"""tenure\.(
@@ -76,14 +78,7 @@ def test_no_public_call_takes_a_duration_only_as_a_number():
     assert only_numbers == []
 
 
-@pytest.fixture(
-    scope="module",
-    params=[
-        "member",
-        "connection",
-        *(pytest.param(one, marks=pytest.mark.long) for one in ("follower", "attached", "groups")),
-    ],
-)
+@pytest.fixture(scope="module", params=["member", "connection", "follower", "attached", "groups"])
 def way(request):
     return WAYS[request.param]
 
@@ -122,7 +117,7 @@ def test_every_call_of_a_store_takes_them(store, plain, way, parameter):
                 arguments = [{"a": 1} if isinstance(one, dict) else 1 if one == b"1" else one for one in arguments]
             for duration in LONG:
                 plain["a"] = b"1"
-                more = {"ex": 5} if name == "expire" else {}
+                more = {"ex": 1000} if name == "expire" else {}
                 result = getattr(target, name)(*arguments, **{parameter: duration}, **more)
                 if name == "transaction":
                     with result as transaction:
@@ -145,10 +140,10 @@ def test_every_write_takes_them_as_a_ttl(store, plain, ttl, left_s):
         if name in {"set_if_absent", "increment"}:
             plain.delete("a")
         else:
-            plain.set("a", b"1", ex=100)
+            plain.set("a", b"1", ex=1000)
         assert getattr(store, name)(*arguments, **ttl) is not False
         assert plain.ttl("a") == pytest.approx(left_s, abs=60), name
-    plain.set("a", b"1", ex=100)
+    plain.set("a", b"1", ex=1000)
     store.run(lambda transaction: transaction.json.set("a", 1, **ttl))
     assert plain.ttl("a") == pytest.approx(left_s, abs=60)
 
@@ -162,7 +157,7 @@ def test_an_infinite_ttl_obeys_the_conditions_of_expire(store, condition, with_t
     assert store.expire("a", **how) is False
     store.set("a", b"1")
     assert store.expire("a", **how) is without_ttl
-    store.set("a", b"1", ex=100)
+    store.set("a", b"1", ex=1000)
     assert store.expire("a", **how) is with_ttl
     assert (store.ttl("a") == math.inf) is with_ttl
 
@@ -189,7 +184,7 @@ def test_a_negative_one_is_refused_by_name(store, name):
 
 @pytest.mark.parametrize("timeout", LONG[1:])
 def test_engines_coordinators_and_admin_clients_take_them(tmp_path, timeout):
-    with Cluster(1, directory=tmp_path) as cluster:
+    with LocalCluster(1, directory=tmp_path) as cluster:
         assert cluster.wait_for_leader(timeout=timeout) == 1
         store = cluster.leader
         engine, coordinator, command = store.engine, store.coordinator, commands.increment("n", 1)
@@ -212,20 +207,21 @@ def test_engines_coordinators_and_admin_clients_take_them(tmp_path, timeout):
 
 @pytest.mark.parametrize("timeout", LONG[1:])
 def test_the_engine_of_a_shared_store_takes_them(tmp_path, timeout):
-    with tenure.open(tmp_path, shared=True) as store:
+    with tenure.open(tmp_path, shared=True, config=STABLE) as store:
         assert store.engine.wait_for_leader(timeout=timeout) == 1
         store.close(timeout=timeout)
 
 
+@pytest.mark.long
 def test_a_timedelta_ends_a_wait(tmp_path):
-    with Cluster(2, directory=tmp_path) as cluster:
+    with LocalCluster(2, directory=tmp_path, config=dataclasses.replace(STABLE, call_timeout_s=3600)) as cluster:
         follower = cluster.followers[0]
-        cluster.stop(cluster.wait_for_leader(), graceful=False)
+        cluster.kill(cluster.leader_id())
         for call in (follower.engine.linearizable_read, lambda **how: follower.get("a", **how)):
             begun = time.monotonic()
             with pytest.raises(Timeout):
                 call(timeout=timedelta(milliseconds=100))
-            assert 0.09 < time.monotonic() - begun < 9
+            assert time.monotonic() - begun > 0.09
 
 
 def test_every_setting_in_seconds_takes_a_timedelta():

@@ -7,13 +7,17 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from unittest import mock
 
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.postgresql_server import new_store
-from tests.harness.waiting import wait_until
+from tests.harness.timing import STABLE, settings_of
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import Worker, keepers
 
 import tenure
 from tenure.coordinator import ShardedCoordinator
-from tenure.testing import Cluster, Sandbox
+from tenure.testing import Sandbox
+
+HOLD = f"store = tenure.open(directory, shared=True, config=tenure.Config(**{settings_of(STABLE)}))"
 
 
 @dataclass(frozen=True)
@@ -26,23 +30,23 @@ class Way:
 
 
 def member(folder):
-    return tenure.open(folder)
+    return tenure.open(folder, config=STABLE)
 
 
 @contextlib.contextmanager
 def follower(folder):
-    with Cluster(3, directory=folder) as cluster:
+    with LocalCluster(3, directory=folder) as cluster:
         yield cluster.followers[0]
 
 
 @contextlib.contextmanager
 def attached(folder, *, mapped=True):
     with Worker(folder) as holder:
-        holder.do("store = tenure.open(directory, shared=True)")
+        holder.do(HOLD)
         with contextlib.ExitStack() as stack:
             if not mapped:
                 stack.enter_context(mock.patch("tenure._store.attached.LAYOUT", 0))
-            store = stack.enter_context(tenure.open(folder, shared=True))
+            store = stack.enter_context(tenure.open(folder, shared=True, config=STABLE))
             assert store.holder_pid == holder.pid
             assert store._backend.attachment(None).mapped == mapped
             yield store
@@ -51,20 +55,23 @@ def attached(folder, *, mapped=True):
 
 @contextlib.contextmanager
 def connection(folder):
-    with tenure.open(folder, redis="127.0.0.1:0") as served, tenure.connect(served.engine.redis_address) as store:
+    with (
+        tenure.open(folder, redis="127.0.0.1:0", config=STABLE) as served,
+        tenure.connect(served.engine.redis_address, timeout=HANG_S) as store,
+    ):
         yield store
 
 
 def postgresql(folder):
-    return tenure.open(new_store(), read_mostly=["never written/"])
+    return tenure.open(new_store(), read_mostly=["never written/"], config=STABLE)
 
 
 @contextlib.contextmanager
 def shared_postgresql(folder):
     url = new_store()
     with Worker(url) as holder:
-        holder.do("store = tenure.open(directory, shared=True)")
-        with tenure.open(url, shared=True) as store:
+        holder.do(HOLD)
+        with tenure.open(url, shared=True, config=STABLE) as store:
             assert store.holder_pid == holder.pid
             yield store
     wait_until(lambda: not keepers(store._backend._link.directory.path))
@@ -72,7 +79,7 @@ def shared_postgresql(folder):
 
 @contextlib.contextmanager
 def groups(folder):
-    with Cluster(1, directory=folder, groups=4) as cluster:
+    with LocalCluster(1, directory=folder, groups=4) as cluster:
         yield ShardedCoordinator.over(cluster.engines[1]).kv
 
 
