@@ -1,37 +1,35 @@
 """Clusters that end with their test."""
 
 import pytest
+from tests.harness.local_cluster import LocalCluster
 
-from .cluster import Cluster
+from .dictionary import Dictionary
 
 
 @pytest.fixture
 def clusters(tmp_path):
-    """Makes clusters; each is closed at the end."""
+    """Makes a `LocalCluster`, by default of `Dictionary` machines; each is closed at the end."""
     made = []
 
-    def make(size, **how):
-        folder = tmp_path / f"cluster{len(made)}"
-        folder.mkdir()
-        made.append(Cluster(folder, size, **how))
+    def make(size, *, machine=Dictionary, **how):
+        made.append(LocalCluster(size, machine=machine, directory=tmp_path / f"cluster{len(made)}", **how))
         return made[-1]
 
     yield make
     for cluster in made:
-        cluster.close(graceful=False)
+        for machine in cluster.machines.values():
+            if hasattr(machine, "gate"):
+                machine.gate.set()
+        cluster.close()
 
 
 @pytest.fixture
 def one(clusters):
     """A cluster of one member that leads."""
-    cluster = clusters(1)
-    cluster.leader()
-    return cluster
+    return clusters(1)
 
 
 @pytest.fixture
 def three(clusters):
     """A cluster of three members, one of which leads."""
-    cluster = clusters(3)
-    cluster.leader()
-    return cluster
+    return clusters(3)

@@ -6,6 +6,8 @@ import hashlib
 import json
 import threading
 
+from tests.harness.waiting import HANG_S
+
 from tenure.errors import Refused
 
 
@@ -80,7 +82,7 @@ class GatedLedger(Ledger):
 
     def restore(self, pieces):
         self.waiting.set()
-        assert self.gate.wait(30)
+        assert self.gate.wait(HANG_S)
         super().restore(pieces)
 
 

@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
+import socket
+import time
+from functools import partial
+
 import pytest
+from tests.harness.local_cluster import CLUSTER_ID
 from tests.harness.ports import free_addresses
+from tests.harness.timing import SHORT_PROMISES, STABLE
 from tests.harness.waiting import wait_until
 
 from tenure.config import Config
@@ -11,17 +17,19 @@ from tenure.engine import NativeEngine
 from tenure.engine._directory import members_file
 from tenure.errors import AddressUnavailable, InvalidArgument
 
-from .cluster import CLUSTER_ID, Dictionary
+from .dictionary import Dictionary
+
+
+@pytest.fixture(autouse=True)
+def _no_name_server(monkeypatch):
+    """Only numeric addresses resolve, so no test waits for this machine's name server."""
+    monkeypatch.setattr(socket, "getaddrinfo", partial(socket.getaddrinfo, flags=socket.AI_NUMERICHOST))
 
 
 def move(cluster, id: int) -> None:
-    """Start a member, which was closed, at a new address. No other member is told, and it knows only its own."""
-    fresh = free_addresses([id])
-    before, cluster.members = cluster.members, cluster.members | fresh
-    try:
-        cluster.start(id)
-    finally:
-        cluster.members = before
+    """Restart a member at a new address. No other member is told, and it knows only its own."""
+    cluster.stop(id)
+    cluster.start(id, members=cluster.addresses | free_addresses([id]))
 
 
 def all_connected(cluster) -> bool:
@@ -30,24 +38,23 @@ def all_connected(cluster) -> bool:
 
 def test_every_member_may_come_back_elsewhere(three):
     for id in (1, 2, 3):
-        three.engines[id].close()
         move(three, id)
         wait_until(lambda: all_connected(three))
-        assert three.leader().propose(b"moved=%d" % id).index
+        assert three.leading_engine().propose(b"moved=%d" % id).index
     found = {id: engine.port for id, engine in three.engines.items()}
     for id, engine in three.engines.items():
         told = {one.id: one.address for one in engine.configuration().members}
         assert told == {other: f"127.0.0.1:{port}" for other, port in found.items()}, id
 
 
-def test_a_member_whose_peers_all_moved_while_it_was_away_is_found(three):
-    three.engines[3].close()
+def test_a_member_whose_peers_all_moved_while_it_was_away_is_found(clusters):
+    three = clusters(3, config=SHORT_PROMISES)
+    three.stop(3)
     for id, other in ((1, 2), (2, 1)):
-        three.engines[id].close()
         move(three, id)
         place = f"127.0.0.1:{three.engines[id].port}"
-        wait_until(lambda: members_file.read(three.folder / str(other)).entry(id).address == place)  # noqa: B023
-    three.leader(among=[1, 2]).propose(b"a=1")
+        wait_until(lambda: members_file.read(three.directory / str(other)).entry(id).address == place)  # noqa: B023
+    three.engines[three.elect()].propose(b"a=1")
     three.start(3)  # at its old address, and with the old addresses of all others
     wait_until(lambda: all_connected(three))
     wait_until(lambda: three.machines[3].values.get(b"a") == b"1")
@@ -55,15 +62,22 @@ def test_a_member_whose_peers_all_moved_while_it_was_away_is_found(three):
 
 def test_why_a_peer_cannot_be_reached_is_told(three):
     wait_until(lambda: all_connected(three))
-    three.engines[2].close()
-    (peer,) = wait_until(lambda: [one for one in three.engines[1].peers() if one.id == 2 and one.trouble])
-    assert (peer.address, peer.connected, peer.trouble) == (three.members[2], False, "refused")
-    assert 0 <= peer.for_s < 20
+    began = time.monotonic()
+    three.stop(2)
+    (peer,) = wait_until(lambda: [one for one in three.engines[1].peers() if one.trouble == "refused"])
+    assert (peer.id, peer.address, peer.connected) == (2, three.addresses[2], False)
+    assert 0 <= peer.for_s < time.monotonic() - began + 1
 
 
-def opened(tmp_path, address: str, **options) -> NativeEngine:
+def opened(tmp_path, address: str, *, config=STABLE, **options) -> NativeEngine:
     return NativeEngine(
-        Dictionary(), directory=tmp_path / "one", cluster_id=CLUSTER_ID, member_id=1, members={1: address}, **options
+        Dictionary(),
+        directory=tmp_path / "one",
+        cluster_id=CLUSTER_ID,
+        member_id=1,
+        members={1: address},
+        config=config,
+        **options,
     )
 
 

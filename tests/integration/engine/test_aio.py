@@ -2,30 +2,33 @@
 
 import asyncio
 import contextlib
+import gc
 import math
 import sys
 import threading
-import time
 from pathlib import Path
 
 import pytest
-from tests.harness.speed import took_less
+from tests.harness.timing import SHORT_PROMISES
+from tests.harness.waiting import HANG_S, wait_until_async
 
 from tenure import errors
 from tenure.engine import State, aio
 
+from .situations import write_until_unknown
+
 
 def test_writes_and_reads(three):
-    leader = three.leader()
+    leader = three.leading_engine()
 
     async def main():
         result = await leader.aio.propose(b"a=1")
         assert (await leader.aio.propose(b"a=2")).value == b"1"
         assert await leader.aio.linearizable_read() > result.index
-        assert await three.follower().aio.linearizable_read() > result.index
+        assert await three.following_engines()[0].aio.linearizable_read() > result.index
         await leader.aio.verify_leader()
         with pytest.raises(errors.NotLeader) as refusal:
-            await three.follower().aio.propose(b"a=3", forward=False)
+            await three.following_engines()[0].aio.propose(b"a=3", forward=False)
         assert refusal.value.leader == leader.member_id
         assert await leader.aio.wait_for_leader() == leader.member_id
 
@@ -41,12 +44,12 @@ def test_a_read_that_the_lease_covers_never_suspends(one):
 
 
 def test_a_read_without_a_lease_asks_a_quorum(three):
-    index = three.leader().propose(b"a=1").index
-    assert asyncio.run(three.follower().aio.lease_read()) >= index
+    index = three.leading_engine().propose(b"a=1").index
+    assert asyncio.run(three.following_engines()[0].aio.lease_read()) >= index
 
 
 def test_thousands_of_writes_at_once(three):
-    leader = three.leader()
+    leader = three.leading_engine()
 
     async def main():
         results = await asyncio.gather(*(leader.aio.propose(b"%d=x" % i) for i in range(3000)))
@@ -74,7 +77,7 @@ def test_the_event_loop_goes_on_while_calls_wait(one):
 
 
 def test_cancelling_gives_up_and_nothing_else(three):
-    leader = three.leader()
+    leader = three.leading_engine()
 
     async def main():
         tasks = [asyncio.create_task(leader.aio.propose(b"%d=x" % i)) for i in range(500)]
@@ -94,27 +97,26 @@ def test_cancelling_gives_up_and_nothing_else(three):
 def test_a_late_write_is_unknown_and_a_late_read_times_out(one):
     one.machines[1].gate.clear()
     engine = one.engines[1]
-
-    async def main():
-        with pytest.raises(errors.OutcomeUnknown):
-            await engine.aio.propose(b"a=1", timeout=0.1)
-        with pytest.raises(errors.Timeout):
-            await engine.aio.propose(b"a=1", timeout=0)
-        one.machines[1].gate.set()
-        await engine.aio.propose(b"b=1")
-
-    asyncio.run(main())
+    write_until_unknown(lambda: asyncio.run(engine.aio.propose(b"a=1", timeout=0.1)))
+    with pytest.raises(errors.Timeout):
+        asyncio.run(engine.aio.propose(b"a=2", timeout=0))
+    one.machines[1].gate.set()
+    asyncio.run(engine.aio.propose(b"b=1"))
     assert one.machines[1].values == {b"a": b"1", b"b": b"1"}
 
 
-def test_reads_find_the_next_leader(three):
-    leader = three.leader()
-    follower = three.follower()
+def test_reads_find_the_next_leader(clusters):
+    three = clusters(3, config=SHORT_PROMISES)
+    leader = three.leading_engine()
+    follower = three.following_engines()[0]
     index = leader.propose(b"a=1").index
 
     async def main():
         await leader.aio.close(graceful=False)
-        assert await follower.aio.linearizable_read(timeout=10) > index
+        read = asyncio.create_task(follower.aio.linearizable_read())
+        await asyncio.sleep(0)
+        await asyncio.to_thread(three.elect)
+        assert await read > index
 
     asyncio.run(main())
 
@@ -127,7 +129,7 @@ def test_more_than_the_inbox_holds_is_refused(one, monkeypatch):
         inbox = engine.aio._inbox()
         monkeypatch.setattr(inbox, "_capacity", 10)
         tasks = [asyncio.create_task(engine.aio.propose(b"%d=x" % i)) for i in range(12)]
-        await asyncio.sleep(0.05)
+        await wait_until_async(tasks[-1].done)
         tasks[0].cancel()  # given up, but its completion is still to come
         refused = [task for task in tasks if task.done() and not task.cancelled()]
         assert len(refused) == 2
@@ -161,7 +163,7 @@ def test_each_event_loop_has_its_own_inbox(one):
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(30)
+        thread.join(HANG_S)
     assert failures == []
     assert len(one.machines[1].values) == 200
     asyncio.run(main(9))
@@ -174,8 +176,7 @@ def test_an_event_loop_that_ends_with_calls_under_way_harms_nothing(one):
 
     async def leave():
         tasks = [asyncio.ensure_future(engine.aio.propose(b"%d=x" % i)) for i in range(20)]
-        while engine.status().last_index < before + 20:  # noqa: ASYNC110 - nothing reports that
-            await asyncio.sleep(0.01)
+        await wait_until_async(lambda: engine.status().last_index >= before + 20)
         assert not any(task.done() for task in tasks)
 
     before = engine.status().last_index
@@ -192,13 +193,13 @@ def test_async_with_closes_without_blocking_the_loop(one):
         async with engine:
             await engine.aio.propose(b"a=1")
             one.machines[1].gate.clear()
+            before = engine.status().last_index
             write = asyncio.create_task(engine.aio.propose(b"a=2"))
-            await asyncio.sleep(0.05)
-            threading.Timer(0.2, one.machines[1].gate.set).start()
-            began = time.monotonic()
-            closing = asyncio.create_task(engine.aio.close())
-            await asyncio.sleep(0.05)
-            took_less(time.monotonic() - began, 0.15)
+            await wait_until_async(lambda: engine.status().last_index > before)
+            closing = asyncio.create_task(engine.aio.close(timeout=HANG_S))
+            await wait_until_async(lambda: engine.state is State.CLOSED)
+            assert not closing.done()
+            one.machines[1].gate.set()
             await closing
             assert (await write).value == b"1"
         with pytest.raises(errors.Closed):
@@ -210,7 +211,7 @@ def test_async_with_closes_without_blocking_the_loop(one):
 
 @pytest.mark.parametrize("graceful", [True, False])
 def test_closing_from_a_thread_answers_every_task(three, graceful):
-    leader = three.leader()
+    leader = three.leading_engine()
 
     async def write(name):
         while True:
@@ -218,9 +219,9 @@ def test_closing_from_a_thread_answers_every_task(three, graceful):
 
     async def main():
         tasks = [asyncio.create_task(write(name)) for name in range(50)]
-        await asyncio.sleep(0.2)
-        threading.Thread(target=leader.close, kwargs={"graceful": graceful}).start()
-        outcomes = await asyncio.wait_for(asyncio.gather(*tasks, return_exceptions=True), 10)
+        await wait_until_async(lambda: leader.applied_index > 200)
+        await asyncio.to_thread(leader.close, graceful=graceful)
+        outcomes = await asyncio.wait_for(asyncio.gather(*tasks, return_exceptions=True), HANG_S)
         allowed = (errors.Closed, errors.NotLeader, errors.OutcomeUnknown)
         assert all(isinstance(outcome, allowed) for outcome in outcomes), outcomes
 
@@ -228,8 +229,8 @@ def test_closing_from_a_thread_answers_every_task(three, graceful):
 
 
 def test_leadership_is_handed_over(three):
-    leader = three.leader()
-    target = three.follower().member_id
+    leader = three.leading_engine()
+    target = three.follower_ids()[0]
     assert asyncio.run(leader.aio.transfer_leadership(target)) == target
 
 
@@ -277,12 +278,12 @@ def test_ctrl_c_in_the_middle_of_a_completion_loses_no_other(one):
             ctrl_c = CtrlC(at)
             with contextlib.suppress(KeyboardInterrupt), ctrl_c:
                 loop.run_until_complete(asyncio.wait(tasks))
-            _, left = loop.run_until_complete(asyncio.wait(tasks, timeout=10))
+            _, left = loop.run_until_complete(asyncio.wait(tasks, timeout=HANG_S))
             assert not left, f"at line {at}"
             ends = [type(task.exception()) for task in tasks]
             assert ends.count(KeyboardInterrupt) <= 1
             assert set(ends) <= {type(None), KeyboardInterrupt}
-            loop.run_until_complete(engine.aio.propose(b"after=x", timeout=10))
+            loop.run_until_complete(engine.aio.propose(b"after=x"))
         if not ctrl_c.came:
             break
     assert at > 20
@@ -307,10 +308,10 @@ def test_an_engine_that_ends_in_the_middle_of_a_call_leaves_nothing_with_the_eve
 
     async def main():
         engine._calls.check = check_before_the_end
+        gc.collect()  # the engines of earlier tests
         before = wakeups()
         with pytest.raises(errors.Closed):
             await engine.aio.propose(b"a=1")
-        await asyncio.sleep(0.01)
-        assert wakeups() == before
+        await wait_until_async(lambda: wakeups() == before)
 
     asyncio.run(main())

@@ -3,101 +3,62 @@
 from __future__ import annotations
 
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor, wait
+from dataclasses import replace
 
 import pytest
+from tests.harness.local_cluster import CLUSTER_ID, LocalCluster
 from tests.harness.ports import free_addresses
-from tests.harness.waiting import wait_until
+from tests.harness.timing import FAILOVER, NO_ELECTIONS, SHORT_PROMISES, STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure import errors
 from tenure._host.python.host_core import BOOK_MEMBERS
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
-from tenure.config import Config
 from tenure.engine import Change, MemberChange, Members, NativeEngine, State
 from tenure.engine._directory import members_file
 
-from .cluster import CLUSTER_ID, FAST, Cluster, Dictionary
+from .dictionary import Dictionary
+from .situations import stop_unheard
 
-SMALL_SNAPSHOTS = Config(heartbeat_s=0.05, election_timeout_s=0.4, segment_bytes=4 << 20, snapshot_every=50)
-
-
-def join(cluster: Cluster, id: int, *, config=None, address=None) -> NativeEngine:
-    """Open a member that the group may know already, or will; it begins with what the others began with."""
-    began = tuple(sorted(cluster.members))
-    addresses = {id: address} if address else free_addresses([id])
-    machine = cluster.machine()
-    engine = NativeEngine(
-        machine,
-        directory=cluster.folder / str(id),
-        cluster_id=CLUSTER_ID,
-        member_id=id,
-        members={**cluster.members, **addresses},
-        bootstrap=began,
-        config=config or cluster.config,
-    )
-    cluster.engines[id], cluster.machines[id] = engine, machine
-    cluster.joined[id] = addresses[id]
-    return engine
+SMALL_SNAPSHOTS = replace(SHORT_PROMISES, snapshot_every=50)
+NOBODY = free_addresses([1])[1]  # no member listens there
 
 
-def write(cluster: Cluster, count: int, *, name: bytes = b"k") -> None:
-    """Writes through the leader; an unknown outcome is repeated, which sets the same again."""
+def join(cluster: LocalCluster, id: int, *, address=None) -> str:
+    """Start a member that the group may know already, or will, and return its address."""
+    address = address or free_addresses([id])[id]
+    cluster.start(id, members={**cluster.addresses, id: address}, bootstrap=tuple(cluster.addresses))
+    return address
+
+
+def write(cluster: LocalCluster, count: int, *, name: bytes = b"k") -> None:
+    leader = cluster.leading_engine()
     for number in range(count):
-        command = (
-            b"%b%d=%d" % (name, number, number)
-            if cluster.machine is Dictionary
-            else encode((b"SET", b"%b%d" % (name, number), b"%d" % number))
-        )
-        for _ in range(50):
-            try:
-                cluster.leader().propose(command)
-                break
-            except (errors.Refused, errors.OutcomeUnknown):
-                time.sleep(0.02)
-        else:
-            raise AssertionError("no write in fifty tries")
+        key, value = b"%b%d" % (name, number), b"%d" % number
+        leader.propose(key + b"=" + value if cluster.machine is Dictionary else encode((b"SET", key, value)))
 
 
-def same_everywhere(cluster: Cluster) -> None:
+def same_everywhere(cluster: LocalCluster) -> None:
+    cluster.converge()
     if cluster.machine is Dictionary:
-        leader = cluster.leader()
-        wait_until(lambda: len({engine.applied_index for engine in cluster.engines.values()}) == 1)
-        wanted = cluster.machines[leader.member_id].values
-        assert all(machine.values == wanted for machine in cluster.machines.values())
-    else:
-        wait_until(
-            lambda: (
-                len({(engine.applied_index, cluster.machines[id].state_hash) for id, engine in cluster.engines.items()})
-                == 1
-            )
-        )
-
-
-@pytest.fixture
-def grow(clusters):
-    def make(size, **how):
-        cluster = clusters(size, **how)
-        cluster.joined = {}
-        cluster.leader()
-        return cluster
-
-    return make
+        wanted = cluster.machines[cluster.leader_id()].values
+        assert all(cluster.machines[id].values == wanted for id in cluster.running())
 
 
 @pytest.mark.parametrize("machine", [Dictionary, KeyValueMachine])
-def test_one_member_becomes_three(grow, machine):
-    cluster = grow(1, machine=machine)
+def test_one_member_becomes_three(clusters, machine):
+    cluster = clusters(1, machine=machine)
     first = cluster.engines[1]
     assert isinstance(first, Members)
     write(cluster, 20)
     for id in (2, 3):
-        engine = join(cluster, id)
-        seen = first.add_learner(id, cluster.joined[id])
+        address = join(cluster, id)
+        seen = first.add_learner(id, address)
         assert id in seen.learners
-        assert seen.member(id).address == cluster.joined[id]
-        wait_until(lambda engine=engine: engine.applied_index >= first.applied_index)
+        assert seen.member(id).address == address
+        wait_until(lambda id=id: cluster.engines[id].applied_index >= first.applied_index)
         seen = first.promote(id)
         assert id in seen.voters
         assert not seen.joint
@@ -106,110 +67,94 @@ def test_one_member_becomes_three(grow, machine):
     assert [cluster.engines[id].configuration().voters for id in (1, 2, 3)] == [(1, 2, 3)] * 3
 
 
-def test_a_promotion_waits_for_the_learners_first_acknowledgement(grow):
-    cluster = grow(1, config=Config(heartbeat_s=0.05, election_timeout_s=10.0))
+def test_a_promotion_waits_for_the_learners_first_acknowledgement(clusters):
+    cluster = clusters(1, config=NO_ELECTIONS)
     first = cluster.engines[1]
     (address,) = free_addresses([2]).values()
     first.add_learner(2, address)
     with ThreadPoolExecutor(1) as pool:
-        promotion = pool.submit(first.promote, 2, timeout=30)
+        promotion = pool.submit(first.promote, 2)
         assert not wait([promotion], timeout=0.2).done
         join(cluster, 2, address=address)
         assert promotion.result().voters == (1, 2)
 
 
-def test_a_learner_that_does_not_run_is_not_promoted(grow):
-    first = grow(1).engines[1]
+def test_a_learner_that_does_not_run_is_not_promoted(clusters):
+    first = clusters(1, config=FAILOVER).engines[1]
     first.add_learner(2, free_addresses([2])[2])
     with pytest.raises(errors.LearnerBehind, match="member 2 has not acknowledged any entry of this leader: check"):
-        first.promote(2, timeout=30)
+        first.promote(2)
     assert first.configuration().learners == (2,)
 
 
-def test_the_new_members_carry_the_group_on(grow):
+def test_the_new_members_carry_the_group_on(clusters):
     """The one that was there first goes: the others know each other, although no file of theirs ever named them."""
-    cluster = grow(1, machine=KeyValueMachine)
+    cluster = clusters(1, machine=KeyValueMachine, config=SHORT_PROMISES)
     for id in (2, 3):
-        join(cluster, id)
-        cluster.engines[1].add_voter(id, cluster.joined[id])
+        cluster.engines[1].add_voter(id, join(cluster, id))
     write(cluster, 10)
     wait_until(lambda: all(engine.configuration().voters == (1, 2, 3) for engine in cluster.engines.values()))
-    cluster.engines.pop(1).close(graceful=False)
-    cluster.machines.pop(1)
+    cluster.kill(1)
+    cluster.elect()
     write(cluster, 10, name=b"after")
     same_everywhere(cluster)
 
 
-def test_a_leader_that_removes_itself_hands_over(grow):
-    cluster = grow(3, machine=KeyValueMachine)
-    leader = cluster.leader()
+def test_a_leader_that_removes_itself_hands_over(clusters):
+    cluster = clusters(3, machine=KeyValueMachine)
+    leader = cluster.leading_engine()
     gone = leader.member_id
     leader.remove(gone)
     assert leader.try_lease_read() is None
     cluster.engines.pop(gone)
-    cluster.machines.pop(gone)
     write(cluster, 5)
     same_everywhere(cluster)
-    assert gone not in cluster.leader().configuration().voters
+    assert gone not in cluster.leading_engine().configuration().voters
     with pytest.raises((errors.Refused, errors.Timeout)):
         leader.propose(encode((b"SET", b"k", b"v")), timeout=0.3)
     assert leader.try_lease_read() is None
     leader.close()
 
 
-def test_a_dead_member_is_replaced_by_one_change(grow):
-    cluster = grow(3, machine=KeyValueMachine)
-    leader = cluster.leader()
+def test_a_dead_member_is_replaced_by_one_change(clusters):
+    cluster = clusters(3, machine=KeyValueMachine)
+    leader = cluster.leading_engine()
     dead = next(id for id in cluster.engines if id != leader.member_id)
-    cluster.engines.pop(dead).close(graceful=False)
-    cluster.machines.pop(dead)
-    join(cluster, 4)
-    seen = leader.change_members(
-        [MemberChange(Change.ADD_VOTER, 4, cluster.joined[4]), MemberChange(Change.REMOVE, dead)], timeout=15
-    )
+    cluster.kill(dead)
+    address = join(cluster, 4)
+    seen = leader.change_members([MemberChange(Change.ADD_VOTER, 4, address), MemberChange(Change.REMOVE, dead)])
     assert not seen.joint
     assert set(seen.voters) == {1, 2, 3, 4} - {dead}
     write(cluster, 10)
     same_everywhere(cluster)
 
 
-def test_a_restart_remembers_the_group(grow):
+def test_a_restart_remembers_the_group(clusters):
     """The configuration comes from the log, the addresses from the file: the arguments name the first members only."""
-    cluster = grow(1, machine=KeyValueMachine, config=SMALL_SNAPSHOTS)
-    join(cluster, 2)
-    cluster.engines[1].add_voter(2, cluster.joined[2])
+    cluster = clusters(1, machine=KeyValueMachine, config=SMALL_SNAPSHOTS)
+    address = join(cluster, 2)
+    cluster.engines[1].add_voter(2, address)
     write(cluster, 120)  # snapshots cover the change, and the log forgets it
-    wait_until(lambda: all(members_file.read(cluster.folder / str(id)).entry(2) for id in (1, 2)))
-    for id in (1, 2):
-        cluster.engines[id].close()
+    wait_until(lambda: all(members_file.read(cluster.directory / str(id)).entry(2) for id in (1, 2)))
+    cluster.stop_all()
     cluster.start(1)
-    machine = KeyValueMachine()
-    cluster.engines[2] = NativeEngine(
-        machine,
-        directory=cluster.folder / "2",
-        cluster_id=CLUSTER_ID,
-        member_id=2,
-        members={2: cluster.joined[2]},
-        config=cluster.config,
-    )
-    cluster.machines[2] = machine
+    cluster.start(2, members={2: address})
+    cluster.elect()
     write(cluster, 5, name=b"again")
     same_everywhere(cluster)
     assert all(engine.configuration().voters == (1, 2) for engine in cluster.engines.values())
 
 
-def test_a_learner_that_skipped_the_changes_by_a_snapshot_learns_every_address(grow):
+def test_a_learner_that_skipped_the_changes_by_a_snapshot_learns_every_address(clusters):
     """It gets a snapshot, not the entries that brought the others' addresses; its peers tell it where they are."""
-    cluster = grow(1, machine=KeyValueMachine, config=SMALL_SNAPSHOTS)
+    cluster = clusters(1, machine=KeyValueMachine, config=SMALL_SNAPSHOTS)
     for id in (2, 3):
-        join(cluster, id)
-        cluster.engines[1].add_voter(id, cluster.joined[id])
+        cluster.engines[1].add_voter(id, join(cluster, id))
     write(cluster, 300)
-    first = cluster.leader()
+    first = cluster.leading_engine()
     first.take_snapshot()
-    began = cluster.members
-    join(cluster, 4)
-    cluster.leader().add_learner(4, cluster.joined[4])
+    began = cluster.addresses
+    cluster.leading_engine().add_learner(4, join(cluster, 4))
     fourth = cluster.engines[4]
     wait_until(lambda: fourth.configuration().member(4))
     seen = wait_until(lambda: (m := fourth.configuration()) and all(one.address for one in m.members) and m)
@@ -218,36 +163,33 @@ def test_a_learner_that_skipped_the_changes_by_a_snapshot_learns_every_address(g
     same_everywhere(cluster)
 
 
-def test_a_member_whose_peers_were_all_replaced_finds_the_group_again(grow):
+def test_a_member_whose_peers_were_all_replaced_finds_the_group_again(clusters):
     """While it was away, the two that it knew made room for two that it has never heard of; they dial it."""
-    cluster = grow(3, machine=KeyValueMachine)
+    cluster = clusters(3, machine=KeyValueMachine, config=SHORT_PROMISES)
     write(cluster, 10)
     same_everywhere(cluster)
-    away = next(id for id in cluster.engines if id != cluster.leader().member_id)
+    away = next(id for id in cluster.engines if id != cluster.leading_engine().member_id)
     known = [id for id in cluster.engines if id != away]
-    cluster.engines.pop(away).close(graceful=False)
-    cluster.machines.pop(away)
+    cluster.kill(away)
     for old, new in zip(known, (4, 5), strict=True):
-        join(cluster, new)
-        cluster.leader().add_voter(new, cluster.joined[new], timeout=15)
-        cluster.leader().remove(old, timeout=15)
-        cluster.engines.pop(old).close()
-        cluster.machines.pop(old)
+        cluster.leading_engine().add_voter(new, join(cluster, new))
+        cluster.leading_engine().remove(old)
+        cluster.stop(old)
     write(cluster, 10, name=b"after")
     cluster.start(away)  # its directory, and what it is started with, name the first three
     same_everywhere(cluster)
     assert set(cluster.engines[away].configuration().voters) == {4, 5, away}
-    cluster.engines.pop(4).close(graceful=False)
-    cluster.machines.pop(4)
+    cluster.kill(4)
+    cluster.elect()
     write(cluster, 10, name=b"carried by the one that was away")
     same_everywhere(cluster)
 
 
-def test_what_no_group_can_do_is_refused(grow):
-    cluster = grow(3, machine=KeyValueMachine)
-    leader, follower = cluster.leader(), cluster.follower()
+def test_what_no_group_can_do_is_refused(clusters):
+    cluster = clusters(3, machine=KeyValueMachine)
+    leader, follower = cluster.leading_engine(), cluster.following_engines()[0]
     with pytest.raises(errors.AlreadyMember):
-        leader.add_learner(2, "127.0.0.1:1")
+        leader.add_learner(2, NOBODY)
     with pytest.raises(errors.UnknownMember):
         leader.remove(9)
     with pytest.raises(errors.UnknownMember):
@@ -255,41 +197,39 @@ def test_what_no_group_can_do_is_refused(grow):
     with pytest.raises(errors.NotALearner):
         leader.promote(follower.member_id)
     with pytest.raises(errors.InvalidArgument):
-        leader.add_learner(0, "127.0.0.1:1")
+        leader.add_learner(0, NOBODY)
     with pytest.raises(errors.InvalidArgument):
         leader.add_learner(9, "nonsense")
     with pytest.raises(errors.InvalidArgument):
         leader.change_members([])
     with pytest.raises(errors.NotLeader):
-        follower.add_learner(9, "127.0.0.1:1")
+        follower.add_learner(9, NOBODY)
     assert leader.configuration().voters == (1, 2, 3)
-    cluster.engines.pop(follower.member_id).close(graceful=False)
-    cluster.machines.pop(follower.member_id)
-    other = next(id for id in cluster.engines if id != leader.member_id)
-    time.sleep(3 * FAST.election_timeout_s)  # until the leader knows that one of them is gone
+    leader = stop_unheard(cluster, follower.member_id, graceful=False)
+    (other,) = cluster.follower_ids()
     with pytest.raises(errors.WouldLoseQuorum):
         leader.remove(other)
     leader.remove(follower.member_id)
     with pytest.raises(errors.AlreadyMember):
-        leader.add_learner(follower.member_id, "127.0.0.1:1")
+        leader.add_learner(follower.member_id, NOBODY)
 
 
-def test_the_last_voter_cannot_go(grow):
-    cluster = grow(1)
+def test_the_last_voter_cannot_go(clusters):
+    cluster = clusters(1)
     with pytest.raises(errors.WouldLoseQuorum):
         cluster.engines[1].remove(1)
     assert cluster.engines[1].state is State.LEADER
 
 
-def test_a_snapshot_on_demand(grow):
-    cluster = grow(1, machine=KeyValueMachine)
+def test_a_snapshot_on_demand(clusters):
+    cluster = clusters(1, machine=KeyValueMachine)
     write(cluster, 5)
     engine = cluster.engines[1]
     index = engine.take_snapshot()
     assert index >= 6
     assert engine.take_snapshot() == index  # nothing new: the one that is there covers it
     with pytest.raises(errors.InvalidArgument):
-        grow(1).engines[1].take_snapshot()
+        clusters(1).engines[1].take_snapshot()
 
 
 def test_a_change_waits_until_a_new_leader_has_applied_its_log(tmp_path):
@@ -297,18 +237,18 @@ def test_a_change_waits_until_a_new_leader_has_applied_its_log(tmp_path):
 
     class Held(Dictionary):
         def apply(self, batch):
-            may_apply.wait(30)
+            may_apply.wait(HANG_S)
             return super().apply(batch)
 
     addresses = free_addresses([1, 2])
     how = {"directory": tmp_path, "cluster_id": CLUSTER_ID, "member_id": 1, "members": {1: addresses[1]}}
-    with NativeEngine(Dictionary(), config=FAST, **how) as engine:
+    with NativeEngine(Dictionary(), config=STABLE, **how) as engine:
         engine.wait_for_leader()
         engine.propose(b"key=value")
         engine.add_learner(2, addresses[2])
-    with NativeEngine(Held(), config=FAST, **how) as engine, ThreadPoolExecutor(1) as pool:
+    with NativeEngine(Held(), config=FAILOVER, **how) as engine, ThreadPoolExecutor(1) as pool:
         wait_until(lambda: engine.state is State.LEADER)
-        removal = pool.submit(engine.remove, 2, timeout=20)
+        removal = pool.submit(engine.remove, 2)
         try:
             with pytest.raises((errors.ChangeInProgress, errors.Timeout)):  # the latter if time ends during a query
                 engine.remove(2, timeout=0.3)
@@ -318,9 +258,9 @@ def test_a_change_waits_until_a_new_leader_has_applied_its_log(tmp_path):
         assert removal.result().learners == ()
 
 
-def test_of_two_concurrent_additions_of_one_id_the_second_is_refused(grow):
+def test_of_two_concurrent_additions_of_one_id_the_second_is_refused(clusters):
     """The second one reads the group before the first one's change is made, and proposes after it."""
-    cluster = grow(1)
+    cluster = clusters(1)
     engine = cluster.engines[1]
     here, there = free_addresses([4])[4], free_addresses([5])[5]
     call, overtaken = engine._calls.call, []
@@ -340,8 +280,8 @@ def test_of_two_concurrent_additions_of_one_id_the_second_is_refused(grow):
         engine.add_learner(4, there)
 
 
-def test_a_removal_in_between_does_not_let_an_id_come_back(grow):
-    cluster = grow(1)
+def test_a_removal_in_between_does_not_let_an_id_come_back(clusters):
+    cluster = clusters(1)
     engine = cluster.engines[1]
     address = free_addresses([4])[4]
     call, overtaken = engine._calls.call, []
@@ -362,7 +302,7 @@ def test_a_removal_in_between_does_not_let_an_id_come_back(grow):
 
 def test_a_full_roster_refuses_another_member(tmp_path):
     """No peer could be told the member's address: it would count towards the quorum and never be reached."""
-    nobody_there = dict.fromkeys(range(2, BOOK_MEMBERS + 1), "127.0.0.1:1")
+    nobody_there = dict.fromkeys(range(2, BOOK_MEMBERS + 1), NOBODY)
     with NativeEngine(
         Dictionary(),
         directory=tmp_path / "1",
@@ -370,11 +310,11 @@ def test_a_full_roster_refuses_another_member(tmp_path):
         member_id=1,
         members={**free_addresses([1]), **nobody_there},
         bootstrap=(1,),
-        config=FAST,
+        config=STABLE,
     ) as engine:
-        engine.wait_for_leader(timeout=15)
+        engine.wait_for_leader()
         wait_until(lambda: engine.state is State.LEADER)
         with pytest.raises(errors.InvalidArgument, match="256"):
-            engine.add_voter(BOOK_MEMBERS + 1, "127.0.0.1:1", timeout=5)
+            engine.add_voter(BOOK_MEMBERS + 1, NOBODY)
         assert engine.configuration().voters == (1,)
-        engine.propose(b"a=1", timeout=5)
+        engine.propose(b"a=1")

@@ -11,18 +11,17 @@ import textwrap
 import threading
 import time
 import weakref
-from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_addresses
+from tests.harness.processes import PACKAGES, Process
 from tests.harness.speed import took_less
 from tests.harness.threads import threads_of
+from tests.harness.timing import SHORT_PROMISES, STABLE, settings_of
+from tests.harness.waiting import HANG_S, wait_until
 
-import tenure
 from tenure import errors
 from tenure.engine import State
-
-SOURCE = Path(tenure.__file__).parent.parent
 
 
 def test_after_the_end_every_call_says_so(one):
@@ -58,9 +57,11 @@ def test_a_with_block_closes(one):
     one.start(1)
 
 
+@pytest.mark.speed
 @pytest.mark.parametrize("graceful", [True, False])
-def test_closing_under_load_answers_every_caller(three, graceful):
-    leader = three.leader()
+def test_closing_under_load_answers_every_caller(clusters, graceful):
+    three = clusters(3, config=SHORT_PROMISES)
+    leader = three.leading_engine()
     written = [0] * 8
     ends = []
 
@@ -85,27 +86,26 @@ def test_closing_under_load_answers_every_caller(three, graceful):
     threads += [threading.Thread(target=read) for _ in range(4)]
     for thread in threads:
         thread.start()
-    time.sleep(0.3)
+    wait_until(lambda: min(written) >= 10)
     began = time.monotonic()
     leader.close(graceful=graceful)
     took = time.monotonic() - began
     for thread in threads:
-        thread.join(5)
+        thread.join(HANG_S)
     assert not any(thread.is_alive() for thread in threads)
     took_less(took, 3.0)
     assert len(ends) == 12
     allowed = (errors.Closed, errors.NotLeader, errors.OutcomeUnknown)
     assert all(isinstance(end, allowed) for end in ends), ends
-    successor = three.leader(among=[id for id in three.members if id != leader.member_id])
+    successor = three.engines[three.elect()]
     successor.linearizable_read()
     values = three.machines[successor.member_id].values
     for name, count in enumerate(written):
-        if count:
-            assert int(values[b"%d" % name]) >= count - 1, "what was acknowledged is there"
+        assert int(values[b"%d" % name]) >= count - 1, "what was acknowledged is there"
 
 
 def test_many_threads_that_close_return_at_the_same_end(three):
-    engine = three.leader()
+    engine = three.leading_engine()
     states = []
 
     def close():
@@ -116,7 +116,7 @@ def test_many_threads_that_close_return_at_the_same_end(three):
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(10)
+        thread.join(HANG_S)
     assert states == [True] * 10
 
 
@@ -126,14 +126,15 @@ def test_a_graceful_end_waits_for_a_machine_that_is_still_applying(one):
     results = []
     writer = threading.Thread(target=lambda: results.append(engine.propose(b"a=1")))
     writer.start()
-    while engine.status().last_index < 2:
-        time.sleep(0.005)
-    closer = threading.Thread(target=engine.close)
+    wait_until(lambda: engine.status().last_index >= 2)
+    closer = threading.Thread(target=engine.close, kwargs={"timeout": HANG_S})
     closer.start()
-    time.sleep(0.1)
+    wait_until(lambda: engine.state is State.CLOSED)
+    closer.join(0.1)
+    assert closer.is_alive()
     machine.gate.set()
-    closer.join(5)
-    writer.join(5)
+    closer.join(HANG_S)
+    writer.join(HANG_S)
     assert len(results) == 1
     assert machine.values == {b"a": b"1"}
 
@@ -151,25 +152,20 @@ def test_a_machine_that_hangs_does_not_hang_the_end(one):
 
     writer = threading.Thread(target=write)
     writer.start()
-    while engine.status().last_index < 2:
-        time.sleep(0.005)
-    began = time.monotonic()
+    wait_until(lambda: engine.status().last_index >= 2)
     engine.close(timeout=0.3)
-    took_less(time.monotonic() - began, 3.0)
-    writer.join(2)
+    writer.join(HANG_S)
     assert len(ends) == 1
+    assert machine.values == {}
     machine.gate.set()
 
 
 def test_a_callback_may_close_its_engine(three):
-    leader = three.leader()
+    leader = three.leading_engine()
     leader.register_leader_loss_callback(leader.close)
     with contextlib.suppress(errors.Closed):  # the end may come before the successor is known
-        leader.transfer_leadership(three.follower().member_id)
-    deadline = time.monotonic() + 5
-    while not leader._lifecycle.ended and time.monotonic() < deadline:
-        time.sleep(0.01)
-    assert leader._lifecycle.ended
+        leader.transfer_leadership(three.follower_ids()[0])
+    wait_until(lambda: leader._lifecycle.ended)
 
 
 def test_an_engine_that_was_forgotten_is_closed_and_its_directory_free(one, caplog):
@@ -181,7 +177,7 @@ def test_an_engine_that_was_forgotten_is_closed_and_its_directory_free(one, capl
     lifecycle.close()
     assert "not closed" in caplog.text
     one.start(1)
-    one.leader()
+    one.leading_engine()
 
 
 def test_no_thread_and_no_descriptor_is_left(clusters):
@@ -191,7 +187,8 @@ def test_no_thread_and_no_descriptor_is_left(clusters):
 
     def round_trip():
         cluster = clusters(3)
-        cluster.leader().propose(b"a=1")
+        cluster.leading_engine().propose(b"a=1")
+        cluster.stop_all()
         cluster.close()
 
     round_trip()
@@ -205,21 +202,33 @@ def test_no_thread_and_no_descriptor_is_left(clusters):
 
 # ------------------------------------------------------------------------------------------------------- processes
 
-PRELUDE = """
+PRELUDE = f"""
     import os, signal, sys, threading, time
     from tenure import errors
     from tenure.config import Config
     from tenure.engine import NativeEngine, State
 
+    applying, gate = threading.Event(), threading.Event()
+    gate.set()
+
+    def interrupt_when(condition):
+        def interrupt():
+            while not condition():
+                time.sleep(0.005)
+            os.kill(os.getpid(), signal.SIGINT)
+
+        threading.Thread(target=interrupt, daemon=True).start()
+
     class Machine:
         def apply(self, batch):
-            time.sleep(float(os.environ.get("APPLY_S", "0")))
+            applying.set()
+            gate.wait()
             return [command.data for command in batch]
 
     def open_engine():
         engine = NativeEngine(
-            Machine(), directory=sys.argv[1], cluster_id=bytes(16), member_id=1, members={1: sys.argv[2]},
-            config=Config(heartbeat_s=0.05, election_timeout_s=0.4, segment_bytes=4 << 20),
+            Machine(), directory=sys.argv[1], cluster_id=bytes(16), member_id=1, members={{1: sys.argv[2]}},
+            config=Config(**{settings_of(STABLE)}),
         )
         while engine.try_lease_read() is None:
             time.sleep(0.005)
@@ -229,9 +238,9 @@ PRELUDE = """
 
 def start_process(folder, body, **environment):
     program = textwrap.dedent(PRELUDE) + textwrap.dedent(body)
-    return subprocess.Popen(
+    return Process(
         [sys.executable, "-c", program, str(folder / "member"), free_addresses([1])[1]],
-        env=os.environ | {"PYTHONPATH": str(SOURCE)} | environment,
+        env=os.environ | {"PYTHONPATH": str(PACKAGES)} | environment,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
@@ -240,10 +249,8 @@ def start_process(folder, body, **environment):
 
 def finish(process, *, silent=True):
     """The output of the process. By default, it must have printed no errors."""
-    try:
-        output, complaints = process.communicate(timeout=20)
-    finally:
-        process.kill()
+    with process:
+        output, complaints = process.communicate(timeout=HANG_S)
     assert not (silent and complaints), complaints
     return output
 
@@ -253,18 +260,18 @@ def test_ctrl_c_ends_the_wait_of_a_write(tmp_path):
         tmp_path,
         """
         engine = open_engine()
-        threading.Timer(0.3, lambda: os.kill(os.getpid(), signal.SIGINT)).start()
-        began = time.monotonic()
+        gate.clear()
+        interrupt_when(applying.is_set)
         try:
-            engine.propose(b"slow", timeout=30)
+            engine.propose(b"never applied", timeout=3600)
         except KeyboardInterrupt:
-            print("interrupted", time.monotonic() - began < 1.0)
-        engine.close(timeout=0.2)
+            print("interrupted")
+        gate.set()
+        engine.close()
         print("closed")
         """,
-        APPLY_S="1.5",
     )
-    assert finish(process, silent=False).split() == ["interrupted", "True", "closed"]
+    assert finish(process, silent=False).split() == ["interrupted", "closed"]
     assert process.returncode == 0
 
 
@@ -294,7 +301,8 @@ def test_exiting_under_load_does_not_hang(tmp_path):
                 pass
         for _ in range(4):
             threading.Thread(target=write, daemon=True).start()
-        time.sleep(0.3)
+        while engine.applied_index < 50:
+            time.sleep(0.005)
         print("bye")
         """,
     )
@@ -307,21 +315,20 @@ def test_a_signal_while_closing_is_obeyed_at_once(tmp_path):
         tmp_path,
         """
         engine = open_engine()
-        threading.Thread(target=lambda: engine.propose(b"slow"), daemon=True).start()
-        time.sleep(0.1)
-        threading.Timer(0.3, lambda: os.kill(os.getpid(), signal.SIGINT)).start()
-        began = time.monotonic()
+        gate.clear()
+        threading.Thread(target=lambda: engine.propose(b"never applied", timeout=3600), daemon=True).start()
+        applying.wait()
+        interrupt_when(lambda: engine.state is State.CLOSED)
         try:
-            engine.close(timeout=60)
+            engine.close(timeout=3600)
         except KeyboardInterrupt:
-            print("interrupted", time.monotonic() - began < 2.0, flush=True)
+            print("interrupted", flush=True)
         os._exit(0)
         """,
-        APPLY_S="20",
         # it exits in the middle of a shutdown, so threads that are not joined by then prove nothing
         TSAN_OPTIONS=f"{os.environ.get('TSAN_OPTIONS', '')} report_thread_leaks=0",
     )
-    assert finish(process, silent=False).split() == ["interrupted", "True"]
+    assert finish(process, silent=False).split() == ["interrupted"]
 
 
 @pytest.mark.parametrize("way", ["os.fork()", "multiprocessing"])
@@ -374,19 +381,16 @@ def test_a_forked_child_gets_an_error_and_harms_nothing(tmp_path, way):
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_closing_frees_directory_and_port_although_a_forked_child_still_runs(three):
     """The child has copies of the lock and of every socket; the directory, the port and the peers are free of them."""
-    engine = three.leader()
+    engine = three.leading_engine()
     pid = os.fork()
     if pid == 0:
-        time.sleep(60)
+        time.sleep(5 * HANG_S)
         os._exit(0)
     try:
         engine.close()
         three.start(engine.member_id)
-        index = three.leader().propose(b"a=1").index
-        deadline = time.monotonic() + 10
-        while three.engines[engine.member_id].applied_index < index:
-            assert time.monotonic() < deadline
-            time.sleep(0.01)
+        index = three.leading_engine().propose(b"a=1").index
+        wait_until(lambda: three.engines[engine.member_id].applied_index >= index)
     finally:
         os.kill(pid, signal.SIGKILL)
         os.waitpid(pid, 0)
@@ -400,6 +404,7 @@ def test_a_killed_process_frees_its_directory_although_a_forked_child_still_runs
         engine = open_engine()
         engine.propose(b"x")
         warnings.simplefilter("ignore", DeprecationWarning)
+        ready = os.pipe()
         child = os.fork()
         if child == 0:
             spare = [os.open("/dev/null", os.O_RDONLY) for _ in range(8)]
@@ -411,9 +416,10 @@ def test_a_killed_process_frees_its_directory_although_a_forked_child_still_runs
             devnull = os.open("/dev/null", os.O_WRONLY)
             os.dup2(devnull, 1)
             os.dup2(devnull, 2)
-            time.sleep(60)
+            os.write(ready[1], b".")
+            time.sleep(300)
             os._exit(0)
-        time.sleep(0.5)
+        os.read(ready[0], 1)
         print(child, flush=True)
         os.kill(os.getpid(), signal.SIGKILL)
         """,
@@ -470,7 +476,7 @@ def test_a_killed_process_leaves_what_it_acknowledged(tmp_path):
     assert int(finish(again)) > index
 
 
-@pytest.mark.figures
+@pytest.mark.uninstrumented
 @pytest.mark.skipif(bool(sysconfig.get_config_var("Py_GIL_DISABLED")), reason="its allocator has room of its own")
 def test_a_machine_that_would_miss_a_batch_for_want_of_memory_stops_its_member(tmp_path):
     """Otherwise it would keep leading, with a lease, and never apply anything again."""
@@ -479,7 +485,7 @@ def test_a_machine_that_would_miss_a_batch_for_want_of_memory_stops_its_member(t
         """
         import resource
 
-        applying, gate = threading.Event(), threading.Event()
+        gate.clear()
 
         def apply(self, batch):
             applying.set()
@@ -498,7 +504,7 @@ def test_a_machine_that_would_miss_a_batch_for_want_of_memory_stops_its_member(t
 
         def write(command):
             try:
-                ends.append(engine.propose(command, timeout=30))
+                ends.append(engine.propose(command, timeout=3600))
             except errors.TenureError as end:
                 ends.append(end)
 

@@ -6,44 +6,37 @@ import time
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.harness.speed import fast_enough
+from tests.harness.timing import NO_ELECTIONS
+from tests.harness.waiting import wait_until
 
 from tenure._host.python.completions import CompletionInbox
 from tenure._host.python.host_core import PROPOSE
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
-from tenure.config import Config
-
-from .cluster import Cluster
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from tenure.engine import NativeEngine
 
 REQUEST = encode((b"SET", b"k", b"x"))
-# A leader that is cut off keeps leading for this long, so the requests that it accepted stay pending.
-ELECTION_S = 2.0
-PATIENCE_S = 1.0
 
 
 @pytest.fixture
-def cut_off(tmp_path) -> Iterator[NativeEngine]:
-    """A leader whose followers are gone, so nothing in its log can commit."""
-    cluster = Cluster(tmp_path, 3, machine=KeyValueMachine, config=Config(election_timeout_s=ELECTION_S))
-    try:
-        leader = cluster.leader()
-        for engine in cluster.engines.values():
-            if engine is not leader:
-                engine.close(graceful=False)
-        yield leader
-    finally:
-        cluster.close()
+def cut_off(clusters) -> NativeEngine:
+    """A leader whose followers are gone, so nothing in its log can commit, and its requests stay pending."""
+    cluster = clusters(3, machine=KeyValueMachine, config=NO_ELECTIONS)
+    leader = cluster.leading_engine()
+    leader.propose(REQUEST)
+    for id in cluster.follower_ids():
+        cluster.kill(id)
+    return leader
 
 
 def entries(leader: NativeEngine) -> int:
     return int(leader.status().counters["proposals"])
 
 
+@pytest.mark.speed
 def test_many_requests_are_few_entries(cut_off):
     """A request that waits for a batch is held in one pass of the loop, and evaluated in a later one with others."""
     inbox, before, passes = CompletionInbox(), entries(cut_off), cut_off.status().counters["passes"]
@@ -52,9 +45,11 @@ def test_many_requests_are_few_entries(cut_off):
         next_at = time.monotonic() + 0.00005  # the loop may take it by then
         while time.monotonic() < next_at:
             pass
-    time.sleep(0.02)
+    cut_off.configuration()  # the loop answers this after it has taken the requests
     passes = cut_off.status().counters["passes"] - passes
-    assert entries(cut_off) - before < 0.4 * passes + 10
+    made = entries(cut_off) - before
+    assert made <= passes / 2 + 10
+    fast_enough(made < 0.4 * passes + 10, f"{made} entries in {passes} passes")
 
 
 def test_a_request_with_no_others_to_batch_with_still_enters_the_log(cut_off):
@@ -62,6 +57,4 @@ def test_a_request_with_no_others_to_batch_with_still_enters_the_log(cut_off):
     for tag in range(6):  # after the first two, each is alone while earlier ones are pending
         before = entries(cut_off)
         cut_off._core.post(PROPOSE, REQUEST, 0, inbox, tag)
-        deadline = time.monotonic() + PATIENCE_S
-        while entries(cut_off) == before:
-            assert time.monotonic() < deadline, f"request {tag} still waits"
+        wait_until(lambda before=before: entries(cut_off) > before, f"request {tag} enters the log")

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 import socket
-import time
 from pathlib import Path
+
+from tests.harness.waiting import wait_until
 
 
 def connected_sockets():
@@ -29,8 +30,7 @@ def connected_sockets():
 def test_one_lost_probe_ends_no_connection(clusters):
     """With TCP_USER_TIMEOUT the kernel does not count probes: a connection has that limit or probes, never both."""
     of_other_tests = {os.fstat(one.fileno()).st_ino for one in connected_sockets()}
-    cluster = clusters(3)
-    cluster.leader()
+    clusters(3)
 
     def options():
         return [
@@ -42,10 +42,7 @@ def test_one_lost_probe_ends_no_connection(clusters):
             if os.fstat(one.fileno()).st_ino not in of_other_tests
         ]
 
-    deadline = time.monotonic() + 20
-    while options().count((True, False)) < 6:  # three members have six connections, each with two ends here
-        assert time.monotonic() < deadline, options()
-        time.sleep(0.05)
+    wait_until(lambda: options().count((True, False)) >= 6)  # six connections, each with two ends here
     found = options()
     assert found.count((False, True)) >= 6
     assert (True, True) not in found

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
-import time
 from dataclasses import replace
 
 import pytest
+from tests.harness.timing import STABLE
 from tests.harness.waiting import wait_until
 
 from tenure._redis.codec import encode
@@ -16,11 +17,9 @@ from tenure._store.store_by_hand import StoreByHand
 from tenure.engine import State
 from tenure.errors import StateDiverged
 
-from .cluster import BUSY_ELECTION_S, BUSY_STALL_S, FAST
+from .situations import stop_unheard
 
-# Only followers compare, so a slow disk must not make one of them the leader.
-ONE_LEADER = replace(FAST, election_timeout_s=BUSY_ELECTION_S, stall_limit_s=BUSY_STALL_S)
-SNAPSHOTS = replace(ONE_LEADER, snapshot_every=500)
+SNAPSHOTS = replace(STABLE, snapshot_every=20)
 
 
 def set_command(number, value=b"value"):
@@ -46,29 +45,28 @@ def compared(engine):
 
 def write(engine, count, *, first=0):
     async def run():
-        await asyncio.gather(*[engine.aio.propose(set_command(n), timeout=20) for n in range(first, first + count)])
+        await asyncio.gather(*[engine.aio.propose(set_command(n)) for n in range(first, first + count)])
 
     asyncio.run(run())
 
 
 @pytest.fixture
 def cluster(clusters):
-    made = clusters(3, machine=KeyValueMachine, config=ONE_LEADER)
-    made.leader()
-    return made
+    return clusters(3, machine=KeyValueMachine)
 
 
 def test_equal_members_are_compared_and_left_alone(cluster):
-    leader = cluster.leader()
+    leader = cluster.leading_engine()
     followers = [engine for engine in cluster.engines.values() if engine is not leader]
     begin = [compared(engine) for engine in followers]
-    end = time.monotonic() + 3
-    first = 0
-    while time.monotonic() < end:  # while writes continue
-        write(leader, 200, first=first)
-        first += 200
+    firsts = itertools.count(0, 200)
+
+    def are_compared_between_writes():
+        write(leader, 200, first=next(firsts))
+        return all(compared(engine) > before + 1 for engine, before in zip(followers, begin, strict=True))
+
+    wait_until(are_compared_between_writes)
     under_load = [compared(engine) for engine in followers]
-    assert all(after > before for before, after in zip(begin, under_load, strict=True))
     wait_until(
         lambda: all(compared(e) > n for e, n in zip(followers, under_load, strict=True)), "compared at rest as well"
     )
@@ -78,9 +76,9 @@ def test_equal_members_are_compared_and_left_alone(cluster):
 
 def test_a_follower_whose_state_differs_stops_and_says_so(cluster, caplog):
     caplog.set_level(logging.ERROR, "tenure.engine")
-    leader = cluster.leader()
+    leader = cluster.leading_engine()
     odd = next(id for id, engine in cluster.engines.items() if engine is not leader)
-    cluster.engines.pop(odd).close()
+    cluster.stop(odd)
     cluster.machine = different_machine
     engine = cluster.start(odd)
     write(leader, 10)
@@ -89,7 +87,7 @@ def test_a_follower_whose_state_differs_stops_and_says_so(cluster, caplog):
     status = engine.status()
     assert status.failure == "state_diverged"
     with pytest.raises(StateDiverged) as caught:
-        engine.linearizable_read(timeout=5)
+        engine.linearizable_read()
     assert caught.value.cause == "state_diverged"
     assert caught.value.own_hash != caught.value.leader_hash
     assert 0 < caught.value.index <= leader.status().last_index
@@ -105,14 +103,14 @@ def test_a_follower_whose_state_differs_stops_and_says_so(cluster, caplog):
 
 
 def test_the_member_is_refused_again_when_it_starts_with_the_same_defect(cluster):
-    leader = cluster.leader()
+    leader = cluster.leading_engine()
     odd = next(id for id, engine in cluster.engines.items() if engine is not leader)
     cluster.machine = different_machine
     for _ in range(2):
-        cluster.engines.pop(odd).close()
+        cluster.stop(odd)
         engine = cluster.start(odd)
         wait_until(lambda engine=engine: engine.state is State.FAILED, "the member has found nothing")
-    cluster.engines.pop(odd).close()
+    cluster.stop(odd)
     cluster.machine = KeyValueMachine  # the defect is gone, and nothing of it was written anywhere
     engine = cluster.start(odd)
     wait_until(lambda: compared(engine) > 0, "the member is not compared")
@@ -121,13 +119,10 @@ def test_the_member_is_refused_again_when_it_starts_with_the_same_defect(cluster
 
 def test_a_member_that_got_a_snapshot_is_compared_too(clusters):
     cluster = clusters(3, machine=KeyValueMachine, config=SNAPSHOTS)
-    leader = cluster.leader()
-    late = next(id for id, engine in cluster.engines.items() if engine is not leader)
-    engine = cluster.engines.pop(late)
-    last = engine.status().last_index
-    engine.close()
-    written = 0
-    while leader.status().first_index <= last + 1:  # as long as it counts as active, its entries are kept
+    late = cluster.follower_ids()[0]
+    leader = stop_unheard(cluster, late)
+    last, written = leader.status().last_index, 0
+    while leader.status().first_index <= last + 1:
         write(leader, 1000, first=written)
         written += 1000
         assert written < 500_000, "the log is not compacted"
@@ -140,8 +135,9 @@ def test_a_member_that_got_a_snapshot_is_compared_too(clusters):
     assert engine.state is State.FOLLOWER
 
 
-def test_state_machines_in_python_have_no_hash_and_are_not_compared(three):
-    leader = three.leader()
+def test_state_machines_in_python_have_no_hash_and_are_not_compared(three, clusters):
+    leader = three.leading_engine()
     leader.propose(b"a=1")
-    time.sleep(1.5)
+    control = clusters(2, machine=KeyValueMachine).following_engines()[0]
+    wait_until(lambda: compared(control) >= 2)
     assert all(compared(engine) == 0 for engine in three.engines.values())

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import itertools
 import threading
-import time
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
-from tests.harness.waiting import wait_until
+from tests.harness.timing import SHORT_PROMISES
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure import errors
 from tenure._host.python.completions import CompletionInbox
@@ -17,18 +17,13 @@ from tenure._host.python.host_core import DELIVER
 from tenure._store.machine import KeyValueMachine
 from tenure.coordinator import Coordinator
 
-from .cluster import Cluster
-
 OWN_DATABASE = 16  # the store's
 
 
 @pytest.fixture
-def stores(tmp_path):
+def stores(clusters):
     """Three members with the key-value store."""
-    made = Cluster(tmp_path, 3, machine=KeyValueMachine)
-    made.leader()
-    yield made
-    made.close(graceful=False)
+    return clusters(3, machine=KeyValueMachine, config=SHORT_PROMISES)
 
 
 def kv_of(cluster, id, **how):
@@ -37,13 +32,11 @@ def kv_of(cluster, id, **how):
 
 def leave_alone(cluster):
     """Stop all members but one; that one, once it knows no leader any more."""
-    leader = cluster.leader()
-    (last,) = itertools.islice((engine for engine in cluster.engines.values() if engine is not leader), 1)
-    for id, engine in list(cluster.engines.items()):
-        if engine is not last:
-            engine.close(graceful=False)
-            del cluster.engines[id]
-    wait_until(lambda: last.leader is None)
+    last = cluster.following_engines()[0]
+    for id in cluster.running():
+        if id != last.member_id:
+            cluster.kill(id)
+    wait_until(lambda: cluster.campaign(last.member_id) or last.leader is None)
     return last
 
 
@@ -71,7 +64,7 @@ def test_the_same_for_asyncio(three):
 
 
 def test_a_caller_may_want_this_member_or_none(stores):
-    follower, leader = stores.follower(), stores.leader()
+    follower, leader = stores.following_engines()[0], stores.leading_engine()
     with pytest.raises(errors.NotLeader) as refusal:
         follower.propose(b"x", forward=False)
     assert refusal.value.leader == leader.member_id
@@ -88,26 +81,30 @@ def test_a_caller_may_want_this_member_or_none(stores):
 
 def test_a_command_too_large_for_the_log_is_refused_where_it_was_given(three):
     with pytest.raises(errors.TooLarge):
-        three.follower().propose(b"x" * (three.config.max_message_bytes + 1))
+        three.following_engines()[0].propose(b"x" * (three.config.max_message_bytes + 1))
 
 
 def test_without_a_leader_a_write_waits_for_the_next_one(stores):
-    old = stores.leader()
+    old = stores.leading_engine()
     survivors = [id for id, engine in stores.engines.items() if engine is not old]
     kv_of(stores, survivors[0]).set(b"n", b"0")
     old.close(graceful=False)
     assert not any(stores.engines[id].leader == id for id in survivors)
-    assert [kv_of(stores, id).increment(b"n", timeout=10) for id in survivors] == [1, 2]
+    with ThreadPoolExecutor(1) as pool:
+        counts = pool.submit(lambda: [kv_of(stores, id).increment(b"n") for id in survivors])
+        assert not wait([counts], timeout=0.2).done
+        stores.elect()
+        assert counts.result() == [1, 2]
 
 
 def test_only_what_leaves_its_process_is_numbered(stores):
     """An answer that is kept for a repetition takes more of the log than a short write."""
-    leader, follower = stores.leader(), stores.follower()
+    leader, follower = stores.leading_engine(), stores.following_engines()[0]
     kept = stores.machines[leader.member_id]
     kv = kv_of(stores, leader.member_id)
     kv.set(b"a", b"1")
     asyncio.run(kv.aio.set(b"a", b"2"))
-    with kv.lock(b"nightly", ttl=30, timeout=10):
+    with kv.lock(b"nightly", ttl=HANG_S, timeout=HANG_S):
         assert kept.count(OWN_DATABASE) == 2  # the level and the lock
     assert kept.count(OWN_DATABASE) == 1
     kv = kv_of(stores, follower.member_id)
@@ -126,21 +123,23 @@ def test_what_no_leader_took_in_time_never_happens(stores):
     async def main():
         with pytest.raises(errors.Timeout):
             await kv.aio.increment(b"n", timeout=0.3)
-        cancelled = asyncio.create_task(kv.aio.increment(b"n", timeout=30))
+        cancelled = asyncio.create_task(kv.aio.increment(b"n"))
         await asyncio.sleep(0.1)
         cancelled.cancel()
         with pytest.raises(asyncio.CancelledError):
             await cancelled
 
     asyncio.run(main())
-    for id in stores.members:
-        if id != last.member_id:
-            stores.start(id)
-    assert kv.increment(b"n", timeout=20) == 1
+    stores.start_all()
+    stores.elect()
+    assert kv.increment(b"n") == 1
 
 
 def count_from_everywhere(cluster, disturb, *, until):
-    """Increment from three threads on each member, a counter each, while `disturb` is at work."""
+    """Increment from three threads on each member, a counter each, while `disturb` is at work.
+
+    `disturb` gets a function that waits until each thread has made some more increments.
+    """
     stop = threading.Event()
     tallies = []
 
@@ -150,7 +149,7 @@ def count_from_everywhere(cluster, disturb, *, until):
         while not stop.is_set():
             try:
                 tally["done"] += 1
-                kv.increment(key, timeout=15)
+                kv.increment(key)
             except errors.OutcomeUnknown:
                 tally["done"] -= 1
                 tally["unknown"] += 1
@@ -165,22 +164,28 @@ def count_from_everywhere(cluster, disturb, *, until):
     ]
     for thread in threads:
         thread.start()
+
+    def progress():
+        wait_until(lambda: len(tallies) == len(threads))
+        goals = [tally["done"] + 5 for tally in tallies]
+        wait_until(lambda: all(tally["done"] >= goal for tally, goal in zip(tallies, goals, strict=True)))
+
     try:
-        disturb()
+        disturb(progress)
     finally:
         stop.set()
         for thread in threads:
-            thread.join(30)
+            thread.join(HANG_S)
     assert not any(thread.is_alive() for thread in threads)
     return tallies
 
 
 def test_nothing_is_refused_lost_or_done_twice_while_leadership_is_handed_over(stores):
-    def disturb():
+    def disturb(progress):
         for _ in range(6):
-            time.sleep(0.15)
+            progress()
             with contextlib.suppress(errors.Refused):
-                stores.leader().transfer_leadership(timeout=5)
+                stores.leading_engine().transfer_leadership()
 
     tallies = count_from_everywhere(stores, disturb, until=list(stores.engines))
     kv = kv_of(stores, 1)
@@ -191,14 +196,14 @@ def test_nothing_is_refused_lost_or_done_twice_while_leadership_is_handed_over(s
 
 
 def test_a_leader_that_dies_costs_a_caller_elsewhere_one_unknown_at_most(stores):
-    old = stores.leader()
+    old = stores.leading_engine()
     others = [id for id, engine in stores.engines.items() if engine is not old]
 
-    def disturb():
-        time.sleep(0.3)
+    def disturb(progress):
+        progress()
         old.close(graceful=False)
-        wait_until(lambda: any(stores.engines[id].leader == id for id in others))
-        time.sleep(0.3)
+        stores.elect()
+        progress()
 
     tallies = count_from_everywhere(stores, disturb, until=others)
     kv = kv_of(stores, others[0])
@@ -210,14 +215,14 @@ def test_a_leader_that_dies_costs_a_caller_elsewhere_one_unknown_at_most(stores)
 
 def test_what_one_caller_sends_on_takes_effect_in_that_order(three):
     """Also what a former leader sent back."""
-    follower = three.follower()
+    follower = three.following_engines()[0]
     inbox, finished = CompletionInbox(), []
     for turn in range(4):
         for n in range(300):
             follower._core.post(DELIVER, b"k%d=%d" % (turn, n), 0, inbox, turn * 300 + n)
             if n == 150:
                 with contextlib.suppress(errors.Refused):
-                    three.leader().transfer_leadership(timeout=5)
+                    three.leading_engine().transfer_leadership()
     wait_until(lambda: inbox.drain(finished) or len(finished) == 1200)
     taken = sorted((tag, outcome[1]) for tag, outcome in finished if outcome[0] == 0)
     assert len(taken) == 1200

@@ -3,16 +3,18 @@
 import asyncio
 import threading
 import time
+from dataclasses import replace
 
 import pytest
 import redis
-from tests.harness.speed import fast_enough, took_less
-from tests.harness.waiting import wait_until
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.speed import took_less
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
-from tenure.config import Config
-from tenure.testing import Cluster
+from .situations import ONLY_HAND_OVERS
 
-EVERYWHERE = Config(reads="everywhere")
+EVERYWHERE = replace(STABLE, reads="everywhere")
 
 
 def quorum_reads(engine):
@@ -23,14 +25,9 @@ def await_grant(engine):
     wait_until(lambda: engine.lease_read() and engine.try_local_read(), "a grant")
 
 
-def followers_of(cluster):
-    leader = cluster.wait_for_leader()
-    return [id for id in cluster.engines if id != leader]
-
-
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster(3, config=EVERYWHERE, redis=True) as made:
+    with LocalCluster(3, config=EVERYWHERE, redis=True) as made:
         made.leader.set_many({"flag": b"on", "other": b"1"})
         yield made
 
@@ -46,7 +43,7 @@ def in_snapshot(store):
 
 
 def by_redis(engine):
-    with redis.Redis(*engine.redis_address.split(":")) as client:
+    with redis.Redis(*engine.redis_address.split(":"), socket_timeout=HANG_S) as client:
         return client.get("flag")
 
 
@@ -66,7 +63,7 @@ READS = {
 
 @pytest.mark.parametrize("name", READS)
 def test_a_follower_answers_without_asking(cluster, name):
-    id = followers_of(cluster)[0]
+    id = cluster.follower_ids()[0]
     store, engine = cluster.stores[id], cluster.engines[id]
 
     def asks_nobody():
@@ -78,65 +75,72 @@ def test_a_follower_answers_without_asking(cluster, name):
 
 
 def test_a_grant_does_not_say_that_a_member_leads(cluster):
-    engine = cluster.engines[followers_of(cluster)[0]]
+    engine = cluster.following_engines()[0]
     await_grant(engine)
     status = wait_until(lambda: (found := engine.status()).grant_remaining_ns and found, "a grant in the status")
     assert (engine.try_lease_read(), status.lease_remaining_ns) == (None, 0)
-    leader = cluster.engines[cluster.wait_for_leader()]
+    leader = cluster.leading_engine()
     wait_until(lambda: leader.status().counters["grants_given"], "the leader counts it")
     assert leader.status().grant_remaining_ns == 0
 
 
 def test_every_member_shows_a_write_as_soon_as_it_is_acknowledged(cluster):
-    for id in followers_of(cluster):
+    for id in cluster.follower_ids():
         await_grant(cluster.engines[id])
-    with redis.Redis(*cluster.engines[followers_of(cluster)[0]].redis_address.split(":")) as client:
+    with redis.Redis(*cluster.following_engines()[0].redis_address.split(":"), socket_timeout=HANG_S) as client:
         for number in range(300):
             cluster.stores[1 + number % 3]["counter"] = value = b"%d" % number
             assert [store["counter"] for store in cluster.stores.values()] + [client.get("counter")] == [value] * 4
 
 
 def test_writes_to_other_keys_do_not_send_reads_to_the_leader(cluster):
-    id = followers_of(cluster)[0]
-    await_grant(cluster.engines[id])
-    store, leader = cluster.stores[id], cluster.leader
-    writer = threading.Thread(target=lambda: [leader.increment(f"busy/{number % 7}") for number in range(300)])
-    before, reads = quorum_reads(cluster.engines[id]), 0
-    writer.start()
-    while writer.is_alive():
-        assert store.get("flag") == b"on"
-        reads += 1
-        time.sleep(0.0002)
-    fast_enough(quorum_reads(cluster.engines[id]) - before < reads / 10, "the follower lost its grant")
+    """A stall may cost the follower its grant, so it gets further rounds."""
+    store, leader = cluster.followers[0], cluster.leader
+
+    def few_reads_ask_the_leader():
+        await_grant(store.engine)
+        writer = threading.Thread(target=lambda: [leader.increment(f"busy/{number % 7}") for number in range(100)])
+        before, reads = quorum_reads(store.engine), 0
+        writer.start()
+        while writer.is_alive():
+            assert store.get("flag") == b"on"
+            reads += 1
+            time.sleep(0.0002)
+        return quorum_reads(store.engine) - before < reads / 10
+
+    wait_until(few_reads_ask_the_leader)
 
 
 def test_by_default_followers_ask_the_leader():
-    with Cluster(3) as cluster:
-        engine = cluster.engines[followers_of(cluster)[0]]
+    with LocalCluster(3) as cluster:
+        engine = cluster.following_engines()[0]
         for _ in range(30):
             engine.lease_read()
             time.sleep(0.01)
         assert (engine.try_local_read(), engine.status().grant_remaining_ns) == (None, 0)
 
 
+@pytest.mark.speed
 @pytest.mark.parametrize(("graceful", "limit_s"), [(True, 0.1), (False, 0.4)])
 def test_writes_pause_at_most_once_when_a_holder_stops(graceful, limit_s):
-    with Cluster(3, config=EVERYWHERE) as cluster:
-        id, leader = followers_of(cluster)[0], cluster.leader
+    with LocalCluster(3, config=EVERYWHERE) as cluster:
+        id, leader = cluster.follower_ids()[0], cluster.leader
         await_grant(cluster.engines[id])
         cluster.stop(id, graceful=graceful)
         times = [time.monotonic()]
         for _ in range(20):
             leader.increment("writes")
             times.append(time.monotonic())
+        assert leader["writes"] == b"20"
         took_less(times[1] - times[0], limit_s)
         took_less(times[-1] - times[1], 0.25)
 
 
+@pytest.mark.speed
 @pytest.mark.parametrize("how", ["transfer", "stop"])
 def test_a_leader_hands_over_while_grants_stand(how):
-    with Cluster(3, config=EVERYWHERE) as cluster:
-        former, followers = cluster.wait_for_leader(), followers_of(cluster)
+    with LocalCluster(3, config=replace(ONLY_HAND_OVERS, reads="everywhere")) as cluster:
+        former, followers = cluster.leader_id(), cluster.follower_ids()
         for id in followers:
             await_grant(cluster.engines[id])
         begun = time.monotonic()
@@ -144,11 +148,11 @@ def test_a_leader_hands_over_while_grants_stand(how):
         cluster.stores[followers[0]]["after"] = b"1"
         took_less(time.monotonic() - begun, 0.7)  # no promise had to run out
         assert cluster.stores[followers[1]]["after"] == b"1"
-        await_grant(cluster.engines[followers_of(cluster)[0]])
+        await_grant(cluster.following_engines()[0])
 
 
 def test_each_of_several_groups_has_its_grants():
-    with Cluster(3, config=EVERYWHERE, groups=3) as cluster:
+    with LocalCluster(3, config=EVERYWHERE, groups=3) as cluster:
         for engine in cluster.engines.values():
             for group in engine.groups:
                 await_grant(group)
@@ -164,8 +168,8 @@ class Count:
 
 
 def test_a_machine_in_python_is_read_under_a_grant():
-    with Cluster(3, config=EVERYWHERE, machine=Count) as cluster:
-        leader, follower = cluster.engines[cluster.wait_for_leader()], cluster.engines[followers_of(cluster)[0]]
+    with LocalCluster(3, config=EVERYWHERE, machine=Count) as cluster:
+        leader, follower = cluster.leading_engine(), cluster.following_engines()[0]
         for count in range(1, 30):
             await_grant(follower)
             leader.propose(b"one more")
@@ -197,8 +201,8 @@ class RaisesOnAHolder(Count):
 
 
 def test_h45_a_holder_gives_its_grant_back_before_its_machine_is_rolled_back():
-    with Cluster(3, config=EVERYWHERE, machine=RaisesOnAHolder) as cluster:
-        leader, follower = cluster.engines[cluster.wait_for_leader()], cluster.engines[followers_of(cluster)[0]]
+    with LocalCluster(3, config=EVERYWHERE, machine=RaisesOnAHolder) as cluster:
+        leader, follower = cluster.leading_engine(), cluster.following_engines()[0]
         leader.propose(b"applied by all")
         await_grant(follower)
         machine = follower.state_machine

@@ -7,14 +7,17 @@ import subprocess
 import sys
 
 import pytest
+from tests.harness.timing import STABLE, settings_of
+from tests.harness.waiting import HANG_S
 
-START = """
+START = f"""
 import faulthandler
-faulthandler.dump_traceback_later(40, exit=True)  # greenlets that stop each other hear of no other time limit
+faulthandler.dump_traceback_later({HANG_S - 5}, exit=True)  # deadlocked greenlets hear of no other time limit
 from gevent import monkey
 monkey.patch_all()
 import gevent
 import tenure
+config = tenure.Config(**{settings_of(STABLE)})
 """
 
 
@@ -25,7 +28,7 @@ def run(script: str, folder) -> subprocess.CompletedProcess[str]:
     environment = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
     return subprocess.run(
         [sys.executable, "-W", "error:::tenure", "-c", script],
-        cwd=folder, env=environment, capture_output=True, text=True, check=False, timeout=50,
+        cwd=folder, env=environment, capture_output=True, text=True, check=False, timeout=HANG_S,
     )  # fmt: skip
 
 
@@ -44,7 +47,7 @@ def visit():
         store.increment("visits")
     running -= 1
 
-with tenure.open("data") as store:
+with tenure.open("data", config=config) as store:
     gevent.joinall([gevent.spawn(visit) for _ in range(100)], raise_error=True)
     print(store["visits"].decode(), most)
 """,
@@ -65,10 +68,11 @@ class Upper:
         return [command.data.upper() for command in batch]
 
 lost = []
-engine = NativeEngine(Upper(), directory="data", cluster_id="x", member_id=1, members=free_addresses([1]))
-engine.wait_for_leader(timeout=10)
+members = free_addresses([1])
+engine = NativeEngine(Upper(), directory="data", cluster_id="x", member_id=1, members=members, config=config)
+engine.wait_for_leader()
 engine.register_leader_loss_callback(lambda: lost.append("lost"))
-with gevent.Timeout(10):
+with gevent.Timeout(config.call_timeout_s):
     print(engine.propose(b"a").value, engine.linearizable_read() > 0)
 engine.close()
 print(lost)
@@ -85,7 +89,7 @@ def test_a_timeout_of_gevent_ends_the_wait_and_the_next_call_works(tmp_path):
 from threading import Event
 from tenure.engine._opening import free_addresses
 from tenure.engine import NativeEngine
-from tenure.errors import OutcomeUnknown
+from tenure.errors import OutcomeUnknown, Timeout
 
 class Gate:
     open = False
@@ -95,17 +99,22 @@ class Gate:
         return [command.data for command in batch]
 
 gate = Gate()
-with NativeEngine(gate, directory="data", cluster_id="x", member_id=1, members=free_addresses([1])) as engine:
-    engine.wait_for_leader(timeout=10)
+members = free_addresses([1])
+with NativeEngine(gate, directory="data", cluster_id="x", member_id=1, members=members, config=config) as engine:
+    engine.wait_for_leader()
     try:
         with gevent.Timeout(0.2):
             engine.propose(b"a")
     except gevent.Timeout:
         print("gevent")
-    try:
-        engine.propose(b"b", timeout=0.2)
-    except OutcomeUnknown:
-        print("unknown")
+    while True:
+        try:
+            engine.propose(b"b", timeout=0.2)
+        except OutcomeUnknown:
+            print("unknown")
+            break
+        except Timeout:  # the member did not take it in that time
+            pass
     gate.open = True
     print(engine.propose(b"c").value)
 """,

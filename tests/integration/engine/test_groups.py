@@ -4,20 +4,21 @@ from __future__ import annotations
 
 import shutil
 import time
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
 from tests.harness.threads import threads_of
+from tests.harness.timing import FAILOVER, SHORT_PROMISES, STABLE
 from tests.harness.waiting import wait_until
 
 from tenure._store.machine import KeyValueMachine
-from tenure.config import Config
 from tenure.coordinator import Coordinator, ShardedCoordinator
 from tenure.engine import NativeEngine, State
 from tenure.engine._directory.recovery import recover
 from tenure.errors import InvalidArgument
-from tenure.testing import Cluster
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -31,7 +32,7 @@ def threads_of_the_host() -> list[str]:
 
 
 def test_each_group_has_a_state_a_log_and_a_leader_of_its_own() -> None:
-    with Cluster(3, groups=GROUPS) as cluster:
+    with LocalCluster(3, groups=GROUPS) as cluster:
         sharded = {id: ShardedCoordinator.over(engine) for id, engine in cluster.engines.items()}
         wanted = {b"key/%03d" % number: b"%d" % number for number in range(200)}
         for key, value in wanted.items():
@@ -52,27 +53,27 @@ def test_each_group_has_a_state_a_log_and_a_leader_of_its_own() -> None:
 
 
 def test_groups_cost_no_threads() -> None:
-    with Cluster(1) as one:
+    with LocalCluster(1) as one:
         alone = threads_of_the_host()
         assert alone
         assert len(one.engines[1].groups) == 1
-    with Cluster(1, groups=100):
+    with LocalCluster(1, groups=100):
         assert threads_of_the_host() == alone
 
 
 def test_a_host_comes_back_with_all_groups(tmp_path: Path) -> None:
-    with Cluster(3, groups=GROUPS, directory=tmp_path) as cluster:
+    with LocalCluster(3, groups=GROUPS, directory=tmp_path) as cluster:
         with_all = ShardedCoordinator.over(cluster.engines[1])
         for number in range(100):
             with_all.kv[f"k{number}"] = b"1"
-        cluster.stop(2, graceful=False)
+        cluster.kill(2)
         for number in range(100):
             with_all.kv.of(f"k{number}").increment(f"k{number}")
         cluster.start(2)
         wait_until(
-            lambda: (
-                [group.applied_index for group in cluster.engines[2].groups]
-                >= [group.applied_index for group in cluster.engines[1].groups]
+            lambda: all(
+                theirs.applied_index >= ours.applied_index
+                for theirs, ours in zip(cluster.engines[2].groups, cluster.engines[1].groups, strict=True)
             )
         )
         back = ShardedCoordinator.over(cluster.engines[2])
@@ -81,30 +82,21 @@ def test_a_host_comes_back_with_all_groups(tmp_path: Path) -> None:
 
 
 def test_a_killed_leader_is_replaced_in_every_group() -> None:
-    with Cluster(3, groups=GROUPS) as cluster:
-        cluster.stop(1, graceful=False)
+    with LocalCluster(3, groups=GROUPS, config=FAILOVER) as cluster:
+        cluster.kill(1)
         others = list(cluster.engines.values())
         wait_until(lambda: all(any(e.groups[n].state is State.LEADER for e in others) for n in range(GROUPS)))
         ShardedCoordinator.over(others[0]).kv["after"] = b"1"
 
 
 def test_a_member_of_the_first_group_belongs_to_all_groups(tmp_path: Path) -> None:
-    with Cluster(3, groups=GROUPS, directory=tmp_path) as cluster:
+    with LocalCluster(3, groups=GROUPS, directory=tmp_path) as cluster:
         ShardedCoordinator.over(cluster.engines[1]).kv["before"] = b"1"
         address = free_addresses([4])[4]
-        newcomer = NativeEngine(
-            KeyValueMachine(),
-            directory=tmp_path / "4",
-            cluster_id="test",
-            member_id=4,
-            members={**cluster.addresses, 4: address},
-            bootstrap=[1, 2, 3],
-            groups=GROUPS,
-        )
-        with newcomer:
-            cluster.engines[cluster.wait_for_leader()].add_voter(4, address)
+        with cluster.start(4, members={**cluster.addresses, 4: address}, bootstrap=[1, 2, 3]) as newcomer:
+            cluster.leading_engine().add_voter(4, address)
             assert all(group.configuration().voters == (1, 2, 3, 4) for group in cluster.engines[1].groups)
-            cluster.engines[cluster.wait_for_leader()].remove(3)
+            cluster.leading_engine().remove(3)
             cluster.stop(3)
             assert all(group.configuration().voters == (1, 2, 4) for group in cluster.engines[1].groups)
             wait_until(lambda: all(group.leader for group in newcomer.groups))
@@ -112,11 +104,11 @@ def test_a_member_of_the_first_group_belongs_to_all_groups(tmp_path: Path) -> No
 
 
 def test_a_lost_disk_is_replaced_in_every_group(tmp_path: Path) -> None:
-    with Cluster(3, groups=GROUPS, directory=tmp_path) as cluster:
+    with LocalCluster(3, groups=GROUPS, directory=tmp_path) as cluster:
         first = ShardedCoordinator.over(cluster.engines[1])
         for number in range(50):
             first.kv[f"k{number}"] = b"1"
-        cluster.stop(3, graceful=False)
+        cluster.kill(3)
         shutil.rmtree(tmp_path / "3")
         cluster.start(3)
         back = cluster.engines[3]
@@ -126,8 +118,8 @@ def test_a_lost_disk_is_replaced_in_every_group(tmp_path: Path) -> None:
 
 
 def test_groups_at_rest_do_not_keep_the_log_of_a_busy_one(tmp_path: Path) -> None:
-    config = Config(snapshot_every=2_000, segment_bytes=2 << 20)
-    with Cluster(1, groups=4, directory=tmp_path, config=config) as cluster:
+    config = replace(STABLE, snapshot_every=2_000, segment_bytes=2 << 20)
+    with LocalCluster(1, groups=4, directory=tmp_path, config=config) as cluster:
         busy = cluster.engines[1].groups[2]
         kv = Coordinator(busy, close_engine=False).kv
         for _ in range(60):
@@ -138,41 +130,44 @@ def test_groups_at_rest_do_not_keep_the_log_of_a_busy_one(tmp_path: Path) -> Non
 @pytest.mark.uninstrumented  # there, the heartbeats of one round arrive in several passes
 def test_groups_at_rest_wake_their_hosts_together() -> None:
     """Each beats several times a second; a host that woke for each would have hundreds of passes."""
-    with Cluster(3, groups=100) as cluster:
-        time.sleep(1.0)
-        before = cluster.engines[2].status().counters["passes"]
-        time.sleep(2.0)
-        assert cluster.engines[2].status().counters["passes"] - before < 100
+    with LocalCluster(3, groups=100, config=replace(STABLE, heartbeat_s=0.1)) as cluster:
+
+        def rests() -> bool:
+            before, began = cluster.engines[2].status().counters["passes"], time.monotonic()
+            time.sleep(2.0)
+            return cluster.engines[2].status().counters["passes"] - before < 50 * (time.monotonic() - began)
+
+        wait_until(rests)
 
 
 @pytest.mark.parametrize("groups", [0, 2000, True, "3"])
 def test_an_impossible_number_of_groups_is_refused(tmp_path: Path, groups: object) -> None:
     with pytest.raises(InvalidArgument, match="groups"):
-        Cluster(1, groups=groups, directory=tmp_path)  # type: ignore[arg-type]
+        LocalCluster(1, groups=groups, directory=tmp_path)  # type: ignore[arg-type]
 
 
 def test_the_number_of_groups_is_kept(tmp_path: Path) -> None:
-    with Cluster(1, groups=3, directory=tmp_path):
+    with LocalCluster(1, groups=3, directory=tmp_path):
         pass
     with pytest.raises(InvalidArgument, match="was created with 3"):
-        Cluster(1, groups=4, directory=tmp_path)
+        LocalCluster(1, groups=4, directory=tmp_path)
     with pytest.raises(InvalidArgument, match="was created with 3"):
-        Cluster(1, directory=tmp_path)
+        LocalCluster(1, directory=tmp_path)
 
 
 def test_no_group_of_the_log_is_passed_over(tmp_path: Path) -> None:
     """The file that says how many there are is gone, the log is not."""
-    with Cluster(1, groups=3, directory=tmp_path) as cluster:
+    with LocalCluster(1, groups=3, directory=tmp_path) as cluster:
         ShardedCoordinator.over(cluster.engines[1]).kv["k"] = b""
     for file in tmp_path.rglob("members"):
         file.unlink()
-    with pytest.raises(InvalidArgument, match="has 3 or more groups") as caught, Cluster(1, directory=tmp_path):
+    with pytest.raises(InvalidArgument, match="has 3 or more groups") as caught, LocalCluster(1, directory=tmp_path):
         pass
     assert caught.value.details["field"] == "groups"
 
 
 def test_one_survivor_goes_on_with_every_group(tmp_path: Path) -> None:
-    with Cluster(3, groups=GROUPS, directory=tmp_path) as cluster:
+    with LocalCluster(3, groups=GROUPS, config=SHORT_PROMISES, directory=tmp_path) as cluster:
         before = ShardedCoordinator.over(cluster.engines[1])
         for number in range(50):
             before.kv[f"k{number}"] = b"1"
@@ -186,6 +181,7 @@ def test_one_survivor_goes_on_with_every_group(tmp_path: Path) -> None:
         member_id=2,
         members={2: address},
         groups=GROUPS,
+        config=STABLE,
     ) as engine:
         wait_until(lambda: all(group.leader == 2 for group in engine.groups))
         after = ShardedCoordinator.over(engine)

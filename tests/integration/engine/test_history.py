@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import os
-import signal
 import subprocess
 import sys
 import time
 from bisect import bisect_left
+from dataclasses import replace
 
 import pytest
-from tests.harness.waiting import wait_until
-from tests.integration.cli.processes import FAST, environment
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.processes import PACKAGES, Process
+from tests.harness.timing import NO_ELECTIONS, SHORT_PROMISES, STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._core.clock import now_ns
 from tenure.config import Config
 from tenure.errors import Timeout
-from tenure.testing import Cluster
 
 
 def lapses(engine, cause):
@@ -24,7 +25,7 @@ def lapses(engine, cause):
 
 
 def test_histograms_count_each_call_with_no_more_time_than_its_caller_waited():
-    with Cluster(1) as cluster:
+    with LocalCluster(1) as cluster:
         store = cluster.leader
         for kind, call in (("write", lambda: store.increment("n")), ("quorum_read", store.engine.linearizable_read)):
             call()
@@ -38,11 +39,10 @@ def test_histograms_count_each_call_with_no_more_time_than_its_caller_waited():
             assert after["counts"] == before["counts"]
 
 
-@pytest.mark.alone
 def test_the_last_sixteen_transfers_are_remembered_with_their_successors():
-    with Cluster(2) as cluster:
+    with LocalCluster(2) as cluster:
         for _ in range(36):
-            leader = cluster.wait_for_leader()
+            leader = cluster.leader_id()
             term = cluster.engines[leader].status().term
             cluster.engines[leader].transfer_leadership(3 - leader)
         engine = cluster.engines[leader]
@@ -53,38 +53,43 @@ def test_the_last_sixteen_transfers_are_remembered_with_their_successors():
     assert (found[-1]["cause"], found[-1]["term"], found[-1]["next_leader"]) == ("transfer", term, 3 - leader)
 
 
-@pytest.mark.alone
 def test_a_lapse_without_a_quorum_counts_the_reads_that_asked_one():
-    # The leader steps down no sooner than an election timeout after the last answer; its lease ends before that.
-    with Cluster(2, config=Config(election_timeout_s=2)) as cluster:
+    with LocalCluster(2, config=replace(NO_ELECTIONS, promise_s=6)) as cluster:
         leader = cluster.leader.engine
         leader.linearizable_read()
-        cluster.stop(3 - leader.member_id, graceful=False)
+        cluster.kill(3 - leader.member_id)
         wait_until(lambda: leader.try_lease_read() is None, "the end of the lease")
-        with pytest.raises(Timeout):
-            leader.lease_read(timeout=0.2)
+        before = leader.status().counters["reads"]
+
+        def has_asked():
+            with pytest.raises(Timeout):
+                leader.lease_read(timeout=0.2)
+            leader.configuration()  # the loop answers this after it has seen the read
+            return leader.status().counters["reads"] > before
+
+        wait_until(has_asked)
         assert [(one["quorum_reads"], one["ended_ns"]) for one in lapses(leader, "no_quorum")] == [(1, 0)]
 
 
-@pytest.mark.alone
 @pytest.mark.parametrize(("graceful", "cause"), [(False, "leader_lost"), (True, "handed_over")])
 def test_the_successor_remembers_the_lapse_of_a_leader_that_is_gone(graceful, cause):
-    with Cluster(config=Config(**FAST)) as cluster:
-        old = cluster.wait_for_leader()
+    with LocalCluster(config=STABLE if graceful else SHORT_PROMISES) as cluster:
+        old, began_ns = cluster.leader_id(), now_ns()
         for store in cluster.stores.values():
             store.increment("n")
-        term, stopped_ns = cluster.engines[old].status().term, now_ns()
+        term = cluster.engines[old].status().term
         cluster.stop(old, graceful=graceful)
-        new = cluster.engines[cluster.wait_for_leader()]
+        new = cluster.engines[cluster.leader_id() if graceful else cluster.elect()]
         wait_until(lambda: new.history()["lapses"][-1]["ended_ns"], "the end of the lapse")
-        (lapse,) = new.history()["lapses"]
+        lapse, *later = new.history()["lapses"]
+    assert all(one["term"] > term for one in later)  # a stall may end its own lease
     assert (lapse["cause"], lapse["term"], lapse["next_leader"]) == (cause, term, new.member_id)
-    assert stopped_ns - 1e9 < lapse["began_ns"] < lapse["ended_ns"] < now_ns()
+    assert began_ns < lapse["began_ns"] < lapse["ended_ns"] < now_ns()
 
 
 PAUSE = """
 import os, signal, time, tenure.testing
-with tenure.testing.Cluster(1) as cluster:
+with tenure.testing.Cluster(1, config=tenure.Config(stall_limit_s=60, call_timeout_s=60)) as cluster:
     engine = cluster.leader.engine
     while engine.status().counters["lease_renewals"] < 2:
         time.sleep(0.01)
@@ -95,8 +100,9 @@ with tenure.testing.Cluster(1) as cluster:
 
 
 def test_a_suspended_leader_blames_the_pause():
-    with subprocess.Popen([sys.executable, "-c", PAUSE], env=environment(), stdout=subprocess.PIPE) as process:
+    environment = os.environ | {"PYTHONPATH": str(PACKAGES)}
+    with Process([sys.executable, "-c", PAUSE], env=environment, stdout=subprocess.PIPE) as process:
         os.waitpid(process.pid, os.WUNTRACED)
         time.sleep(Config().election_timeout_s)  # longer than any lease
-        process.send_signal(signal.SIGCONT)
-        assert process.communicate(timeout=30)[0] == b"paused\n"
+        process.resume()
+        assert process.communicate(timeout=HANG_S)[0] == b"paused\n"

@@ -6,22 +6,21 @@ import asyncio
 import logging
 import threading
 import time
+from dataclasses import replace
 
 import pytest
-from tests.harness.waiting import wait_until
+from tests.harness.timing import FAILOVER, SHORT_PROMISES, STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
-from tenure.config import Config
 from tenure.engine import State
 from tenure.errors import CommandFailed, InvalidArgument, MemberFailed, OutcomeUnknown, Refused, StateDiverged, Timeout
 
-from .cluster import BUSY_ELECTION_S, FAST
 from .ledger import BatchLedger, GatedLedger, HashedLedger, Ledger, PlainLedger
+from .situations import stop_unheard
 
 EVERY = 200
-SMALL = Config(
-    heartbeat_s=FAST.heartbeat_s, election_timeout_s=BUSY_ELECTION_S, segment_bytes=4 << 20, snapshot_every=EVERY
-)
-WITHOUT_LEASES = Config(heartbeat_s=FAST.heartbeat_s, election_timeout_s=FAST.election_timeout_s, reads="read_index")
+SMALL = replace(SHORT_PROMISES, snapshot_every=EVERY)
+WITHOUT_LEASES = replace(STABLE, reads="read_index")
 
 
 def counters(engine):
@@ -29,12 +28,10 @@ def counters(engine):
 
 
 def caught_up(cluster):
-    leader = cluster.leader()
-    last = leader.linearizable_read(timeout=10)
+    leader = cluster.leading_engine()
+    last = leader.linearizable_read()
     wait_until(
-        lambda: all(
-            e.state is State.FAILED or e.linearizable_read(timeout=10) >= last for e in cluster.engines.values()
-        ),
+        lambda: all(e.state is State.FAILED or e.linearizable_read() >= last for e in cluster.engines.values()),
         "members lag",
     )
 
@@ -49,16 +46,15 @@ def same_everywhere(cluster):
 
 def write(engine, count, data=b"add many 1"):
     async def run():
-        return await asyncio.gather(*[engine.aio.propose(data, timeout=20) for _ in range(count)])
+        return await asyncio.gather(*[engine.aio.propose(data) for _ in range(count)])
 
     return asyncio.run(run())
 
 
 def restart(cluster):
-    ids = list(cluster.engines)
-    cluster.close()
-    for id in ids:
-        cluster.start(id)
+    cluster.stop_all()
+    cluster.start_all()
+    cluster.elect()
 
 
 # ------------------------------------------------------------------------------------------------------------- refusals
@@ -66,7 +62,7 @@ def restart(cluster):
 
 def test_a_refusal_reaches_its_caller_and_affects_nothing_else(clusters):
     cluster = clusters(3, machine=Ledger)
-    leader = cluster.leader()
+    leader = cluster.leading_engine()
     leader.propose(b"add ada 5")
     with pytest.raises(Refused, match="ada has no 7") as caught:
         leader.propose(b"take ada 7")
@@ -84,11 +80,11 @@ def test_a_refusal_reaches_its_caller_and_affects_nothing_else(clusters):
 
 @pytest.mark.parametrize("how", ["break", "exit", "text"])
 def test_a_command_that_raises_is_passed_over_by_all(clusters, how):
-    cluster = clusters(3, machine=Ledger)
-    leader = cluster.leader()
+    cluster = clusters(3, machine=Ledger, config=SHORT_PROMISES)
+    leader = cluster.leading_engine()
     before = leader.propose(b"add ada 5").index
     with pytest.raises(CommandFailed) as caught:
-        leader.propose(f"{how} ada".encode(), timeout=10)
+        leader.propose(f"{how} ada".encode())
     assert caught.value.index == before + 1
     assert leader.propose(b"add ada 1").value == b"6"
     assert same_everywhere(cluster) == {"ada": 6}
@@ -102,10 +98,10 @@ def test_a_command_that_raises_is_passed_over_by_all(clusters, how):
 
 def test_it_is_passed_over_without_leases_too(clusters):
     cluster = clusters(3, machine=Ledger, config=WITHOUT_LEASES)
-    leader = cluster.leader()
+    leader = cluster.leading_engine()
     leader.propose(b"add ada 5")
     with pytest.raises(CommandFailed) as caught:
-        leader.propose(b"break ada", timeout=10)
+        leader.propose(b"break ada")
     assert same_everywhere(cluster) == {"ada": 5}
     followers = [id for id, engine in cluster.engines.items() if engine is not leader]
     assert all(caught.value.index not in cluster.machines[id].seen for id in followers), "the leader alone applied it"
@@ -113,11 +109,11 @@ def test_it_is_passed_over_without_leases_too(clusters):
 
 def test_many_that_raise_among_many_that_do_not(clusters):
     cluster = clusters(3, machine=Ledger, config=SMALL)
-    leader = cluster.leader()
+    leader = cluster.leading_engine()
 
     async def run():
         commands = [b"break ada" if n % 100 == 50 else b"add ada 1" for n in range(1000)]
-        return await asyncio.gather(*[leader.aio.propose(c, timeout=30) for c in commands], return_exceptions=True)
+        return await asyncio.gather(*[leader.aio.propose(c) for c in commands], return_exceptions=True)
 
     outcomes = asyncio.run(run())
     assert sum(isinstance(outcome, CommandFailed) for outcome in outcomes) == 10
@@ -130,25 +126,25 @@ def test_many_that_raise_among_many_that_do_not(clusters):
 
 def test_no_read_is_served_while_a_machine_rolls_back(clusters):
     cluster = clusters(1, machine=GatedLedger)
-    leader, machine = cluster.leader(), cluster.machines[1]
+    leader, machine = cluster.leading_engine(), cluster.machines[1]
     leader.propose(b"add ada 5")
     machine.gate.clear()
     failed = []
 
     def propose():
         with pytest.raises(CommandFailed) as caught:
-            leader.propose(b"break ada", timeout=30)
+            leader.propose(b"break ada")
         failed.append(caught.value)
 
     caller = threading.Thread(target=propose)
     caller.start()
-    assert machine.waiting.wait(10)
+    assert machine.waiting.wait(HANG_S)
     assert leader.try_lease_read() is None
     with pytest.raises(Timeout):
         leader.lease_read(timeout=0.5)
     assert leader.try_lease_read() is None, "an acknowledgement gives no lease meanwhile"
     machine.gate.set()
-    leader.lease_read(timeout=10)
+    leader.lease_read()
     assert machine.accounts == {"ada": 5}
     caller.join()
     assert len(failed) == 1
@@ -166,27 +162,26 @@ def test_a_leader_that_dies_over_a_command_leaves_the_decision_to_the_next(clust
                 next(e for e in engines.values() if e.state is State.LEADER).close(graceful=False)
             super().on_break(name)
 
-    cluster = clusters(3, machine=Fatal)
+    cluster = clusters(3, machine=Fatal, config=SHORT_PROMISES)
     engines.update(cluster.engines)
-    first = cluster.leader()
+    first = cluster.leading_engine()
     first.propose(b"add ada 5")
     with pytest.raises(OutcomeUnknown):
-        first.propose(b"break ada", timeout=10)
-    first.close()
-    del cluster.engines[first.member_id]
-    second = cluster.leader()
-    assert second.propose(b"add ada 1", timeout=10).value == b"6"
+        first.propose(b"break ada")
+    cluster.stop(first.member_id)
+    second = cluster.engines[cluster.elect()]
+    assert second.propose(b"add ada 1").value == b"6"
     cluster.start(first.member_id)
     assert same_everywhere(cluster) == {"ada": 6}
 
 
 def test_batches_are_taken_apart_to_find_the_one_that_raises(clusters):
     cluster = clusters(1, machine=BatchLedger)
-    leader = cluster.leader()
+    leader = cluster.leading_engine()
 
     async def run():
         commands = [b"break ada" if n == 300 else b"take ada 1" if n == 0 else b"add ada 1" for n in range(600)]
-        return await asyncio.gather(*[leader.aio.propose(c, timeout=30) for c in commands], return_exceptions=True)
+        return await asyncio.gather(*[leader.aio.propose(c) for c in commands], return_exceptions=True)
 
     outcomes = asyncio.run(run())
     assert type(outcomes[0]) is Refused
@@ -200,27 +195,26 @@ def test_batches_are_taken_apart_to_find_the_one_that_raises(clusters):
 
 def test_without_snapshots_the_member_stops_and_can_be_started_again(clusters, caplog):
     cluster = clusters(1, machine=PlainLedger)
-    leader = cluster.leader()
+    leader = cluster.leading_engine()
     leader.propose(b"add ada 5")
     with pytest.raises((OutcomeUnknown, MemberFailed)):
-        leader.propose(b"break ada", timeout=10)
+        leader.propose(b"break ada")
     wait_until(lambda: leader.state is State.FAILED, "it goes on with half a command")
     with pytest.raises(MemberFailed, match=r"for the command at index 3.*restart this member"):
         leader.propose(b"add ada 1")
     wait_until(lambda: "for the command at index 3" in caplog.text, "the log does not say so")
     restart(cluster)
-    assert cluster.leader().propose(b"add ada 1").value == b"6"
+    assert cluster.leading_engine().propose(b"add ada 1").value == b"6"
 
 
 def test_without_snapshots_a_group_loses_one_member_at_a_time(clusters):
-    cluster = clusters(3, machine=PlainLedger)
-    first = cluster.leader()
+    cluster = clusters(3, machine=PlainLedger, config=SHORT_PROMISES)
+    first = cluster.leading_engine()
     first.propose(b"add ada 5")
     with pytest.raises((OutcomeUnknown, MemberFailed)):
-        first.propose(b"break ada", timeout=10)
+        first.propose(b"break ada")
     wait_until(lambda: first.state is State.FAILED, "it goes on with half a command")
-    others = [id for id, engine in cluster.engines.items() if engine is not first]
-    assert cluster.leader(among=others).propose(b"add ada 1", timeout=10).value == b"6"
+    assert cluster.engines[cluster.elect()].propose(b"add ada 1").value == b"6"
     first.close()
     cluster.start(first.member_id)
     assert same_everywhere(cluster) == {"ada": 6}
@@ -234,18 +228,18 @@ def test_a_follower_that_raises_alone_stops_and_names_the_command(clusters):
         on_add = Ledger.on_break
 
     cluster = clusters(3, machine=Ledger)
-    leader = cluster.leader()
-    odd = cluster.follower().member_id
-    cluster.engines.pop(odd).close()
+    leader = cluster.leading_engine()
+    odd = cluster.follower_ids()[0]
+    cluster.stop(odd)
     cluster.machine = Picky
     cluster.start(odd)
-    index = leader.propose(b"add ada 5", timeout=10).index
+    index = leader.propose(b"add ada 5").index
     wait_until(lambda: cluster.engines[odd].state is State.FAILED, "it follows with another state")
     with pytest.raises(StateDiverged, match="same code") as caught:
         cluster.engines[odd].propose(b"add ada 1")
     assert caught.value.index == index
     assert leader.propose(b"add ada 1").value == b"6", "the others do not care"
-    cluster.engines.pop(odd).close()
+    cluster.stop(odd)
     cluster.machine = Ledger
     cluster.start(odd)
     assert same_everywhere(cluster) == {"ada": 6}
@@ -257,20 +251,18 @@ def test_new_code_that_cannot_apply_an_old_command_erases_nothing(clusters):
     class Newer(Ledger):
         on_add = Ledger.on_break
 
-    cluster = clusters(3, machine=Ledger)
-    cluster.leader().propose(b"add ada 5")
-    cluster.leader().propose(b"take ada 1")
+    cluster = clusters(3, machine=Ledger, config=SHORT_PROMISES)
+    cluster.leading_engine().propose(b"add ada 5")
+    cluster.leading_engine().propose(b"take ada 1")
     same_everywhere(cluster)
-    time.sleep(0.2)
-    cluster.close()
-    cluster.machine = Newer
-    for id in cluster.members:
-        cluster.start(id)
+    time.sleep(0.2)  # the members may note the commit index by then
+    cluster.stop_all()
+    cluster.machine, cluster.config = Newer, FAILOVER
+    cluster.start_all()
     wait_until(lambda: sum(e.state is State.FAILED for e in cluster.engines.values()) >= 2, "they go on without it")
-    cluster.close()
+    cluster.stop_all()
     cluster.machine = Ledger
-    for id in cluster.members:
-        cluster.start(id)
+    cluster.start_all()
     assert same_everywhere(cluster) == {"ada": 4}
 
 
@@ -281,12 +273,11 @@ def test_the_last_command_before_all_were_killed_is_not_erased_either(clusters, 
     class Newer(Ledger):
         on_add = Ledger.on_break
 
-    cluster = clusters(size, machine=Ledger)
-    index = cluster.leader().propose(b"add ada 5").index
-    cluster.close(graceful=False)
-    cluster.machine = Newer
-    for id in cluster.members:
-        cluster.start(id)
+    cluster = clusters(size, machine=Ledger, config=SHORT_PROMISES)
+    index = cluster.leading_engine().propose(b"add ada 5").index
+    cluster.stop_all(graceful=False)
+    cluster.machine, cluster.config = Newer, FAILOVER
+    cluster.start_all()
     wait_until(
         lambda: sum(e.state is State.FAILED for e in cluster.engines.values()) > size // 2, "they go on without it"
     )
@@ -294,10 +285,9 @@ def test_the_last_command_before_all_were_killed_is_not_erased_either(clusters, 
     with pytest.raises(StateDiverged, match="older code") as caught:
         stopped.propose(b"add ada 1")
     assert caught.value.index == index
-    cluster.close()
+    cluster.stop_all()
     cluster.machine = Ledger
-    for id in cluster.members:
-        cluster.start(id)
+    cluster.start_all()
     assert same_everywhere(cluster) == {"ada": 5}
 
 
@@ -307,30 +297,29 @@ def test_a_member_that_got_an_old_command_only_now_does_not_erase_it(clusters):
     class Newer(Ledger):
         on_add = Ledger.on_break
 
-    cluster = clusters(3, machine=Ledger)
-    first = cluster.leader()
-    had, late = (id for id in cluster.members if id != first.member_id)
-    cluster.engines.pop(late).close()
+    cluster = clusters(3, machine=Ledger, config=SHORT_PROMISES)
+    first = cluster.leading_engine()
+    had, late = (id for id in cluster.addresses if id != first.member_id)
+    cluster.stop(late)
     first.propose(b"add ada 5")
-    cluster.close(graceful=False)
-    cluster.machine = Newer
+    cluster.stop_all(graceful=False)
+    cluster.machine, cluster.config = Newer, FAILOVER
     for id in (first.member_id, late):
         cluster.start(id)
     wait_until(lambda: cluster.engines[first.member_id].state is State.FAILED, "it goes on without it")
     cluster.start(had)  # its log is shorter: it does not lead
     wait_until(lambda: cluster.engines[late].state is State.FAILED, "it was erased")
-    cluster.close()
+    cluster.stop_all()
     cluster.machine = Ledger
-    for id in cluster.members:
-        cluster.start(id)
+    cluster.start_all()
     assert same_everywhere(cluster) == {"ada": 5}
 
 
 def test_states_are_compared_where_the_machine_has_a_hash(clusters):
     cluster = clusters(3, machine=HashedLedger)
-    leader = cluster.leader()
+    leader = cluster.leading_engine()
     leader.propose(b"add ada 5")
-    odd = cluster.follower()
+    odd = cluster.following_engines()[0]
     wait_until(lambda: counters(odd)["hashes_compared"] > 0, "nothing is compared")
     assert odd.state is State.FOLLOWER
     cluster.machines[odd.member_id].accounts["bob"] = 1
@@ -347,9 +336,9 @@ def test_a_hash_that_differs_from_process_to_process_is_not_believed(clusters, c
             return hash("ada")
 
     cluster = clusters(1, machine=Salted)
-    cluster.leader().propose(b"add ada 5")
+    cluster.leading_engine().propose(b"add ada 5")
     wait_until(lambda: "differs from process to process" in caplog.text, "nobody says so")
-    assert cluster.leader().propose(b"add ada 1").value == b"6"
+    assert cluster.leading_engine().propose(b"add ada 1").value == b"6"
 
 
 # ------------------------------------------------------------------------------------------------------------ snapshots
@@ -357,8 +346,8 @@ def test_a_hash_that_differs_from_process_to_process_is_not_believed(clusters, c
 
 def test_the_log_is_compacted_and_a_start_goes_on_from_the_snapshot(clusters):
     cluster = clusters(3, machine=Ledger, config=SMALL)
-    write(cluster.leader(), 3000)
-    leader = cluster.leader()
+    write(cluster.leading_engine(), 3000)
+    leader = cluster.leading_engine()
     wait_until(lambda: counters(leader)["snapshot_index"] > 3000 - EVERY, "no snapshot was taken")
     wait_until(lambda: leader.status().last_index - leader.status().first_index < 3 * EVERY, "entries stay in memory")
     assert same_everywhere(cluster) == {"many": 3000}
@@ -369,16 +358,16 @@ def test_the_log_is_compacted_and_a_start_goes_on_from_the_snapshot(clusters):
 
 def test_a_member_that_was_away_for_long_gets_the_state(clusters):
     cluster = clusters(3, machine=Ledger, config=SMALL)
-    cluster.leader()
-    gone = cluster.follower().member_id
-    cluster.engines.pop(gone).close()
-    write(cluster.leader(), 3000)
-    wait_until(lambda: cluster.leader().status().first_index > 1000, "what it lacks is kept for it")
+    gone = cluster.follower_ids()[0]
+    stop_unheard(cluster, gone)
+    write(cluster.leading_engine(), 3000)
+    wait_until(lambda: cluster.leading_engine().status().first_index > 1000, "what it lacks is kept for it")
+    cluster.leading_engine().take_snapshot()  # after this one, no other is due
     engine = cluster.start(gone)
     assert same_everywhere(cluster) == {"many": 3000}
     assert counters(engine)["snapshots_installed"] == 1
     with pytest.raises(CommandFailed):
-        cluster.leader().propose(b"break many", timeout=10)
+        cluster.leading_engine().propose(b"break many")
     assert same_everywhere(cluster) == {"many": 3000}
 
 
@@ -398,8 +387,8 @@ def test_pieces_come_back_as_they_were(clusters):
             self.found = list(pieces)
 
     cluster = clusters(1, machine=Pieces)
-    cluster.leader().propose(b"x")
-    cluster.leader().take_snapshot(timeout=10)
+    cluster.leading_engine().propose(b"x")
+    cluster.leading_engine().take_snapshot()
     restart(cluster)
     assert cluster.machines[1].found == pieces
 
@@ -414,16 +403,20 @@ def test_a_snapshot_that_raises_costs_a_snapshot(clusters, caplog):
                 raise RuntimeError("not now")
 
     cluster = clusters(1, machine=Shy)
-    leader, machine = cluster.leader(), cluster.machines[1]
+    leader, machine = cluster.leading_engine(), cluster.machines[1]
     leader.propose(b"add ada 5")
     machine.shy = True
-    with pytest.raises(Timeout):
-        leader.take_snapshot(timeout=1)
+
+    def has_failed():
+        with pytest.raises(Timeout):
+            leader.take_snapshot(timeout=0.3)
+        return counters(leader)["snapshots_failed"] >= 1
+
+    wait_until(has_failed)
     assert "not now" in caplog.text
-    assert counters(leader)["snapshots_failed"] >= 1
     assert leader.propose(b"add ada 1").value == b"6"
     machine.shy = False
-    assert leader.take_snapshot(timeout=10) > 0
+    assert leader.take_snapshot() > 0
 
 
 def test_a_restore_that_raises_refuses_the_start_and_harms_nothing(clusters):
@@ -432,9 +425,9 @@ def test_a_restore_that_raises_refuses_the_start_and_harms_nothing(clusters):
             raise ValueError("what is this?")
 
     cluster = clusters(1, machine=Ledger)
-    cluster.leader().propose(b"add ada 5")
-    cluster.leader().take_snapshot(timeout=10)
-    cluster.close()
+    cluster.leading_engine().propose(b"add ada 5")
+    cluster.leading_engine().take_snapshot()
+    cluster.stop_all()
     cluster.machine = Amnesiac
     with pytest.raises(InvalidArgument, match=r"restore raised.*ValueError: what is this\?"):
         cluster.start(1)
@@ -449,9 +442,9 @@ def test_a_restore_that_raises_later_stops_the_member(clusters, caplog):
             raise ValueError("what is this?")
 
     cluster = clusters(1, machine=Amnesiac)
-    leader = cluster.leader()
+    leader = cluster.leading_engine()
     with caplog.at_level(logging.ERROR), pytest.raises((OutcomeUnknown, MemberFailed)):
-        leader.propose(b"break ada", timeout=10)
+        leader.propose(b"break ada")
     wait_until(lambda: leader.state is State.FAILED, "it goes on")
     assert leader.status().failure == "state_machine_restore"
-    assert "what is this?" in caplog.text
+    wait_until(lambda: "what is this?" in caplog.text)

@@ -1,14 +1,19 @@
 """What an engine promises its callers, over real sockets and a real disk."""
 
 import asyncio
+import contextlib
 import logging
 import os
 import threading
 import time
+from dataclasses import replace
 
 import pytest
+from tests.harness.local_cluster import CLUSTER_ID
 from tests.harness.ports import free_addresses
 from tests.harness.speed import took_less
+from tests.harness.timing import FAILOVER, NO_ELECTIONS, SHORT_PROMISES, STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure import errors
 from tenure._core.clock import now_ns
@@ -19,7 +24,8 @@ from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.engine import Engine, Lease, LeaseProvider, LeaseReader, NativeEngine, State
 
-from .cluster import CLUSTER_ID, FAST, Cluster, Dictionary
+from .dictionary import Dictionary
+from .situations import ONLY_HAND_OVERS, write_until_unknown
 
 
 def test_the_native_engine_has_every_capability(one):
@@ -48,12 +54,15 @@ def test_any_buffer_is_a_command(one, data):
 
 def test_an_idle_cluster_sleeps_between_heartbeats(three):
     """Three loops that woke for every tick would take three hundred passes a second."""
-    time.sleep(1.0)
-    before = {id: engine.status().counters["passes"] for id, engine in three.engines.items()}
-    time.sleep(2.0)
-    passes = {id: engine.status().counters["passes"] - before[id] for id, engine in three.engines.items()}
-    assert sum(passes.values()) < 300, passes
-    assert min(passes.values()) > 5, passes
+
+    def rests():
+        before, began = [engine.status().counters["passes"] for engine in three.engines.values()], time.monotonic()
+        time.sleep(2.0)
+        after = [engine.status().counters["passes"] for engine in three.engines.values()]
+        passes = [now - then for now, then in zip(after, before, strict=True)]
+        return sum(passes) < 150 * (time.monotonic() - began) and min(passes) > 5
+
+    wait_until(rests)
 
 
 def test_an_empty_command_is_refused(one):
@@ -70,7 +79,7 @@ def test_a_command_larger_than_a_message_is_refused(one):
 
 
 def test_writes_of_many_threads_are_applied_once_each_and_in_one_order(three):
-    leader = three.leader()
+    leader = three.leading_engine()
     results = []
 
     def write(name):
@@ -80,7 +89,7 @@ def test_writes_of_many_threads_are_applied_once_each_and_in_one_order(three):
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(30)
+        thread.join(HANG_S)
     assert len(set(results)) == 400
     for engine in three.engines.values():
         engine.linearizable_read()
@@ -91,15 +100,15 @@ def test_writes_of_many_threads_are_applied_once_each_and_in_one_order(three):
 
 
 def test_a_follower_that_must_not_pass_a_write_on_names_the_leader(three):
-    leader = three.leader()
+    leader = three.leading_engine()
     with pytest.raises(errors.NotLeader) as refusal:
-        three.follower().propose(b"a=1", forward=False)
+        three.following_engines()[0].propose(b"a=1", forward=False)
     assert refusal.value.leader == leader.member_id
-    assert refusal.value.address == three.members[leader.member_id]
+    assert refusal.value.address == three.addresses[leader.member_id]
 
 
 def test_a_read_on_any_member_sees_what_was_written_before(three):
-    leader = three.leader()
+    leader = three.leading_engine()
     for i in range(20):
         index = leader.propose(b"a=%d" % i).index
         for id, engine in three.engines.items():
@@ -108,20 +117,20 @@ def test_a_read_on_any_member_sees_what_was_written_before(three):
 
 
 def test_only_the_leader_is_verified(three):
-    leader = three.leader()
+    leader = three.leading_engine()
     leader.verify_leader()
     with pytest.raises(errors.NotLeader) as refusal:
-        three.follower().verify_leader()
+        three.following_engines()[0].verify_leader()
     assert refusal.value.leader == leader.member_id
 
 
 def test_status_and_configuration(three):
-    leader = three.leader()
+    leader = three.leading_engine()
     result = leader.propose(b"a=1")
     status = leader.status()
     assert status.state is State.LEADER
     assert status.leader == leader.member_id
-    assert status.leader_address == three.members[leader.member_id]
+    assert status.leader_address == three.addresses[leader.member_id]
     assert status.term == result.term
     assert status.commit_index >= status.applied_index >= 1
     assert 0 < status.lease_remaining_ns <= leader.lease_duration_ns
@@ -129,24 +138,25 @@ def test_status_and_configuration(three):
     assert status.counters["proposals"] >= 1
     configuration = leader.configuration()
     assert configuration.voters == (1, 2, 3)
-    assert {one.id: one.address for one in configuration.members} == three.members
+    assert {one.id: one.address for one in configuration.members} == three.addresses
     assert [one.id for one in configuration.members if one.leader] == [leader.member_id]
 
 
 # ----------------------------------------------------------------------------------------------------------- leases
 
 
+@pytest.mark.speed
 def test_a_lease_holds_within_a_second_of_the_first_election(clusters):
-    cluster = clusters(3, config=Config())
+    cluster = clusters(3, config=Config(call_timeout_s=HANG_S), is_elected=False)
     for engine in cluster.engines.values():
         engine.wait_for_leader()
     led = time.monotonic()
-    cluster.leader()
+    cluster.leading_engine()
     took_less(time.monotonic() - led, 1.0)
 
 
 def test_lease_reads_hit_and_are_answered_locally(three):
-    leader = three.leader()
+    leader = three.leading_engine()
     index = leader.propose(b"a=1").index
     before = leader.status().counters["reads"]
     for _ in range(100):
@@ -159,24 +169,23 @@ def test_the_fence_is_the_compiled_method_itself(one):
 
 
 def test_a_follower_has_no_lease_but_can_fall_back(three):
-    index = three.leader().propose(b"a=1").index
-    follower = three.follower()
+    index = three.leading_engine().propose(b"a=1").index
+    follower = three.following_engines()[0]
     assert follower.try_lease_read() is None
     assert follower.lease_read() >= index
     assert follower.last_quorum_ack_ns == 0
 
 
 def test_the_last_quorum_acknowledgement_moves_with_the_heartbeats(three):
-    leader = three.leader()
+    leader = three.leading_engine()
     first = leader.last_quorum_ack_ns
     assert first > 0
-    time.sleep(0.3)
-    assert leader.last_quorum_ack_ns > first
+    wait_until(lambda: leader.last_quorum_ack_ns > first)
 
 
 def test_without_leases_every_read_asks_a_quorum(clusters):
-    cluster = clusters(3, config=Config(heartbeat_s=0.05, election_timeout_s=0.4, reads="read_index"))
-    leader = cluster.leader()
+    cluster = clusters(3, config=replace(STABLE, reads="read_index"))
+    leader = cluster.leading_engine()
     index = leader.propose(b"a=1").index
     assert leader.lease_duration_ns == 0
     assert leader.try_lease_read() is None
@@ -184,13 +193,13 @@ def test_without_leases_every_read_asks_a_quorum(clusters):
     assert leader.last_quorum_ack_ns == 0
 
 
-def test_a_leader_cut_off_from_its_quorum_has_no_lease_and_leaves_writes_unknown(three):
-    leader = three.leader()
+def test_a_leader_cut_off_from_its_quorum_has_no_lease_and_leaves_writes_unknown(clusters):
+    three = clusters(3, config=replace(NO_ELECTIONS, promise_s=0.3))
+    leader = three.leading_engine()
     for engine in three.engines.values():
         if engine is not leader:
             engine.close(graceful=False)
-    with pytest.raises((errors.OutcomeUnknown, errors.NotLeader)):
-        leader.propose(b"a=1", timeout=0.3)
+    write_until_unknown(lambda: leader.propose(b"a=1", timeout=0.3))
     time.sleep(leader.lease_duration_ns / 1e9)
     assert leader.try_lease_read() is None
     with pytest.raises(errors.Timeout):
@@ -200,49 +209,55 @@ def test_a_leader_cut_off_from_its_quorum_has_no_lease_and_leaves_writes_unknown
 # ------------------------------------------------------------------------------------------------------- leadership
 
 
-def test_closing_the_leader_hands_over_fast(three):
-    leader = three.leader()
+@pytest.mark.speed
+def test_closing_the_leader_hands_over_fast(clusters):
+    three = clusters(3, config=ONLY_HAND_OVERS)
+    leader = three.leading_engine()
     leader.propose(b"a=1")
-    rest = [id for id in three.engines if id != leader.member_id]
     began = time.monotonic()
     leader.close()
-    successor = three.leader(among=rest)
+    successor = three.leading_engine()
     took_less(time.monotonic() - began, 1.0)
     assert successor.propose(b"a=2").value == b"1"
 
 
-def test_a_leader_that_vanishes_is_replaced(three):
-    leader = three.leader()
-    leader.propose(b"a=1")
-    rest = [id for id in three.engines if id != leader.member_id]
-    leader.close(graceful=False)
-    successor = three.leader(among=rest)
-    assert successor.propose(b"a=2").value == b"1"
+def test_a_leader_that_vanishes_is_replaced(clusters):
+    three = clusters(3, config=FAILOVER)
+
+    def write(command):
+        wait_until(lambda: three.leading_engine().propose(command), ignoring=errors.OutcomeUnknown)
+
+    write(b"a=1")
+    three.kill(three.leader_id())
+    write(b"b=2")
+    successor = three.leading_engine()
+    successor.linearizable_read()
+    assert successor.state_machine.values == {b"a": b"1", b"b": b"2"}
 
 
 def test_leadership_goes_where_it_is_sent(three):
-    leader = three.leader()
-    target = three.follower().member_id
+    leader = three.leading_engine()
+    target = three.follower_ids()[0]
     assert leader.transfer_leadership(target) == target
-    assert three.leader().member_id == target
+    assert three.leading_engine().member_id == target
     with pytest.raises(errors.NotLeader):
         leader.transfer_leadership()
 
 
 def test_a_transfer_without_a_target_chooses_another_member(three):
-    leader = three.leader()
+    leader = three.leading_engine()
     assert leader.transfer_leadership() != leader.member_id
 
 
 @pytest.mark.parametrize("target", [7, "self"])
 def test_leadership_cannot_be_sent_to_the_leader_itself_or_an_unknown_member(three, target):
-    leader = three.leader()
+    leader = three.leading_engine()
     with pytest.raises(errors.InvalidArgument):
         leader.transfer_leadership(leader.member_id if target == "self" else target)
 
 
 def test_losing_leadership_is_told_once_and_in_order(three):
-    leader = three.leader()
+    leader = three.leading_engine()
     calls = []
     told = threading.Event()
     leader.register_leader_loss_callback(lambda: calls.append(("first", leader.try_lease_read())))
@@ -251,8 +266,8 @@ def test_losing_leadership_is_told_once_and_in_order(three):
     leader.register_leader_loss_callback(lambda: (calls.append("last"), told.set()))
     taken_back()
     taken_back()
-    leader.transfer_leadership(three.follower().member_id)
-    assert told.wait(2)
+    leader.transfer_leadership(three.follower_ids()[0])
+    assert told.wait(HANG_S)
     leader.close()
     assert calls == [("first", None), "last"]
 
@@ -269,7 +284,7 @@ def dependent_lease(engine):
 
 
 def test_a_registered_lease_ends_before_any_callback_runs(three):
-    leader = three.leader()
+    leader = three.leading_engine()
     seen, told = [], threading.Event()
     leader.register_leader_loss_callback(lambda: (seen.append(lease.valid()), told.set()))
     lease, _ = dependent_lease(leader)
@@ -277,15 +292,15 @@ def test_a_registered_lease_ends_before_any_callback_runs(three):
     take_back()
     take_back()
     leader.linearizable_read()  # queued after the deregistration, so that is done by now
-    leader.transfer_leadership(three.follower().member_id)
-    assert told.wait(2)
+    leader.transfer_leadership(three.follower_ids()[0])
+    assert told.wait(HANG_S)
     assert seen == [False]
     assert lease.generation != 0
     assert other.valid()
 
 
 def test_a_lease_registered_on_a_follower_is_withdrawn_at_once(three):
-    follower = three.follower()
+    follower = three.following_engines()[0]
     lease = Lease()
     lease.extend(now_ns() + FAR_NS, lease.generation)
     follower.register_leader_loss_callback(lease)
@@ -295,7 +310,7 @@ def test_a_lease_registered_on_a_follower_is_withdrawn_at_once(three):
 @pytest.mark.parametrize("graceful", [True, False])
 def test_the_end_of_the_engine_closes_a_registered_lease(one, graceful):
     engine = one.engines[1]
-    engine.wait_for_leader(timeout=10)
+    engine.wait_for_leader()
     lease, take_back = dependent_lease(engine)
     engine.close(graceful=graceful)
     assert lease.generation == 0
@@ -316,13 +331,12 @@ def test_closing_a_leader_is_a_loss_too(one, graceful):
 
 
 def test_what_was_written_is_there_after_a_restart(clusters):
-    cluster = clusters(3)
+    cluster = clusters(3, config=SHORT_PROMISES)
     for i in range(30):
-        cluster.leader().propose(b"key%d=%d" % (i, i))
-    cluster.close()
-    for id in cluster.members:
-        cluster.start(id)
-    leader = cluster.leader()
+        cluster.leading_engine().propose(b"key%d=%d" % (i, i))
+    cluster.stop_all()
+    cluster.start_all()
+    leader = cluster.engines[cluster.elect()]
     leader.linearizable_read()
     assert cluster.machines[leader.member_id].values == {b"key%d" % i: b"%d" % i for i in range(30)}
 
@@ -332,15 +346,15 @@ def test_one_member_keeps_its_data_through_an_end_at_once(one):
         one.engines[1].propose(b"key%d=%d" % (i, i))
     one.engines[1].close(graceful=False)
     one.start(1)
-    one.leader().linearizable_read()
+    one.leading_engine().linearizable_read()
     assert len(one.machines[1].values) == 30
 
 
 def test_a_member_that_was_away_catches_up(three):
-    away = three.follower()
+    away = three.following_engines()[0]
     away.close()
     for i in range(50):
-        three.leader(among=[id for id in three.members if id != away.member_id]).propose(b"key%d=1" % i)
+        three.leading_engine().propose(b"key%d=1" % i)
     back = three.start(away.member_id)
     back.linearizable_read()
     assert len(three.machines[away.member_id].values) == 50
@@ -352,57 +366,46 @@ def open_one(folder, **changes):
         "cluster_id": CLUSTER_ID,
         "member_id": 1,
         "members": free_addresses([1, 2]),
-        "config": FAST,
+        "config": STABLE,
     }
     return NativeEngine(Dictionary(), **(arguments | changes))
 
 
 def test_a_member_that_missed_very_many_small_writes_catches_up(clusters):
     """Each entry has a header in the message that carries it: payloads alone do not bound a frame."""
-    config = Config(
-        heartbeat_s=FAST.heartbeat_s,
-        election_timeout_s=FAST.election_timeout_s,
-        max_message_bytes=1 << 15,
-        max_frame_bytes=1 << 16,
-    )
+    config = replace(STABLE, max_message_bytes=1 << 15, max_frame_bytes=1 << 16)
     cluster = clusters(3, config=config)
-    cluster.leader()
-    follower = cluster.follower()
-    follower.close()
-    del cluster.engines[follower.member_id]
-    leader = cluster.leader()
+    follower = cluster.following_engines()[0]
+    cluster.stop(follower.member_id)
+    leader = cluster.leading_engine()
 
     async def write():
-        return max(
-            [r.index for r in await asyncio.gather(*[leader.aio.propose(b"k", timeout=20) for _ in range(9000)])]
-        )
+        return max([r.index for r in await asyncio.gather(*[leader.aio.propose(b"k") for _ in range(9000)])])
 
     last = asyncio.run(write())
     back = cluster.start(follower.member_id)
-    deadline = time.monotonic() + 15
-    while back.applied_index < last:
-        assert time.monotonic() < deadline, f"{back.applied_index} of {last}"
-        time.sleep(0.01)
+    wait_until(lambda: back.applied_index >= last)
 
 
-def test_very_many_reads_that_fail_at_once_do_not_hold_the_loop_up(three):
-    leader = three.leader()
+@pytest.mark.speed
+def test_very_many_reads_that_fail_at_once_do_not_hold_the_loop_up(clusters):
+    three = clusters(3, config=FAILOVER)
+    leader = three.leading_engine()
     for id in [id for id in three.engines if id != leader.member_id]:
-        three.engines.pop(id).close(graceful=False)
-    inbox = CompletionInbox()
-    asked = answered = 0
-    deadline = time.monotonic() + 40
-    while answered < 60_000:
-        assert time.monotonic() < deadline, f"{answered} of {asked} were answered"
-        try:
+        three.kill(id)
+    inbox, finished, asked = CompletionInbox(), [], 0
+
+    def all_are_answered():
+        nonlocal asked
+        with contextlib.suppress(errors.Overloaded):
             while asked < 60_000:
                 leader._core.post(READ, None, 0, inbox, asked)
                 asked += 1
-        except errors.Overloaded:
-            time.sleep(0.001)
-        finished = []
-        inbox.drain(finished)
-        answered += len(finished)
+        while inbox.drain(finished):
+            pass
+        return len(finished) == 60_000
+
+    wait_until(all_are_answered)
     took_less(leader._core.gauges()["longest_pass_ns"] / 1e9, 2)
 
 
@@ -421,39 +424,36 @@ class Batched(Dictionary):
 def test_a_slow_machine_is_handed_few_and_large_batches(clusters):
     """However long it takes, the member does not fail for it."""
     cluster = clusters(1, machine=Batched)
-    engine, machine = cluster.leader(), cluster.machines[1]
+    engine, machine = cluster.leading_engine(), cluster.machines[1]
     engine.propose(b"a=0")
     machine.gate.clear()
     inbox = CompletionInbox()
     first = engine._core.gauges()["commit_index"]
     for number in range(1, 1501):
         engine._core.post(PROPOSE, b"a=%d" % number, 0, inbox, number)
-        deadline = time.monotonic() + 10
-        while engine._core.gauges()["commit_index"] < first + number:
-            assert time.monotonic() < deadline
-            time.sleep(0)
+        wait_until(lambda index=first + number: engine._core.gauges()["commit_index"] >= index)
     machine.gate.set()
-    assert engine.propose(b"a=end", timeout=20).value == b"1500"
+    assert engine.propose(b"a=end").value == b"1500"
     assert machine.batches <= 1030
 
 
 def test_a_directory_has_one_user(one):
     with pytest.raises(errors.DirectoryLocked) as failure:
-        open_one(one.folder / "1")
+        open_one(one.directory / "1")
     assert failure.value.pid == os.getpid()
     one.engines[1].propose(b"a=1")
 
 
 def test_a_directory_belongs_to_its_cluster_and_member(one):
-    one.close()
+    one.stop_all()
     with pytest.raises(errors.ForeignCluster):
-        open_one(one.folder / "1", cluster_id=bytes(16))
+        open_one(one.directory / "1", cluster_id=bytes(16))
     with pytest.raises(errors.ForeignCluster):
-        open_one(one.folder / "1", member_id=2)
+        open_one(one.directory / "1", member_id=2)
 
 
 def test_an_address_in_use_is_named(one, tmp_path):
-    taken = {1: one.members[1]}
+    taken = {1: one.addresses[1]}
     with pytest.raises(errors.AddressUnavailable) as failure:
         open_one(tmp_path / "other", members=taken)
     assert failure.value.address == taken[1]
@@ -488,10 +488,7 @@ def test_a_machine_that_raises_stops_its_member_and_says_so(one, caplog):
     engine = one.engines[1]
     with pytest.raises((errors.OutcomeUnknown, errors.MemberFailed)):
         engine.propose(b"!")
-    deadline = time.monotonic() + 5
-    while engine.state is not State.FAILED and time.monotonic() < deadline:
-        time.sleep(0.01)
-    assert engine.state is State.FAILED
+    wait_until(lambda: engine.state is State.FAILED)
     assert engine.status().failure == "state_machine"
     assert engine.try_lease_read() is None
     with pytest.raises(errors.MemberFailed) as failure:
@@ -506,19 +503,16 @@ def test_a_machine_that_raises_stops_its_member_and_says_so(one, caplog):
 def test_a_slow_machine_leaves_late_writes_unknown_but_applied(one):
     engine, machine = one.engines[1], one.machines[1]
     machine.gate.clear()
-    with pytest.raises(errors.OutcomeUnknown):
-        engine.propose(b"a=1", timeout=0.2)
+    write_until_unknown(lambda: engine.propose(b"a=1", timeout=0.2))
     machine.gate.set()
-    deadline = time.monotonic() + 10  # it may not even have been durable when its caller gave up
-    while machine.values != {b"a": b"1"} and time.monotonic() < deadline:
-        time.sleep(0.01)
-    assert machine.values == {b"a": b"1"}
+    wait_until(lambda: machine.values == {b"a": b"1"})
 
 
 def test_consensus_does_not_wait_for_a_machine(one):
     machine = one.machines[1]
     machine.gate.clear()
-    time.sleep(1.0)
+    before = one.engines[1].last_quorum_ack_ns
+    wait_until(lambda: one.engines[1].last_quorum_ack_ns > before + 500_000_000)
     assert one.engines[1].try_lease_read() is not None
     machine.gate.set()
 
@@ -533,11 +527,9 @@ def test_a_deadline_already_passed_submits_nothing(one, timeout):
     assert one.machines[1].values == {}
 
 
-def test_elections_are_logged_with_fields(caplog, tmp_path):
+def test_elections_are_logged_with_fields(caplog, clusters):
     with caplog.at_level(logging.INFO, "tenure.engine"):
-        cluster = Cluster(tmp_path, 1)
-        cluster.leader()
-        cluster.close()
+        clusters(1).stop_all()
     roles = [record for record in caplog.records if getattr(record, "event", None) == "role"]
     assert any(record.state == "leader" and record.member == 1 for record in roles)
 
@@ -547,7 +539,7 @@ def test_elections_are_logged_with_fields(caplog, tmp_path):
 
 def test_the_native_machine(clusters):
     cluster = clusters(3, machine=KeyValueMachine)
-    leader = cluster.leader()
+    leader = cluster.leading_engine()
     leader.propose(encode((b"SET", b"k", b"v")))
     for _ in range(100):
         leader.propose(encode((b"INCR", b"n")))

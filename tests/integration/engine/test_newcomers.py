@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import contextlib
-import uuid
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
+from tests.harness.local_cluster import CLUSTER_ID, LocalCluster
 from tests.harness.ports import free_addresses
+from tests.harness.timing import STABLE
 from tests.harness.waiting import wait_until
 
 from tenure import errors
 from tenure.engine import NativeEngine, State
 
-from .cluster import CLUSTER_ID, FAST, Cluster, Dictionary
+from .dictionary import Dictionary
 
 HOST = 2
 
@@ -27,7 +29,7 @@ def host(tmp_path: Path) -> Iterator[Callable[..., NativeEngine]]:
         def opened(
             id: int = HOST,
             *,
-            cluster: bytes = CLUSTER_ID,
+            cluster: str = CLUSTER_ID,
             members: dict[int, str] | None = None,
             bootstrap: tuple[int, ...] | None = None,
         ) -> NativeEngine:
@@ -35,11 +37,11 @@ def host(tmp_path: Path) -> Iterator[Callable[..., NativeEngine]]:
                 NativeEngine(
                     Dictionary(),
                     directory=tmp_path / f"beside-{id}",
-                    cluster_id=uuid.UUID(bytes=cluster),
+                    cluster_id=cluster,
                     member_id=id,
                     members=members or free_addresses([id]),
                     bootstrap=bootstrap,
-                    config=FAST,
+                    config=STABLE,
                 )
             )
 
@@ -52,14 +54,14 @@ def address_of(engine: NativeEngine) -> str:
 
 @pytest.mark.parametrize("voter", [False, True])
 def test_a_host_with_a_group_of_its_own_is_refused_and_both_groups_go_on(
-    clusters: Callable[..., Cluster], host: Callable[..., NativeEngine], voter: bool
+    clusters: Callable[..., LocalCluster], host: Callable[..., NativeEngine], voter: bool
 ) -> None:
-    ours, other = clusters(1).leader(), host()
-    other.wait_for_leader(timeout=10)
+    ours, other = clusters(1).leading_engine(), host()
+    other.wait_for_leader()
     other.propose(b"money=100")
     add = ours.add_voter if voter else ours.add_learner
     with pytest.raises(errors.OtherGroup, match="empty directory") as caught:
-        add(HOST, address_of(other), timeout=10)
+        add(HOST, address_of(other))
     assert (caught.value.id, caught.value.address) == (HOST, address_of(other))
     assert ours.configuration().voters == (1,)
     assert not ours.configuration().learners
@@ -73,53 +75,71 @@ def test_a_newcomer_is_checked_at_the_given_address_and_not_the_one_in_the_setti
 ) -> None:
     ours, other = host(1, members=free_addresses([1, HOST]), bootstrap=(1,)), host()
     for one in (ours, other):
-        one.wait_for_leader(timeout=10)
+        one.wait_for_leader()
     with pytest.raises(errors.OtherGroup):
-        ours.add_learner(HOST, address_of(other), timeout=10)
+        ours.add_learner(HOST, address_of(other))
 
 
 def test_a_host_of_another_cluster_is_refused(
-    clusters: Callable[..., Cluster], host: Callable[..., NativeEngine]
+    clusters: Callable[..., LocalCluster], host: Callable[..., NativeEngine]
 ) -> None:
-    ours, other = clusters(1).leader(), host(cluster=bytes(16))
+    ours, other = clusters(1).leading_engine(), host(cluster="other")
     with pytest.raises(errors.InvalidArgument, match="belongs to another cluster"):
-        ours.add_learner(HOST, address_of(other), timeout=10)
+        ours.add_learner(HOST, address_of(other))
 
 
 def test_an_address_at_which_another_member_answers_is_refused(
-    clusters: Callable[..., Cluster], host: Callable[..., NativeEngine]
+    clusters: Callable[..., LocalCluster], host: Callable[..., NativeEngine]
 ) -> None:
-    ours, other = clusters(1).leader(), host(3, members=free_addresses([3, 4]))  # it waits for member 4
+    ours, other = clusters(1).leading_engine(), host(3, members=free_addresses([3, 4]))  # it waits for member 4
     with pytest.raises(errors.InvalidArgument, match="is not member 2"):
-        ours.add_learner(HOST, address_of(other), timeout=10)
+        ours.add_learner(HOST, address_of(other))
 
 
 def test_a_host_that_waits_to_be_let_in_is_and_one_that_does_not_run_yet_may_be(
-    clusters: Callable[..., Cluster], host: Callable[..., NativeEngine]
+    clusters: Callable[..., LocalCluster], host: Callable[..., NativeEngine]
 ) -> None:
     cluster = clusters(1)
-    ours = cluster.leader()
+    ours = cluster.leading_engine()
     ours.propose(b"a=1")
-    members = cluster.members | free_addresses([HOST, 3])
+    members = cluster.addresses | free_addresses([HOST, 3])
     waits = host(members=members)
     wait_until(lambda: [one.code for one in waits.status().notices] == ["outside"])
     for change in (lambda: waits.add_learner(HOST, members[HOST]), lambda: waits.replace(3)):
         with pytest.raises(errors.Refused, match="does not belong to the group itself: ask member 1 that does"):
             change()
-    ours.add_learner(HOST, members[HOST], timeout=10)
-    ours.add_learner(3, members[3], timeout=10)
+    ours.add_learner(HOST, members[HOST])
+    ours.add_learner(3, members[3])
     late = host(3, members=members)
     wait_until(lambda: waits.applied_index == late.applied_index == ours.applied_index)
     assert late.state_machine.values == {b"a": b"1"}
 
 
 def test_a_voter_that_does_not_run_is_a_learner_for_now_and_its_operator_hears_why(
-    clusters: Callable[..., Cluster],
+    clusters: Callable[..., LocalCluster], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    ours = clusters(1).leader()
+    ours = clusters(1).leading_engine()
     ((_, address),) = free_addresses([HOST]).items()
-    for timeout_s in (2.0, *[0.02] * 50):  # wherever in its work the call is when the time is over
-        with pytest.raises(errors.LearnerBehind, match="repeat the call") as caught:
+    change, refusals = ours._group.change, []
+
+    def noting(*arguments):
+        try:
+            return change(*arguments)
+        except errors.LearnerBehind as refusal:
+            refusals.append(refusal)
+            raise
+
+    def hears_why(timeout_s: float) -> bool:
+        """False if the time was over before the call had found the learner behind."""
+        refusals.clear()
+        with pytest.raises(errors.TenureError) as caught:
             ours.add_voter(HOST, address, timeout=timeout_s)
-        assert caught.value.id == HOST
+        if refusals:
+            assert (type(caught.value), caught.value.id) == (errors.LearnerBehind, HOST)
+            assert "repeat the call" in str(caught.value)
+        return bool(refusals)
+
+    monkeypatch.setattr(ours._group, "change", noting)
+    for timeout_s in (2.0, *[0.02] * 50):  # wherever in its work the call is when the time is over
+        wait_until(partial(hears_why, timeout_s))
     assert ours.configuration().learners == (HOST,)

@@ -2,26 +2,30 @@
 
 import contextlib
 import gc
+import itertools
 import linecache
 import sys
 import threading
-import time
+from concurrent.futures import ThreadPoolExecutor, wait
+from dataclasses import replace
 
 import pytest
+from tests.harness.local_cluster import CLUSTER_ID
 from tests.harness.ports import free_addresses
+from tests.harness.timing import STABLE
+from tests.harness.waiting import wait_until
 
 from tenure import errors
 from tenure._dev import file_faults
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
-from tenure.config import Config
 from tenure.engine import Engine, LeaseProvider, LeaseReader, Members, NativeEngine, State, native
 from tenure.engine._runtime.first_release import EarlierCalls
 
-from .cluster import CLUSTER_ID, FAST, Dictionary
+from .dictionary import Dictionary
 
 
-def open_alone(directory, address, *, machine=KeyValueMachine, config=FAST):
+def open_alone(directory, address, *, machine=KeyValueMachine, config=STABLE):
     return NativeEngine(
         machine(), directory=directory, cluster_id=CLUSTER_ID, member_id=1, members={1: address}, config=config
     )
@@ -31,7 +35,7 @@ def test_the_directory_stays_the_one_it_was_when_the_working_directory_changes(t
     """Also when there is one of the same name: the log would continue there, and not be found at the next start."""
     (tmp_path / "here").mkdir()
     (tmp_path / "there" / "member").mkdir(parents=True)
-    config = Config(heartbeat_s=0.05, election_timeout_s=0.4, segment_bytes=1 << 21, snapshot_every=0)
+    config = replace(STABLE, segment_bytes=1 << 21, snapshot_every=0)
     monkeypatch.chdir(tmp_path / "here")
     with open_alone("member", free_addresses([1])[1], config=config) as engine:
         engine.wait_for_leader()
@@ -67,7 +71,7 @@ def test_what_cannot_be_a_name_of_a_host_is_refused_by_name(tmp_path, host):
 
 
 def test_more_members_than_a_group_can_have_are_refused_by_name(tmp_path):
-    members = dict.fromkeys(range(2, 60), "127.0.0.1:9") | free_addresses([1])
+    members = dict.fromkeys(range(2, 60), free_addresses([2])[2]) | free_addresses([1])
     with pytest.raises(errors.InvalidArgument, match="members"):
         NativeEngine(Dictionary(), directory=tmp_path / "1", cluster_id=CLUSTER_ID, member_id=1, members=members)
 
@@ -95,12 +99,11 @@ class CtrlC:
 
 
 def own_threads():
-    return [one.name for one in threading.enumerate() if one.name.startswith("tenure")]
+    return {one for one in threading.enumerate() if one.name.startswith("tenure")}
 
 
-@pytest.mark.long
 def test_ctrl_c_at_any_line_of_the_opening_leaves_nothing_open(tmp_path):
-    address = free_addresses([1])[1]
+    address, of_other_tests = free_addresses([1])[1], own_threads()
     for at in range(1, 200):
         ctrl_c = CtrlC(at)
         sys.settrace(ctrl_c.look)
@@ -110,10 +113,7 @@ def test_ctrl_c_at_any_line_of_the_opening_leaves_nothing_open(tmp_path):
         finally:
             sys.settrace(None)
         gc.collect()
-        deadline = time.monotonic() + 5
-        while own_threads() and time.monotonic() < deadline:
-            time.sleep(0.001)
-        assert own_threads() == [], f"at line {at}"
+        wait_until(lambda: own_threads() <= of_other_tests, f"the threads end after Ctrl-C at line {at}")
         if not ctrl_c.came:
             break
     assert at > 30
@@ -128,15 +128,28 @@ def faults():
 
 def test_a_write_that_a_new_leader_holds_back_is_answered_when_the_member_fails(tmp_path, faults):
     """Its own first entry is not applied yet, so nothing can be proposed; and then the disk fails."""
-    config = Config(heartbeat_s=0.05, election_timeout_s=0.4, stall_limit_s=30)
-    with open_alone(tmp_path / "1", free_addresses([1])[1], config=config) as engine:
-        faults.configure("stall_sync=2:1s,fail_sync=2:EIO")  # the first is of the vote
-        while engine.state is not State.LEADER:
-            time.sleep(0.001)
-        assert engine.status().applied_index == 0
-        with pytest.raises(errors.MemberFailed):
-            engine.propose(encode((b"SET", b"k", b"v")), timeout=20)
-        assert engine.state is State.FAILED
+    numbers = itertools.count()
+
+    def is_answered():
+        """False if the member has voted before the fault was in place."""
+        faults.clear()
+        with open_alone(tmp_path / str(next(numbers)), free_addresses([1])[1]) as engine, ThreadPoolExecutor(1) as pool:
+            faults.configure("stall_sync=2:until_told,fail_sync=2:EIO")  # the first is of the vote
+            try:
+                wait_until(
+                    lambda: engine.applied_index or (engine.state is State.LEADER and faults.calls()["sync"] >= 2)
+                )
+                if engine.applied_index:
+                    return False
+                write = pool.submit(engine.propose, encode((b"SET", b"k", b"v")))
+                assert not wait([write], timeout=0.2).done
+            finally:
+                faults.let_syncs_go()
+            assert isinstance(write.exception(), errors.MemberFailed)
+            assert engine.state is State.FAILED
+            return True
+
+    wait_until(is_answered)
 
 
 def test_an_engine_shows_what_is_for_its_users(one):

@@ -5,27 +5,23 @@ from __future__ import annotations
 import time
 
 import pytest
-from tests.harness.waiting import SLOWDOWN
+from tests.harness.waiting import HANG_S
 
 from tenure._host.python.completions import CompletionInbox
 from tenure._host.python.host_core import PROPOSE
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
-from tenure.config import Config
 from tenure.coordinator import Coordinator
 from tenure.errors import Overloaded
 
-from .cluster import BUSY_STALL_S, Cluster
-
 ENOUGH = 1000
-PATIENCE_S = 20.0
 
 
 def stream(engine) -> list[tuple[int, int]]:
     """Submit without pause until enough of it was taken; (place in the stream, index in the log) of what was."""
     inbox, finished, tag, taken = CompletionInbox(), [], 0, 0
     command = encode((b"SET", b"k", b"x"))
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + HANG_S
     while taken < ENOUGH:
         assert time.monotonic() < deadline, "nobody leads"
         tag += 1
@@ -43,21 +39,15 @@ def stream(engine) -> list[tuple[int, int]]:
 
 
 @pytest.mark.parametrize("restarts", [4])
-def test_nothing_overtakes_what_a_new_leader_holds_back(tmp_path, restarts):
-    config = Config(
-        heartbeat_s=0.05, election_timeout_s=0.3, stall_limit_s=BUSY_STALL_S, call_timeout_s=10.0 * SLOWDOWN
-    )
-    cluster = Cluster(tmp_path, 1, machine=KeyValueMachine, config=config)
-    try:
-        for _ in range(restarts):
-            engine = cluster.engines[1]
-            taken = stream(engine)
-            assert [index for _, index in taken] == sorted(index for _, index in taken)
-            with Coordinator(engine, close_engine=False) as coordinator:
-                coordinator.kv.set(b"ends", b"", ex=3600)  # a TTL makes the leader keep the group's time
-                coordinator.kv.get(b"ends")
-                coordinator.kv.delete(b"k")
-            engine.close()
-            cluster.start(1)
-    finally:
-        cluster.close()
+def test_nothing_overtakes_what_a_new_leader_holds_back(clusters, restarts):
+    cluster = clusters(1, machine=KeyValueMachine, is_elected=False)
+    for _ in range(restarts):
+        engine = cluster.engines[1]
+        taken = stream(engine)
+        assert [index for _, index in taken] == sorted(index for _, index in taken)
+        with Coordinator(engine, close_engine=False) as coordinator:
+            coordinator.kv.set(b"ends", b"", ex=3600)  # a TTL makes the leader keep the group's time
+            coordinator.kv.get(b"ends")
+            coordinator.kv.delete(b"k")
+        cluster.stop(1)
+        cluster.start(1)

@@ -4,6 +4,8 @@ import socket
 
 import pytest
 from tests.harness.ports import free_port
+from tests.harness.proxy import port_of
+from tests.harness.timing import STABLE
 
 from tenure.cli.demo_cluster import DemoCluster
 from tenure.engine._network import ports
@@ -18,10 +20,6 @@ def is_offered(port):
             return ports.free_ports(1) == [port]
         except AddressUnavailable:
             return False
-
-
-def port_of(address):
-    return int(address.rpartition(":")[2])
 
 
 def test_a_reserved_port_is_offered_again_only_after_the_block(monkeypatch):
@@ -51,7 +49,7 @@ def test_the_demo_keeps_its_ports_before_its_members_start(tmp_path):
 
 
 def test_a_test_cluster_keeps_the_port_of_a_stopped_member():
-    with Cluster(1) as cluster:
+    with Cluster(1, config=STABLE) as cluster:
         cluster.stop(1)
         assert not is_offered(port_of(cluster.addresses[1]))
         assert cluster.start(1).port == port_of(cluster.addresses[1])

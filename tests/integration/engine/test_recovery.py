@@ -3,52 +3,50 @@
 from __future__ import annotations
 
 import asyncio
-import time
+from dataclasses import replace
 
 import pytest
+from tests.harness.local_cluster import CLUSTER_ID
 from tests.harness.ports import free_addresses
+from tests.harness.timing import SHORT_PROMISES, STABLE
+from tests.harness.waiting import wait_until
 
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
-from tenure.config import Config
 from tenure.engine import NativeEngine, State
 from tenure.engine._directory.recovery import recover, survey
 from tenure.errors import ForeignCluster, InvalidArgument
 
-from .cluster import CLUSTER_ID, FAST
-
-SNAPSHOTS = Config(
-    heartbeat_s=FAST.heartbeat_s, election_timeout_s=FAST.election_timeout_s, segment_bytes=4 << 20, snapshot_every=5
-)
+SNAPSHOTS = replace(SHORT_PROMISES, snapshot_every=5)
 
 
 def write(engine, count, *, first=0):
     async def run():
         for begin in range(first, first + count, 100):
             commands = [encode((b"SET", b"%d" % n, b"value %d" % n)) for n in range(begin, min(begin + 100, count))]
-            await asyncio.gather(*[engine.aio.propose(one, timeout=20) for one in commands])
+            await asyncio.gather(*[engine.aio.propose(one) for one in commands])
 
     asyncio.run(run())
 
 
-@pytest.mark.parametrize("config", [FAST, SNAPSHOTS], ids=["log alone", "log and snapshots"])
+@pytest.mark.parametrize("config", [SHORT_PROMISES, SNAPSHOTS], ids=["log alone", "log and snapshots"])
 def test_a_new_cluster_of_one_survivor(clusters, config):
     cluster = clusters(3, machine=KeyValueMachine, config=config)
-    leader = cluster.leader()
+    leader = cluster.leading_engine()
     write(leader, 1000)
     index, state_hash = leader.applied_index, cluster.machines[leader.member_id].state_hash
-    follower = cluster.follower()  # it has made a promise, which the leader has not
+    follower = cluster.following_engines()[0]  # it has made a promise, which the leader has not
     survivor = follower.member_id
-    deadline = time.monotonic() + 20
-    while follower.applied_index < index and time.monotonic() < deadline:
-        time.sleep(0.01)
-    cluster.close(graceful=False)
+    wait_until(lambda: follower.applied_index >= index)
+    if config is SNAPSHOTS:
+        wait_until(lambda: follower.status().counters["snapshots"])
+    cluster.stop_all(graceful=False)
 
-    directory = cluster.folder / str(survivor)
+    directory = cluster.directory / str(survivor)
     found = survey(directory, survivor)
     assert found.last_index >= index
     assert found.promise_s >= config.promise_ns / 1e9
-    made = recover(directory, survivor, cluster.members[survivor])
+    made = recover(directory, survivor, cluster.addresses[survivor])
     if config is SNAPSHOTS:
         assert list(directory.glob("snap-*"))
 
@@ -56,48 +54,48 @@ def test_a_new_cluster_of_one_survivor(clusters, config):
     how = {
         "directory": directory,
         "member_id": survivor,
-        "members": {survivor: cluster.members[survivor]},
+        "members": {survivor: cluster.addresses[survivor]},
         "config": config,
     }
     with pytest.raises(ForeignCluster):
         NativeEngine(machine, cluster_id=CLUSTER_ID, **how)
     machine = KeyValueMachine()
     with NativeEngine(machine, cluster_id=made.cluster_id, **how) as engine:
-        assert engine.wait_for_leader(timeout=15) == survivor
-        engine.linearizable_read(timeout=10)
+        assert engine.wait_for_leader() == survivor
+        engine.linearizable_read()
         assert engine.configuration().voters == (survivor,)
         assert machine.state_hash == state_hash
         assert machine.get(b"999") == b"value 999"
-        engine.propose(encode((b"SET", b"after", b"1")), timeout=10)
+        engine.propose(encode((b"SET", b"after", b"1")))
         assert engine.state is State.LEADER
     # and once more, now that it is an ordinary member
     with NativeEngine(KeyValueMachine(), cluster_id=made.cluster_id, **how) as engine:
-        assert engine.wait_for_leader(timeout=15) == survivor
+        assert engine.wait_for_leader() == survivor
 
 
 def test_a_survivor_with_a_host_name_is_found_by_members_that_join_and_restart(clusters):
     """The name stays: it is looked up at each dial, and may stand for another address by then."""
     cluster = clusters(1, machine=KeyValueMachine)
-    write(cluster.leader(), 100)
-    written = cluster.leader().applied_index
-    cluster.close()
-    address = cluster.members[1].replace("127.0.0.1", "localhost")
+    write(cluster.leading_engine(), 100)
+    written = cluster.leading_engine().applied_index
+    cluster.stop_all()
+    address = cluster.addresses[1].replace("127.0.0.1", "localhost")
     with pytest.raises(InvalidArgument, match="address"):
-        recover(cluster.folder / "1", 1, "nowhere")
-    made = recover(cluster.folder / "1", 1, address)
+        recover(cluster.directory / "1", 1, "nowhere")
+    made = recover(cluster.directory / "1", 1, address)
     members = {1: address, 2: free_addresses([2])[2]}
 
     def start(id):
         return NativeEngine(
-            KeyValueMachine(), directory=cluster.folder / str(id), cluster_id=made.cluster_id, member_id=id,
-            members=members, bootstrap=[1], config=FAST,
+            KeyValueMachine(), directory=cluster.directory / str(id), cluster_id=made.cluster_id, member_id=id,
+            members=members, bootstrap=[1], config=STABLE,
         )  # fmt: skip
 
     with start(1) as survivor:
-        survivor.wait_for_leader(timeout=15)
+        survivor.wait_for_leader()
         with start(2) as newcomer:
             survivor.add_voter(2, members[2])
-            assert newcomer.linearizable_read(timeout=15) > written
+            assert newcomer.linearizable_read() > written
             assert survivor.configuration().member(1).address == address
         with start(2) as newcomer:
-            assert newcomer.linearizable_read(timeout=15) > written
+            assert newcomer.linearizable_read() > written

@@ -5,26 +5,22 @@ from __future__ import annotations
 import asyncio
 import re
 import time
+from dataclasses import replace
 
 import pytest
+from tests.harness.timing import SHORT_PROMISES, STABLE
 from tests.harness.waiting import wait_until
 
 from tenure._dev import file_faults
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
-from tenure.config import Config
 from tenure.errors import CorruptLog
 
-from .cluster import BUSY_ELECTION_S, FAST
+from .situations import stop_unheard
 
 EVERY = 20  # entries
 TOGETHER = 50  # writes, of which a leader makes one entry or several
-SMALL = Config(
-    heartbeat_s=FAST.heartbeat_s,
-    election_timeout_s=BUSY_ELECTION_S,
-    segment_bytes=4 << 20,
-    snapshot_every=EVERY,
-)
+SMALL = replace(SHORT_PROMISES, snapshot_every=EVERY)
 
 
 @pytest.fixture(autouse=True)
@@ -45,7 +41,7 @@ def write(engine, count, *, first=0, **how):
         last = 0
         for begin in range(first, first + count, TOGETHER):
             batch = range(begin, min(begin + TOGETHER, first + count))
-            results = await asyncio.gather(*[engine.aio.propose(set_command(n, **how), timeout=20) for n in batch])
+            results = await asyncio.gather(*[engine.aio.propose(set_command(n, **how)) for n in batch])
             last = max(result.index for result in results)
         return last
 
@@ -75,38 +71,44 @@ def caught_up(cluster, index):
     )
 
 
+def await_snapshots(cluster, last):
+    """Wait until each member has a snapshot after which no other is due."""
+    engines = cluster.engines.values()
+    wait_until(lambda: all(counters(engine)["snapshot_index"] > last - EVERY for engine in engines), "snapshots lag")
+
+
 def test_two_files_stay_and_the_log_in_memory_is_bounded(clusters):
     cluster = clusters(1, config=SMALL, machine=KeyValueMachine)
-    engine = cluster.leader()
+    engine = cluster.leading_engine()
     last = write(engine, 10_000)
     wait_until(lambda: counters(engine)["snapshot_index"] > last - EVERY, "no snapshot was taken")
     wait_until(lambda: entries_in_memory(engine) <= 3 * EVERY, "entries stay in memory")
     assert counters(engine)["snapshots_failed"] == 0
-    folder = cluster.folder / "1"
+    folder = cluster.directory / "1"
     wait_until(lambda: len(files(folder, "snap-")) == 2 and not files(folder, "snapnew"), "files are left behind")
 
 
 def test_old_segments_of_the_log_go(clusters):
     cluster = clusters(3, config=SMALL, machine=KeyValueMachine)
-    leader = cluster.leader()
+    leader = cluster.leading_engine()
     for round_ in range(10):
-        last = write(leader, 2000, first=2000 * round_, size=1500)
+        last = write(leader, 2000, first=2000 * round_, keys=100, size=1500)
     caught_up(cluster, last)
-    for id in cluster.engines:
-        assert len(files(cluster.folder / str(id), "wal-")) <= 4, f"30 MB were written to member {id}"
+    folders = [cluster.directory / str(id) for id in cluster.engines]
+    wait_until(lambda: all(len(files(folder, "wal-")) <= 4 for folder in folders), "most of the 30 MB are deleted")
     assert len({cluster.machines[id].state_hash for id in cluster.engines}) == 1
 
 
 def test_a_start_goes_on_from_the_snapshot(clusters):
     cluster = clusters(3, config=SMALL, machine=KeyValueMachine)
-    last = write(cluster.leader(), 5000)
+    last = write(cluster.leading_engine(), 5000)
     caught_up(cluster, last)
     before = cluster.machines[1].state_hash
-    cluster.close()
-    for id in (1, 2, 3):
-        cluster.start(id)
+    await_snapshots(cluster, last)
+    cluster.stop_all()
+    cluster.start_all()
     assert counters(cluster.engines[1])["snapshot_index"] >= last - 4 * EVERY
-    leader = cluster.leader()
+    leader = cluster.engines[cluster.elect()]
     caught_up(cluster, last)
     assert {cluster.machines[id].state_hash for id in cluster.engines} == {before}
     applied = counters(cluster.engines[1])["applied_entries"]
@@ -119,11 +121,13 @@ def test_a_start_goes_on_from_the_snapshot(clusters):
 
 def test_a_damaged_snapshot_is_passed_over_for_the_older_one(clusters, caplog):
     cluster = clusters(1, config=SMALL, machine=KeyValueMachine)
-    last = write(cluster.leader(), 5000)
+    last = write(cluster.leading_engine(), 5000)
     before = cluster.machines[1].state_hash
-    cluster.close()
-    older, newer = files(cluster.folder / "1", "snap-")
-    path = cluster.folder / "1" / newer
+    await_snapshots(cluster, last)
+    wait_until(lambda: len(files(cluster.directory / "1", "snap-")) == 2)
+    cluster.stop_all()
+    older, newer = files(cluster.directory / "1", "snap-")
+    path = cluster.directory / "1" / newer
     content = bytearray(path.read_bytes())
     content[len(content) // 2] ^= 1
     path.write_bytes(content)
@@ -131,17 +135,18 @@ def test_a_damaged_snapshot_is_passed_over_for_the_older_one(clusters, caplog):
     assert counters(engine)["snapshot_index"] == index_of(older)
     assert counters(engine)["snapshots_damaged"] == 1
     assert "damaged" in caplog.text
-    cluster.leader()
+    cluster.leading_engine()
     caught_up(cluster, last)
     assert cluster.machines[1].state_hash == before
 
 
 def test_without_any_sound_snapshot_the_start_is_refused(clusters):
     cluster = clusters(1, config=SMALL, machine=KeyValueMachine)
-    write(cluster.leader(), 5000)
-    cluster.close()
-    for name in files(cluster.folder / "1", "snap-"):
-        path = cluster.folder / "1" / name
+    await_snapshots(cluster, write(cluster.leading_engine(), 5000))
+    wait_until(lambda: cluster.engines[1].status().first_index > 1)
+    cluster.stop_all()
+    for name in files(cluster.directory / "1", "snap-"):
+        path = cluster.directory / "1" / name
         path.write_bytes(path.read_bytes()[:-1])
     with pytest.raises(CorruptLog) as caught:
         cluster.start(1)
@@ -150,7 +155,7 @@ def test_without_any_sound_snapshot_the_start_is_refused(clusters):
 
 def test_a_full_disk_costs_a_snapshot_not_the_member(clusters):
     cluster = clusters(1, config=SMALL, machine=KeyValueMachine)
-    engine = cluster.leader()
+    engine = cluster.leading_engine()
     file_faults.configure("fail_open=1+:ENOSPC")
     write(engine, 2 * EVERY * TOGETHER)
     wait_until(lambda: counters(engine)["snapshots_failed"] >= 1, "no snapshot was tried")
@@ -161,18 +166,18 @@ def test_a_full_disk_costs_a_snapshot_not_the_member(clusters):
 
 def test_machines_in_python_take_none(clusters):
     cluster = clusters(1, config=SMALL)
-    engine = cluster.leader()
+    engine = cluster.leading_engine()
     write(engine, 3 * EVERY * TOGETHER)
     assert engine.status().first_index == 1
     assert counters(engine)["snapshots"] == counters(engine)["snapshots_failed"] == 0
 
 
 def test_none_are_taken_when_told_so(clusters):
-    cluster = clusters(1, config=Config(snapshot_every=0), machine=KeyValueMachine)
-    engine = cluster.leader()
+    cluster = clusters(1, config=replace(STABLE, snapshot_every=0), machine=KeyValueMachine)
+    engine = cluster.leading_engine()
     write(engine, 3 * EVERY * TOGETHER)
     assert engine.status().first_index == 1
-    assert files(cluster.folder / "1", "snap-") == []
+    assert files(cluster.directory / "1", "snap-") == []
 
 
 # --------------------------------------------------------------------------------------------- members that were away
@@ -180,27 +185,30 @@ def test_none_are_taken_when_told_so(clusters):
 
 def away_and_back(cluster, *, writes, forgotten=True, **how):
     """One follower is down while the others write and compact their logs. Then it restarts. Returns the last index."""
-    cluster.leader()
-    follower = cluster.follower()
+    cluster.converge()
+    follower = cluster.following_engines()[0]
     gone, left_at = follower.member_id, follower.status().last_index
-    follower.close()
-    del cluster.engines[gone]
-    last = write(cluster.leader(), writes, **how)
     if forgotten:
-        wait_until(lambda: cluster.leader().status().first_index > left_at + 1, "what it lacks is kept for it")
+        stop_unheard(cluster, gone)
+    else:
+        cluster.stop(gone)
+    last = write(cluster.leading_engine(), writes, **how)
+    if forgotten:
+        await_snapshots(cluster, last)
+        wait_until(lambda: cluster.leading_engine().status().first_index > left_at + 1, "what it lacks is kept for it")
     cluster.start(gone)
     return gone, last
 
 
 def test_a_member_that_was_away_for_long_is_sent_a_snapshot(clusters):
     cluster = clusters(3, config=SMALL, machine=KeyValueMachine)
-    write(cluster.leader(), 700)
+    write(cluster.leading_engine(), 700)
     gone, last = away_and_back(cluster, writes=8000, first=700)
     caught_up(cluster, last)
     assert counters(cluster.engines[gone])["snapshots_installed"] == 1
     assert counters(cluster.engines[gone])["applied_entries"] <= 4 * EVERY
     assert len({machine.state_hash for machine in cluster.machines.values()}) == 1
-    last = write(cluster.leader(), 2000, first=9000)
+    last = write(cluster.leading_engine(), 2000, first=9000)
     caught_up(cluster, last)
     assert len({machine.state_hash for machine in cluster.machines.values()}) == 1
     cluster.engines[gone].close()
@@ -209,12 +217,11 @@ def test_a_member_that_was_away_for_long_is_sent_a_snapshot(clusters):
     assert len({machine.state_hash for machine in cluster.machines.values()}) == 1
 
 
-@pytest.mark.long
 def test_a_snapshot_of_many_pieces_arrives_while_writes_go_on(clusters):
     cluster = clusters(3, config=SMALL, machine=KeyValueMachine)
     gone, last = away_and_back(cluster, writes=6000, keys=6000, size=4000)
     for round_ in range(6):
-        last = write(cluster.leader(), 500, first=6000 + 500 * round_, keys=6000, size=4000)
+        last = write(cluster.leading_engine(), 500, first=6000 + 500 * round_, keys=6000, size=4000)
     caught_up(cluster, last)
     assert counters(cluster.engines[gone])["snapshots_installed"] >= 1
     assert len({machine.state_hash for machine in cluster.machines.values()}) == 1
@@ -222,7 +229,7 @@ def test_a_snapshot_of_many_pieces_arrives_while_writes_go_on(clusters):
 
 def test_a_member_that_missed_little_is_sent_entries(clusters):
     cluster = clusters(3, config=SMALL, machine=KeyValueMachine)
-    write(cluster.leader(), 700)
+    write(cluster.leading_engine(), 700)
     gone, last = away_and_back(cluster, writes=10, forgotten=False, first=700)
     caught_up(cluster, last)
     assert counters(cluster.engines[gone])["snapshots_installed"] == 0
@@ -230,10 +237,10 @@ def test_a_member_that_missed_little_is_sent_entries(clusters):
 
 def test_a_receiver_without_space_catches_up_once_there_is_some(clusters):
     cluster = clusters(3, config=SMALL, machine=KeyValueMachine)
-    write(cluster.leader(), 700)
+    write(cluster.leading_engine(), 700)
     _, last = away_and_back(cluster, writes=8000, first=700)
     file_faults.configure("fail_open=1+:ENOSPC")
-    time.sleep(1)
+    time.sleep(1)  # for some attempts
     file_faults.clear()
     caught_up(cluster, last)
     assert len({machine.state_hash for machine in cluster.machines.values()}) == 1

@@ -11,8 +11,10 @@ import threading
 import time
 
 import pytest
+from tests.harness.local_cluster import CLUSTER_ID
 from tests.harness.ports import free_addresses
-from tests.harness.waiting import wait_until
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._host.python.host_core import PROPOSE, READ
 from tenure._store.machine import KeyValueMachine
@@ -28,10 +30,8 @@ from tenure.errors import (
     Timeout,
 )
 
-from .cluster import CLUSTER_ID, FAST
-
 ROUNDS = 3
-BUSY_S = 0.3
+ANSWERS = 10  # of each kind, before the end
 # Errors that a call may get while leadership moves and its member closes.
 EXPECTED = (Closed, MemberFailed, NotLeader, OutcomeUnknown, Overloaded, ProposalRefused, Timeout)
 
@@ -47,7 +47,7 @@ class Crowd:
 
     def add(self, call, *, again=True):
         def body():
-            self.barrier.wait(30)
+            self.barrier.wait(HANG_S)
             while True:
                 try:
                     self.answers.append((call, call()))
@@ -67,17 +67,17 @@ class Crowd:
         self.barrier = threading.Barrier(len(self.threads) + 1)
         for thread in self.threads:
             thread.start()
-        self.barrier.wait(30)
+        self.barrier.wait(HANG_S)
 
     def join(self):
         for thread in self.threads:
-            thread.join(60)
+            thread.join(HANG_S)
         assert not [thread for thread in self.threads if thread.is_alive()], "a call did not come back"
         assert not self.unexpected
 
     def wait_for(self, *calls):
-        """Wait until each of these has had an answer."""
-        wait_until(lambda: all(map(self.answers_of, calls)))
+        """Wait until each of these has had some answers."""
+        wait_until(lambda: all(len(self.answers_of(call)) >= ANSWERS for call in calls))
 
     def answers_of(self, call):
         return [answer for called, answer in self.answers if called is call]
@@ -90,7 +90,7 @@ def started(crowd):
 
 async def ask(engine):
     """A turn of an event loop: several calls at once."""
-    calls = [engine.aio.propose(b"a=1", timeout=5), engine.aio.linearizable_read(timeout=5)]
+    calls = [engine.aio.propose(b"a=1"), engine.aio.linearizable_read()]
     for outcome in await asyncio.gather(*calls, return_exceptions=True):
         if isinstance(outcome, BaseException):
             raise outcome
@@ -101,17 +101,17 @@ def test_everything_at_once_while_several_close(clusters, size):
     """Fails when a call hangs, or ends with what no caller can make sense of; and when an index is promised twice."""
     for _ in range(ROUNDS):
         cluster = clusters(size)
-        engine = cluster.leader()
+        engine = cluster.leading_engine()
 
         def propose(engine=engine):
-            return engine.propose(b"key=value", timeout=5).index
+            return engine.propose(b"key=value").index
 
         def linearizable_read(engine=engine):
-            return engine.linearizable_read(timeout=5)
+            return engine.linearizable_read()
 
         def lease_read(engine=engine):
             engine.try_lease_read()
-            return engine.lease_read(timeout=5)
+            return engine.lease_read()
 
         def status(engine=engine):
             return engine.status(), engine.configuration(), engine.state, engine.leader, engine.last_quorum_ack_ns
@@ -127,7 +127,6 @@ def test_everything_at_once_while_several_close(clusters, size):
         crowd.add(lambda engine=engine: asyncio.run(ask(engine)))
         crowd.start()
         crowd.wait_for(propose, linearizable_read)
-        time.sleep(BUSY_S)
         closers = Crowd()
         for graceful in (True, True, False):
             closers.add(lambda graceful=graceful, engine=engine: engine.close(graceful=graceful), again=False)
@@ -136,19 +135,19 @@ def test_everything_at_once_while_several_close(clusters, size):
         indexes = crowd.answers_of(propose)
         assert len(set(indexes)) == len(indexes)
         assert engine.try_lease_read() is None
-        cluster.close(graceful=False)
+        cluster.stop_all(graceful=False)
 
 
 def test_a_core_is_ended_once_by_any_number_of_callers(clusters):
     """Fails (by a crash) when two callers join the same threads. Submissions meet the end at every point of it."""
     for _ in range(ROUNDS):
-        engine = clusters(1).leader()
+        engine = clusters(1).leading_engine()
         core = engine._core
         outcomes = []
 
         def submit(core=core, outcomes=outcomes):
             for kind, data in ((PROPOSE, b"key=value"), (READ, None)):
-                outcomes.append(core.call(kind, data, 0, time.monotonic_ns() + 20_000_000_000))
+                outcomes.append(core.call(kind, data, 0, time.monotonic_ns() + round(HANG_S * 1e9)))
 
         def look(core=core, engine=engine):
             engine.status()
@@ -159,8 +158,7 @@ def test_a_core_is_ended_once_by_any_number_of_callers(clusters):
             crowd.add(submit)
         crowd.add(look)
         crowd.start()
-        wait_until(lambda outcomes=outcomes: outcomes)
-        time.sleep(BUSY_S)
+        crowd.wait_for(submit)
         closers = Crowd()
         for _ in range(4):
             closers.add(lambda core=core: core.close(False, 1_000_000_000), again=False)
@@ -185,7 +183,7 @@ def test_two_engines_do_not_share_a_compiled_state_machine(tmp_path):
                     cluster_id=CLUSTER_ID,
                     member_id=1,
                     members=free_addresses([1]),
-                    config=FAST,
+                    config=STABLE,
                 )
             )
         except InvalidArgument as error:
@@ -195,12 +193,12 @@ def test_two_engines_do_not_share_a_compiled_state_machine(tmp_path):
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(60)
+        thread.join(HANG_S)
     try:
         assert len(opened) == 1
         assert [error.details["field"] for error in refused] == ["state_machine"] * 2
-        opened[0].wait_for_leader(timeout=15)
-        opened[0].linearizable_read(timeout=15)
+        opened[0].wait_for_leader()
+        opened[0].linearizable_read()
     finally:
         for engine in opened:
             engine.close(graceful=False)

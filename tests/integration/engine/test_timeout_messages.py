@@ -6,12 +6,13 @@ import asyncio
 from dataclasses import make_dataclass
 
 import pytest
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
+from tests.harness.timing import FAILOVER
 from tests.harness.waiting import wait_until
 
 import tenure
 from tenure.errors import OutcomeUnknown, Timeout
-from tenure.testing import Cluster
 
 CALLS = {
     "set": lambda store: store.set("k", b"", timeout=0.02),
@@ -49,9 +50,12 @@ def founders(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def survivors():
-    with Cluster(redis=True) as cluster, tenure.connect(cluster.engines[1].redis_address) as connected:
-        cluster.stop(2, graceful=False)
-        cluster.stop(3, graceful=False)
+    with (
+        LocalCluster(redis=True, config=FAILOVER) as cluster,
+        tenure.connect(cluster.engines[1].redis_address) as connected,
+    ):
+        cluster.kill(2)
+        cluster.kill(3)
         yield {"open": cluster.stores[1], "connect": connected}
 
 

@@ -7,16 +7,19 @@ import logging
 import time
 
 import pytest
+from tests.harness.local_cluster import CLUSTER_ID
+from tests.harness.timing import SHORT_PROMISES, STABLE
+from tests.harness.waiting import wait_until
 
 from tenure._redis.codec import encode
 from tenure._storage.inspection import LogReader
 from tenure._storage.wal import WriteAheadLog
 from tenure._store.machine import KeyValueMachine
 from tenure.engine import State
+from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.errors import MemberFailed
 
-from .cluster import CLUSTER_ID, FAST
-
+IDENTITY = cluster_uuid(CLUSTER_ID).bytes
 LATER_KIND = b"\x01\x01\x7f\x00\x03key"  # of an effect that this build does not know
 SET_BY_OLDER_BUILD = b"\x01\x01\x03\x00\x03old\x00\x01x"
 KEY = b"a key that is too long to be written twice"
@@ -31,25 +34,24 @@ def entries(folder):
 
 def write_and_see_new_kind(made):
     """Write two fields and close the cluster. Returns whether the log has them in the newer, shorter form."""
-    leader = made.leader()
-    leader.propose(encode((b"DEL", KEY)), timeout=10)
-    leader.propose(TWO_FIELDS, timeout=10)
+    leader = made.engines[made.elect()]
+    leader.propose(encode((b"DEL", KEY)))
+    leader.propose(TWO_FIELDS)
     id = leader.member_id
-    made.close()
-    return [entry.data.count(KEY) for entry in entries(made.folder / str(id)) if b"one" in entry.data][-1] == 1
+    made.stop_all()
+    return [entry.data.count(KEY) for entry in entries(made.directory / str(id)) if b"one" in entry.data][-1] == 1
 
 
 def upgraded(clusters, trial_s):
     """A group of one whose state was written by a build that keeps no level."""
-    made = clusters(1, machine=KeyValueMachine, config=dataclasses.replace(FAST, upgrade_trial_s=trial_s))
-    made.leader()
-    made.close()
+    made = clusters(1, machine=KeyValueMachine, config=dataclasses.replace(STABLE, upgrade_trial_s=trial_s))
+    made.stop_all()
     lead_as_older_build(made)
     return made
 
 
 def lead_as_older_build(made):
-    with WriteAheadLog(made.folder / "1", CLUSTER_ID, 1) as log:
+    with WriteAheadLog(made.directory / "1", IDENTITY, 1) as log:
         group = log.recovered()[0]
         term, index = group.hard.term + 1, group.entries[-1].index + 1
         log.add(0, hard=(term, 1, index, *group.hard[3:]), entries=[(term, index, SET_BY_OLDER_BUILD)])
@@ -58,7 +60,7 @@ def lead_as_older_build(made):
 
 def test_a_new_group_begins_at_its_founders_level_and_keeps_it(clusters):
     """Fails when a new group waits for a trial, or when a restart or an absent member takes its level away."""
-    made = clusters(3, machine=KeyValueMachine)
+    made = clusters(3, machine=KeyValueMachine, config=SHORT_PROMISES)
     assert write_and_see_new_kind(made)
     made.start(1)
     made.start(2)
@@ -69,12 +71,12 @@ def test_the_trial_of_an_upgrade_goes_on_through_restarts(clusters):
     """Fails when each process begins the trial anew, or when a member could no longer go back during it."""
     made = upgraded(clusters, 1.5)
     began = time.monotonic()
-    while True:
-        assert time.monotonic() < began + 30, "the trial never ended"
+
+    def has_ended():
         made.start(1)
-        if write_and_see_new_kind(made):
-            break
-        time.sleep(0.2)
+        return write_and_see_new_kind(made)
+
+    wait_until(has_ended, "the trial ends")
     assert time.monotonic() - began > 1.4
 
 
@@ -93,21 +95,18 @@ def test_the_trial_begins_again_after_an_older_build_has_led(clusters):
 def test_a_log_of_a_newer_version_stops_the_member_and_is_left_whole(clusters, caplog):
     """Fails when an unknown change is skipped, or is reported as lack of memory."""
     made = clusters(1, machine=KeyValueMachine)
-    made.leader().propose(TWO_FIELDS, timeout=10)
-    made.close()
-    with WriteAheadLog(made.folder / "1", CLUSTER_ID, 1) as log:
+    made.leading_engine().propose(TWO_FIELDS)
+    made.stop_all()
+    with WriteAheadLog(made.directory / "1", IDENTITY, 1) as log:
         group = log.recovered()[0]
         log.add(0, entries=[(group.hard.term, group.entries[-1].index + 1, LATER_KIND)])
         log.flush()
     caplog.set_level(logging.ERROR, "tenure.engine")
     engine = made.start(1)
-    end = time.monotonic() + 10
-    while engine.state is not State.FAILED or not caplog.records:
-        assert time.monotonic() < end, "the member went on"
-        time.sleep(0.01)
+    wait_until(lambda: engine.state is State.FAILED and caplog.records, "the member stops")
     with pytest.raises(MemberFailed, match="start it with a newer version") as caught:
-        engine.linearizable_read(timeout=5)
+        engine.linearizable_read()
     assert caught.value.cause == engine.status().failure == "newer_format"
     assert "newer version" in caplog.records[0].message
-    made.close()
-    assert LATER_KIND in [entry.data for entry in entries(made.folder / "1")]
+    made.stop_all()
+    assert LATER_KIND in [entry.data for entry in entries(made.directory / "1")]

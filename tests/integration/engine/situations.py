@@ -1,0 +1,36 @@
+"""Situations that several tests of engines bring about."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from tests.harness.timing import NO_ELECTIONS
+from tests.harness.waiting import wait_until
+
+from tenure.errors import OutcomeUnknown, Timeout
+
+# Only a hand-over can bring a new leader. A leader that stops passes over members that have missed two heartbeats.
+ONLY_HAND_OVERS = replace(NO_ELECTIONS, heartbeat_s=2.5)
+
+
+def stop_unheard(cluster, id, *, graceful=True):
+    """Stop one of three members, and hand leadership to a member that has never heard from it as a leader.
+
+    A leader counts a member as active for an election timeout after its last reply, and keeps the log for it.
+    """
+    cluster.stop(id, graceful=graceful)
+    (successor,) = cluster.follower_ids()
+    cluster.leading_engine().transfer_leadership(successor)
+    return cluster.leading_engine()
+
+
+def write_until_unknown(write):
+    """Expect `OutcomeUnknown` of a write with a short timeout. It is repeated if no leader took it in that time."""
+
+    def is_unknown():
+        with pytest.raises(OutcomeUnknown):
+            write()
+        return True
+
+    wait_until(is_unknown, "a leader takes the write", ignoring=Timeout)
