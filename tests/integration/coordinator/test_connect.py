@@ -12,10 +12,14 @@ import ssl
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from concurrent.futures import TimeoutError as FutureTimeout
+from dataclasses import replace
 
 import pytest
 from tests.harness.certificates import Authority
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.ports import free_port
+from tests.harness.timing import SHORT_PROMISES, STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure import admin
@@ -35,12 +39,13 @@ from tenure.errors import (
     Timeout,
     Unauthorized,
 )
-from tenure.testing import Cluster
+
+from .situations import counting, fails_with
 
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster(3, redis=True) as running:
+    with LocalCluster(3, redis=True) as running:
         yield running
 
 
@@ -51,14 +56,14 @@ def addresses(cluster):
 @pytest.fixture
 def kv(cluster):
     cluster.leader.delete(*(key for key, _ in cluster.leader.items()))
-    with tenure.connect(addresses(cluster)) as connected:
+    with tenure.connect(addresses(cluster), timeout=HANG_S) as connected:
         yield connected
 
 
 def test_every_call_of_a_single_key(cluster, kv):
     assert kv.get("k") is None
-    kv.set("k", b"1", ex=100)
-    assert 99 < kv.ttl("k") <= 100
+    kv.set("k", b"1", ex=1000)
+    assert 1000 - HANG_S < kv.ttl("k") <= 1000
     assert kv.persist("k")
     assert kv.ttl("k") == math.inf
     assert kv.increment("k", 41) == 42
@@ -66,7 +71,7 @@ def test_every_call_of_a_single_key(cluster, kv):
     assert kv.compare_and_set("k", b"42!", b"new")
     assert not kv.compare_and_set("k", b"42!", b"newer")
     assert not kv.set_if_absent("k", b"")
-    assert kv.expire("k", ex=5)
+    assert kv.expire("k", ex=1000)
     kv.set_many({"a": b"1", "b": b"2"})
     assert kv.get_many(["a", "none", "b"]) == [b"1", None, b"2"]
     assert kv["a"] == cluster.leader["a"] == b"1"
@@ -87,18 +92,23 @@ def raises_deeper(number, frame):
 
 @pytest.mark.parametrize(("handler", "kind"), [(gives_up, TimeoutError), (raises_deeper, ValueError)])
 def test_the_exception_of_a_signal_handler_ends_a_call(cluster, kv, handler, kind):
-    alarm = threading.Timer(0.3, signal.pthread_kill, (threading.main_thread().ident, signal.SIGUSR1))
+    def interrupt():
+        wait_until(lambda: cluster.leader.engine.status().counters["waiting"])
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+
+    wait_until(lambda: not cluster.leader.engine.status().counters["waiting"])
+    alarm = threading.Thread(target=interrupt)
     before = signal.signal(signal.SIGUSR1, handler)
     try:
-        with cluster.leader.lock("job", ttl=100):
+        with cluster.leader.lock("job", ttl=1000):
             alarm.start()
-            with pytest.raises(kind, match="timed out") as caught, kv.lock("job", timeout=10):
+            with pytest.raises(kind, match="timed out") as caught, kv.lock("job", timeout=HANG_S):
                 pass
     finally:
         alarm.join()
         signal.signal(signal.SIGUSR1, before)
     assert type(caught.value) is kind
-    with kv.lock("job", timeout=5):  # the call has left the queue, and the connection still serves
+    with kv.lock("job", timeout=HANG_S):  # the call has left the queue, and the connection still serves
         assert kv.increment("after") == 1
 
 
@@ -128,7 +138,7 @@ def test_transactions(cluster, kv):
 
     with ThreadPoolExecutor(6) as pool:
         stores = [kv, *cluster.stores.values()]
-        assert set(pool.map(lambda number: stores[number % 4].run(transfer, timeout=60), range(40))) == {200}
+        assert set(pool.map(lambda number: stores[number % 4].run(transfer), range(40))) == {200}
     assert kv.get_many(["a", "b"]) == [b"0", b"200"]
 
 
@@ -137,7 +147,7 @@ def test_locks(cluster, kv):
 
     def work(number):
         store = kv if number % 2 else cluster.leader
-        with store.lock("nightly", timeout=60) as lock:
+        with store.lock("nightly", timeout=HANG_S) as lock:
             held.append(lock.token)
             time.sleep(0.002)
 
@@ -151,23 +161,22 @@ def test_locks(cluster, kv):
 
 
 def test_a_lock_may_be_the_first_thing_asked_for(cluster):
-    with tenure.connect(addresses(cluster)) as first, first.lock("nightly") as lock:
+    with tenure.connect(addresses(cluster), timeout=HANG_S) as first, first.lock("nightly") as lock:
         assert lock.token
 
 
 def test_an_increment_counts_once_while_members_end_and_come_back():
-    with Cluster(3, redis=True) as cluster:
-        over = threading.Event()
-        with tenure.connect(addresses(cluster), timeout=60) as kv, ThreadPoolExecutor(6) as pool:
-            counting = [pool.submit(kv.increment, "n") for _ in range(1500)]
-            for _ in range(2):
-                cluster.stop(cluster.wait_for_leader(), graceful=False)
-                time.sleep(0.1)
-                missing = ({1, 2, 3} - set(cluster.engines)).pop()
-                cluster.wait_for_leader(timeout=20)
-                cluster.start(missing)
-            over.set()
-            assert sorted(one.result() for one in counting) == list(range(1, 1501))
+    with (
+        LocalCluster(3, redis=True, config=SHORT_PROMISES) as cluster,
+        tenure.connect(addresses(cluster), timeout=HANG_S) as kv,
+        counting(kv, 6) as wait_for,
+    ):
+        for _ in range(2):
+            wait_for(200)
+            cluster.kill(cluster.leader_id())
+            cluster.elect()
+            cluster.start_all()
+        wait_for(200)
 
 
 def test_connected_for_asyncio(kv):
@@ -178,7 +187,7 @@ def test_connected_for_asyncio(kv):
         def add(transaction):
             transaction["n"] = b"%d" % (int(transaction["n"]) + 1)
 
-        await asyncio.gather(*(aio.run(add, timeout=60) for _ in range(20)))
+        await asyncio.gather(*(aio.run(add) for _ in range(20)))
         assert await aio.increment("n") == 21
         assert await aio.get("n") == b"21"
         assert [pair async for pair in aio.items()] == [(b"n", b"21")]
@@ -189,21 +198,23 @@ def test_connected_for_asyncio(kv):
 
 
 @contextlib.contextmanager
-def without_leader():
-    """The address of a member that is lost with the first request, and knows no leader from then on."""
+def without_leader(requests):
+    """The address of a member that is lost with the first request, and knows no leader from then on.
+
+    Each request is appended to the list.
+    """
     over = threading.Event()
 
     def serve(listener):
-        asked = 0
         while not over.is_set():
             with contextlib.suppress(OSError), listener.accept()[0] as client:
-                client.settimeout(5)
+                client.settimeout(HANG_S)
                 while request := client.recv(1 << 16):
                     if b"HELLO" in request:
                         client.sendall(b"%0\r\n")
                         continue
-                    asked += 1
-                    if asked == 1:
+                    requests.append(request)
+                    if len(requests) == 1:
                         break
                     client.sendall(b"-CLUSTERDOWN no leader is known here now: the command was not executed\r\n")
 
@@ -218,34 +229,32 @@ def without_leader():
 
 
 def test_a_write_that_a_member_may_have_carried_out_is_unknown_whatever_others_say():
-    with without_leader() as address, tenure.connect(address, timeout=0.5) as kv:
-        with pytest.raises(OutcomeUnknown):
-            kv.increment("n")
-        with pytest.raises(Timeout):  # no client was lost with this one
-            kv.increment("n")
+    with without_leader([]) as address, tenure.connect(address, timeout=0.5) as kv:
+        fails_with(OutcomeUnknown, lambda: kv.increment("n"), unless_late=Timeout)
+        fails_with(Timeout, lambda: kv.increment("n"), unless_late=OutcomeUnknown)  # no client was lost with this one
 
 
 def test_nothing_is_sent_again_after_its_answer_may_have_been_forgotten(monkeypatch):
     """The machine is suspended for most of a day while the write is under way."""
-    suspended = [0.0]
+    suspended, requests = [0.0], []
     for module in (remote, attempts):
         monkeypatch.setattr(module, "now_s", lambda: clock.now_s() + suspended[0])
     with (
-        without_leader() as address,
+        without_leader(requests) as address,
         tenure.connect(address, timeout=math.inf) as kv,
         ThreadPoolExecutor(1) as pool,
     ):
         asked = pool.submit(kv.increment, "n")
-        with pytest.raises(FutureTimeout):
-            asked.result(0.3)
+        wait_until(lambda: len(requests) > 2)
+        assert not asked.done()
         suspended[0] = 50_000.0
         with pytest.raises(OutcomeUnknown):
-            asked.result(20)
+            asked.result(HANG_S)
 
 
 def test_a_copy_of_a_client_never_gets_the_answers_of_the_other(cluster, kv):
     """As after a machine was cloned, which no process notices: both continue in the same session."""
-    with tenure.connect(addresses(cluster)) as copy:
+    with tenure.connect(addresses(cluster), timeout=HANG_S) as copy:
         copy._backend._own.get().session = Session()
         copy._backend._own.get().session._id = kv._backend._own.get().session._id
         assert kv.set_if_absent("invoice", b"mine")
@@ -261,39 +270,44 @@ def test_a_store_that_is_pickled_tells_what_to_do_instead(cluster, kv):
 
 
 def test_connect_reports_unreachable_members_wrong_passwords_and_invalid_addresses(tmp_path):
-    with tenure.connect("127.0.0.1:1", timeout=0.3) as kv, pytest.raises(Timeout):
+    with tenure.connect(f"127.0.0.1:{free_port()}", timeout=0.3) as kv, pytest.raises(Timeout):
         kv.get("k")
-    with tenure.open(tmp_path / "data", redis="127.0.0.1:0", redis_password="right") as store:
+    with tenure.open(tmp_path / "data", redis="127.0.0.1:0", redis_password="right", config=STABLE) as store:
         address = store.engine.redis_address
         for password in (None, "wrong"):
-            with tenure.connect(address, password=password) as kv, pytest.raises(Unauthorized):
+            with tenure.connect(address, password=password, timeout=HANG_S) as kv, pytest.raises(Unauthorized):
                 kv.get("k")
-        with tenure.connect(address, password="right") as kv:
+        with tenure.connect(address, password="right", timeout=HANG_S) as kv:
             kv["k"] = b"v"
             assert store["k"] == b"v"
         with pytest.raises(Closed):
             kv.get("k")
     for none in ("nowhere", "", "0.0.0.0:7121"):
         with pytest.raises(InvalidArgument, match="address"):
-            tenure.connect(none)
+            tenure.connect(none, timeout=HANG_S)
 
 
 def test_members_with_a_certificate_are_checked(tmp_path):
     authority = Authority(tmp_path / "authority")
     shown = authority.issue()
-    config = tenure.Config(certificate_file=shown.certificate, key_file=shown.key)
+    config = replace(STABLE, certificate_file=shown.certificate, key_file=shown.key)
     with tenure.open(tmp_path / "data", redis="127.0.0.1:0", config=config) as store:
         address = store.engine.redis_address
-        with tenure.connect(address, tls=ssl.create_default_context(cafile=authority.certificate)) as kv:
+        with tenure.connect(
+            address, tls=ssl.create_default_context(cafile=authority.certificate), timeout=HANG_S
+        ) as kv:
             assert kv.increment("n") == 1
-        with tenure.connect(address, tls=ssl.create_default_context()) as kv, pytest.raises(CredentialsError):
+        with (
+            tenure.connect(address, tls=ssl.create_default_context(), timeout=HANG_S) as kv,
+            pytest.raises(CredentialsError),
+        ):
             kv.get("n")
 
 
 def test_another_address_of_a_member_is_named_as_the_likely_mistake(tmp_path):
-    with tenure.open(tmp_path / "data", redis="127.0.0.1:0") as store, admin.serve(store) as server:
+    with tenure.open(tmp_path / "data", redis="127.0.0.1:0", config=STABLE) as store, admin.serve(store) as server:
         for port in (store.engine.port, server.port):
             with pytest.raises(ConnectionError, match="that this is its `redis` address"):
-                Connection(("127.0.0.1", port), None, None, 10)
+                Connection(("127.0.0.1", port), None, None, HANG_S)
         with pytest.raises(ProtocolError, match="use a member's `admin` address"):
-            ask_status(store.engine.redis_address, timeout=10)
+            ask_status(store.engine.redis_address, timeout=HANG_S)

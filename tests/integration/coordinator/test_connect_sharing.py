@@ -20,7 +20,8 @@ from hypothesis import strategies as st
 from tests.harness.proxy import port_of
 from tests.harness.resp_proxy import RespProxy
 from tests.harness.speed import took_less
-from tests.harness.waiting import wait_until
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure._remote.prefixes import MAX_PREFIXES, coarsened
@@ -28,17 +29,19 @@ from tenure._remote.protocol import Push, Replies
 from tenure._store import locks
 from tenure.errors import Timeout, Unauthorized
 
+from .situations import RENEWED_TTL_S
+
 
 @pytest.fixture
 def member(tmp_path):
-    with tenure.open(tmp_path, redis="127.0.0.1:0") as store:
+    with tenure.open(tmp_path, redis="127.0.0.1:0", config=STABLE) as store:
         store["k"] = b"v"
         yield store
 
 
 @pytest.fixture
 def client(member):
-    with tenure.connect(member.engine.redis_address, timeout=30) as connected:
+    with tenure.connect(member.engine.redis_address, timeout=HANG_S) as connected:
         yield connected
 
 
@@ -54,7 +57,7 @@ def waiting(member):
 
 def clients(member):
     """The number of connections to the member, without the one that asks."""
-    with tenure.connect(member.engine.redis_address) as asking:
+    with tenure.connect(member.engine.redis_address, timeout=HANG_S) as asking:
         return asking._backend.query([b"CLIENT", b"LIST"], None).count(b"\n") - 1
 
 
@@ -96,7 +99,7 @@ def test_a_cancelled_call_takes_no_reply_from_the_next(member, client):
 def test_a_store_that_is_closed_or_forgotten_leaves_no_socket_in_a_loop(member):
     async def use():
         for closes in (True, False):
-            store = tenure.connect(member.engine.redis_address)
+            store = tenure.connect(member.engine.redis_address, timeout=HANG_S)
             assert await store.aio.get("k") == b"v"
             if closes:
                 store.close()
@@ -122,8 +125,8 @@ def test_a_listing_needs_no_thread(member, client):
 
 def test_a_wrong_password_is_reported_to_a_task(tmp_path):
     with (
-        tenure.open(tmp_path, redis="127.0.0.1:0", redis_password="right") as member,
-        tenure.connect(member.engine.redis_address, password="wrong") as client,
+        tenure.open(tmp_path, redis="127.0.0.1:0", redis_password="right", config=STABLE) as member,
+        tenure.connect(member.engine.redis_address, password="wrong", timeout=HANG_S) as client,
         pytest.raises(Unauthorized),
     ):
         asyncio.run(client.aio.get("k"))
@@ -160,7 +163,7 @@ def test_waiting_threads_keep_their_order(member, gateway, is_old):
         with store.lock(name):
             order.append(number)
 
-    with ThreadPoolExecutor(30) as pool, tenure.connect(gateway.address) as store:
+    with ThreadPoolExecutor(30) as pool, tenure.connect(gateway.address, timeout=HANG_S) as store:
         with member.lock(name):
             for number in range(30):
                 pool.submit(take, number)
@@ -171,7 +174,7 @@ def test_waiting_threads_keep_their_order(member, gateway, is_old):
 
 
 def test_a_free_lock_takes_two_commands_on_the_callers_connection(gateway):
-    with tenure.connect(gateway.address) as store, store.lock("free"):
+    with tenure.connect(gateway.address, timeout=HANG_S) as store, store.lock("free"):
         pass
     assert gateway.commands == [b"HELLO", b"TENURE.TAKE", b"TENURE.CALL"]
 
@@ -180,64 +183,73 @@ def test_a_lock_that_is_granted_to_a_cancelled_request_is_released(member, gatew
     async def use(backend):
         await backend.send_async(locks.encode(locks.TAKE, b"other", 1, 60_000, 0), None)
         gateway.replies.delay_s = 0.1
-        task = asyncio.create_task(backend.send_async(locks.encode(locks.TAKE, b"late", 2, 60_000, 5000), None))
+        task = asyncio.create_task(backend.send_async(locks.encode(locks.TAKE, b"late", 2, 3_600_000, 5000), None))
         await asyncio.to_thread(wait_until, lambda: member.lock("late").owner())
         task.cancel()
         await asyncio.wait([task])
         if task.cancelled():  # else the reply was faster
             await asyncio.to_thread(wait_until, lambda: not member.lock("late").owner())
 
-    with tenure.connect(gateway.address) as store:
+    with tenure.connect(gateway.address, timeout=HANG_S) as store:
         asyncio.run(use(store._backend))
 
 
-@pytest.mark.long
 def test_threads_that_wait_in_an_outage_have_few_sockets(gateway):
     def get(_):
         with pytest.raises(Timeout):
-            store.get("k", timeout=1)
+            store.get("k", timeout=2)
 
-    with tenure.connect(gateway.address) as store, ThreadPoolExecutor(200) as pool:
-        gateway.is_stopped = True
+    def count_sockets():
+        """None if they were counted so late that a call may have closed its socket."""
+        began, before = time.monotonic(), len(gateway.connections)
         failing = pool.map(get, range(200))
         time.sleep(0.6)
-        assert sum(not one.ended.is_set() for one in gateway.connections) <= 70
+        count = len(gateway.connections) - before
+        is_in_time = time.monotonic() < began + 2
         list(failing)
+        return count if is_in_time else None
+
+    with tenure.connect(gateway.address, timeout=HANG_S) as store, ThreadPoolExecutor(200) as pool:
+        gateway.is_stopped = True
+        assert wait_until(count_sockets) <= 70
         gateway.is_stopped = False
         gateway.hang_up()
         gateway.replies.delay_s = 0.02
         assert list(pool.map(store.get, ["k"] * 200)) == [b"v"] * 200
 
 
+@pytest.mark.speed
 @pytest.mark.parametrize("is_old", [False, True])
 def test_an_idle_watcher_asks_nothing_and_hears_a_change_at_once(member, gateway, is_old):
-    gateway.is_old = is_old
-    with tenure.connect(gateway.address) as store, contextlib.closing(store.watch("flag")) as watching:
-        member["flag"] = b"1"
-        assert next(watching).value == b"1"
-        time.sleep(0.1)
+    def commands_during_other_writes():
         before = len(gateway.commands)
         for number in range(20):
             member["unrelated"] = b"%d" % number
             time.sleep(0.01)
-        assert is_old or len(gateway.commands) <= before + 1
+        return len(gateway.commands) - before
+
+    gateway.is_old = is_old
+    with tenure.connect(gateway.address, timeout=HANG_S) as store, contextlib.closing(store.watch("flag")) as watching:
+        member["flag"] = b"1"
+        assert next(watching).value == b"1"
+        wait_until(lambda: commands_during_other_writes() <= 1 or is_old)  # the watcher may still be beginning
         member["flag"] = b"2"
         began = time.monotonic()
         assert next(watching).value == b"2"
         took_less(time.monotonic() - began, 0.1)
 
 
-FORKED = """
+FORKED = f"""
 import asyncio, os, sys
 import tenure
 
 def sockets():
-    return {os.readlink(entry.path) for entry in os.scandir("/proc/self/fd")}
+    return {{os.readlink(entry.path) for entry in os.scandir("/proc/self/fd")}}
 
-store, loop = tenure.connect(sys.argv[1]), asyncio.new_event_loop()
+store, loop = tenure.connect(sys.argv[1], timeout={HANG_S}), asyncio.new_event_loop()
 before = sockets()
 assert loop.run_until_complete(store.aio.increment("n")) == 1
-ours = {one for one in sockets() - before if one.startswith("socket")}
+ours = {{one for one in sockets() - before if one.startswith("socket")}}
 if os.fork() == 0:
     assert asyncio.run(store.aio.increment("n")) == 2
     os._exit(bool(ours & sockets()))
@@ -247,30 +259,28 @@ assert len(ours) == 1 and ours <= sockets()
 loop.close()
 assert not ours & sockets()
 """
-PATCHED = """
+PATCHED = f"""
 from gevent import monkey
 monkey.patch_all()
-import sys, time, gevent, tenure
+import sys, gevent, tenure
 
 def take(number):
-    with store.lock("popular", ttl=1) as lock:
+    with store.lock("popular", ttl={RENEWED_TTL_S}) as lock:
         if number == 0:
             gevent.sleep(0.1)
-            end = time.monotonic() + 1.2
-            while time.monotonic() < end:  # the hub does not run
-                pass
+            monkey.get_original("time", "sleep")({RENEWED_TTL_S})  # the hub does not run
         assert not lock.lost.is_set()
         return store.increment("n")
 
-with tenure.connect(sys.argv[1].replace("127.0.0.1", "localhost")) as store:
+with tenure.connect(sys.argv[1].replace("127.0.0.1", "localhost"), timeout={HANG_S}) as store:
     assert sorted(one.get() for one in [gevent.spawn(take, number) for number in range(20)]) == list(range(1, 21))
 """
 
 
-@pytest.mark.parametrize("program", [FORKED, pytest.param(PATCHED, marks=pytest.mark.long)], ids=["fork", "gevent"])
+@pytest.mark.parametrize("program", [FORKED, PATCHED], ids=["fork", "gevent"])
 def test_in_other_hosts(member, program):
     command = [sys.executable, "-W", "error::ResourceWarning", "-c", program, member.engine.redis_address]
-    done = subprocess.run(command, capture_output=True, text=True, env=os.environ, timeout=50, check=False)
+    done = subprocess.run(command, capture_output=True, text=True, env=os.environ, timeout=HANG_S, check=False)
     assert (done.returncode, done.stderr) == (0, "")
 
 

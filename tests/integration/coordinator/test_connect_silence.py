@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-import signal
 import socket
 import subprocess
 import sys
@@ -12,23 +11,31 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 
 import pytest
 from tests.harness.certificates import Authority
+from tests.harness.local_cluster import CLUSTER_ID, LocalCluster
+from tests.harness.ports import free_port
+from tests.harness.processes import Process
 from tests.harness.proxy import port_of
 from tests.harness.resp_proxy import RespProxy
 from tests.harness.speed import took_less
-from tests.harness.waiting import wait_until
+from tests.harness.timing import STABLE, settings_of
+from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
-from tenure.engine._opening import free_addresses
+from tenure._remote.member import DEAD_S
 from tenure.errors import CredentialsError, InvalidArgument, OutcomeUnknown, Timeout
+
+from .situations import fails_with
 
 
 @pytest.fixture(scope="module")
 def member(tmp_path_factory):
-    with tenure.open(tmp_path_factory.mktemp("member"), redis="127.0.0.1:0") as store:
+    with tenure.open(tmp_path_factory.mktemp("member"), redis="127.0.0.1:0", config=STABLE) as store:
         store["k"] = b"v"
         yield store
 
@@ -61,135 +68,163 @@ def hold_briefly(lock):
         return time.monotonic()
 
 
+@pytest.mark.speed
 @pytest.mark.parametrize("is_greeted", [False, True])
 def test_a_call_ends_with_its_timeout(gateway, call, is_greeted):
-    with tenure.connect([gateway.address] * 3) as store:
-        if is_greeted:
-            call(store, "set", "other", b"")
-        gateway.is_stopped = True
-        began = time.monotonic()
-        with pytest.raises(OutcomeUnknown if is_greeted else Timeout):
-            call(store, "set", "other", b"", timeout=timedelta(seconds=0.2))
-        assert time.monotonic() - began >= 0.2
-        took_less(time.monotonic() - began, 0.4)
+    def ends():
+        gateway.is_stopped = False
+        with tenure.connect([gateway.address] * 3, timeout=3600) as store:
+            if is_greeted:
+                call(store, "set", "other", b"")
+            gateway.is_stopped = True
+            began = time.monotonic()
+            with pytest.raises(OutcomeUnknown if is_greeted else Timeout):
+                call(store, "set", "other", b"", timeout=timedelta(seconds=0.2))
+            return time.monotonic() - began
+
+    took_s = wait_until(ends, ignoring=Timeout)  # after a stall, the time may be over before anything was sent
+    assert took_s >= 0.2
+    took_less(took_s, 0.4)
 
 
+@pytest.mark.speed
 def test_a_resolver_that_hangs_does_not_hold_a_call(member, call, monkeypatch):
-    port, is_over = member.engine.redis_address.rpartition(":")[2], threading.Event()
-    monkeypatch.setattr(socket, "getaddrinfo", lambda *_: is_over.wait(20) and [(socket.AF_INET, 0, 0, "", target)])
-    target = ("127.0.0.1", int(port))
-    with tenure.connect(f"member-{time.monotonic_ns()}.invalid:{port}") as store:
+    target, is_over = ("127.0.0.1", port_of(member.engine.redis_address)), threading.Event()
+
+    def resolve(*_):
+        is_over.wait(4 * HANG_S)
+        return [(socket.AF_INET, 0, 0, "", target)]
+
+    def names_the_resolver():
         began = time.monotonic()
-        with pytest.raises(Timeout, match="not resolved in time"):
+        with pytest.raises(Timeout) as caught:
             call(store, "get", "k", timeout=0.1)
         took_less(time.monotonic() - began, 0.3)
+        return "not resolved in time" in str(caught.value)
+
+    monkeypatch.setattr(socket, "getaddrinfo", resolve)
+    with tenure.connect(f"member-{time.monotonic_ns()}.invalid:{target[1]}", timeout=HANG_S) as store:
+        wait_until(names_the_resolver)
         is_over.set()
         assert call(store, "get", "k") == b"v"
 
 
+@pytest.mark.speed
 @pytest.mark.parametrize("is_greeted", [False, True])
 def test_one_member_gets_only_a_part_of_the_time(member, gateway, call, is_greeted):
-    member.delete("n")
-    with tenure.connect([gateway.address, member.engine.redis_address]) as store:
-        if is_greeted:
-            call(store, "set", "other", b"")
-        gateway.is_stopped = True
-        began = time.monotonic()
-        assert call(store, "increment", "n", timeout=math.inf if is_greeted else 1.5) == 1
-        took_less(time.monotonic() - began, 2 if is_greeted else 1.2)
+    def reaches_the_other():
+        gateway.is_stopped, key = False, f"n/{time.monotonic_ns()}"
+        with tenure.connect([gateway.address, member.engine.redis_address], timeout=HANG_S) as store:
+            if is_greeted:
+                call(store, "set", "other", b"")
+            gateway.is_stopped = True
+            began = time.monotonic()
+            assert call(store, "increment", key, timeout=math.inf if is_greeted else 1.5) == 1
+            return time.monotonic() - began
+
+    took_s = wait_until(reaches_the_other, ignoring=(Timeout, OutcomeUnknown))  # a stall may take the whole time
+    took_less(took_s, 2 if is_greeted else 1.2)
 
 
-@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("count", [1, 2])
 def test_a_member_that_is_merely_slow_still_serves(gateway, call, count):
-    with tenure.connect([gateway.address] * count) as store:
-        call(store, "set", "other", b"")
-        gateway.replies.delay_s = 1.3
-        call(store, "set", "other", b"")
-    assert gateway.commands.count(b"TENURE.CALL") == 2
+    def sends_each_write_once():
+        """After a stall, the second address may answer a probe sooner than the first one."""
+        gateway.replies.hurry()
+        gateway.commands.clear()
+        with tenure.connect([gateway.address] * count, timeout=HANG_S) as store:
+            call(store, "set", "other", b"")
+            gateway.replies.delay_s = 1.3
+            call(store, "set", "other", b"")
+        return gateway.commands.count(b"TENURE.CALL") == 2
+
+    wait_until(sends_each_write_once)
 
 
 def test_a_large_value_that_arrives_slowly_is_no_silence(member, gateway, call):
     member["large"] = value = bytes(range(256)) * 4000
     gateway.replies.delay_s = 0.05
-    with tenure.connect([gateway.address, "127.0.0.1:1"]) as store:
+    with tenure.connect([gateway.address, f"127.0.0.1:{free_port()}"], timeout=HANG_S) as store:
         assert call(store, "get", "large") == value
         gateway.replies.delay_s = 0
-        call(store, "set", "large", value * 8, timeout=60)
+        call(store, "set", "large", value * 8)
     assert member.pop("large") == value * 8
     assert gateway.commands.count(b"GET") == 1
 
 
-@pytest.mark.long(keep=1)
+@pytest.mark.speed
 @pytest.mark.parametrize("way", ["peer", "old member", "load balancer"])
 def test_a_wait_without_a_limit_leaves_a_silent_member(member, gateway, way):
     others = [] if way == "load balancer" else [member.engine.redis_address]
     gateway.is_old = way == "old member"
-    with ThreadPoolExecutor(1) as pool, tenure.connect([gateway.address, *others]) as store:
+    with ThreadPoolExecutor(1) as pool, tenure.connect([gateway.address, *others], timeout=HANG_S) as store:
         with member.lock(way):
-            held = pool.submit(hold_briefly, store.lock(way, ttl=60))
+            held = pool.submit(hold_briefly, store.lock(way, ttl=3600))
             wait_until(lambda: waiting(member))
             gateway.stopped.update(gateway.connections)
             gateway.is_stopped = bool(others)
             began = time.monotonic()
-        took_less(held.result(20) - began, 2 if others else 2.5)
+        took_less(held.result(HANG_S) - began, 2 if others else 2.5)
 
 
-@pytest.mark.long
 def test_a_waiter_keeps_its_connection_and_asks_nothing_while_its_member_serves(member, gateway):
-    with ThreadPoolExecutor(1) as pool, tenure.connect([gateway.address, member.engine.redis_address]) as store:
-        with member.lock("patient"):
-            held = pool.submit(hold_briefly, store.lock("patient"))
-            wait_until(lambda: waiting(member))
-            time.sleep(7)
-        held.result(20)
-    assert gateway.commands.count(b"TENURE.QUEUE") == 1
-    assert gateway.commands.count(b"DBSIZE") <= 1
+    def waits_quietly():
+        """A stall looks like a silent member, and rightly causes probes."""
+        gateway.commands.clear()
+        with ThreadPoolExecutor(1) as pool, tenure.connect(addresses, timeout=HANG_S) as store:
+            with member.lock("patient", ttl=3600):
+                held = pool.submit(hold_briefly, store.lock("patient"))
+                wait_until(lambda: waiting(member))
+                time.sleep(DEAD_S + 1)
+            held.result(HANG_S)
+        return gateway.commands.count(b"TENURE.QUEUE") == 1 and gateway.commands.count(b"DBSIZE") <= 1
+
+    addresses = [gateway.address, member.engine.redis_address]
+    wait_until(waits_quietly)
 
 
-MEMBER = """
+MEMBER = f"""
 import sys, tenure
-with tenure.open(sys.argv[1], cluster="c", member_id=int(sys.argv[2]), members=eval(sys.argv[3]), redis=sys.argv[4]):
+group = dict(cluster={CLUSTER_ID!r}, members=eval(sys.argv[2]), config=tenure.Config(**{settings_of(STABLE)}))
+with tenure.open(sys.argv[1], member_id=2, redis="127.0.0.1:0", **group) as store:
+    store.get("flag")
+    print(store.engine.redis_address, flush=True)
     sys.stdin.read()
 """
 
 
-@pytest.mark.long
-def test_a_standby_and_a_watcher_leave_a_stopped_process(tmp_path):
-    addresses = free_addresses(range(1, 7))
-    peers, fronts = {id: addresses[id] for id in (1, 2, 3)}, [addresses[id] for id in (4, 5, 6)]
+@pytest.mark.speed
+def test_a_standby_and_a_watcher_leave_a_stopped_process():
     with ExitStack() as stack:
-        members = []
-        for id, front in zip(peers, fronts, strict=True):
-            command = [sys.executable, "-c", MEMBER, tmp_path / str(id), str(id), repr(peers), front]
-            members.append(stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE)))
-            stack.callback(members[-1].kill)
         pool = stack.enter_context(ThreadPoolExecutor(2))
-        active = stack.enter_context(tenure.connect(fronts[2], timeout=30))
-        standby = stack.enter_context(tenure.connect([fronts[1], fronts[0], fronts[2]]))
+        cluster = stack.enter_context(LocalCluster(3, redis=True))
+        cluster.stop(2)  # this follower goes on in a process of its own
+        command = [sys.executable, "-c", MEMBER, cluster.directory / "2", cluster.addresses]
+        process = stack.enter_context(Process(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+        fronts = [process.read_line().strip(), *(cluster.engines[id].redis_address for id in (1, 3))]
+        active = stack.enter_context(tenure.connect(fronts[2], timeout=HANG_S))
+        standby = stack.enter_context(tenure.connect(fronts, timeout=HANG_S))
         active["flag"] = b"old"
-        with tenure.connect(fronts[1], timeout=30) as first:
-            first.get("flag")
         change = pool.submit(next, standby.watch("flag"))
-        with active.elected("role"):
-            elected = pool.submit(hold_briefly, standby.elected("role"))
-            time.sleep(1)
-            members[1].send_signal(signal.SIGSTOP)  # a follower, since the founder leads
+        with active.elected("role", ttl=3600):
+            elected = pool.submit(hold_briefly, standby.elected("role", ttl=3600))
+            wait_until(lambda: waiting(cluster.leader))
+            process.freeze()
             began = time.monotonic()
             active["flag"] = b"new"
-        assert change.result(20).value == b"new"
-        elected.result(20)
+        assert change.result(HANG_S).value == b"new"
+        elected.result(HANG_S)
         took_less(time.monotonic() - began, 2)
 
 
 def test_connections_that_died_while_idle_cost_no_attempt(member, gateway, call):
-    with tenure.connect(gateway.address) as store, ThreadPoolExecutor(20) as pool:
+    with tenure.connect(gateway.address, timeout=HANG_S) as store, ThreadPoolExecutor(20) as pool:
         gateway.replies.delay_s = 0.05
         assert set(pool.map(store.get, ["k"] * 20)) == {b"v"}
         gateway.replies.delay_s = 0
         call(store, "set", "other", b"")
         gateway.hang_up()
-        time.sleep(0.05)
+        time.sleep(0.05)  # a connection that was just used is not checked
         gateway.is_stopped = True
         with pytest.raises(Timeout):  # no write has gone into a dead connection, so its outcome is known
             call(store, "set", "other", b"", timeout=0.1)
@@ -204,22 +239,19 @@ def test_certificates(tmp_path, call, monkeypatch):
         addresses = []
         for authority in (other, trusted):
             shown = authority.issue()
-            config = tenure.Config(certificate_file=shown.certificate, key_file=shown.key)
+            config = replace(STABLE, certificate_file=shown.certificate, key_file=shown.key)
             store = stack.enter_context(tenure.open(authority.directory / "data", redis="127.0.0.1:0", config=config))
             store["k"] = authority.directory.name.encode() * 100_000
             addresses.append(store.engine.redis_address)
         monkeypatch.setenv("SSL_CERT_FILE", str(trusted.certificate))
         for tls in (True, str(trusted.certificate), tmp_path / trusted.certificate):
-            with tenure.connect(addresses, tls=tls) as store:
+            with tenure.connect(addresses, tls=tls, timeout=HANG_S) as store:
                 assert call(store, "get", "k") == b"trusted" * 100_000
                 call(store, "set", "large", bytes(3_000_000))
-        for wrong in ([addresses[0]] * 2, [addresses[0], "127.0.0.1:1"]):
-            with (
-                tenure.connect(wrong, tls=True, timeout=0.3) as store,
-                pytest.raises(CredentialsError, match="trusted"),
-            ):
-                call(store, "get", "k")
+        for wrong in ([addresses[0]] * 2, [addresses[0], f"127.0.0.1:{free_port()}"]):
+            with tenure.connect(wrong, tls=True, timeout=0.3) as store:
+                fails_with(CredentialsError, partial(call, store, "get", "k"), match="trusted", unless_late=Timeout)
     with pytest.raises(CredentialsError, match=r"missing\.crt"):
-        tenure.connect(addresses, tls=tmp_path / "missing.crt")
+        tenure.connect(addresses, tls=tmp_path / "missing.crt", timeout=HANG_S)
     with pytest.raises(InvalidArgument, match="tls"):
-        tenure.connect(addresses, tls=1.5)
+        tenure.connect(addresses, tls=1.5, timeout=HANG_S)

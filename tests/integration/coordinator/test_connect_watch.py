@@ -8,23 +8,24 @@ import dataclasses
 from itertools import islice, pairwise
 
 import pytest
-from tests.harness.waiting import wait_until
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.ports import free_addresses
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
-from tenure.engine._opening import free_addresses
 from tenure.errors import Closed, Compacted, InvalidArgument
-from tenure.testing import Cluster
 
 
 @pytest.fixture
 def member(tmp_path):
-    with tenure.open(tmp_path / "data", redis="127.0.0.1:0") as store:
+    with tenure.open(tmp_path / "data", redis="127.0.0.1:0", config=STABLE) as store:
         yield store
 
 
 @pytest.fixture
 def client(member):
-    with tenure.connect(member.engine.redis_address) as connected:
+    with tenure.connect(member.engine.redis_address, timeout=HANG_S) as connected:
         yield connected
 
 
@@ -71,12 +72,12 @@ def test_large_writes_come_in_pages_and_old_ones_are_compacted(member, client):
 @pytest.mark.parametrize("kind", ["member", "connected", "shared"])
 def test_a_cursor_beyond_the_stores_version_is_refused(member, client, tmp_path, kind):
     async def first_change(after):
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(HANG_S):
             return await anext(store.aio.watch(after=after))
 
     with contextlib.ExitStack() as stack:
         store = {"member": member, "connected": client}.get(kind)
-        store = store or stack.enter_context(tenure.open(tmp_path / "shared", shared=True))
+        store = store or stack.enter_context(tenure.open(tmp_path / "shared", shared=True, config=STABLE))
         store["k"] = b"1"
         version = store.snapshot().version
         for beyond in (version + 1000, (version + 1000, 1)):
@@ -90,13 +91,13 @@ def test_a_cursor_beyond_the_stores_version_is_refused(member, client, tmp_path,
 
 def test_settings_and_watchers_notice_that_the_store_has_begun_again(tmp_path):
     address = free_addresses([1])[1]
-    with tenure.connect(address) as client:
-        with tenure.open(tmp_path / "old", redis=address) as old:
+    with tenure.connect(address, timeout=HANG_S) as client:
+        with tenure.open(tmp_path / "old", redis=address, config=STABLE) as old:
             for number in range(50):
                 old.json["app/n"] = number
             settings = client.settings("app/", dataclasses.make_dataclass("Model", [("n", int, 0)]))
             watching = client.watch()
-        with tenure.open(tmp_path / "new", redis=address) as new:
+        with tenure.open(tmp_path / "new", redis=address, config=STABLE) as new:
             new.json["app/n"] = -1
             wait_until(lambda: settings.n == -1)
             with pytest.raises(Compacted):
@@ -115,13 +116,13 @@ def test_a_watcher_for_asyncio_begins_at_the_newest_state(member, client):
 
 
 def test_a_watcher_continues_on_another_member():
-    with Cluster(3, redis=True) as cluster:
+    with LocalCluster(3, redis=True) as cluster:
         addresses = [store.engine.redis_address for store in (cluster.leader, *cluster.followers)]
-        with tenure.connect(addresses, timeout=30) as client:
+        with tenure.connect(addresses, timeout=HANG_S) as client:
             watching = client.watch()
             client.increment("n")
             assert next(watching).value == b"1"
             client.increment("n")
-            cluster.stop(cluster.wait_for_leader())
+            cluster.stop(cluster.leader_id())
             client.increment("n")
             assert [change.value for change in islice(watching, 2)] == [b"2", b"3"]

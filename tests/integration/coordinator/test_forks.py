@@ -5,21 +5,24 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+from dataclasses import replace
 
 import pytest
 from tests.harness.certificates import Authority
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S
 
-from tenure import Config
-from tenure.testing import Cluster
-
-BEGINNING = """
+BEGINNING = (
+    f"HANG_S = {HANG_S}\n"
+    """
 import ctypes, gc, json, os, ssl, sys, threading, time, warnings
 import tenure
 from tenure.errors import Timeout
 
 warnings.simplefilter("ignore", DeprecationWarning)  # what Python says of a fork beside threads is what is tried here
 tls = ssl.create_default_context(cafile=sys.argv[2]) if len(sys.argv) > 2 else None
-store = tenure.connect(sys.argv[1], tls=tls, timeout=20)
+store = tenure.connect(sys.argv[1], tls=tls, timeout=HANG_S)
 fork = os.fork
 
 
@@ -48,6 +51,7 @@ def answers(readers):
 def tell(**found):
     print(json.dumps(found), flush=True)
 """
+)
 
 
 @pytest.fixture(params=["os", "ctypes.PyDLL(None)"], ids=["with hooks", "without hooks"])
@@ -58,7 +62,7 @@ def fork(request):
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster(2, redis=True) as running:
+    with LocalCluster(2, redis=True) as running:
         yield running
 
 
@@ -70,7 +74,7 @@ def said(cluster, script, *more):
         capture_output=True,
         text=True,
         check=False,
-        timeout=100,
+        timeout=HANG_S,
     )
     assert done.returncode == 0, done.stderr
     assert not done.stderr
@@ -159,9 +163,10 @@ def test_a_call_imports_nothing(cluster):
 
 
 LOCKED = """
+tenure._api.locks.claims.GRACE_S = HANG_S
+
 def child(lock):
-    begun = time.monotonic()
-    found = {"lost": lock.lost.is_set(), "waited": lock.lost.wait(20)}
+    found = {"lost": lock.lost.is_set(), "waited": lock.lost.wait(3600)}
     with store.lock("other"):
         pass
     try:
@@ -170,21 +175,24 @@ def child(lock):
         found["taken"] = False
     lock.__exit__(None, None, None)
     store.close()
-    return found | {"soon": time.monotonic() - begun < 10}
+    return found
 
-with store.lock("nightly", ttl=60) as lock:
+with store.lock("nightly", ttl=3600) as lock:
     found = answers([forked(lambda: [*answers([forked(child, lock)]), child(lock)])])[0]
     lost = lock.lost.is_set()
-    with tenure.connect(sys.argv[1], tls=tls) as other:
+    with tenure.connect(sys.argv[1], tls=tls, timeout=HANG_S) as other:
         try:
             with other.lock("nightly", timeout=0): taken = True
         except Timeout:
             taken = False
-shared = store.lock("shared", timeout=0)  # entered by none of them before
+shared = store.lock("shared", ttl=3600, timeout=0)  # entered by none of them before
 def enter():
     try:
-        with shared: time.sleep(0.5)
+        with shared:
+            store.increment("tried")
+            while store["tried"] != b"3": time.sleep(0.01)
     except Timeout:
+        store.increment("tried")
         return 0
     return 1
 tell(found=found, lost=lost, taken=taken, holders=sum(answers([forked(enter) for _ in range(3)])))
@@ -193,7 +201,7 @@ tell(found=found, lost=lost, taken=taken, holders=sum(answers([forked(enter) for
 
 def test_a_child_does_not_hold_what_its_parent_holds(cluster):
     told = said(cluster, LOCKED)
-    assert told["found"] == [{"lost": True, "waited": True, "taken": False, "soon": True}] * 2
+    assert told["found"] == [{"lost": True, "waited": True, "taken": False}] * 2
     assert not told["lost"]
     assert not told["taken"]
     assert told["holders"] == 1
@@ -230,7 +238,7 @@ def test_the_connections_of_the_parent_stay_open_and_its_own(tmp_path, fork):
     """Also under TLS, where a child could close them by sending a shutdown alert."""
     authority = Authority(tmp_path / "authority")
     shown = authority.issue()
-    config = Config(certificate_file=shown.certificate, key_file=shown.key)
-    with Cluster(1, redis=True, config=config) as cluster:
+    config = replace(STABLE, certificate_file=shown.certificate, key_file=shown.key)
+    with LocalCluster(1, redis=True, config=config) as cluster:
         told = said(cluster, fork + QUIET, authority.certificate)
     assert told == {"found": [False] * 3, "value": "2", "same": True}

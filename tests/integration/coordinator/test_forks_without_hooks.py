@@ -9,11 +9,13 @@ import textwrap
 from pathlib import Path
 
 import pytest
+from tests.harness.ports import free_addresses
+from tests.harness.timing import STABLE, settings_of
+from tests.harness.waiting import HANG_S
 
 import tenure
-from tenure.engine._opening import free_addresses
 
-BEGINNING = '''
+BEGINNING = f'''
 import asyncio, ctypes, dataclasses, os, signal, sys, threading, time, traceback, warnings
 import concurrent.futures.thread, logging, random  # they register their hooks now
 
@@ -42,7 +44,7 @@ def forked(work, end=os._exit):
     """
     child = ctypes.PyDLL(None).fork() if is_only_thread() else os.fork()
     if child == 0:
-        signal.alarm(40)
+        signal.alarm({HANG_S:.0f})
         try:
             work()
         except BaseException:
@@ -61,8 +63,8 @@ def until(condition):
         time.sleep(0.01)
 '''
 OPEN = {
-    "connect": "store = tenure.connect(address, timeout=30)\n",
-    "shared": "store = tenure.open(directory, shared=True, config=tenure.Config(call_timeout_s=30))\n",
+    "connect": f"store = tenure.connect(address, timeout={HANG_S})\n",
+    "shared": f"store = tenure.open(directory, shared=True, config=tenure.Config(**{settings_of(STABLE)}))\n",
 }
 stores = pytest.mark.parametrize("opening", OPEN.values(), ids=OPEN)
 
@@ -70,12 +72,12 @@ stores = pytest.mark.parametrize("opening", OPEN.values(), ids=OPEN)
 @pytest.fixture
 def run(tmp_path):
     """Runs a program beside a new member, and expects it to end without an error."""
-    with tenure.open(tmp_path / "member", redis="127.0.0.1:0") as member:
+    with tenure.open(tmp_path / "member", redis="127.0.0.1:0", config=STABLE) as member:
 
         def run_program(*parts, before="", options=()):
             program = before + BEGINNING + "".join(map(textwrap.dedent, parts))
             command = [sys.executable, *options, "-c", program, member.engine.redis_address, tmp_path / "data"]
-            done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False, timeout=100)
+            done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False, timeout=HANG_S)
             assert done.returncode == 0, done.stderr
 
         yield run_program
@@ -123,7 +125,8 @@ def test_a_child_neither_holds_nor_releases_its_parents_lock(run, opening):
             assert lock.lost.is_set()
             lock.__exit__(None, None, None)
 
-        with store.lock("nightly", ttl=100) as lock:
+        with store.lock("nightly", ttl=3600) as lock:
+            tenure._api.locks.claims.GRACE_S = 3600
             succeed(forked(child))
             try:
                 with store.lock("nightly", timeout=0):

@@ -1,23 +1,22 @@
 """With small frames, the largest value is 64 KiB less than a frame, as in release 5222c42. It reaches every member."""
 
 import os
+from dataclasses import replace
 
 import pytest
 import redis
-from tests.harness.waiting import SLOWDOWN, wait_until
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.engine.situations import stop_unheard
 
 import tenure
-from tenure.config import Config
 from tenure.errors import TooLarge
-from tenure.testing import Cluster
-
-# Copying and syncing megabytes delays heartbeats on a busy machine.
-STEADY = {"election_timeout_s": 3.0, "call_timeout_s": 30.0}
 
 
 def frames_of(frame_bytes):
     """The queue holds just one frame, which is the hardest case for the sender."""
-    return Config(max_frame_bytes=frame_bytes, max_queued_bytes=frame_bytes, max_message_bytes=1 << 16, **STEADY)
+    return replace(STABLE, max_frame_bytes=frame_bytes, max_queued_bytes=frame_bytes, max_message_bytes=1 << 16)
 
 
 def check_all_have(cluster, values):
@@ -29,10 +28,10 @@ def check_all_have(cluster, values):
 @pytest.mark.parametrize("frame_bytes", [128 << 10, 200 << 10, 4 << 20])
 def test_every_kind_of_client_stores_the_largest_value(frame_bytes):
     largest = frame_bytes - (64 << 10)
-    with Cluster(3, config=frames_of(frame_bytes), redis=True) as cluster:
+    with LocalCluster(3, config=frames_of(frame_bytes), redis=True) as cluster:
         address = cluster.followers[0].engine.redis_address
-        client = redis.Redis.from_url(f"redis://{address}", socket_timeout=5 * SLOWDOWN)
-        with tenure.connect(address) as connected, client:
+        client = redis.Redis.from_url(f"redis://{address}", socket_timeout=HANG_S)
+        with tenure.connect(address, timeout=HANG_S) as connected, client:
             writers = {b"leader": cluster.leader, b"follower": cluster.followers[0], b"connect": connected}
             values = {key: os.urandom(largest) for key in (*writers, b"redis")}
             for key, writer in writers.items():
@@ -51,10 +50,11 @@ def test_every_kind_of_client_stores_the_largest_value(frame_bytes):
 def test_a_snapshot_carries_the_largest_value_and_a_restart_reads_it():
     frame_bytes = 4 << 20
     values = {b"in the snapshot": os.urandom(frame_bytes - (64 << 10))}
-    config = Config(max_frame_bytes=frame_bytes, snapshot_every=20, **STEADY)
-    with Cluster(3, config=config) as cluster:
-        leader, absent = cluster.leader, cluster.followers[0].engine.member_id
-        cluster.stop(absent)
+    config = replace(STABLE, max_frame_bytes=frame_bytes, snapshot_every=20)
+    with LocalCluster(3, config=config) as cluster:
+        absent = cluster.follower_ids()[0]
+        stop_unheard(cluster, absent)
+        leader = cluster.leader
         leader.set_many(values)
         missed = leader.engine.status().last_index
 
@@ -78,7 +78,7 @@ def test_a_write_that_no_frame_holds_is_refused_and_blocks_no_later_one(writer):
     """The key fills the rest of the frame. An entry that the leader accepts and cannot send would stop the group."""
     frame_bytes = 256 << 10
     value = bytes(frame_bytes - (64 << 10))
-    with Cluster(3, config=frames_of(frame_bytes)) as cluster:
+    with LocalCluster(3, config=frames_of(frame_bytes)) as cluster:
         store = cluster.leader if writer == "leader" else cluster.followers[0]
         stored, refused = {}, []
         for key_bytes in range(59 << 10, 65 << 10, 64):

@@ -6,7 +6,10 @@ import functools
 import time
 
 import pytest
+from tests.harness.proxy import port_of
 from tests.harness.resp_proxy import RespProxy
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S
 
 import tenure
 from tenure.errors import Conflict, InvalidArgument, Timeout
@@ -14,19 +17,19 @@ from tenure.errors import Conflict, InvalidArgument, Timeout
 
 @pytest.fixture
 def member(tmp_path):
-    with tenure.open(tmp_path / "member", redis="127.0.0.1:0") as store:
+    with tenure.open(tmp_path / "member", redis="127.0.0.1:0", config=STABLE) as store:
         yield store
 
 
 @pytest.fixture
 def relay(member):
-    with RespProxy(int(member.engine.redis_address.rpartition(":")[2])) as made:
+    with RespProxy(port_of(member.engine.redis_address)) as made:
         yield made
 
 
 @pytest.fixture
 def client(relay):
-    with tenure.connect(relay.address, timeout=60) as connected:
+    with tenure.connect(relay.address, timeout=HANG_S) as connected:
         yield connected
 
 

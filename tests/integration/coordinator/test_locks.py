@@ -13,8 +13,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.processes import Process
 from tests.harness.speed import took_less
-from tests.harness.waiting import wait_until
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure._api.locks import claims
@@ -23,15 +26,15 @@ from tenure._remote.connection import Connection
 from tenure._store.locks import FOR_EVER_MS, GIVE_BACK, TAKE, decode, encode
 from tenure.engine._network.addresses import parse_dial_address
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, Timeout
-from tenure.testing import Cluster
 
-TTL_S = 60.0  # a lock that is left behind would make the next client time out
-SOON_S = 20.0
+from .situations import RENEWED_TTL_S
+
+TTL_S = 3600  # a lock that is left behind would make the next client time out
 
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster(3, redis=True) as running:
+    with LocalCluster(3, redis=True) as running:
         yield running
 
 
@@ -46,7 +49,7 @@ def store(request, cluster):
     if request.param == "follower":
         yield cluster.followers[0]
     else:
-        with tenure.connect(follower(cluster)) as connected:
+        with tenure.connect(follower(cluster), timeout=HANG_S) as connected:
             yield connected
 
 
@@ -81,9 +84,7 @@ def test_the_loss_of_a_lock_is_told_at_once_after_a_suspend(store, ahead):
         assert not lock.lost.wait(0.1)
         told = pool.submit(lock.lost.wait, TTL_S / 2)
         ahead[0] = TTL_S
-        begun = time.monotonic()
-        assert told.result()
-        took_less(time.monotonic() - begun, 2)  # a renewal comes every 7.8 s
+        assert told.result(HANG_S)  # long before the next renewal
 
     async def use():
         async with store.aio.lock("nightly", ttl=TTL_S) as lock:
@@ -91,16 +92,16 @@ def test_the_loss_of_a_lock_is_told_at_once_after_a_suspend(store, ahead):
             await asyncio.sleep(0.1)
             assert not told.done()
             ahead[0] += TTL_S
-            async with asyncio.timeout(2):
+            async with asyncio.timeout(HANG_S):
                 await told
 
     asyncio.run(use())
 
 
 def test_a_lock_is_renewed_six_times_before_its_holder_would_stop(store):
-    with store.lock("nightly", ttl=0.9) as lock:  # certain for 0.7 s
-        assert not lock.lost.wait(2)
-        with pytest.raises(Timeout), store.lock("nightly", ttl=0.9, timeout=0):
+    with store.lock("nightly", ttl=RENEWED_TTL_S) as lock:
+        assert not lock.lost.wait(RENEWED_TTL_S + 0.5)
+        with pytest.raises(Timeout), store.lock("nightly", ttl=RENEWED_TTL_S, timeout=0):
             pass
 
 
@@ -161,7 +162,7 @@ def test_a_second_request_in_the_holders_thread_is_not_admitted(store):
 
 
 def test_any_thread_may_leave_the_block_and_the_next_request_then_gets_the_lock(store):
-    lock = store.lock("nightly", ttl=TTL_S, timeout=SOON_S)
+    lock = store.lock("nightly", ttl=TTL_S, timeout=HANG_S)
     with ThreadPoolExecutor(1) as pool:
         first = pool.submit(contextvars.Context().run, lambda: lock.__enter__().token).result()
         second = pool.submit(contextvars.Context().run, lambda: lock.__enter__().token)
@@ -171,7 +172,7 @@ def test_any_thread_may_leave_the_block_and_the_next_request_then_gets_the_lock(
     assert is_free(store)
 
 
-@pytest.mark.parametrize(("limit_s", "error"), [(None, InvalidArgument), (TTL_S, Timeout)])
+@pytest.mark.parametrize(("limit_s", "error"), [(None, InvalidArgument), (60.0, Timeout)])
 def test_a_task_does_not_block_the_thread_of_the_task_that_holds_the_lock(store, limit_s, error):
     lock = store.lock("nightly", ttl=TTL_S, timeout=limit_s)
 
@@ -188,7 +189,7 @@ def test_a_task_does_not_block_the_thread_of_the_task_that_holds_the_lock(store,
 
 
 def test_event_loops_share_a_lock_object_and_any_of_them_may_leave_the_block(store):
-    lock = store.aio.lock("nightly", ttl=TTL_S, timeout=SOON_S)
+    lock = store.aio.lock("nightly", ttl=TTL_S, timeout=HANG_S)
     inside = []
 
     async def enter():
@@ -224,7 +225,7 @@ def test_a_task_that_gives_up_its_turn_holds_up_no_other(store):
             await asyncio.sleep(0)
             waiters[1].cancel()
         waiters[0].cancel()  # as it gets the turn
-        async with asyncio.timeout(SOON_S):
+        async with asyncio.timeout(HANG_S):
             assert await asyncio.gather(*waiters[2:]) == [True, True]
 
     asyncio.run(use())
@@ -234,9 +235,9 @@ def test_a_task_that_gives_up_its_turn_holds_up_no_other(store):
 
 
 def gets_it_soon(store):
-    begun = time.monotonic()
-    with store.lock("nightly", ttl=TTL_S, timeout=SOON_S):
-        return time.monotonic() - begun < SOON_S
+    """Long before a lock that was left behind would expire."""
+    with store.lock("nightly", ttl=TTL_S, timeout=HANG_S):
+        return True
 
 
 @pytest.mark.parametrize("call", ["lock", "elected"])
@@ -255,7 +256,7 @@ def test_a_cancelled_waiter_is_not_given_the_lock(cluster, store, call):
                 one.cancel()
             await asyncio.gather(*waiters, return_exceptions=True)
             assert all(one.cancelled() for one in waiters)
-        async with enter("nightly", ttl=TTL_S, timeout=SOON_S):
+        async with enter("nightly", ttl=TTL_S, timeout=HANG_S):
             pass
 
     asyncio.run(use())
@@ -267,14 +268,14 @@ def test_a_lock_that_is_granted_as_its_waiter_is_cancelled_is_given_back(store):
 
             async def want():
                 async with store.aio.lock("nightly", ttl=TTL_S):
-                    await asyncio.sleep(60)
+                    await asyncio.sleep(3600)
 
             waiter = asyncio.create_task(want())
             await asyncio.sleep(number * 0.0002)
             waiter.cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await waiter
-            async with store.aio.lock("nightly", ttl=TTL_S, timeout=SOON_S):
+            async with store.aio.lock("nightly", ttl=TTL_S, timeout=HANG_S):
                 pass
 
     asyncio.run(use())
@@ -284,7 +285,7 @@ def test_waiting_clients_get_a_lock_in_order_of_arrival(cluster, store):
     served = []
 
     def wait_for_it(number):
-        with (store if number % 2 else cluster.leader).lock("in order", ttl=TTL_S, timeout=SOON_S):
+        with (store if number % 2 else cluster.leader).lock("in order", ttl=TTL_S, timeout=HANG_S):
             served.append(number)
 
     wait_until(lambda: waiting(cluster) == 0)
@@ -295,18 +296,19 @@ def test_waiting_clients_get_a_lock_in_order_of_arrival(cluster, store):
     assert served == list(range(6))
 
 
+@pytest.mark.speed
 def test_handing_a_lock_on_costs_the_same_in_a_long_queue(tmp_path):
     async def first_turns_s(store, waiters):
         served, last_turn = [], asyncio.Event()
 
         async def take(number):
-            async with store.aio.lock("busy", ttl=600):
+            async with store.aio.lock("busy", ttl=TTL_S):
                 served.append(number)
                 if len(served) == 50:
                     last_turn.set()
                     await asyncio.Event().wait()
 
-        async with store.aio.lock("busy", ttl=600):
+        async with store.aio.lock("busy", ttl=TTL_S):
             tasks = [asyncio.create_task(take(number)) for number in range(waiters)]
             await asyncio.to_thread(wait_until, lambda: store.engine.status().counters["waiting"] == waiters)
             before = time.process_time()
@@ -318,7 +320,7 @@ def test_handing_a_lock_on_costs_the_same_in_a_long_queue(tmp_path):
         await asyncio.wait(tasks)
         return spent_s
 
-    with tenure.open(tmp_path) as store:
+    with tenure.open(tmp_path, config=STABLE) as store:
         short_s, long_s = (asyncio.run(first_turns_s(store, waiters)) for waiters in (60, 2000))
     took_less(long_s, 4 * short_s)
 
@@ -330,50 +332,50 @@ def test_every_waiting_copy_of_a_request_is_answered_when_one_gets_the_lock(clus
         answers = []
         with cluster.leader.lock("copied", ttl=TTL_S):
             for holder in (5, 6, 5):
-                link = stack.enter_context(contextlib.closing(Connection(where, None, None, SOON_S)))
-                take = encode(TAKE, b"copied", holder, 60_000, FOR_EVER_MS)
-                answers.append(pool.submit(link.ask, [b"TENURE.TAKE", take], SOON_S))
+                link = stack.enter_context(contextlib.closing(Connection(where, None, None, HANG_S)))
+                take = encode(TAKE, b"copied", holder, TTL_S * 1000, FOR_EVER_MS)
+                answers.append(pool.submit(link.ask, [b"TENURE.TAKE", take], HANG_S))
                 wait_until(lambda: waiting(cluster) == len(answers))
         token = decode(answers[0].result())
         assert decode(answers[2].result()) == token > 0
         assert not answers[1].done()
-        link.ask([b"TENURE.CALL", encode(GIVE_BACK, b"copied", 5)], SOON_S)
+        link.ask([b"TENURE.CALL", encode(GIVE_BACK, b"copied", 5)], HANG_S)
         assert decode(answers[1].result()) > token
 
 
 def test_a_lock_that_is_waited_for_ends_with_its_client(cluster):
-    with tenure.connect(follower(cluster)) as holder, ThreadPoolExecutor(1) as pool:
+    with tenure.connect(follower(cluster), timeout=HANG_S) as holder, ThreadPoolExecutor(1) as pool:
         with holder.lock("nightly", ttl=TTL_S):
-            with tenure.connect(follower(cluster)) as other:
+            with tenure.connect(follower(cluster), timeout=HANG_S) as other:
                 waiter = pool.submit(other.lock("nightly", ttl=TTL_S).__enter__)
                 wait_until(lambda: waiting(cluster))
             with pytest.raises((Closed, OutcomeUnknown)):
-                waiter.result(SOON_S)
+                waiter.result(HANG_S)
         assert gets_it_soon(holder)
 
 
 def test_a_lock_is_given_back_after_the_end_of_its_client(cluster):
-    other = tenure.connect(follower(cluster))
+    other = tenure.connect(follower(cluster), timeout=HANG_S)
     with other.lock("nightly", ttl=TTL_S):
         other.close()
-    with tenure.connect(follower(cluster)) as store:
+    with tenure.connect(follower(cluster), timeout=HANG_S) as store:
         assert gets_it_soon(store)
 
 
 def test_giving_a_lock_back_ends_the_waiting_of_the_same_holder(cluster):
     """Its request may be in a queue that has not heard yet that its connection has ended."""
     where = parse_dial_address("address", cluster.leader.engine.redis_address)
-    waiter, other = (Connection(where, None, None, SOON_S) for _ in range(2))
+    waiter, other = (Connection(where, None, None, HANG_S) for _ in range(2))
     with (
         contextlib.closing(waiter),
         contextlib.closing(other),
         ThreadPoolExecutor(1) as pool,
         cluster.leader.lock("nightly", ttl=TTL_S),
     ):
-        take = encode(TAKE, b"nightly", 5, 60_000, FOR_EVER_MS)
-        answer = pool.submit(waiter.ask, [b"TENURE.TAKE", take], SOON_S)
+        take = encode(TAKE, b"nightly", 5, TTL_S * 1000, FOR_EVER_MS)
+        answer = pool.submit(waiter.ask, [b"TENURE.TAKE", take], HANG_S)
         wait_until(lambda: waiting(cluster))
-        other.ask([b"TENURE.CALL", encode(GIVE_BACK, b"nightly", 5)], SOON_S)
+        other.ask([b"TENURE.CALL", encode(GIVE_BACK, b"nightly", 5)], HANG_S)
         assert decode(answer.result()) == 0
     assert gets_it_soon(cluster.leader)
 
@@ -384,27 +386,24 @@ import tenure
 with tenure.connect(sys.argv[1]) as store:
     print("begins", flush=True)
     try:
-        with store.lock("nightly", ttl=60): pass
+        with store.lock("nightly", ttl=3600): pass
     except KeyboardInterrupt:
         print("interrupted", flush=True)
-    time.sleep(60)
+    time.sleep(300)
 """
 
 
 @pytest.mark.parametrize("end", [signal.SIGINT, signal.SIGKILL])
 def test_an_interrupted_or_killed_waiter_is_not_given_the_lock(cluster, end):
-    with tenure.connect(follower(cluster)) as store:
+    with tenure.connect(follower(cluster), timeout=HANG_S) as store:
         with store.lock("nightly", ttl=TTL_S):
             command = [sys.executable, "-c", INTERRUPTED, follower(cluster)]
-            with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as waiter:
-                try:
-                    assert waiter.stdout.readline() == "begins\n"
-                    wait_until(lambda: waiting(cluster))
-                    waiter.send_signal(end)
-                    assert waiter.stdout.readline() == ("interrupted\n" if end == signal.SIGINT else "")
-                    wait_until(lambda: not waiting(cluster))
-                finally:
-                    waiter.kill()
+            with Process(command, stdout=subprocess.PIPE, text=True) as waiter:
+                assert waiter.read_line() == "begins\n"
+                wait_until(lambda: waiting(cluster))
+                waiter.send_signal(end)
+                assert waiter.stdout.readline() == ("interrupted\n" if end == signal.SIGINT else "")
+                wait_until(lambda: not waiting(cluster))
         assert gets_it_soon(store)
 
 
@@ -414,26 +413,23 @@ def test_a_signal_that_interrupts_no_system_call_still_ends_a_wait_without_limit
     program = f"import threading; threading.Thread(target={elsewhere}, daemon=True).start()\n{INTERRUPTED}"
     command = [sys.executable, "-c", program, follower(cluster)]
     with (
-        cluster.leader.lock("nightly", ttl=60),
-        subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as waiter,
+        cluster.leader.lock("nightly", ttl=TTL_S),
+        Process(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as waiter,
     ):
-        try:
-            assert waiter.stdout.readline() == "begins\n"
-            wait_until(lambda: waiting(cluster))
-            print(file=waiter.stdin, flush=True)
-            assert waiter.stdout.readline() == "interrupted\n"
-        finally:
-            waiter.kill()
+        assert waiter.read_line() == "begins\n"
+        wait_until(lambda: waiting(cluster))
+        print(file=waiter.stdin, flush=True)
+        assert waiter.read_line() == "interrupted\n"
 
 
 def test_a_lock_that_is_granted_to_a_client_that_has_gone_is_given_back(cluster):
     """Its member does that, since the client is gone: the leader may hear of the end after it has granted the lock."""
     where = parse_dial_address("address", follower(cluster))
-    with tenure.connect(follower(cluster)) as store:
+    with tenure.connect(follower(cluster), timeout=HANG_S) as store:
         for number in range(12):
             with store.lock("nightly", ttl=TTL_S):
-                killed = Connection(where, None, None, SOON_S)
-                take = encode(TAKE, b"nightly", number + 1, 60_000, FOR_EVER_MS)
+                killed = Connection(where, None, None, HANG_S)
+                take = encode(TAKE, b"nightly", number + 1, TTL_S * 1000, FOR_EVER_MS)
                 killed._socket.sendall(b"*2\r\n$11\r\nTENURE.TAKE\r\n$%d\r\n%b\r\n" % (len(take), take))
                 wait_until(lambda: waiting(cluster))
                 killed.close()
@@ -446,11 +442,11 @@ def test_many_waiters_hold_up_no_renewal_and_no_release(cluster):
             async with store.lock("nightly", ttl=TTL_S):
                 return await store.increment("turns")
 
-        async with asyncio.timeout(SOON_S):
+        async with asyncio.timeout(HANG_S):
             assert sorted(await asyncio.gather(*(work() for _ in range(9)))) == list(range(1, 10))
 
     cluster.leader.delete("turns")
-    with tenure.connect(follower(cluster)) as store:
+    with tenure.connect(follower(cluster), timeout=HANG_S) as store:
         asyncio.run(use(store.aio))
 
 
@@ -462,7 +458,7 @@ def test_nothing_more_is_done_for_a_cancelled_task(cluster):
     def function(transaction):
         transaction["late"] = b"1"
         begun.set()
-        cancelled.wait(SOON_S)
+        cancelled.wait(HANG_S)
         try:
             transaction.get("other")
         finally:
@@ -476,7 +472,7 @@ def test_nothing_more_is_done_for_a_cancelled_task(cluster):
             await task
         cancelled.set()
 
-    with tenure.connect(follower(cluster)) as store:
+    with tenure.connect(follower(cluster), timeout=HANG_S) as store:
         asyncio.run(use(store))
         wait_until(lambda: ended)
         wait_until(lambda: all(one.name != "tenure-connect" for one in threading.enumerate()))

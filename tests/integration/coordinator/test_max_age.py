@@ -7,11 +7,13 @@ import contextlib
 import math
 import os
 import time
+from dataclasses import replace
 from fractions import Fraction
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.harness.waiting import wait_until
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure.errors import Closed, ForkedProcess, InvalidArgument, Timeout
@@ -23,7 +25,7 @@ FLAGS = {b"flags/a": b"1", b"flags/b": b"2"}
 @contextlib.contextmanager
 def pair(folder, *, shared=False, **settings):
     """The leader and the follower of a group of two. Without the leader, the follower has only its memory."""
-    config = tenure.Config(election_timeout_s=8, **{"heartbeat_s": 0.03, **settings})
+    config = replace(STABLE, **settings)
     group = {"cluster": "pair", "members": free_addresses((1, 2)), "config": config}
     with (
         tenure.open(folder / "2", member_id=2, shared=shared, redis="127.0.0.1:0", **group) as follower,
@@ -108,11 +110,10 @@ def test_a_caller_reads_its_own_writes_and_what_they_have_seen(stores):
 def test_an_expiry_may_be_as_late_as_a_write_but_no_later(stores):
     leader, follower = stores
     follower.set("short", b"lived", px=600)
-    expired = time.monotonic() + 0.6
     follower.get("flags/a")
     leader.close(graceful=False)
     last_known = follower.get("short", max_age=HOUR)  # None only if this machine stalled for the whole TTL
-    wait_until(lambda: time.monotonic() > expired + 0.05)
+    time.sleep(0.65)  # the TTL runs out
     assert follower.get("short", max_age=HOUR, timeout=0) == last_known
     check_every_read(follower, max_age=HOUR, timeout=0)
     with pytest.raises(Timeout):
@@ -120,7 +121,10 @@ def test_an_expiry_may_be_as_late_as_a_write_but_no_later(stores):
 
 
 def test_a_connection_takes_max_age_and_wrong_values_are_refused_everywhere(tmp_path):
-    with pair(tmp_path) as (leader, follower), tenure.connect(follower.engine.redis_address) as connected:
+    with (
+        pair(tmp_path) as (leader, follower),
+        tenure.connect(follower.engine.redis_address, timeout=HANG_S) as connected,
+    ):
         check_every_read(connected, max_age=HOUR)
         for store in (leader, follower, connected):
             for wrong in (-1, -0.5, math.nan, "1", True):
@@ -150,5 +154,5 @@ def test_a_worker_that_starts_during_an_outage_reads_at_once(tmp_path):
     with pair(tmp_path, shared=True) as (leader, follower):
         follower.get("flags/a")
         leader.close(graceful=False)
-        with tenure.open(tmp_path / "2", shared=True) as newcomer:
+        with tenure.open(tmp_path / "2", shared=True, config=STABLE) as newcomer:
             assert newcomer.get("flags/a", max_age=HOUR, timeout=0) == b"1"

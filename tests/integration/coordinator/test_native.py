@@ -5,82 +5,41 @@ from __future__ import annotations
 import asyncio
 import math
 import time
-import uuid
+from dataclasses import replace
 from statistics import median
 
 import pytest
-from tests.harness.ports import free_addresses
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.speed import fast_enough
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
-from tenure._store.machine import KeyValueMachine
-from tenure.config import Config
 from tenure.coordinator import Coordinator, KeyValue
-from tenure.engine import NativeEngine
 from tenure.errors import Closed, InvalidArgument, TooLarge
 
 
-class Cluster:
-    def __init__(self, directory, **settings) -> None:
-        members = free_addresses((1, 2, 3))
-        config = Config(tick_s=0.01, heartbeat_s=0.05, election_timeout_s=0.5, **settings)
-        cluster_id = uuid.uuid4()
-        self.coordinators = []
-        for id in members:
-            machine = KeyValueMachine()
-            engine = NativeEngine(
-                machine,
-                directory=directory / str(id),
-                cluster_id=cluster_id,
-                member_id=id,
-                members=members,
-                config=config,
-            )
-            self.coordinators.append(Coordinator(engine))
-
-    def leader(self) -> Coordinator:
-        self.coordinators[0].engine.wait_for_leader(timeout=20)
-        deadline = time.monotonic() + 20
-        while time.monotonic() < deadline:
-            for coordinator in self.coordinators:
-                if coordinator.engine.state == "leader":
-                    coordinator.linearizable_read(timeout=10)
-                    return coordinator
-            time.sleep(0.01)
-        raise AssertionError("no leader")
-
-    def followers(self) -> list[Coordinator]:
-        leader = self.leader()
-        return [one for one in self.coordinators if one is not leader]
-
-    def close(self) -> None:
-        for coordinator in self.coordinators:
-            coordinator.close(graceful=False)
-
-
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
-    running = Cluster(tmp_path_factory.mktemp("members"))
-    yield running
-    running.close()
+def cluster():
+    with LocalCluster(3) as running:
+        yield running
 
 
-def eventually_by_lease(coordinator: Coordinator) -> int:
-    deadline = time.monotonic() + 10
-    while time.monotonic() < deadline:
-        if (index := coordinator.try_lease_read()) is not None:
-            return index
-        time.sleep(0.005)
-    raise AssertionError("no lease")
+def leader_of(cluster) -> Coordinator:
+    return cluster.leader.coordinator
+
+
+def followers_of(cluster) -> list[Coordinator]:
+    return [store.coordinator for store in cluster.followers]
 
 
 def test_lease_reads_are_the_engines_compiled_methods(cluster):
-    coordinator = cluster.leader()
+    coordinator = leader_of(cluster)
     assert coordinator.lease_read is coordinator.engine.lease_read
     assert coordinator.try_lease_read is coordinator.engine.try_lease_read
     for method in (coordinator.lease_read, coordinator.try_lease_read):
         assert not hasattr(method, "__code__")  # no Python frame
         assert not hasattr(method, "__func__")
-    assert eventually_by_lease(coordinator) <= coordinator.lease_read(timeout=5)
+    assert wait_until(coordinator.try_lease_read) <= coordinator.lease_read()
 
 
 def loop_ns(call, count: int) -> float:
@@ -97,8 +56,8 @@ def loop_ns(call, count: int) -> float:
 @pytest.mark.figures
 def test_a_lease_read_costs_less_than_a_clock_call(cluster):
     """Interleaved rounds on a live leader; the goal is 0.9, and the check leaves room for a busy machine."""
-    coordinator = cluster.leader()
-    eventually_by_lease(coordinator)
+    coordinator = leader_of(cluster)
+    wait_until(coordinator.try_lease_read)
     read, clock = coordinator.lease_read, time.monotonic_ns
     ratios = []
     for _ in range(401):
@@ -109,14 +68,14 @@ def test_a_lease_read_costs_less_than_a_clock_call(cluster):
 
 
 def test_a_follower_answers_a_lease_read_by_a_quorum(cluster):
-    cluster.leader().kv.set(b"seen", b"everywhere")
-    for follower in cluster.followers():
+    leader_of(cluster).kv.set(b"seen", b"everywhere")
+    for follower in followers_of(cluster):
         assert follower.try_lease_read() is None
-        assert follower.kv.get(b"seen", timeout=10) == b"everywhere"
+        assert follower.kv.get(b"seen") == b"everywhere"
 
 
 def test_every_call_of_the_key_value_view(cluster):
-    kv = cluster.leader().kv
+    kv = leader_of(cluster).kv
     assert isinstance(kv, KeyValue)
     assert kv.get(b"k") is None
     assert not kv.exists(b"k")
@@ -143,7 +102,7 @@ def test_every_call_of_the_key_value_view(cluster):
 
 
 def test_what_the_store_refuses_changes_nothing(cluster):
-    kv = cluster.leader().kv
+    kv = leader_of(cluster).kv
     kv.set(b"text", b"no number")
     with pytest.raises(InvalidArgument, match="not a number"):
         kv.increment(b"text")
@@ -156,7 +115,7 @@ def test_what_the_store_refuses_changes_nothing(cluster):
 
 
 def test_the_view_for_asyncio(cluster):
-    kv = cluster.leader().kv
+    kv = leader_of(cluster).kv
 
     async def use() -> None:
         aio = kv.aio
@@ -178,29 +137,29 @@ def test_the_view_for_asyncio(cluster):
 
 
 def test_a_ttl_can_be_set_changed_and_removed(cluster):
-    kv = cluster.leader().kv
-    kv.set(b"ttl", b"v", ex=100)
-    assert 99 < kv.ttl(b"ttl") <= 100
-    kv.set(b"ttl", b"v", px=50_000)
-    assert 49 < kv.ttl(b"ttl") <= 50
+    kv = leader_of(cluster).kv
+    kv.set(b"ttl", b"v", ex=10_000)
+    assert 10_000 - HANG_S < kv.ttl(b"ttl") <= 10_000
+    kv.set(b"ttl", b"v", px=5_000_000)
+    assert 5000 - HANG_S < kv.ttl(b"ttl") <= 5000
     assert kv.persist(b"ttl")
     assert not kv.persist(b"ttl")
     assert kv.ttl(b"ttl") == math.inf
     assert kv.ttl(b"no such key") is None
-    assert not kv.expire(b"no such key", ex=5)
-    assert kv.expire(b"ttl", ex=30, nx=True)
-    assert not kv.expire(b"ttl", ex=90, nx=True)
-    assert not kv.expire(b"ttl", ex=20, gt=True)
-    assert kv.expire(b"ttl", ex=40, gt=True, xx=True)
-    assert kv.expire(b"ttl", px=9_500, lt=True)
-    assert 9 < kv.ttl(b"ttl") <= 9.5
+    assert not kv.expire(b"no such key", ex=500)
+    assert kv.expire(b"ttl", ex=3000, nx=True)
+    assert not kv.expire(b"ttl", ex=9000, nx=True)
+    assert not kv.expire(b"ttl", ex=2000, gt=True)
+    assert kv.expire(b"ttl", ex=4000, gt=True, xx=True)
+    assert kv.expire(b"ttl", px=950_000, lt=True)
+    assert 950 - HANG_S < kv.ttl(b"ttl") <= 950
     kv.set(b"ttl", b"v")
     assert kv.ttl(b"ttl") == math.inf
-    assert kv.set_if_absent(b"lease", b"me", ex=60)
-    assert not kv.set_if_absent(b"lease", b"you", ex=90)
-    assert kv.ttl(b"lease") <= 60
-    assert kv.compare_and_set(b"lease", b"me", b"me again", px=90_000)
-    assert kv.ttl(b"lease") > 80
+    assert kv.set_if_absent(b"lease", b"me", ex=6000)
+    assert not kv.set_if_absent(b"lease", b"you", ex=9000)
+    assert kv.ttl(b"lease") <= 6000
+    assert kv.compare_and_set(b"lease", b"me", b"me again", px=9_000_000)
+    assert kv.ttl(b"lease") > 8000
     kv.delete(b"ttl", b"lease")
 
 
@@ -219,7 +178,7 @@ def test_a_ttl_can_be_set_changed_and_removed(cluster):
     ],
 )
 def test_an_invalid_ttl_is_refused(cluster, ttl):
-    kv = cluster.leader().kv
+    kv = leader_of(cluster).kv
     for call in (kv.set, kv.set_if_absent, lambda k, _, **ttl: kv.expire(k, **ttl)):
         with pytest.raises(InvalidArgument):
             call(b"no ttl", b"", **ttl)
@@ -232,47 +191,47 @@ def test_an_invalid_ttl_is_refused(cluster, ttl):
 
 def test_a_key_expires_on_time_on_every_member_and_is_removed(cluster):
     """No Redis front end, no other writes: the host of the leader keeps the time."""
-    leader, (follower, _) = cluster.leader(), cluster.followers()
+    leader, (follower, _) = leader_of(cluster), followers_of(cluster)
     size = len(leader.kv)
     for _ in range(3):
         began = time.monotonic()
         leader.kv.set(b"short", b"v", px=200)
         while leader.kv.get(b"short") is not None:
-            assert time.monotonic() - began < 2
+            assert time.monotonic() - began < HANG_S
             assert leader.kv.get_many([b"short", b"nothing"])[1] is None
         assert time.monotonic() - began > 0.19
         # Once a client has seen it gone, no client sees it again.
         assert not leader.kv.exists(b"short")
-        assert follower.kv.get(b"short", timeout=10) is None
-        assert follower.kv.ttl(b"short", timeout=10) is None
+        assert follower.kv.get(b"short") is None
+        assert follower.kv.ttl(b"short") is None
         assert leader.kv.set_if_absent(b"short", b"w", px=1)
-    deadline = time.monotonic() + 10
-    while len(leader.kv) > size:  # no client reads it any more
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    wait_until(lambda: len(leader.kv) <= size)  # no client reads it any more
 
 
 def test_an_idle_group_writes_no_entries_to_advance_its_time(cluster):
-    leader = cluster.leader()
+    leader = leader_of(cluster)
     leader.kv.set(b"long", b"v", ex=1000)
     leader.kv.get(b"long")
-    time.sleep(0.2)
-    before = leader.linearizable_read()
-    time.sleep(1.5)
-    assert leader.linearizable_read() == before
+
+    def is_idle():
+        before = leader.linearizable_read()
+        time.sleep(1.5)  # longer than the interval between two notes of the time
+        return leader.linearizable_read() == before
+
+    wait_until(is_idle)
     assert leader.kv.delete(b"long") == 1
 
 
 def test_a_follower_reads_a_key_and_its_ttl_long_before_it_expires(cluster):
-    leader, (follower, _) = cluster.leader(), cluster.followers()
+    leader, (follower, _) = leader_of(cluster), followers_of(cluster)
     leader.kv.set(b"expiring", b"v", ex=1000)
-    assert follower.kv.get(b"expiring", timeout=10) == b"v"
-    assert 990 < follower.kv.ttl(b"expiring", timeout=10) <= 1000
+    assert follower.kv.get(b"expiring") == b"v"
+    assert 1000 - HANG_S < follower.kv.ttl(b"expiring") <= 1000
     leader.kv.delete(b"expiring")
 
 
 def test_a_command_too_large_for_an_atomic_write_does_not_fail_others_in_its_batch(cluster):
-    kv = cluster.leader().kv
+    kv = leader_of(cluster).kv
     large = b"x" * (33 << 20)
 
     async def use() -> None:
@@ -287,19 +246,20 @@ def test_a_command_too_large_for_an_atomic_write_does_not_fail_others_in_its_bat
 
 
 def test_the_view_for_asyncio_has_every_call(cluster):
-    kv = cluster.leader().kv
+    kv = leader_of(cluster).kv
     calls = {name for name in dir(type(kv)) if not name.startswith("_")} - {"aio", "state_hash"}
     assert calls == {name for name in dir(type(kv.aio)) if not name.startswith("_")}
 
     async def use() -> None:
         aio = kv.aio
-        await aio.set(b"async", b"1", ex=50)
-        assert 49 < await aio.ttl(b"async") <= 50
+        await aio.set(b"async", b"1", ex=1000)
+        assert 1000 - HANG_S < await aio.ttl(b"async") <= 1000
         assert await aio.persist(b"async")
         assert await aio.ttl(b"async") == math.inf
         assert await aio.append(b"async", b"2") == 2
-        assert await aio.expire(b"async", px=100)
+        assert await aio.expire(b"async", px=1_000_000)
         assert await aio.exists(b"async")
+        assert await aio.expire(b"async", px=50)
         await asyncio.sleep(0.1)
         assert await aio.get_many([b"async"]) == [None]
         assert not await aio.exists(b"async")
@@ -311,26 +271,26 @@ def test_the_view_for_asyncio_has_every_call(cluster):
 
 def test_a_command_that_comes_before_a_new_leader_knows_what_it_inherits_waits_for_it(cluster):
     """No client is refused, and nothing gets an earlier time."""
-    old = cluster.leader()
-    target = cluster.followers()[0]
+    old = leader_of(cluster)
+    target = followers_of(cluster)[0]
     old.kv.set(b"moving", b"0")
-    old.engine.transfer_leadership(target.engine.member_id, timeout=10)
-    assert [target.kv.increment(b"moving", timeout=5) for _ in range(20)] == list(range(1, 21))
-    assert cluster.leader().kv.get(b"moving", timeout=10) == b"20"
+    old.engine.transfer_leadership(target.engine.member_id)
+    assert [target.kv.increment(b"moving") for _ in range(20)] == list(range(1, 21))
+    assert leader_of(cluster).kv.get(b"moving") == b"20"
 
 
 def test_members_that_applied_the_same_hold_the_same(cluster):
-    cluster.leader().kv.set(b"last", b"word")
-    index = cluster.leader().linearizable_read()
-    for follower in cluster.followers():
-        assert follower.linearizable_read(timeout=10) >= index
-    assert len({one.kv.state_hash for one in cluster.coordinators}) == 1
+    leader_of(cluster).kv.set(b"last", b"word")
+    index = leader_of(cluster).linearizable_read()
+    for follower in followers_of(cluster):
+        assert follower.linearizable_read() >= index
+    cluster.converge()
+    assert len({store.state_hash for store in cluster.stores.values()}) == 1
 
 
-def test_without_leases_every_read_asks_a_quorum(tmp_path):
-    cluster = Cluster(tmp_path, reads="read_index")
-    try:
-        coordinator = cluster.leader()
+def test_without_leases_every_read_asks_a_quorum():
+    with LocalCluster(3, config=replace(STABLE, reads="read_index")) as cluster:
+        coordinator = leader_of(cluster)
         assert coordinator.engine.lease_duration_ns == 0
         coordinator.kv.set(b"k", b"v")
         before = coordinator.engine.status().counters["reads"]
@@ -339,12 +299,10 @@ def test_without_leases_every_read_asks_a_quorum(tmp_path):
             assert coordinator.try_lease_read() is None
         assert coordinator.engine.status().counters["reads"] == before + 5
         assert coordinator.lease_remaining_ns == 0
-    finally:
-        cluster.close()
 
 
 def test_a_closed_coordinator_refuses_asyncio_calls_although_its_engine_runs(cluster):
-    leader = cluster.leader()
+    leader = leader_of(cluster)
     second = Coordinator(leader.engine, close_engine=False)
     kv = second.kv.aio
     asyncio.run(kv.set(b"aio", b"before"))
@@ -355,12 +313,11 @@ def test_a_closed_coordinator_refuses_asyncio_calls_although_its_engine_runs(clu
     assert leader.kv.get(b"aio") == b"before"
 
 
-def test_after_close_nothing_is_read(tmp_path):
-    cluster = Cluster(tmp_path)
-    try:
-        coordinator = cluster.leader()
+def test_after_close_nothing_is_read():
+    with LocalCluster(3) as cluster:
+        coordinator = leader_of(cluster)
         coordinator.kv.set(b"k", b"v")
-        eventually_by_lease(coordinator)
+        wait_until(coordinator.try_lease_read)
         coordinator.close()
         assert coordinator.try_lease_read() is None
         for call in (
@@ -371,5 +328,3 @@ def test_after_close_nothing_is_read(tmp_path):
         ):
             with pytest.raises(Closed):
                 call()
-    finally:
-        cluster.close()

@@ -8,15 +8,18 @@ import json
 import os
 import subprocess
 import sys
+import threading
 import time
 import urllib.request
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_port
-from tests.harness.waiting import wait_until
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure._dev import file_faults
@@ -25,7 +28,7 @@ from tenure.engine import State
 from tenure.engine._runtime import passing_failures
 from tenure.errors import Closed, MemberFailed, OutcomeUnknown, TenureError
 
-SMALL = tenure.Config(max_message_bytes=64 << 10, max_frame_bytes=1 << 20, segment_bytes=256 << 10)
+SMALL = replace(STABLE, max_message_bytes=64 << 10, max_frame_bytes=1 << 20, segment_bytes=256 << 10)
 DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 both_ways = pytest.mark.parametrize("shared", [False, True], ids=["own", "shared"])
 
@@ -40,6 +43,25 @@ def quickly(monkeypatch):
     monkeypatch.setattr(passing_failures, "FIRST_PAUSE_S", 0.05)
     yield
     file_faults.clear()
+
+
+@pytest.fixture
+def obstacles(monkeypatch):
+    """The names of the checks that have prevented an attempt which was due."""
+    found = []
+
+    def noting(check, engine):
+        if not (has_passed := check(engine)):
+            found.append(check.__name__)
+        return has_passed
+
+    for check in (passing_failures.has_files, passing_failures.has_room):
+        monkeypatch.setattr(passing_failures, check.__name__, partial(noting, check))
+    return found
+
+
+def is_reopening():
+    return any(thread.name == "tenure-reopen" for thread in threading.enumerate())
 
 
 @pytest.fixture
@@ -73,7 +95,7 @@ def mapped_stores():
 
 
 @both_ways
-def test_a_full_disk_is_forgiven_once_it_has_room(small_disk, shared, caplog):
+def test_a_full_disk_is_forgiven_once_it_has_room(small_disk, shared, obstacles, caplog):
     with tenure.open(small_disk / "data", shared=shared, config=SMALL) as store:
         store["first"] = b"1"
         with contextlib.suppress(OSError), (small_disk / "filler").open("wb", buffering=0) as filler:
@@ -83,7 +105,7 @@ def test_a_full_disk_is_forgiven_once_it_has_room(small_disk, shared, caplog):
         with contextlib.suppress(OutcomeUnknown, MemberFailed):
             for written in range(1000):
                 store[f"page/{written}"] = bytes(10_000)
-        time.sleep(1.2)
+        wait_until(lambda: obstacles.count("has_room") >= 2)
         with pytest.raises(MemberFailed, match="make room on its disk") as refusal:
             store["refused"] = b"x"
         assert refusal.value.cause == "disk_full"
@@ -97,7 +119,7 @@ def test_a_full_disk_is_forgiven_once_it_has_room(small_disk, shared, caplog):
 @both_ways
 def test_a_failed_sync_is_followed_by_recovery_from_the_files(tmp_path, shared):
     """The write whose sync failed is gone from the files, so the new member must not show it."""
-    with tenure.open(tmp_path, shared=shared) as store:
+    with tenure.open(tmp_path, shared=shared, config=STABLE) as store:
         store["kept"] = b"1"
         fail(store, "hold_unsynced,fail_sync=1:EIO")
         comes_back(store)
@@ -107,16 +129,16 @@ def test_a_failed_sync_is_followed_by_recovery_from_the_files(tmp_path, shared):
         file_faults.lose_power()
         store.close(graceful=False)
     file_faults.clear()
-    with tenure.open(tmp_path) as store:
+    with tenure.open(tmp_path, config=STABLE) as store:
         assert store.get_many(["kept", "later", "doubtful"]) == [b"1", b"2", doubtful]
 
 
 def test_calls_name_the_failure_while_attempts_fail(tmp_path, caplog):
-    with tenure.open(tmp_path) as store:
+    with tenure.open(tmp_path, config=STABLE) as store:
         fail(store)
         wait_until(lambda: caplog.text.count("is opened again") >= 2)
         with pytest.raises(MemberFailed, match="stopped: storage"):
-            store.get("a", timeout=1)
+            store.get("a")
         file_faults.clear()
         comes_back(store)
 
@@ -125,7 +147,7 @@ def test_calls_name_the_failure_while_attempts_fail(tmp_path, caplog):
 def test_services_and_endpoints_go_on(tmp_path, shared):
     admin, redis = (f"127.0.0.1:{free_port()}" for _ in range(2))
     runs = []
-    with tenure.open(tmp_path, shared=shared, admin=admin, redis=redis) as store:
+    with tenure.open(tmp_path, shared=shared, admin=admin, redis=redis, config=STABLE) as store:
         flags, aio = store.settings("flags/", Flags), store.aio
         store.every(timedelta(seconds=0.2), name="tick")(lambda: runs.append(time.monotonic()))
         for value in (True,) if shared else (True, False):  # the second member fails too, unless the keeper has it
@@ -141,12 +163,12 @@ def test_services_and_endpoints_go_on(tmp_path, shared):
                 lambda expected=expected: store["flags/on"] == store._get_now("flags/on", None, None) == expected
             )
             assert asyncio.run(aio.get("flags/on")) == expected
-            with tenure.connect(redis) as remote, DIRECT.open(f"http://{admin}/status") as reply:
+            with tenure.connect(redis, timeout=HANG_S) as remote, DIRECT.open(f"http://{admin}/status") as reply:
                 assert (remote["flags/on"], json.load(reply)["state"]) == (expected, "leader")
 
 
 def test_an_adapter_follows_and_the_failed_members_memory_is_freed(tmp_path):
-    with tenure.open(tmp_path) as store:
+    with tenure.open(tmp_path, config=STABLE) as store:
         space, before = StoreSpace(store, 0), mapped_stores()
         fail(store)
         file_faults.clear()
@@ -159,38 +181,46 @@ def test_an_adapter_follows_and_the_failed_members_memory_is_freed(tmp_path):
 
 @pytest.mark.parametrize("by_engine", [False, True])
 def test_a_store_that_is_closed_meanwhile_stays_closed(tmp_path, by_engine, caplog):
-    store = tenure.open(tmp_path)
+    store = tenure.open(tmp_path, config=STABLE)
     fail(store)
     wait_until(lambda: "cannot be opened yet" in caplog.text)
     assert store.engine.state is State.FAILED
     (store.engine if by_engine else store).close()
     file_faults.clear()
-    time.sleep(0.5)
+    wait_until(lambda: not is_reopening())
     with pytest.raises(Closed):
         store.get("a")
-    tenure.open(tmp_path).close()  # the directory is free
+    tenure.open(tmp_path, config=STABLE).close()  # the directory is free
 
 
-def test_a_failure_that_does_not_pass_is_left_alone(tmp_path, caplog):
+def test_a_failure_that_does_not_pass_is_left_alone(tmp_path, monkeypatch):
     """A new member would found an empty store in the place of the lost one."""
-    with tenure.open(tmp_path / "data") as store:
+    causes = []
+
+    def noting(engine):
+        causes.append(passing_failures.passing_failure(engine))
+        return causes[-1]
+
+    monkeypatch.setattr("tenure._reopener.passing_failure", noting)
+    with tenure.open(tmp_path / "data", config=STABLE) as store:
         (tmp_path / "data").rename(tmp_path / "moved")
         with pytest.raises((OutcomeUnknown, MemberFailed)):
             store["a"] = b"1"
-        time.sleep(0.5)
+        wait_until(lambda: causes and not is_reopening())
+        assert causes == [None]
         assert store.engine.status().failure == "directory_removed"
         assert not (tmp_path / "data").exists()
 
 
 @both_ways
-def test_a_directory_that_is_removed_after_the_failure_is_not_founded_again(tmp_path, shared, caplog):
+def test_a_directory_that_is_removed_after_the_failure_is_not_founded_again(tmp_path, shared, obstacles):
     """People make room on a full disk in such ways."""
-    with tenure.open(tmp_path / "data", shared=shared) as store:
+    with tenure.open(tmp_path / "data", shared=shared, config=STABLE) as store:
         store["a"] = b"1"
         fail(store)
         (tmp_path / "data").rename(tmp_path / "moved")
         file_faults.clear()
-        time.sleep(1.5)
+        wait_until(lambda: obstacles.count("has_files") >= 2)
         with pytest.raises(TenureError):
             store.get("a", timeout=0.5)
         (tmp_path / "moved").rename(tmp_path / "data")
@@ -209,19 +239,18 @@ from tenure._dev import file_faults
 
 with tenure.open(sys.argv[1], admin="127.0.0.1:" + sys.argv[2]) as store:
     file_faults.configure("fail_sync=1:EIO")
-    for _ in range(400):
+    while True:
         with contextlib.suppress(tenure.TenureError):
             store["a"] = b"1"
             break
         time.sleep(0.05)
-    time.sleep(0.1)
-    with socket.create_connection(("127.0.0.1", sys.argv[2]), 10) as page:
+    with socket.create_connection(("127.0.0.1", sys.argv[2])) as page:
         page.sendall(b"GET /health HTTP/1.0\\r\\n\\r\\n")
         print(store["a"], page.recv(12)[9:])
 """
     ran = subprocess.run(
         [sys.executable, "-c", program, tmp_path, str(free_port())],
         env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}, capture_output=True, text=True, check=False,
-        timeout=50,
+        timeout=HANG_S,
     )  # fmt: skip
     assert ran.stdout == "b'1' b'200'\n", ran.stderr

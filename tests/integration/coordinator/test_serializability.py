@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import math
 import random
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.harness.speed import fast_enough
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.timing import SHORT_PROMISES
+from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure.errors import Refused, TenureError
-from tenure.testing import Cluster
 
 from .serializability import Transaction, judge
 
@@ -63,7 +65,7 @@ def work(store, numbers, history, over, seed):
 
         one.began = time.monotonic()
         try:
-            store().run(attempt, timeout=20)
+            store().run(attempt)
         except Refused:
             continue  # it certainly was not carried out
         except TenureError:
@@ -75,29 +77,36 @@ def work(store, numbers, history, over, seed):
 
 def test_the_history_is_strictly_serializable():
     numbers, history, over = iter(range(1, 10**9)), [], threading.Event()
-    with Cluster(3, redis=True) as cluster:
+
+    def commits():
+        return sum(bool(one.appends) and one.ended < math.inf for one in history.copy())
+
+    def wait_for_more():
+        goal = commits() + 100
+        wait_until(lambda: commits() >= goal or any(one.done() for one in working))
+
+    with LocalCluster(3, redis=True, config=SHORT_PROMISES) as cluster:
         addresses = [engine.redis_address for engine in cluster.engines.values()]
         rng = random.Random(1)
-        with tenure.connect(addresses) as remote, ThreadPoolExecutor(8) as pool:
+        with tenure.connect(addresses, timeout=HANG_S) as remote, ThreadPoolExecutor(8) as pool:
             stores = [lambda: rng.choice(list(cluster.stores.values()))] * 6 + [lambda: remote] * 2
             working = [pool.submit(work, store, numbers, history, over, seed) for seed, store in enumerate(stores)]
             try:
                 for turn in range(4):
-                    time.sleep(0.5)
-                    leader = cluster.wait_for_leader(timeout=20)
+                    wait_for_more()
+                    leader = cluster.leader_id()
                     if turn % 2:
                         cluster.stop(leader, graceful=turn == 1)
-                        cluster.wait_for_leader(timeout=20)
+                        cluster.elect()
                         cluster.start(leader)
                     else:
                         others = [id for id in cluster.engines if id != leader]
-                        cluster.engines[leader].transfer_leadership(others[0], timeout=20)
+                        cluster.engines[leader].transfer_leadership(others[0])
+                wait_for_more()
             finally:
-                time.sleep(0.5)
                 over.set()
             for one in working:
                 one.result()
         final = {key.decode(): listed(value) for key, value in cluster.leader.items()}
-    fast_enough(len(history) > 200, "too few transactions were done")
-    fast_enough(sum(len(order) for order in final.values()) > 100, "too few transactions committed")
+    assert sum(len(order) for order in final.values()) >= 500
     assert judge(history, final) is None

@@ -6,24 +6,24 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.harness.local_cluster import LocalCluster
 
 from tenure.coordinator import Coordinator, ShardedCoordinator
 from tenure.coordinator.sharded import slot_of
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, SpansGroups, Timeout
-from tenure.testing import Cluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
 
 @pytest.fixture(scope="module")
-def clusters() -> Iterator[list[Cluster]]:
-    with Cluster(3) as one, Cluster(1) as two, Cluster(1) as three:
+def clusters() -> Iterator[list[LocalCluster]]:
+    with LocalCluster(3) as one, LocalCluster(1) as two, LocalCluster(1) as three:
         yield [one, two, three]
 
 
 @pytest.fixture
-def sharded(clusters: list[Cluster]) -> ShardedCoordinator:
+def sharded(clusters: list[LocalCluster]) -> ShardedCoordinator:
     for cluster in clusters:
         cluster.stores[1].delete(*[key for key, _ in cluster.stores[1].items()], b"any")
     return ShardedCoordinator([Coordinator(cluster.engines[1], close_engine=False) for cluster in clusters])
@@ -207,7 +207,7 @@ def test_one_fence_a_group(sharded: ShardedCoordinator) -> None:
 
 
 def test_a_group_without_a_majority_touches_no_other() -> None:
-    with Cluster(2) as broken, Cluster(1) as whole:
+    with LocalCluster(2) as broken, LocalCluster(1) as whole:
         groups = [Coordinator(cluster.engines[1], close_engine=False) for cluster in (broken, whole)]
         sharded = ShardedCoordinator(groups)
         mine = {group: next(f"k{n}" for n in range(100) if sharded.group_of(f"k{n}") is group) for group in groups}

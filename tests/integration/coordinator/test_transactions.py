@@ -9,16 +9,17 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.speed import took_less
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure.adapters.space import StoreSpace
-from tenure.errors import Closed, Conflict, InvalidArgument, Timeout
-from tenure.testing import Cluster
+from tenure.errors import Closed, Conflict, InvalidArgument, OutcomeUnknown, Timeout
 
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster(3) as running:
+    with LocalCluster(3) as running:
         yield running
 
 
@@ -66,7 +67,7 @@ def test_expired_keys_are_not_listed(store):
     began = time.monotonic()
     store.set("short", b"", px=100)
     while len(list(store.items())) == 2:
-        assert time.monotonic() < began + 5
+        assert time.monotonic() < began + HANG_S
     assert time.monotonic() > began + 0.09
     assert store.get("short") is None
 
@@ -146,16 +147,20 @@ def test_only_what_was_handed_out_of_a_listing_counts_as_read(store):
 
 def test_a_transaction_that_only_reads_writes_no_log_entry(cluster):
     leader = cluster.leader
-    before = leader.engine.status().last_index
-    for _ in range(10):
-        assert leader.run(lambda transaction: transaction.get("nothing")) is None
-    assert leader.engine.status().last_index == before
+
+    def writes_nothing():
+        before = leader.engine.status().last_index
+        for _ in range(10):
+            assert leader.run(lambda transaction: transaction.get("nothing")) is None
+        return leader.engine.status().last_index == before
+
+    wait_until(writes_nothing)  # the leader may write an entry of its own meanwhile
 
 
 def test_a_transaction_can_set_a_ttl(store):
     with store.transaction() as transaction:
-        transaction.set("short", b"", ex=50)
-    assert 49 < store.ttl("short") <= 50
+        transaction.set("short", b"", ex=1000)
+    assert 1000 - HANG_S < store.ttl("short") <= 1000
 
 
 def test_callers_that_conflict_over_a_hot_key_take_turns(cluster):
@@ -166,7 +171,7 @@ def test_callers_that_conflict_over_a_hot_key_take_turns(cluster):
         transaction["hot"] = b"%d" % (int(transaction["hot"]) + 1)
 
     with ThreadPoolExecutor(12) as pool:
-        list(pool.map(lambda number: stores[number % 3].run(add, timeout=60), range(120)))
+        list(pool.map(lambda number: stores[number % 3].run(add), range(120)))
     assert stores[0]["hot"] == b"120"
 
 
@@ -192,7 +197,7 @@ def test_the_total_of_a_bank_never_changes(cluster):
     def work(number):
         rng = random.Random(number)
         for _ in range(60):
-            stores[number % 3].run(lambda transaction: transfer(transaction, rng), timeout=60)
+            stores[number % 3].run(lambda transaction: transfer(transaction, rng))
 
     def look(number):
         looks = 0
@@ -224,7 +229,7 @@ def test_transactions_for_asyncio(store):
             await asyncio.sleep(0.001)
             return add(transaction)
 
-        numbers = await asyncio.gather(*(aio.run(add_slowly if one % 3 else add, timeout=60) for one in range(30)))
+        numbers = await asyncio.gather(*(aio.run(add_slowly if one % 3 else add) for one in range(30)))
         assert sorted(numbers) == list(range(1, 31))
         async with store.transaction() as transaction:
             transaction["m"] = transaction["n"]
@@ -252,7 +257,7 @@ def test_a_transaction_that_keeps_conflicting_gives_up_at_its_timeout(cluster):
         leader["contended"] = value + b"."
         transaction["never"] = value
 
-    with pytest.raises((Timeout, Conflict)):
+    with pytest.raises((Timeout, Conflict, OutcomeUnknown)):  # the last if the time ends during a commit
         leader.run(lose, timeout=0.3)
     assert leader.get("never") is None
 
@@ -289,6 +294,7 @@ def test_a_space_for_adapters_is_apart_from_what_redis_clients_reach(cluster):
 # ----------------------------------------------------------------------------------------- listings among many writes
 
 
+@pytest.mark.speed
 def test_a_listing_costs_the_same_after_many_writes(store):
     def listings_s(transaction):
         before = time.thread_time()
@@ -304,6 +310,7 @@ def test_a_listing_costs_the_same_after_many_writes(store):
         took_less(listings_s(transaction), 10 * alone_s)
 
 
+@pytest.mark.speed
 @pytest.mark.parametrize("reverse", [False, True])
 def test_draining_a_queue_does_not_pass_the_deleted_keys_again(store, reverse):
     keys = [b"job/%04d" % number for number in range(3000)]

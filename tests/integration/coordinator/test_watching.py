@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from itertools import islice
 
 import pytest
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.timing import SHORT_PROMISES
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure.errors import Closed, Compacted, Timeout
-from tenure.testing import Cluster
+
+from .situations import RENEWED_TTL_S, counting
 
 
 @pytest.fixture
 def cluster():
-    with Cluster(3) as running:
+    with LocalCluster(3, config=SHORT_PROMISES) as running:
         yield running
 
 
@@ -45,42 +50,46 @@ def test_watchers_on_all_members_see_the_same_changes(cluster):
 
 def test_no_change_is_lost_or_doubled_while_leadership_moves_and_members_restart(cluster):
     """The watcher resumes at another member whenever its own stops."""
-    count = 400
-    watched, over = [], threading.Event()
+    watched, written, over = [], [], threading.Event()
 
     def watch():
         place = 0
-        while len(watched) < count:
-            store = next(iter(cluster.stores.values()))
-            try:
+        while True:
+            store = next(iter(cluster.stores.copy().values()))
+            with contextlib.suppress(Closed):
                 for change in store.watch("n/", after=place):
-                    watched.append(change)
-                    place = change.place
-                    if len(watched) == count:
+                    if change.key == b"n/end":
                         return
-            except Closed:
-                continue
-
-    watcher = threading.Thread(target=watch)
-    watcher.start()
+                    watched.append(change.key)
+                    place = change.place
 
     def write():
-        for number in range(count):
-            cluster.stores[3].set(f"n/{number}", b"", timeout=30)
-        over.set()
+        while not over.is_set():
+            written.append(b"n/%d" % len(written))
+            cluster.stores[3][written[-1]] = b""
+        cluster.stores[3]["n/end"] = b""
 
-    writer = threading.Thread(target=write)
-    writer.start()
-    cluster.leader.engine.transfer_leadership(3, timeout=20)
-    for id in (1, 2, 1):
-        time.sleep(0.05)
-        cluster.stop(id)
-        cluster.start(id)
-        cluster.wait_for_leader(timeout=20)
-    writer.join()
-    watcher.join()
-    assert over.is_set()
-    assert [change.key for change in watched] == [b"n/%d" % number for number in range(count)]
+    def wait_for_more():
+        goal = len(watched) + 80
+        wait_until(lambda: len(watched) >= goal)
+
+    threads = [threading.Thread(target=one, daemon=True) for one in (watch, write)]
+    for thread in threads:
+        thread.start()
+    try:
+        wait_for_more()
+        cluster.leader.engine.transfer_leadership(3)
+        for id in (1, 2, 1):
+            wait_for_more()
+            cluster.stop(id)
+            cluster.start(id)
+        wait_for_more()
+    finally:
+        over.set()
+        for thread in threads:
+            thread.join(HANG_S)
+    assert not any(thread.is_alive() for thread in threads)
+    assert watched == written
 
 
 def test_a_watch_from_a_compacted_version_must_start_from_a_new_snapshot(cluster):
@@ -137,7 +146,7 @@ def test_a_lock_has_one_holder_at_a_time_and_its_tokens_rise(cluster):
     held, tokens = [], []
 
     def work(number):
-        with stores[number % 3].lock("nightly", timeout=60 if number % 2 else None) as lock:
+        with stores[number % 3].lock("nightly", ttl=HANG_S, timeout=HANG_S if number % 2 else None) as lock:
             held.append(number)
             assert held == [number]
             tokens.append(lock.token)
@@ -151,7 +160,7 @@ def test_a_lock_has_one_holder_at_a_time_and_its_tokens_rise(cluster):
 
 
 def test_a_lock_may_be_tried_and_waited_for_in_vain(cluster):
-    with cluster.leader.lock("nightly"):
+    with cluster.leader.lock("nightly", ttl=3600):
         for store in (cluster.leader, cluster.followers[0]):
             for timeout in (0, 0.2):
                 with pytest.raises(Timeout), store.lock("nightly", timeout=timeout):
@@ -163,13 +172,11 @@ def test_a_lock_may_be_tried_and_waited_for_in_vain(cluster):
 
 
 def test_a_lock_outlives_the_leader_and_its_own_time(cluster):
-    follower = cluster.stores[next(id for id in cluster.stores if id != cluster.wait_for_leader())]
-    with follower.lock("nightly", ttl=1.5) as lock:
-        began = time.monotonic()
-        cluster.stop(cluster.wait_for_leader())
-        while time.monotonic() < began + 3:
-            time.sleep(0.1)
-            assert not lock.lost.is_set()
+    follower = cluster.stores[next(id for id in cluster.stores if id != cluster.leader_id())]
+    with follower.lock("nightly", ttl=RENEWED_TTL_S) as lock:
+        cluster.stop(cluster.leader_id())
+        cluster.elect()
+        assert not lock.lost.wait(RENEWED_TTL_S + 0.5)
         with pytest.raises(Timeout), cluster.leader.lock("nightly", timeout=0):
             pass
 
@@ -178,8 +185,8 @@ def test_a_holder_whose_member_stops_learns_of_the_loss_and_the_next_caller_gets
     follower = cluster.followers[0]
     with follower.lock("nightly", ttl=0.6) as lock:
         follower.close(graceful=False)
-        assert lock.lost.wait(10)
-        with cluster.leader.lock("nightly", timeout=20) as other:
+        assert lock.lost.wait(HANG_S)
+        with cluster.leader.lock("nightly", timeout=HANG_S) as other:
             assert other.token > lock.token
 
 
@@ -188,7 +195,7 @@ def test_locks_for_asyncio(cluster):
         store, order = cluster.followers[0].aio, []
 
         async def work(number):
-            async with store.lock("nightly", timeout=60 if number % 2 else None) as lock:
+            async with store.lock("nightly", timeout=HANG_S if number % 2 else None) as lock:
                 order.append(lock.token)
                 await asyncio.sleep(0)
 
@@ -198,7 +205,7 @@ def test_locks_for_asyncio(cluster):
             await asyncio.sleep(0.05)
             waiting.cancel()  # a client that is gone does not block others
             await asyncio.gather(*(work(number) for number in range(20)))
-        async with store.elected("indexer", timeout=10):
+        async with store.elected("indexer", timeout=HANG_S):
             pass
         assert order == sorted(set(order))
         with pytest.raises(Timeout):
@@ -213,13 +220,8 @@ def test_locks_for_asyncio(cluster):
 
 def test_an_increment_whose_answer_is_lost_with_the_leader_counts_once(cluster):
     """Callers notice only a delay."""
-    follower = cluster.followers[0]
-    follower["n"] = b"0"
-    with ThreadPoolExecutor(8) as pool:
-        counting = [pool.submit(follower.increment, "n", timeout=60) for _ in range(400)]
-        while int(follower["n"]) < 50:
-            time.sleep(0.001)
-        cluster.stop(cluster.wait_for_leader(), graceful=False)
-        numbers = [one.result() for one in counting]
-    assert sorted(numbers) == list(range(1, 401))
-    assert follower.get("n", timeout=20) == b"400"
+    with counting(cluster.followers[0], 8) as wait_for:
+        wait_for(50)
+        cluster.kill(cluster.leader_id())
+        cluster.elect()
+        wait_for(350)

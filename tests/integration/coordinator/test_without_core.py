@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S
 
 import tenure
 from tenure._api import codec, codec_python
@@ -19,13 +21,13 @@ import asyncio, concurrent.futures.thread, os, secrets, socket, sys, time
 del time.CLOCK_BOOTTIME, socket.TCP_KEEPIDLE, os.register_at_fork  # other systems lack them
 import dataclasses, datetime, queue, tenure
 
-with tenure.connect(sys.argv[1]) as store:
+with tenure.connect(sys.argv[1], timeout=float(sys.argv[2])) as store:
     watching = store.watch()
     store.set("a", b"1", ex=1000)
     assert next(watching)[:2] == (b"a", b"1")
     assert not store.set_if_absent("a", b"2")
     assert store.get_many(["a", "b"]) == [b"1", None] and store.ttl("a") > 900
-    with store.lock("job") as lock, store.transaction() as transaction:
+    with store.lock("job", ttl=1000) as lock, store.transaction() as transaction:
         assert lock.token and list(transaction.items()) == [(b"a", b"1")]
         transaction["b"] = transaction["a"] + b"x"
     assert asyncio.run(store.aio.increment("a")) == 2
@@ -35,7 +37,7 @@ with tenure.connect(sys.argv[1]) as store:
     assert store.limit("a", 1, per=1000) and not store.limit("a", 1, per=1000)
     runs = queue.Queue()
     store.every(datetime.timedelta(seconds=0.1), name="job")(runs.put)
-    assert runs.get(timeout=30).token
+    assert runs.get(timeout=float(sys.argv[2])).token
     try:
         store.increment("b")
     except tenure.errors.InvalidArgument as error:
@@ -57,7 +59,7 @@ def test_the_shell_reads_keys_and_other_commands_say_how_to_get_a_member(tmp_pat
         command = [sys.executable, "-E", "-m", "tenure.cli", *arguments]
         return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
 
-    with tenure.open(tmp_path / "member", redis="127.0.0.1:0") as member:
+    with tenure.open(tmp_path / "member", redis="127.0.0.1:0", config=STABLE) as member:
         member["a"] = b"1"
         assert run("get", "a", "--redis", member.engine.redis_address).stdout == "1\n"
     for command in ("demo", "serve"):
@@ -69,8 +71,8 @@ def test_the_shell_reads_keys_and_other_commands_say_how_to_get_a_member(tmp_pat
 @pytest.mark.uninstrumented
 @pytest.mark.usefixtures("python_files")
 def test_a_client_works_and_open_says_how_to_get_a_member(tmp_path):
-    with tenure.open(tmp_path / "member", redis="127.0.0.1:0") as member:
-        command = [sys.executable, "-E", "-S", "-c", CLIENT, member.engine.redis_address]
+    with tenure.open(tmp_path / "member", redis="127.0.0.1:0", config=STABLE) as member:
+        command = [sys.executable, "-E", "-S", "-c", CLIENT, member.engine.redis_address, str(HANG_S)]
         ran = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
         assert ran.stdout == "not_an_integer\n", ran.stderr
         assert "ImportError: this installation of tenure has no compiled core" in ran.stderr
