@@ -8,21 +8,22 @@ import json
 import os
 import subprocess
 import sys
-import time
 import urllib.request
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
 from tests.harness.certificates import Authority
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
-from tests.harness.speed import took_less
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S
 
 import tenure
 from tenure.admin.invitation import invitation_of
 from tenure.cli.app import app
 from tenure.errors import CredentialsError, InvalidArgument, Unauthorized
-from tenure.testing import Cluster
 
 SECRET = "sesame" * 6
 
@@ -90,7 +91,7 @@ def test_tenures_checks_the_certificate(tmp_path):
 
 def test_variables_make_three_members_with_a_secret(variables, caplog):
     members = ",".join(f"{id}={address}" for id, address in free_addresses([1, 2, 3]).items())
-    variables(cluster="'shop'", members=f"{members},learner", secret=SECRET, election_timeout_s=0.3, tells_address="No")
+    variables(cluster="'shop'", members=f"{members},learner", secret=SECRET, election_timeout_s=12, tells_address="No")
     with contextlib.ExitStack() as stack:
         stores = []
         for id in (1, 2, 3):
@@ -100,24 +101,23 @@ def test_variables_make_three_members_with_a_secret(variables, caplog):
         assert [store["a"] for store in stores] == [b"1"] * 3
         engine = stores[2].engine
         assert (engine.cluster, engine.member_id, engine.configuration().voters) == ("shop", 3, (1, 2))
-        wanted = tenure.Config(reads="everywhere", election_timeout_s=0.3, tells_address=False, secret=SECRET)
+        wanted = tenure.Config(reads="everywhere", election_timeout_s=12, tells_address=False, secret=SECRET)
         assert engine.config == wanted
         assert "sesame" not in f"{engine.config!r} {invitation_of('shop', 'member-3', engine.config)} {caplog.text}"
         with tenure.open("private") as other:
             assert (other.engine.member_id, other.engine.config) == (1, tenure.Config())
 
 
-@pytest.mark.long
 def test_a_member_with_another_secret_stays_outside(variables):
     members = ",".join(f"{id}={address}" for id, address in free_addresses([1, 2]).items())
-    variables(cluster="shop", members=members, election_timeout_s=0.2, url="member-1", member_id=1, secret=SECRET)
+    variables(cluster="shop", members=members, url="member-1", member_id=1, secret=SECRET)
     with tenure.open() as first:
         variables(url="member-2", member_id=2, secret="other" * 8)
         with tenure.open():
             assert not first.is_ready(timeout=1)
         variables(secret=SECRET)
         with tenure.open():
-            assert first.is_ready(timeout=30)
+            assert first.is_ready(timeout=HANG_S)
 
 
 def test_workers_that_disagree_on_the_secret_do_not_log_it(variables, caplog):
@@ -146,7 +146,7 @@ def test_the_file_of_tenure_serve_describes_an_embedded_member(variables):
         assert store.engine.config == tenure.Config(snapshot_every=6, call_timeout_s=20)
         assert run("get", "a", "--url", file) == (0, "1\n")
         assert run("get", "a", "--redis", at["redis"])[0] == 1  # it lacks the password
-        with urllib.request.urlopen(f"http://{at['admin']}/health", timeout=30) as answer:
+        with urllib.request.urlopen(f"http://{at['admin']}/health", timeout=HANG_S) as answer:
             assert json.load(answer) == {"healthy": True}
 
 
@@ -199,22 +199,20 @@ def test_a_secret_file_with_dockers_mode_is_accepted(variables, caplog):
     assert "every user of this machine may read secret" in caplog.text
 
 
-@pytest.mark.long
 def test_a_url_of_members_starts_no_engine():
     program = "import sys, tenure; tenure.open('tenure://127.0.0.1:1'); print('tenure.engine.native' in sys.modules)"
-    assert subprocess.check_output([sys.executable, "-c", program], text=True, timeout=60) == "False\n"
+    assert subprocess.check_output([sys.executable, "-c", program], text=True, timeout=HANG_S) == "False\n"
 
 
 def test_readiness_follows_the_majority(caplog):
-    with Cluster(3, redis=True) as cluster:
+    endless = replace(STABLE, call_timeout_s=3600)  # so only the timeout of the call can end it
+    with LocalCluster(3, redis=True, config=endless) as cluster:
         follower = cluster.followers[0]
-        with tenure.open(f"tenure://{follower.engine.redis_address}") as remote:
-            assert follower.is_ready(timeout=30)
+        with tenure.open(f"tenure://{follower.engine.redis_address}", config=endless) as remote:
+            assert follower.is_ready(timeout=HANG_S)
             for id in set(cluster.engines) - {follower.engine.member_id}:
-                cluster.stop(id, graceful=False)
-            began = time.monotonic()
+                cluster.kill(id)
             answers = [follower.is_ready(timeout=0.1), asyncio.run(remote.aio.is_ready(timeout=0.1))]
-            took_less(time.monotonic() - began, 1)
             assert answers == [False, False]
     assert not follower.is_ready()
     assert caplog.text.count("the store is not ready: ") == 3

@@ -6,25 +6,23 @@ import ctypes
 import gc
 import os
 import pickle
-import signal
 import socket
-import subprocess
 import sys
 from pathlib import Path
 
-from tests.harness.waiting import wait_until
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.processes import Process
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._core.clock import now_ns
 from tenure._host.exporter import Exporter
 from tenure._store.attached import Reader
-from tenure._store.machine import KeyValueMachine
 from tenure._store.watching import await_change, journal_version
-from tenure.config import Config
-from tenure.engine import NativeEngine
 from tenure.errors import ForkedProcess
-from tenure.store import Store
 
-PATIENCE_S = 60.0
+ROOT = Path(__file__).parents[3]
+MODULE = "tests.integration.mapping.actors"
 KEYS = [b"key:%04d" % number for number in range(1000)]
 
 
@@ -62,20 +60,23 @@ def assert_nothing_inherited(read):
     raise AssertionError("a child has read its parent's store")
 
 
+def exporting(exporters):
+    """The front ends for members that export their stores. Each `Exporter` is put into the dictionary, by id."""
+    return [lambda facts: exporters.setdefault(facts.member_id, Exporter(facts.state_machine))]
+
+
 class Member:
-    def __init__(self, directory, member_id=1, members=None, election_s=3.0):
-        self.machine = KeyValueMachine()
-        self.exporter = Exporter(self.machine)
-        self.engine = NativeEngine(
-            self.machine,
-            directory=directory,
-            cluster_id="mapping",
-            member_id=member_id,
-            members=members or {1: "127.0.0.1:0"},
-            config=Config(heartbeat_s=0.05, election_timeout_s=election_s, call_timeout_s=PATIENCE_S),
-            front_ends=[lambda _: self.exporter],
+    """A group of one."""
+
+    def __init__(self, directory, config=STABLE):
+        exporters = {}
+        self.cluster = LocalCluster(1, directory=directory, config=config, front_ends=exporting(exporters))
+        self.engine, self.machine, self.store = (
+            self.cluster.engines[1],
+            self.cluster.machines[1],
+            self.cluster.stores[1],
         )
-        self.store = Store(self.engine)
+        self.exporter = exporters[1]
 
     def admit(self):
         return self.exporter.admit()
@@ -87,7 +88,7 @@ class Member:
         return in_child(lambda: assert_nothing_inherited(self.machine.count), handlers=handlers)
 
     def close(self):
-        self.store.close(graceful=False)
+        self.cluster.close()
 
     def free(self):
         """Close the member and drop all that holds its store; whether the store is unmapped."""
@@ -110,7 +111,7 @@ def open_reader(asked_ns, *descriptors):
 
 
 def attach(member):
-    """A reader in this process, of a `Member` or of a `Process` that plays one."""
+    """A reader in this process, of an `Exporter`, a `Member`, or an `Actor` that plays one."""
     return open_reader(now_ns(), *member.admit())
 
 
@@ -138,10 +139,10 @@ class Attached:
         return set(self.reader.get_many([key] * times))
 
     def wait_applied(self, index):
-        return self.reader.wait_applied(index, 10 * PATIENCE_S)
+        return self.reader.wait_applied(index, 10 * HANG_S)
 
     def await_change(self):
-        return await_change(self.reader, journal_version(self.reader), 10 * PATIENCE_S)
+        return await_change(self.reader, journal_version(self.reader), 10 * HANG_S)
 
     def fork(self, handlers):
         def child():
@@ -154,14 +155,14 @@ class Attached:
         return in_child(child, handlers=handlers)
 
 
-class Process:
-    """Plays a `Member` or an `Attached`: calls of its methods are carried out there."""
+class Actor:
+    """A process that plays a `Member` or an `Attached`: calls of its methods are carried out there."""
 
     def __init__(self, role, *arguments, under=()):
         self.socket, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
-        self.socket.settimeout(PATIENCE_S)
+        self.socket.settimeout(HANG_S)
         with theirs:
-            self.popen = subprocess.Popen([*under, sys.executable, __file__], stdin=theirs)
+            self.process = Process([*under, sys.executable, "-m", MODULE], stdin=theirs, cwd=ROOT)
         self.begin(role.__name__, *arguments)
 
     def begin(self, name, *arguments, descriptors=()):
@@ -169,7 +170,7 @@ class Process:
 
     def result(self):
         data, descriptors, *_ = socket.recv_fds(self.socket, 1 << 16, 2)
-        assert data, f"the process has ended with status {self.popen.wait()}"
+        assert data, f"the process has ended with status {self.process.wait()}"
         answer = pickle.loads(data)
         if isinstance(answer, Exception):
             raise answer
@@ -188,15 +189,13 @@ class Process:
         return self
 
     def stop(self):
-        self.popen.send_signal(signal.SIGSTOP)
-        os.waitid(os.P_PID, self.popen.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        self.process.freeze()
 
     def resume(self):
-        self.popen.send_signal(signal.SIGCONT)
+        self.process.resume()
 
     def kill(self):
-        self.popen.kill()
-        self.popen.wait()
+        self.process.end()
         self.socket.close()
 
 

@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from .actors import Member, Process
+from .actors import Actor, Member
 
 
 @pytest.fixture(autouse=True)
@@ -20,7 +20,7 @@ def start():
     started = []
 
     def start(*arguments, **how):
-        started.append(Process(*arguments, **how))
+        started.append(Actor(*arguments, **how))
         return started[-1]
 
     yield start

@@ -1,12 +1,14 @@
 """The addresses that a store reserves fit into a small address space, and stay out of core dumps."""
 
+import os
 import re
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
-from tests.integration.cli.processes import environment
+from tests.harness.processes import PACKAGES
+from tests.harness.waiting import HANG_S
 
 from .actors import Attached
 
@@ -37,12 +39,13 @@ def is_dumped(pid):
 
 def test_no_process_dumps_the_store(start, holder):
     attached = start(Attached).attach_to(holder)
-    assert is_dumped(holder.popen.pid) == is_dumped(attached.popen.pid) == [False]
+    assert is_dumped(holder.process.pid) == is_dumped(attached.process.pid) == [False]
 
 
 def run_groups(directory, addresses_gib, groups, times=1):
     command = [sys.executable, "-c", GROUPS, directory, str(addresses_gib), str(groups), str(times)]
-    return subprocess.run(command, capture_output=True, text=True, env=environment(), timeout=60, check=False)
+    environment = os.environ | {"PYTHONPATH": str(PACKAGES)}
+    return subprocess.run(command, capture_output=True, text=True, env=environment, timeout=4 * HANG_S, check=False)
 
 
 @pytest.mark.uninstrumented
@@ -53,7 +56,6 @@ def test_groups_share_the_addresses_that_there_are(tmp_path, addresses_gib, grou
 
 
 @pytest.mark.uninstrumented
-@pytest.mark.long
 def test_closed_engines_leave_their_addresses_to_later_ones(tmp_path):
     ended = run_groups(tmp_path, 512, 16, times=12)
     assert ended.stdout == "3000000\n", ended.stderr

@@ -4,7 +4,7 @@ import random
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._host.exporter import Exporter
 from tenure._redis.codec import encode
@@ -13,7 +13,7 @@ from tenure._store.reading import UNDECIDED
 from tenure._store.watching import Watcher, await_change
 from tenure.errors import Closed, InvalidArgument
 
-from .actors import KEYS, PATIENCE_S, attach, round_of
+from .actors import KEYS, attach, round_of
 
 
 def test_every_read_agrees_with_the_machine(member):
@@ -93,7 +93,7 @@ def test_a_watcher_reads_the_journal_in_the_mapping(member):
     member.store.set("k", b"a")
     member.store.append("k", b"b")
     member.store.delete(KEYS[0])
-    assert await_change(reader, version, PATIENCE_S)
+    assert await_change(reader, version, HANG_S)
     assert [change[2:] for change in watcher.take()] == [(b"k", b"a"), (b"k", b"ab"), (KEYS[0], None)]
 
 

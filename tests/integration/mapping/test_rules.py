@@ -11,15 +11,15 @@ import time
 from pathlib import Path
 
 import pytest
-from tests.harness.ports import free_addresses
-from tests.harness.waiting import wait_until
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.timing import SHORT_PROMISES
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._core.clock import now_ns
 from tenure._redis.codec import encode
 from tenure._store.attached import Incompatible
-from tenure.engine import State
 
-from .actors import KEYS, PATIENCE_S, Attached, Member, attach, open_reader, round_of
+from .actors import KEYS, Attached, Member, attach, exporting, open_reader, round_of
 
 MIB = 1 << 20
 LAST_ROUND = 10**6
@@ -40,7 +40,7 @@ def stop_under_a_pin(member, process, write):
 
     def attempt():
         process.resume()
-        time.sleep(0.01)
+        time.sleep(0.01)  # it may take a pin by then
         process.stop()
         write()
         return member.exporter.revoked > revoked
@@ -58,7 +58,7 @@ def test_a1_no_lease_read_after_the_end_of_the_member(holder, end):
 
 
 def test_a1_the_lease_of_a_stopped_member_expires(start, tmp_path):
-    holder = start(Member, tmp_path / "data", 1, None, 0.4)
+    holder = start(Member, tmp_path / "data", SHORT_PROMISES)
     reader = attach(holder)
     wait_until(reader.try_lease_read)
     holder.stop()
@@ -118,7 +118,7 @@ def test_a6_a_revoked_reader_returns_nothing_from_freed_memory(member, start):
     def write_slowly():
         assert not select.select([process.socket], [], [], 0)[0], process.result()
         member.write_round(next(rounds))
-        time.sleep(0.11)
+        time.sleep(0.11)  # a pin that is older is revoked
         member.write_round(next(rounds))
 
     for size in (30, 250, 30, 600, 1100):  # of items, of nodes, and of blobs
@@ -130,7 +130,6 @@ def test_a6_a_revoked_reader_returns_nothing_from_freed_memory(member, start):
     assert process.result() is None
 
 
-@pytest.mark.long
 def test_a6_a_read_that_outlasts_every_pin_still_ends(member, start):
     process, key, times = start(Attached).attach_to(member), bytes(50_000), 100_000
     member.store.set(key, b"v")
@@ -190,28 +189,27 @@ def test_a10_a_shifted_time_namespace_is_refused(member, start):
     with pytest.raises(Incompatible, match="another clock"):
         process.result()
     process.socket.close()
-    process.popen.wait()
+    process.process.wait(HANG_S)
 
 
-def test_a11_a_former_leader_exports_no_lease_and_its_reader_waits_for_an_index(tmp_path, request):
-    addresses, members = free_addresses([1, 2]), {}
-    for id in addresses:
-        members[id] = Member(tmp_path / str(id), id, addresses, 1.5)
-        request.addfinalizer(members[id].close)
-    readers = {id: attach(member) for id, member in members.items()}
-    first = wait_until(lambda: next((id for id, reader in readers.items() if reader.try_lease_read()), None))
-    members[first].engine.transfer_leadership(3 - first)
-    assert readers[first].try_lease_read() is None or members[first].engine.state is State.LEADER
-    index = members[3 - first].engine.propose(encode([b"SET", b"k", b"v"])).index
-    assert readers[first].wait_applied(index, PATIENCE_S)
-    assert readers[first].get(b"k") == b"v"
-    assert not readers[first].wait_applied(index + 1000, 0.01)
+def test_a11_a_former_leader_exports_no_lease_and_its_reader_waits_for_an_index():
+    exporters = {}
+    with LocalCluster(2, front_ends=exporting(exporters)) as cluster:
+        first = cluster.leader_id()
+        reader = attach(exporters[first])
+        wait_until(reader.try_lease_read)
+        cluster.engines[first].transfer_leadership(3 - first)
+        assert reader.try_lease_read() is None
+        index = cluster.engines[3 - first].propose(encode([b"SET", b"k", b"v"])).index
+        assert reader.wait_applied(index, HANG_S)
+        assert reader.get(b"k") == b"v"
+        assert not reader.wait_applied(index + 1000, 0.01)
 
 
 def test_a12_every_sleeper_notices_the_death_of_the_member(holder, start):
     sleepers = [start(Attached).attach_to(holder) for _ in range(2)]
     sleepers[0].begin("wait_applied", 10**9)
     sleepers[1].begin("await_change")
-    wait_until(lambda: all("(sleeping)" in Path(f"/proc/{one.popen.pid}/status").read_text() for one in sleepers))
+    wait_until(lambda: all("(sleeping)" in Path(f"/proc/{one.process.pid}/status").read_text() for one in sleepers))
     holder.kill()
     assert [one.result() for one in sleepers] == [False, False]

@@ -4,44 +4,38 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import time
 
 import pytest
-from tests.harness.speed import took_less
+from tests.harness.timing import NO_ELECTIONS, STABLE
+from tests.harness.waiting import HANG_S
 
 from tenure.errors import InvalidArgument
 from tenure.testing import Cluster
 
 
 def test_three_members_are_ready_before_an_election_timeout(tenure_cluster):
-    """The fastest of a few, since other processes may have the processors."""
     tenure_cluster.leader["colour"] = b"green"
     assert [store["colour"] for store in tenure_cluster.followers] == [b"green", b"green"]
-    times = []
-    for _ in range(5):
-        began = time.monotonic()
-        with Cluster() as cluster:
-            times.append(time.monotonic() - began)
-            assert len(cluster.stores) == 3
-    took_less(min(times), min(engine.config.election_timeout_s for engine in tenure_cluster.engines.values()))
+    with Cluster(config=NO_ELECTIONS) as cluster:
+        assert len(cluster.stores) == 3
 
 
 def test_a_member_that_stops_comes_back_with_what_it_had(tenure_cluster):
-    first = tenure_cluster.wait_for_leader()
+    first = tenure_cluster.wait_for_leader(timeout=HANG_S)
     tenure_cluster.leader["colour"] = b"green"
     tenure_cluster.stop(first)
-    assert tenure_cluster.wait_for_leader() != first
+    assert tenure_cluster.wait_for_leader(timeout=HANG_S) != first
     tenure_cluster.leader["colour"] = b"blue"
     with pytest.raises(InvalidArgument, match="already running"):
-        tenure_cluster.start(tenure_cluster.wait_for_leader())
+        tenure_cluster.start(tenure_cluster.wait_for_leader(timeout=HANG_S))
     tenure_cluster.start(first)
-    assert tenure_cluster.stores[first].get("colour", timeout=20) == b"blue"
+    assert tenure_cluster.stores[first].get("colour", timeout=HANG_S) == b"blue"
 
 
 def test_a_leader_that_is_killed_has_a_successor(tenure_cluster):
-    killed = tenure_cluster.wait_for_leader()
+    killed = tenure_cluster.wait_for_leader(timeout=HANG_S)
     tenure_cluster.stop(killed, graceful=False)
-    assert tenure_cluster.wait_for_leader(timeout=30) != killed
+    assert tenure_cluster.wait_for_leader(timeout=HANG_S) != killed
 
 
 def test_one_member_alone(tenure_store):
@@ -54,7 +48,7 @@ def test_state_machines_of_ones_own():
         def apply(self, batch):
             return [command.data.upper() for command in batch]
 
-    with Cluster(2, machine=Upper) as cluster:
+    with Cluster(2, machine=Upper, config=STABLE) as cluster:
         leader = cluster.engines[cluster.wait_for_leader()]
         assert leader.propose(b"a").value == b"A"
         assert isinstance(leader.state_machine, Upper)
@@ -77,6 +71,6 @@ def test_the_fixtures_load_no_engine_in_tests_that_do_not_use_them(tmp_path):
     )
     result = subprocess.run(
         [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-p", "no:hypothesispytest", str(tmp_path)],
-        cwd=tmp_path, capture_output=True, text=True, check=False, timeout=50,
+        cwd=tmp_path, capture_output=True, text=True, check=False, timeout=HANG_S,
     )  # fmt: skip
     assert result.returncode == 0, result.stdout

@@ -8,6 +8,8 @@ import sys
 from pathlib import Path
 
 import pytest
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S
 
 import tenure
 
@@ -41,7 +43,7 @@ def test_with_the_fixtures(number, tenure_sandbox, tenure_store):
 @pytest.fixture
 def run(tmp_path):
     """Runs pytest in a project that has real data, and checks that the data stays as it is."""
-    with tenure.open(tmp_path / "data") as real:
+    with tenure.open(tmp_path / "data", config=STABLE) as real:
         real["real"] = b"1"
     (tmp_path / "app.py").write_text(APP)
     (tmp_path / "test_app.py").write_text(TESTS)
@@ -52,9 +54,9 @@ def run(tmp_path):
         (tmp_path / "conftest.py").write_text(conftest)
         done = subprocess.run(
             [sys.executable, "-m", "pytest", *arguments],
-            cwd=tmp_path, env=os.environ | variables, capture_output=True, text=True, check=False, timeout=120,
+            cwd=tmp_path, env=os.environ | variables, capture_output=True, text=True, check=False, timeout=2 * HANG_S,
         )  # fmt: skip
-        with tenure.open(tmp_path / "data", shared=True) as real:
+        with tenure.open(tmp_path / "data", shared=True, config=STABLE) as real:
             assert (real["real"], real.get("visits")) == (b"1", None)
         return done.stdout + done.stderr
 
@@ -68,13 +70,11 @@ def test_the_setting_acts_before_a_conftest_imports_the_application(run):
     assert "6 passed" in run(settings="tenure_sandbox = true")
 
 
-@pytest.mark.long
 def test_each_worker_of_xdist_has_its_own(run):
     pytest.importorskip("xdist")
     assert "6 passed" in run("--numprocesses=2", conftest="from tenure.testing import sandbox; sandbox(); import app")
 
 
-@pytest.mark.long
 def test_a_missing_or_late_opt_in_is_named(run):
     assert "add `tenure_sandbox = true`" in run("-k", "with_the_fixtures")
     assert "a real store was opened before" in run(conftest="import app, tenure.testing; tenure.testing.sandbox()")

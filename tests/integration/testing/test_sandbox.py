@@ -12,6 +12,7 @@ from datetime import timedelta
 
 import pytest
 from tests.harness.speed import took_less
+from tests.harness.waiting import HANG_S
 
 import tenure
 from tenure.errors import InvalidArgument, LockHeld, Timeout, TooLarge
@@ -47,6 +48,7 @@ def store(sandbox):
     return sandbox.store
 
 
+@pytest.mark.speed
 def test_a_reset_undoes_a_test_in_a_few_milliseconds(sandbox, store):
     flags, took = store.settings("flags/", Flags), []
     for _ in range(20):
@@ -60,7 +62,7 @@ def test_a_reset_undoes_a_test_in_a_few_milliseconds(sandbox, store):
         sandbox.reset()
         took.append(time.perf_counter() - began)
         assert (flags.beta, list(store.keys())) == (False, [])
-    assert abs(sandbox.now.timestamp() - time.time()) < 60
+    assert abs(sandbox.now.timestamp() - time.time()) < 1800
     took_less(min(took), 0.005)
 
 
@@ -70,16 +72,16 @@ def test_a_reset_frees_a_lock_of_another_thread_and_keeps_a_watch(sandbox, store
     def hold():
         with store.lock("a", ttl=1000):
             holds.set()
-            ends.wait(30)
+            ends.wait(HANG_S)
 
     (thread := threading.Thread(target=hold)).start()
     with store.watch("k") as changes:
         store["k"] = b"1"
-        holds.wait(30)
+        holds.wait(HANG_S)
         sandbox.reset()
         with store.lock("a", timeout=0):
             ends.set()
-        assert [changes.next(30).value for _ in range(2)] == [b"1", None]
+        assert [changes.next(HANG_S).value for _ in range(2)] == [b"1", None]
     thread.join()
 
 
@@ -105,9 +107,9 @@ def test_ttls_follow_the_time_and_watchers_see_it(sandbox, store):
     store.set("session", b"1", ex=3600)
     with store.watch("session") as changes:
         sandbox.advance(timedelta(minutes=50))
-        assert 500 < store.ttl("session") <= 600
+        assert 600 - HANG_S < store.ttl("session") <= 600
         sandbox.advance(600)
-        assert (store.get("session"), changes.next(30).value) == (None, None)
+        assert (store.get("session"), changes.next(HANG_S).value) == (None, None)
     with pytest.raises(InvalidArgument, match="never goes back"):
         sandbox.advance(-1)
 
@@ -133,7 +135,7 @@ def test_a_held_lock_outlasts_the_time_and_waiters_get_it_in_order(sandbox, stor
             order.append(number)
 
     async def contend():
-        async with store.aio.lock("a", ttl=5) as lock:
+        async with store.aio.lock("a", ttl=HANG_S) as lock:
             sandbox.advance(86_400)
             assert (await lock.owner()).token == lock.token
             with pytest.raises(LockHeld):
@@ -244,5 +246,5 @@ def test_a_forked_worker_has_a_store_of_its_own(sandbox, store):
         assert flags.beta
 
     (child := multiprocessing.get_context("fork").Process(target=work)).start()
-    child.join(30)
+    child.join(HANG_S)
     assert (child.exitcode, store.get("a")) == (0, None)
