@@ -125,7 +125,7 @@ HAZARDS |= {
         "concerns two builds: an effect is written only once all members know it",
         (
             f"{_BUILDS}test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member",
-            f"{_VERSIONS}test_a_new_kind_of_change_is_written_when_all_have_known_it_for_long_enough",
+            f"{_VERSIONS}test_the_trial_of_an_upgrade_goes_on_through_restarts",
         ),
     ),
     "S10": Elsewhere(
