@@ -10,6 +10,7 @@ from tests.harness.waiting import HANG_S
 
 import tenure
 import tenure.admin
+from tenure._api.locks import claims
 from tenure.adapters import dynamodb
 
 
@@ -40,7 +41,8 @@ def test_writes_survive_the_loss_of_the_leader_and_reach_it_when_it_returns():
         cluster.converge()
 
 
-def test_a_python_client_holds_a_lock_that_excludes_the_members(cluster):
+def test_a_python_client_holds_a_lock_that_excludes_the_members(cluster, monkeypatch):
+    monkeypatch.setattr(claims, "GRACE_S", HANG_S)  # how long the group may take to answer a lock with `timeout=0`
     addresses = ",".join(engine.redis_address for engine in cluster.engines.values())
     with tenure.connect(addresses, timeout=HANG_S) as client, client.lock("nightly", ttl=3600):
         assert client.increment("visits") == 1

@@ -128,7 +128,7 @@ def test_ttls(store):
     assert (store.persist("a"), store.persist("a"), store.ttl("a")) == (True, False, math.inf)
 
 
-@pytest.mark.long
+@pytest.mark.system
 @pytest.mark.parametrize(
     "read",
     [
@@ -316,7 +316,7 @@ def test_settings(store, plain, needs):
         wait_until(lambda: settings.workers == 3)
 
 
-@pytest.mark.long
+@pytest.mark.system
 @pytest.mark.usefixtures("starts_runs")
 def test_every(plain, needs):
     runs = queue.Queue()
@@ -328,7 +328,7 @@ def test_every(plain, needs):
         assert isinstance(schedule.last_run(), tenure.LastRun)
 
 
-@pytest.mark.long
+@pytest.mark.system
 @pytest.mark.usefixtures("starts_runs")
 def test_every_with_asyncio(plain, needs):
     async def first_run():

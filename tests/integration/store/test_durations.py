@@ -212,7 +212,7 @@ def test_the_engine_of_a_shared_store_takes_them(tmp_path, timeout):
         store.close(timeout=timeout)
 
 
-@pytest.mark.long
+@pytest.mark.system
 def test_a_timedelta_ends_a_wait(tmp_path):
     with LocalCluster(2, directory=tmp_path, config=dataclasses.replace(STABLE, call_timeout_s=3600)) as cluster:
         follower = cluster.followers[0]
