@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 import socket
 
-from tests.harness.waiting import SLOWDOWN
+from tests.harness.waiting import HANG_S, SLOWDOWN
 
 
 class Status(bytes):
@@ -45,8 +45,9 @@ def parse(commands: str) -> list[list[str]]:
 
 
 class Wire:
-    def __init__(self, port: int, timeout_s: float = 20) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout_s * SLOWDOWN)
+    def __init__(self, port: int, timeout_s: float | None = None) -> None:
+        """`timeout_s` is for a test that expects no reply. An instrumented build gets more."""
+        self.socket = socket.create_connection(("127.0.0.1", port), timeout_s * SLOWDOWN if timeout_s else HANG_S)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.file = self.socket.makefile("rb")
 

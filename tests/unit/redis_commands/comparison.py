@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
-import shutil
 import socket
-import subprocess
 import time
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING
+
+from tests.harness.redis_server import RedisServer
+from tests.harness.waiting import HANG_S
 
 from tenure._dev.redis_by_hand import RedisByHand
 
@@ -15,36 +16,16 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-class RealServer:
-    """A redis-server behind a socket file, without persistence; it ends with the `with` block."""
+class RealServer(RedisServer):
+    """A redis-server with a client at its socket file."""
 
     def __init__(self, folder: Path, program: str = "redis-server") -> None:
-        self.path = folder / "redis.sock"
-        self.process = subprocess.Popen(
-            [
-                shutil.which(program) or program,
-                *("--port", "0", "--unixsocket", self.path, "--dir", folder, "--save", "", "--appendonly", "no"),
-                *("--enable-debug-command", "yes", "--databases", "16"),
-            ],
-            stdout=subprocess.DEVNULL,
-        )
-        deadline = time.monotonic() + 20
-        while True:
-            try:
-                self.client = RawClient(self.path)
-                return
-            except (FileNotFoundError, ConnectionRefusedError):  # the file exists a moment before the server listens
-                if time.monotonic() > deadline or self.process.poll() is not None:
-                    raise TimeoutError("redis-server does not listen") from None
-            time.sleep(0.01)
-
-    def __enter__(self) -> Self:
-        return self
+        super().__init__(folder, "--unixsocket", folder / "redis.sock", program=program)
+        self.client = RawClient(folder / "redis.sock")
 
     def __exit__(self, *_: object) -> None:
         self.client.close()
-        self.process.terminate()
-        self.process.wait(10)
+        self.end()
 
 
 class RawClient:
@@ -57,7 +38,7 @@ class RawClient:
         except OSError:
             self.socket.close()
             raise
-        self.socket.settimeout(20)
+        self.socket.settimeout(HANG_S)
         self.file = self.socket.makefile("rb")
 
     def close(self) -> None:

@@ -1,6 +1,5 @@
 from __future__ import annotations
 
-import shutil
 from typing import TYPE_CHECKING
 
 import pytest
@@ -13,8 +12,6 @@ if TYPE_CHECKING:
 
 @pytest.fixture(scope="session")
 def real_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealServer]:
-    if shutil.which("redis-server") is None:
-        pytest.skip("redis-server is not installed")
     with RealServer(tmp_path_factory.mktemp("redis")) as server:
         yield server
 

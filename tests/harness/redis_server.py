@@ -1,0 +1,47 @@
+"""Real Redis and Valkey servers for tests, on loopback. They are optional for developers and required in CI."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from typing import TYPE_CHECKING, NoReturn
+
+import pytest
+from tests.harness.ports import free_port
+from tests.harness.processes import Process
+from tests.harness.waiting import wait_until
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+
+def lacking(message: str) -> NoReturn:
+    """Skip the test because a program is missing. CI installs them all, so there it fails instead."""
+    if os.environ.get("CI") == "true":
+        pytest.fail(message)
+    pytest.skip(message)
+
+
+def installed(program: str) -> str:
+    """The path of a program that the test needs."""
+    return shutil.which(program) or lacking(f"{program} is not installed")
+
+
+class RedisServer(Process):
+    """A server that accepts connections, and saves nothing by itself. `options` replace these settings."""
+
+    def __init__(self, directory: Path, *options: object, program: str = "redis-server") -> None:
+        self.port = free_port()
+        command = [installed(program), "--port", self.port, "--bind", "127.0.0.1", "--save", "", *options]
+        directory.mkdir(exist_ok=True)
+        (log := directory / "log").write_text("")
+        environment = os.environ | {
+            "LD_PRELOAD": ""
+        }  # it forks for a dump, which a sanitizer's library may not survive
+        super().__init__(command, log=log, cwd=directory, env=environment)
+        try:
+            wait_until(lambda: "Ready to accept" in log.read_text() or self.poll() is not None, "the server starts")
+            assert self.poll() is None, self.describe()
+        except BaseException:
+            self.end()
+            raise
