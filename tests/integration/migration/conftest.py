@@ -2,27 +2,27 @@ import contextlib
 import itertools
 
 import pytest
-from tests.harness.waiting import SLOWDOWN
-
-from tenure import Config
-from tenure._redis.connections import edge
-from tenure.testing import Cluster
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.redis_limits import long_time_limits
+from tests.harness.timing import STABLE, without_sync
 
 from .servers import client_of, redis_server
 
 
+@pytest.fixture(autouse=True, scope="module")
+def _long_time_limits():
+    with long_time_limits():
+        yield
+
+
 @pytest.fixture(scope="module")
 def cluster():
-    """Three members with the default limits, or with longer ones if they are instrumented.
+    """Three members that keep their leader.
 
-    They should keep their leader. The tests compare dates of expiry with the source's to the millisecond, and each
-    election under load sets the group's time back a little against the wall clock.
+    The tests compare dates of expiry with the source's to the millisecond, and each election under load sets the
+    group's time back a little against the wall clock.
     """
-    config = Config(election_timeout_s=1.0 * SLOWDOWN, call_timeout_s=10.0 * SLOWDOWN)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setitem(edge.DEFAULTS, "time_limit_ns", edge.DEFAULTS["time_limit_ns"] * SLOWDOWN)
-        running = Cluster(3, redis=True, config=config)
-    with running:
+    with LocalCluster(3, redis=True, config=without_sync(STABLE)) as running:
         yield running
 
 

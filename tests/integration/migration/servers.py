@@ -1,25 +1,24 @@
 """Real Redis and Valkey servers, and the commands of tenure as processes.
 
-The machine's `redis-server` is always used. TENURE_REDIS_SERVERS names further programs, separated by colons, for the
-long tests; `make release-check` uses it for Redis 8 and Valkey.
+The machine's `redis-server` is always used. TENURE_REDIS_SERVERS names further programs, separated by colons;
+`make release-check` uses it for Redis 8 and Valkey.
 """
 
 from __future__ import annotations
 
 import contextlib
 import os
-import shutil
 import signal
 import subprocess
 import sys
 
 import pytest
 import redis
-from tests.harness.ports import free_port
-from tests.harness.waiting import wait_until
-from tests.integration.redis.peers import lacking
+from tests.harness.processes import Process
+from tests.harness.redis_server import RedisServer
+from tests.harness.waiting import HANG_S, wait_until
 
-OTHER = [pytest.mark.long, pytest.mark.other_server]
+OTHER = [pytest.mark.other_server]
 OTHER_PROGRAMS = [
     pytest.param(program, marks=OTHER, id="-".join(program.split("/")[-3::2]))
     for program in os.environ.get("TENURE_REDIS_SERVERS", "").split(":")
@@ -32,7 +31,7 @@ class Client(redis.Redis):
     """A client that knows its URL and returns raw replies."""
 
     def __init__(self, port, db=0):
-        super().__init__("127.0.0.1", int(port), db, protocol=2, socket_timeout=60)
+        super().__init__("127.0.0.1", int(port), db, protocol=2, socket_timeout=HANG_S, socket_connect_timeout=HANG_S)
         self.port, self.url = int(port), f"redis://127.0.0.1:{port}"
         self.response_callbacks = {"INFO": self.response_callbacks["INFO"]}
 
@@ -49,23 +48,11 @@ def client_of(engine):
 
 @contextlib.contextmanager
 def redis_server(program, directory, *options):
-    if shutil.which(program) is None:
-        lacking(f"{program} is not installed")
-    directory.mkdir(exist_ok=True)
-    port, log = free_port(), directory / "log"
-    log.write_text("")
-    settings = ["--port", str(port), "--bind", "127.0.0.1", "--save", "", "--logfile", str(log)]
-    settings += ["--repl-diskless-sync-delay", "0", "--sanitize-dump-payload", "yes", "--hz", "100"]
-    environment = os.environ | {"LD_PRELOAD": ""}  # it forks for a dump, which a sanitizer's library may not survive
-    with subprocess.Popen([program, *settings, *options], cwd=directory, env=environment) as process:
-        try:
-            wait_until(lambda: "Ready to accept" in log.read_text() or process.poll() is not None)
-            assert process.poll() is None, log.read_text()
-            with Client(port) as client:
-                client.dump_file = directory / "dump.rdb"
-                yield client
-        finally:
-            process.kill()
+    """A client of a new server."""
+    settings = ("--repl-diskless-sync-delay", "0", "--sanitize-dump-payload", "yes", "--hz", "100")
+    with RedisServer(directory, *settings, *options, program=program) as server, Client(server.port) as client:
+        client.dump_file = directory / "dump.rdb"
+        yield client
 
 
 def command_line(*arguments):
@@ -80,18 +67,15 @@ def tenure(*arguments, code=0):
     return done.stdout + done.stderr
 
 
-class Importer(subprocess.Popen):
-    """`tenure import --follow`."""
+class Importer(Process):
+    """`tenure import --follow`. `quiet_s` replaces the time without writes that its switch waits for."""
 
-    def __init__(self, source, target, log, *options):
-        self.log = log
-        with log.open("w") as output:
-            command = command_line("import", "--follow", source.url, target.url, *options)
-            super().__init__(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
-
-    def __exit__(self, *exc_info):
-        self.kill()
-        self.wait()
+    def __init__(self, source, target, log, *, quiet_s=None):
+        command = command_line("import", "--follow", source.url, target.url)
+        if quiet_s is not None:
+            patch = f"from tenure.migration import following; following.QUIET_S = {quiet_s}"
+            command[1:3] = ["-c", f"{patch}; from tenure.cli import main; main()"]
+        super().__init__(command, log=log, stdin=subprocess.DEVNULL)
 
     def wait_for(self, text):
         wait_until(lambda: text in self.log.read_text() or self.poll() is not None, timeout_s=600)

@@ -4,15 +4,16 @@ import contextlib
 import itertools
 import json
 import socket
-import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import pytest
 from click.testing import CliRunner
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
-from tests.harness.waiting import wait_until
+from tests.harness.processes import Process
+from tests.harness.timing import FAILOVER, STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure import admin
@@ -22,7 +23,6 @@ from tenure.cli.app import app
 from tenure.coordinator import ShardedCoordinator
 from tenure.engine import NativeEngine
 from tenure.migration.backup import Backup
-from tenure.testing import Cluster
 
 from .servers import command_line
 
@@ -59,7 +59,7 @@ def test_a_backup_under_writes_becomes_a_cluster_of_other_members(cluster, tmp_p
     for id in members:
         run("restore", file, tmp_path / str(id), "--cluster", "new", "--id", id, "--members", "4,5,6")
     with contextlib.ExitStack() as stack:
-        common = {"cluster": "new", "members": members, "config": store.engine.config}
+        common = {"cluster": "new", "members": members, "config": FAILOVER}
         stores = [stack.enter_context(tenure.open(tmp_path / str(id), member_id=id, **common)) for id in members]
         stores[0]["later"] = b"yes"
         for one in stores:
@@ -68,10 +68,9 @@ def test_a_backup_under_writes_becomes_a_cluster_of_other_members(cluster, tmp_p
             assert 7000 < one.ttl("session") <= 7201
 
 
-@pytest.mark.long
 def test_every_group_is_restored_and_the_cluster_restarts_and_grows(tmp_path):
     items = {b"key %d" % n: b"value" for n in range(30)}
-    with Cluster(1, groups=4) as original:
+    with LocalCluster(1, groups=4) as original:
         for key, value in items.items():
             ShardedCoordinator.over(original.engines[1]).kv[key] = value
         back_up(original.leader, tmp_path / "backup")
@@ -87,7 +86,7 @@ def test_every_group_is_restored_and_the_cluster_restarts_and_grows(tmp_path):
         ShardedCoordinator.over(first).kv[b"later"] = items[b"later"] = b"yes"
     with start(1) as first, start(2) as second:
         first.wait_for_leader()
-        first.add_voter(2, members[2], timeout=30)
+        first.add_voter(2, members[2], timeout=HANG_S)
         assert dict(ShardedCoordinator.over(second).kv.items()) == items
 
 
@@ -105,25 +104,23 @@ class Journal:
         self.text = b"".join(pieces)
 
 
-@pytest.mark.long
 def test_a_state_machine_in_python_is_restored(tmp_path):
-    common = {"cluster_id": "journal", "member_id": 1, "members": free_addresses([1])}
+    common = {"cluster_id": "journal", "member_id": 1, "members": free_addresses([1]), "config": STABLE}
     with (
         NativeEngine(Journal(), directory=tmp_path / "old", **common) as engine,
         (tmp_path / "backup").open("wb") as file,
     ):
         engine.wait_for_leader()
         engine.propose(b"before ")
-        Backup(engine, 30).write(file)
+        Backup(engine, HANG_S).write(file)
     run("restore", tmp_path / "backup", tmp_path / "new")
     with NativeEngine(Journal(), directory=tmp_path / "new", **common) as engine:
         engine.wait_for_leader()
         assert engine.propose(b"after").value == b"before after"
 
 
-@pytest.mark.long
 def test_a_restored_member_never_mixes_with_the_original_cluster(tmp_path):
-    with Cluster(3) as original:
+    with LocalCluster(3) as original:
         original.leader["key"] = b"old"
         back_up(original.leader, tmp_path / "backup")
         original.leader["key"] = b"new"
@@ -131,24 +128,25 @@ def test_a_restored_member_never_mixes_with_the_original_cluster(tmp_path):
         members = {one.id: one.address for one in engine.configuration().members}
         original.stop(3)
         run("restore", tmp_path / "backup", tmp_path / "3", "--id", 3, "--members", "1,2,3")
-        with tenure.open(tmp_path / "3", cluster=engine.cluster, member_id=3, members=members) as restored:
+        with tenure.open(
+            tmp_path / "3", cluster=engine.cluster, member_id=3, members=members, config=STABLE
+        ) as restored:
             wait_until(lambda: any(notice.code == "other_group" for notice in restored.engine.status().notices))
             assert restored.engine.leader is None
             assert original.leader["key"] == b"new"
 
 
-@pytest.mark.long
 def test_a_member_without_a_majority_makes_no_stale_backup(tmp_path):
-    with Cluster(2) as pair:
+    with LocalCluster(2) as pair:
         follower = pair.followers[0]
-        pair.stop(pair.wait_for_leader(), graceful=False)
+        pair.kill(pair.leader_id())
         assert "no backup was made" in back_up(follower, tmp_path / "backup", "--timeout", 0.3, code=1)
     assert not list(tmp_path.iterdir())
 
 
 def test_a_failed_backup_leaves_the_previous_one(tmp_path):
     file = tmp_path / "backup"
-    with Cluster(1) as single, admin.serve(single.leader, token=TOKEN) as server:
+    with LocalCluster(1) as single, admin.serve(single.leader, token=TOKEN) as server:
         command = ("backup", file, "--admin", f"127.0.0.1:{server.port}")
         single.leader["key"] = b"value"
         run(*command)
@@ -164,10 +162,9 @@ def test_a_failed_backup_leaves_the_previous_one(tmp_path):
 def test_a_backup_that_is_terminated_leaves_no_file(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         command = command_line("backup", tmp_path / "backup", "--admin", f"127.0.0.1:{silent.getsockname()[1]}")
-        with subprocess.Popen(command) as process, silent.accept()[0]:
+        with Process(command) as process, silent.accept()[0]:
             assert list(tmp_path.iterdir())
-            process.terminate()
-            assert process.wait() == 1
+            assert process.stop() == 1
     assert not list(tmp_path.iterdir())
 
 

@@ -1,5 +1,6 @@
 """`tenure import` and `tenure export` without following, against real servers."""
 
+import dataclasses
 import gzip
 import io
 import os
@@ -9,15 +10,16 @@ import subprocess
 
 import pytest
 import redis
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_port
+from tests.harness.redis_server import installed
+from tests.harness.timing import STABLE
 from tests.harness.waiting import wait_until
 
-from tenure import Config
 from tenure.migration import copying, decoder, server
 from tenure.migration.dump_file import DumpFile
 from tenure.migration.report import MigrationError, Report
 from tenure.migration.values import contents, now_ms
-from tenure.testing import Cluster
 
 from .data import LIBRARY, ask_all, assert_equal, fill
 from .servers import OTHER_PROGRAMS, PROGRAMS, Notes, client_of, tenure
@@ -159,7 +161,6 @@ def test_collections_are_written_in_parts(start, member, program, monkeypatch):
     assert list(copy(source.url, member).refused) == ["b'long'"]
 
 
-@pytest.mark.long
 def test_a_collection_may_exceed_the_largest_value_but_a_string_may_not(start, member):
     source, target = start(), start()
     for n in range(70):
@@ -211,7 +212,9 @@ def test_reading_large_values_makes_the_source_evict_nothing(start, tmp_path):
 def test_a_dump_that_redis_cli_wrote_to_a_pipe_is_imported(start, member, tmp_path):
     source, file = start(), tmp_path / "piped.rdb"
     source("SET name some-value")
-    piped = subprocess.run(["redis-cli", "-p", str(source.port), "--rdb", "-"], capture_output=True, check=True).stdout
+    piped = subprocess.run(
+        [installed("redis-cli"), "-p", str(source.port), "--rdb", "-"], capture_output=True, check=True
+    ).stdout
     file.write_bytes(piped.replace(b"some-value", b"same-value"))
     with pytest.raises(MigrationError, match="checksum does not match"):
         copy(file, member)
@@ -230,7 +233,7 @@ def test_a_full_target_ends_the_copy(start):
     source = start()
     source.mset({n: bytes(100_000) for n in range(40)})
     with (
-        Cluster(1, redis=True, config=Config(max_memory_bytes=1 << 20)) as small,
+        LocalCluster(1, redis=True, config=dataclasses.replace(STABLE, max_memory_bytes=1 << 20)) as small,
         client_of(small.leader.engine) as target,
         pytest.raises(MigrationError, match=r"refuses writes after \d+ keys: OOM"),
     ):
@@ -258,7 +261,6 @@ def test_a_damaged_file_is_refused_with_place_and_reason_before_anything_is_writ
     assert copy(tmp_path / "unchecked.rdb", member) == Report(1)
 
 
-@pytest.mark.long
 def test_random_damage_without_a_checksum_raises_nothing_unexpected(start):
     source, rng, refused = start(), random.Random(1), 0
     fill(source, 10)
@@ -286,7 +288,6 @@ def test_passwords_are_used_and_never_shown(start, member):
     assert copy(source.url.replace("//", "//:sesame@"), member) == Report(1)
 
 
-@pytest.mark.long
 def test_an_export_spreads_over_a_redis_cluster(start, member):
     buses = [str(free_port()) for _ in range(2)]
     one, other = nodes = [start("redis-server", "--cluster-enabled", "yes", "--cluster-port", bus) for bus in buses]

@@ -2,12 +2,13 @@
 
 import pytest
 from tests.harness.ports import free_port
+from tests.harness.timing import STABLE
 from tests.harness.waiting import wait_until
 
 import tenure
 from tenure.migration import copying
 from tenure.migration.report import Report
-from tenure.migration.values import Collection, Entry, now_ms
+from tenure.migration.values import Collection, Entry
 
 from .servers import OTHER_PROGRAMS, Client, Notes
 from .servers import tenure as command
@@ -70,7 +71,10 @@ def test_a_backup_has_them(cluster, member, tmp_path):
     back_up(cluster.leader, tmp_path / "backup")
     run("restore", tmp_path / "backup", tmp_path / "restored")
     port = free_port()
-    with tenure.open(tmp_path / "restored", cluster="test", redis=f"127.0.0.1:{port}") as store, Client(port) as client:
+    with (
+        tenure.open(tmp_path / "restored", cluster="test", redis=f"127.0.0.1:{port}", config=STABLE) as store,
+        Client(port) as client,
+    ):
         store["led"] = b"yes"
         assert dates(client) == EXPECTED
 
@@ -108,10 +112,12 @@ def test_a_field_that_expired_in_a_lagging_target_is_copied_again_at_the_switch(
     assert member("HPEXPIRETIME hash FIELDS 2 lasts renewed") == [-1, DATE_MS]
 
 
-def test_only_a_field_that_is_about_to_expire_may_be_missing_from_a_copy():
+def test_only_a_field_that_is_about_to_expire_may_be_missing_from_a_copy(monkeypatch):
+    monkeypatch.setattr(copying, "now_ms", lambda: DATE_MS)
+
     def entry(**ttls_ms):
         elements = [word for name in ttls_ms for word in (name.encode(), b"v")]
-        expiries = {name.encode(): now_ms() + ttl_ms for name, ttl_ms in ttls_ms.items() if ttl_ms}
+        expiries = {name.encode(): DATE_MS + ttl_ms for name, ttl_ms in ttls_ms.items() if ttl_ms}
         return Entry(0, b"key", Collection("hash", elements, expiries), None)
 
     assert copying.matches(entry(a=0, b=100), entry(a=0))

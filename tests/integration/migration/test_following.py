@@ -1,18 +1,19 @@
 """`tenure import --follow`. TENURE_MIGRATION_KEYS sets the number of keys that move in and out again."""
 
 import contextlib
+import dataclasses
 import os
 import signal
 import subprocess
 
 import pytest
 from tests.harness.certificates import Authority
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_port
-from tests.harness.waiting import wait_until
-from tests.integration.engine.cluster import BUSY_STALL_S
+from tests.harness.processes import Process
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
-from tenure import Config
-from tenure._redis.connections import edge
 from tenure.migration import following
 from tenure.migration.connection import Connection, Interrupted, pack
 from tenure.migration.replay import Checkpoint, Replay
@@ -20,7 +21,6 @@ from tenure.migration.replica import CommandParser, Spool
 from tenure.migration.report import MigrationError
 from tenure.migration.server import Server
 from tenure.migration.unfinished import CHECKPOINT
-from tenure.testing import Cluster
 
 from .data import assert_equal, fill, writing
 from .servers import OTHER_PROGRAMS, PROGRAMS, Importer, Notes, client_of, command_line, tenure
@@ -81,7 +81,6 @@ def test_a_ttl_that_is_renewed_while_the_target_lags_loses_no_key(start, member)
     assert not any("copied again" in note for note in notes)
 
 
-@pytest.mark.long
 def test_it_survives_broken_links_elections_and_its_own_death(start, cluster, member, tmp_path):
     source = start("redis-server", "--repl-backlog-size", "64mb")
     fill(source)
@@ -95,17 +94,17 @@ def test_it_survives_broken_links_elections_and_its_own_death(start, cluster, me
                 cluster.leader.engine.transfer_leadership()
                 more_rounds(member)
             more_rounds(source)
-            importer = stack.enter_context(Importer(source, member, tmp_path / "second"))
+            # A stall of the writer must not pass for its end.
+            importer = stack.enter_context(Importer(source, member, tmp_path / "second", quiet_s=5))
             importer.wait_for("continuing at")
             importer.send_signal(signal.SIGUSR1)
             importer.wait_for("clients still write")
-        assert importer.wait(60) == 0
+        assert importer.wait(HANG_S) == 0
     assert "\n0 keys copied again, 0 deleted" in importer.log.read_text()
     assert source.info("stats")["sync_full"] == 1
     assert_equal(source, member)
 
 
-@pytest.mark.long
 def test_an_operator_follows_over_tls_and_switches_at_the_terminal(start, member, tmp_path):
     authority, port = Authority(tmp_path), free_port()
     own = authority.issue()
@@ -121,7 +120,7 @@ def test_an_operator_follows_over_tls_and_switches_at_the_terminal(start, member
             shown.extend(os.read(terminal, 1 << 16))
 
     environment = os.environ | {"TERM": "xterm", "COLUMNS": "120"}
-    with subprocess.Popen(command, stdin=device, stdout=device, stderr=device, env=environment) as importer:
+    with Process(command, stdin=device, stdout=device, stderr=device, env=environment) as importer:
         os.close(device)
         try:
             wait_for(b"caught up")
@@ -129,9 +128,8 @@ def test_an_operator_follows_over_tls_and_switches_at_the_terminal(start, member
             wait_for(b"following: 1 writes")
             os.write(terminal, b"switch\n")
             wait_for(b"1 keys copied, 0 not copied, 0 different")
-            assert importer.wait(60) == 0
+            assert importer.wait(HANG_S) == 0
         finally:
-            importer.kill()
             os.close(terminal)
 
 
@@ -150,7 +148,6 @@ def test_keys_of_the_target_are_deleted_only_on_request(start, member):
     assert member("KEYS *") == [b"theirs"]
 
 
-@pytest.mark.long
 def test_writes_to_the_target_are_reported_and_kept(start, member):
     source = start()
     source("SET shared theirs")
@@ -199,23 +196,20 @@ def test_a_source_that_restarts_from_an_old_dump_during_the_switch_overwrites_no
 def test_a_write_above_the_limit_of_the_target_is_listed_and_stops_nothing(start):
     source = start()
     with (
-        Cluster(1, redis=True, config=Config(max_unit_bytes=1 << 20)) as small,
+        LocalCluster(1, redis=True, config=dataclasses.replace(STABLE, max_unit_bytes=1 << 20)) as small,
         client_of(small.leader.engine) as target,
     ):
         report = follow(source, target, lambda: source.mset({"large": bytes(2 << 20), "small": 1}))
         assert (list(report.refused), report.different, target("KEYS *")) == (["b'large'"], [], [b"small"])
 
 
-def test_a_value_above_16_mib_needs_no_repair(start, monkeypatch):
+def test_a_value_above_16_mib_needs_no_repair(start):
     source, notes = start(), Notes()
 
     def write():
         source.pipeline().incr("count").set("large", bytes(17 << 20)).incr("count").execute()
 
-    # An instrumented member needs seconds for such a value.
-    monkeypatch.setitem(edge.DEFAULTS, "time_limit_ns", 60 * 10**9)
-    patient = Config(stall_limit_s=BUSY_STALL_S)
-    with Cluster(1, redis=True, config=patient) as alone, client_of(alone.leader.engine) as target:
+    with LocalCluster(1, redis=True) as alone, client_of(alone.leader.engine) as target:
         follow(source, target, write, notes, check=False)
         assert [note for note in notes if "refuses" in note or "copied again" in note] == []
         assert (target("STRLEN large"), target("GET count")) == (17 << 20, b"2")
@@ -231,7 +225,7 @@ def test_a_transaction_above_the_limit_of_the_target_arrives_in_parts(start):
         pipe.execute()
 
     with (
-        Cluster(1, redis=True, config=Config(max_unit_bytes=1 << 20)) as small,
+        LocalCluster(1, redis=True, config=dataclasses.replace(STABLE, max_unit_bytes=1 << 20)) as small,
         client_of(small.leader.engine) as target,
     ):
         assert follow(source, target, write, notes).different == []
@@ -256,12 +250,10 @@ def test_a_switch_without_the_source_lists_the_commands_that_were_refused(start,
 def test_a_temporary_folder_without_room_is_named(start, member):
     source = start("redis-server", "--rdbcompression", "no")
     source("SET large", bytes(1 << 20))
-    with subprocess.Popen(
-        ["prlimit", "--fsize=500000", *command_line("import", "--follow", source.url, member.url)],
-        stderr=subprocess.PIPE,
-    ) as importer:
-        assert b"set TMPDIR" in importer.communicate()[1]
-    assert (importer.returncode, member("DBSIZE")) == (2, 0)
+    command = ["prlimit", "--fsize=500000", *command_line("import", "--follow", source.url, member.url)]
+    done = subprocess.run(command, stderr=subprocess.PIPE, timeout=HANG_S, check=False)
+    assert b"set TMPDIR" in done.stderr
+    assert (done.returncode, member("DBSIZE")) == (2, 0)
 
 
 def test_the_effects_of_a_refused_command_are_copied_at_the_switch(start, member):

@@ -5,7 +5,7 @@ import functools
 import time
 
 import pytest
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure.migration import comparison, early_ttls, following
 from tenure.migration.connection import Connection
@@ -42,7 +42,7 @@ def sent(monkeypatch):
 def follow_through(source, target, *steps, notes=None, **options):
     """Follow, and switch after the steps. A step is repeated between the import's rounds while it returns False."""
     left = list(steps)
-    give_up = time.monotonic() + 60
+    give_up = time.monotonic() + HANG_S
 
     def switch_requested():
         assert time.monotonic() < give_up

@@ -11,6 +11,7 @@ import urllib.request
 import boto3
 import pytest
 from tests.harness.memory_space import MemorySpace
+from tests.harness.waiting import HANG_S
 
 from tenure.adapters.dynamodb import serve
 from tenure.migration import tables
@@ -115,7 +116,6 @@ def test_an_existing_table_keeps_its_items_and_refuses_invalid_ones(clients):
         assert new.get_item(TableName="plain", Key={"id": {"S": "changed"}})["Item"]["v"] == {"S": value}
 
 
-@pytest.mark.long
 def test_unprocessed_items_are_sent_again_and_a_lost_one_is_reported(clients):
     class Throttling(Endpoint):
         def call(self, operation, expected=(), **request):
@@ -132,7 +132,6 @@ def test_unprocessed_items_are_sent_again_and_a_lost_one_is_reported(clients):
     assert copy(*clients, kind=Throttling) == Report(3, different=["{'id': {'S': 'lost'}} in table plain"])
 
 
-@pytest.mark.long
 def test_a_table_with_another_key_is_refused(clients):
     create_plain(clients[0])
     create_plain(clients[1], AttributeDefinitions=attributes(id="N"))
@@ -161,7 +160,7 @@ def standing_in(clients, monkeypatch):
 
                 def passed_on(self, request):
                     try:
-                        reply = direct.open(urllib.request.Request(behind, request, dict(self.headers)), timeout=30)
+                        reply = direct.open(urllib.request.Request(behind, request, dict(self.headers)), timeout=HANG_S)
                     except urllib.error.HTTPError as error:
                         reply = error
                     with reply:

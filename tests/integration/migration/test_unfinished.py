@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure import admin
 from tenure.migration.copying import copy_to_file
@@ -80,7 +80,7 @@ def test_the_status_shows_it_until_the_switch(source, member, cluster):
         address = f"127.0.0.1:{server.port}"
 
         def codes():
-            return [one["code"] for one in admin.client.ask_status(address, timeout=60)["notices"]]
+            return [one["code"] for one in admin.client.ask_status(address, timeout=HANG_S)["notices"]]
 
         wait_until(lambda: "unfinished_import" in codes())
         follow(source, member)

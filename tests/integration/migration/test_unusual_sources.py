@@ -177,7 +177,6 @@ def test_an_empty_source_does_not_end_an_unfinished_import(start, member):
     assert follow(source, member) == Report(1)
 
 
-@pytest.mark.long
 def test_large_collections_of_any_name_reach_a_redis_cluster(start, member, monkeypatch):
     monkeypatch.setattr(copying, "PART_BYTES", 0)
     target = start("redis-server", "--cluster-enabled", "yes", "--cluster-port", str(free_port()))

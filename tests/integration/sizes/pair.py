@@ -5,8 +5,7 @@ from __future__ import annotations
 import random
 import reprlib
 
-from tests.harness.speed import fast_enough
-from tests.harness.waiting import SLOWDOWN
+from tests.harness.waiting import SLOWDOWN, wait_until
 from tests.harness.wire import Error, Wire, encode
 from tests.integration.migration.data import VIEWS
 
@@ -101,8 +100,7 @@ def wait_ms(wire, duration_ms):
         return int(seconds) * 10**6 + int(microseconds)
 
     until_us = now_us() + 1000 * duration_ms
-    while now_us() < until_us:
-        pass
+    wait_until(lambda: now_us() >= until_us)
 
 
 class Pair:
@@ -121,7 +119,7 @@ class Pair:
             if b"OOM command not allowed" in first:
                 raise Full
             if first.startswith(b"ERR Script ran for too long"):
-                fast_enough(SLOWDOWN > 1, "a script reached its time limit")
+                assert SLOWDOWN > 1, "a script reached its time limit"
                 raise ScriptEnded
             assert not first.startswith(OUTAGES), short.repr((words, reply))
         if name in FIELD_COMMANDS and not self.has_field_ttls:

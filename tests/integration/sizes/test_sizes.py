@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import os
 
 import pytest
-from tests.harness.waiting import SLOWDOWN
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.redis_limits import long_time_limits
+from tests.harness.timing import STABLE, without_sync
+from tests.harness.waiting import HANG_S, SLOWDOWN
 from tests.integration.migration.servers import OTHER_PROGRAMS, redis_server
 from tests.release_check.programs import REDIS_8
 
-from tenure import Config
 from tenure._api.keyvalue import KeyValue
-from tenure._redis.connections import edge
 from tenure._redis.table import commands
-from tenure.testing import Cluster
 
 from . import templates
 from .calls import CALLS, WITHOUT_SIZES
@@ -30,24 +31,18 @@ MEMORY = {
     "full": {"max_memory_bytes": 4 * MIB},
     "evicting": {"max_memory_bytes": 4 * MIB, "evictable_databases": (ARCHIVE,)},
 }
-pytestmark = [pytest.mark.filterwarnings("ignore:.*power cut"), pytest.mark.timeout(60 * SLOWDOWN * LONG_ROUNDS)]
+SCRIPT_MS = round(HANG_S * 1000) if SLOWDOWN == 1 else 4000  # see `ScriptEnded`
+pytestmark = pytest.mark.timeout(60 * SLOWDOWN * max(LONG_ROUNDS, 10))
 
 
 @pytest.fixture
-def walk(tmp_path, monkeypatch):
-    monkeypatch.setitem(edge.DEFAULTS, "time_limit_ns", 20 * 10**9 * SLOWDOWN)
-
+def walk(tmp_path):
     def run(name, scenes, rounds, memory, program="redis-server"):
-        config = Config(
-            fsync="never",
-            election_timeout_s=3.0 * SLOWDOWN,
-            call_timeout_s=20.0 * SLOWDOWN,
-            upgrade_trial_s=0.001,
-            **MEMORY[memory],
-        )
+        config = without_sync(dataclasses.replace(STABLE, upgrade_trial_s=0.001, **MEMORY[memory]))
         with (
+            long_time_limits(script_ms=SCRIPT_MS),
             redis_server(program, tmp_path / "redis") as reference,
-            Cluster(3, redis=True, config=config) as cluster,
+            LocalCluster(3, redis=True, config=config) as cluster,
             (tmp_path / "scenes.log").open("w") as log,
             contextlib.closing(Walk(cluster, reference.port, log)) as walk,
         ):
@@ -85,7 +80,6 @@ def test_quickly(walk, memory):
 
 
 @pytest.mark.long
-@pytest.mark.no_share
 @pytest.mark.parametrize("memory", MEMORY)
 def test_at_length(walk, memory):
     walk("long", SCENES, LONG_ROUNDS, memory)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import pytest
+import dataclasses
+
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.redis_limits import long_time_limits
+from tests.harness.timing import STABLE, without_sync
 from tests.harness.wire import Wire
 from tests.integration.migration.servers import redis_server
-
-from tenure import Config
-from tenure.testing import Cluster
 
 from .drawing import Sizes
 from .pair import Pair
@@ -22,13 +23,13 @@ def used(wire, keys):
     return [None if (idle_s := wire.call("OBJECT", "IDLETIME", key)) is None else idle_s < IDLE_S / 2 for key in keys]
 
 
-@pytest.mark.filterwarnings("ignore:.*power cut")
 def test_commands_use_the_keys_that_they_use_in_redis(tmp_path):
     """With a limit, Redis does not share the objects of small numbers, which have one idle time."""
-    different = {}
+    different, config = {}, without_sync(dataclasses.replace(STABLE, eviction_policy="allkeys-lru"))
     with (
+        long_time_limits(),
         redis_server("redis-server", tmp_path, "--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru") as reference,
-        Cluster(1, redis=True, config=Config(fsync="never", eviction_policy="allkeys-lru")) as cluster,
+        LocalCluster(1, redis=True, config=config) as cluster,
         wire_to(cluster.leader) as ours,
         Wire(reference.port) as theirs,
     ):

@@ -13,7 +13,7 @@ import threading
 from collections import Counter, defaultdict
 
 from tests.harness.dynamo import Database
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Wire
 
 import tenure
@@ -78,7 +78,7 @@ class Walk:
         with contextlib.ExitStack() as stack:
             self.wires = [stack.enter_context(wire_to(store)) for store in self.stores]
             self.theirs = stack.enter_context(Wire(self.redis_port))
-            self.client = stack.enter_context(tenure.connect(leader.engine.redis_address, timeout=60))
+            self.client = stack.enter_context(tenure.connect(leader.engine.redis_address, timeout=HANG_S))
             self.theirs.run("FLUSHALL; FUNCTION FLUSH")
             self.play(f"{seed}/flush", FLUSH)
             self.wires[0].call("CONFIG", "SET", "notify-keyspace-events", "KEA" * with_events)
@@ -172,7 +172,7 @@ class Walk:
 
     def restart_leader(self) -> None:
         """It loads its snapshot and applies the log behind it. Its keys are read, too: a hash misses later damage."""
-        id = self.cluster.wait_for_leader()
+        id = self.cluster.leader_id()
         with wire_to(self.cluster.stores[id]) as wire:
             self.counts["evicted"] += int(wire.call("INFO", "stats").partition(b"evicted_keys:")[2].split()[0])
             limit = wire.run(f"CONFIG GET maxmemory; CONFIG SET maxmemory 0; SELECT {ARCHIVE}")[0]
