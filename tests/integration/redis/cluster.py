@@ -1,18 +1,20 @@
-"""Members with a Redis front end, in this process."""
+"""A view of a `LocalCluster` for the tests of the Redis front end: its members' ports, counters and raw limits."""
 
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import time
 from typing import TYPE_CHECKING, Any
 
-from tests.harness.ports import free_port
-from tests.harness.proxy import port_of
-from tests.harness.waiting import SLOWDOWN, wait_until
+import redis
+from tests.harness.cluster import CAMPAIGN_AGAIN_S
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.timing import STABLE, without_sync
+from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.wire import Wire
 
-from tenure._host.python.host_core import CAMPAIGN, HostCore
 from tenure._redis.connections.edge import RedisFrontEnd
-from tenure._store.machine import KeyValueMachine
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -20,128 +22,143 @@ if TYPE_CHECKING:
 
     from tests.harness.network import Network
 
-CLUSTER_ID = b"redis-front-test"
-LEADER = 3
-# For members that are expected to keep their leader: the default limits, or longer ones for an instrumented build.
-STEADY = {"election_ticks": 100 * SLOWDOWN, "redis_time_limit_ns": 5 * 10**9 * SLOWDOWN}
+    from tenure.config import Config
+    from tenure.engine._network.front_ends import HostFacts
+
+ENDLESS_S = 3600  # what waits for such a limit fails the test
+# For tests that lose a leader and call `elect`, which waits for the promises. Any stall may end a lease.
+SHORT_PROMISES = dataclasses.replace(STABLE, promise_s=0.3)
+TURNS = 100
+
+
+def client_at(port: int, **options: Any) -> redis.Redis:
+    """By default, redis-py sends a command again after five seconds."""
+    return redis.Redis("127.0.0.1", port, socket_timeout=HANG_S, socket_connect_timeout=HANG_S, **options)
 
 
 class Member:
-    def __init__(
-        self, id: int, directory: Path, addresses: dict[int, tuple[bytes, int]], options: dict[str, Any]
-    ) -> None:
-        directory.mkdir(exist_ok=True)
-        self.id = id
-        self.machine = KeyValueMachine()
-        served = {name.removeprefix("redis_"): value for name, value in options.items() if name.startswith("redis_")}
-        self.front = RedisFrontEnd(self.machine, **({"listen": (b"127.0.0.1", 0)} | served))
-        self.core = HostCore(
-            self.machine,
-            directory=str(directory),
-            cluster_id=CLUSTER_ID,
-            member_id=id,
-            addresses=addresses,
-            voters=tuple(addresses),
-            learners=(),
-            options={"fsync": False}
-            | {name: value for name, value in options.items() if not name.startswith("redis_")},
-            fronts=(self.front,),
-        )
-        self.port = self.front.port
-        self.core.start()
-        self.open = True
+    """One run of a member, from its start to its end."""
+
+    def __init__(self, cluster: LocalCluster, id: int, front: RedisFrontEnd) -> None:
+        self.id, self.front, self.port = id, front, front.port
+        self.engine, self.machine = cluster.engines[id], cluster.machines[id]
+        self.core = self.engine._core
+        self._cluster = cluster
+
+    @property
+    def open(self) -> bool:
+        return self._cluster.engines.get(self.id) is self.engine
 
     def close(self, at_once: bool = True) -> None:
         if self.open:
-            self.open = False
-            self.core.close(at_once)
+            self._cluster.stop(self.id, graceful=not at_once)
 
     def leads(self) -> bool:
-        gauges = self.core.gauges()
-        return self.open and gauges["role"] == LEADER and self.core.fence.try_lease_read() is not None
+        return self.open and (state := self._cluster.state(self.id)) is not None and state.is_serving
 
     def counts(self) -> dict[str, int]:
         return self.front.gauges()
 
+    def miss_leader(self) -> None:
+        """Do what an election timeout does to a follower that no longer hears its leader."""
+        wait_until(lambda: self._cluster.campaign(self.id) or self.core.gauges()["leader"] == 0)
 
-class Cluster:
-    """With `network`, members reach each other through proxies that can be held up."""
+    def commands_at_rest(self) -> int:
+        """Wait until the other clients have had many turns without a command, and return the count of commands.
 
-    def __init__(self, directory: Path, count: int, options: dict[str, Any], network: Network | None = None) -> None:
-        self.directory = directory
-        # members that announced their addresses would connect directly, bypassing the proxies
-        self.options = options | ({"tells_address": False} if network is not None else {})
-        self.network = network
-        self.addresses = {id: (b"127.0.0.1", free_port()) for id in range(1, count + 1)}
-        self.seen_from = {id: self.through(network, id) for id in self.addresses}
-        self.members = {id: self.start(id) for id in self.addresses}
+        A round trip gives a turn to all clients of the same thread. The commands of this call are not counted.
+        """
+        own = 0
 
-    def through(self, network: Network | None, dialler: int) -> dict[int, tuple[bytes, int]]:
-        """The addresses as one member has them."""
-        if network is None:
-            return self.addresses
-        own = {id: f"127.0.0.1:{port}" for id, (_, port) in self.addresses.items()}
-        return {id: (b"127.0.0.1", port_of(address)) for id, address in network.seen_from(dialler, own).items()}
+        def rests() -> bool:
+            nonlocal own
+            before = self.counts()["commands"]
+            for wire in wires * TURNS:
+                wire.call("PING")
+            own += len(wires) * TURNS
+            return self.counts()["commands"] <= before + len(wires) * TURNS
+
+        with contextlib.ExitStack() as stack:
+            wires = [stack.enter_context(Wire(self.port)) for _ in range(1 + 2 * len(self.front.threads()))]
+            wait_until(rests, "no further command is taken")
+        return self.counts()["commands"] - own
+
+
+class Members:
+    """`local` is the cluster itself, and `members` has the latest run of each id."""
+
+    def __init__(self, local: LocalCluster, fronts: dict[int, RedisFrontEnd]) -> None:
+        self.local, self.network, self._fronts = local, local.network, fronts
+        self.members = {id: Member(local, id, fronts[id]) for id in local.running()}
 
     def start(self, id: int) -> Member:
-        return Member(id, self.directory / str(id), self.seen_from[id], self.options)
+        self.local.start(id)
+        self.members[id] = Member(self.local, id, self._fronts[id])
+        return self.members[id]
 
     def links_of(self, member: Member) -> list[tuple[int, int]]:
         """Both ways between a member and the others."""
-        others = [id for id in self.members if id != member.id]
-        return [(member.id, id) for id in others] + [(id, member.id) for id in others]
+        assert self.network is not None
+        return self.network.links_of(member.id)
 
-    def leader(self, *besides: Member) -> Member:
-        candidates = [m for m in self.members.values() if m not in besides]
-        return wait_until(lambda: next((m for m in candidates if m.open and m.leads()), None))
-
-    def elect_now(self) -> Member:
-        """Get the first leader without waiting for an election timeout."""
-        first = self.members[1]
-
-        def has_won() -> bool:
-            if not first.core.gauges()["leader"]:
-                first.core.call(CAMPAIGN, None, 0, -1)
-                time.sleep(0.1)
-            return first.leads()
-
-        wait_until(has_won)
-        return first
+    def leader(self) -> Member:
+        return self.members[self.local.leader_id()]
 
     def follower(self) -> Member:
-        leader = self.leader()
+        return self.members[self.local.follower_ids()[0]]
 
-        def ready() -> Member | None:
-            for m in self.members.values():
-                if m is not leader and m.open and m.core.gauges()["leader"] == leader.id:
-                    return m
-            return None
+    def elect(self, *besides: Member) -> Member:
+        """Get a new leader. `besides` are cut off, and may believe that they lead.
 
-        return wait_until(ready)
+        Among equal logs the highest id stands, so that the former `follower()` usually stays one.
+        """
+        voters = [member for member in reversed(self.members.values()) if member.open and member not in besides]
+
+        def has_leader() -> bool:
+            gauges = {member.id: member.core.gauges() for member in voters}
+            if any(one["leader"] == id for id, one in gauges.items()):
+                return True
+            self.local.campaign(max(gauges, key=lambda id: gauges[id]["last_index"]))
+            time.sleep(CAMPAIGN_AGAIN_S)
+            return False
+
+        wait_until(has_leader, "a member is elected")
+        return self.members[self.local.leader_id(among=[member.id for member in voters])]
+
+    def hand_over(self, to: Member) -> None:
+        self.leader().engine.transfer_leadership(to.id)
+        wait_until(to.leads)
 
     def close(self) -> None:
         for member in self.members.values():
             member.close()
 
-    def check_hashes(self) -> None:
-        """Check that all members have equal contents, once they have applied the same entries."""
-        alive = [m for m in self.members.values() if m.open]
-        if not alive:
-            return
-
-        def equal() -> bool:
-            before = {m.core.gauges()["applied_index"] for m in alive}
-            hashes = {m.machine.state_hash for m in alive}
-            return len(before) == 1 and len(hashes) == 1 and before == {m.core.gauges()["applied_index"] for m in alive}
-
-        wait_until(equal)
-
 
 @contextlib.contextmanager
-def cluster(directory: Path, count: int = 1, *, network: Network | None = None, **options: Any) -> Iterator[Cluster]:
-    made = Cluster(directory, count, options, network)
-    try:
-        yield made
-        made.check_hashes()
-    finally:
-        made.close()
+def cluster(
+    directory: Path,
+    count: int = 1,
+    profile: Config = STABLE,
+    *,
+    network: Network | None = None,
+    is_elected: bool = True,
+    **options: Any,
+) -> Iterator[Members]:
+    """Members without syncs, whose states must be equal at the end.
+
+    Options that begin with `redis_` are arguments of `RedisFrontEnd`, and the others replace settings of `profile`.
+    """
+    served = {name.removeprefix("redis_"): options.pop(name) for name in list(options) if name.startswith("redis_")}
+    fronts: dict[int, RedisFrontEnd] = {}
+
+    def new_front(facts: HostFacts) -> RedisFrontEnd:
+        usual = {"listen": (b"127.0.0.1", 0), "time_limit_ns": ENDLESS_S * 10**9}
+        fronts[facts.member_id] = front = RedisFrontEnd(facts.state_machine, **usual | served)
+        return front
+
+    config = without_sync(dataclasses.replace(profile, **options))
+    with LocalCluster(
+        count, config=config, directory=directory, network=network, is_elected=is_elected, front_ends=[new_front]
+    ) as local:
+        yield Members(local, fronts)
+        local.converge()

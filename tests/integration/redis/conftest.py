@@ -1,20 +1,30 @@
 from __future__ import annotations
 
-import shutil
-import subprocess
-import time
 from typing import TYPE_CHECKING
 
 import pytest
-import redis
 from tests.harness.network import Network
+from tests.harness.redis_limits import long_time_limits
+from tests.harness.redis_server import RedisServer
 
-from . import cluster as clusters
-from .peers import lacking
+from .cluster import SHORT_PROMISES, Member, Members, cluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _long_time_limits() -> Iterator[None]:
+    with long_time_limits():
+        yield
+
+
+@pytest.fixture
+def soon_busy() -> Iterator[None]:
+    """No test waits a second to be told that a script is running."""
+    with long_time_limits(busy_after_ms=50):
+        yield
 
 
 @pytest.fixture(params=[0, 2], ids=["loop", "threads"], scope="module")
@@ -24,69 +34,41 @@ def io_threads(request: pytest.FixtureRequest) -> int:
 
 
 @pytest.fixture
-def one(tmp_path: Path, io_threads: int) -> Iterator[clusters.Member]:
+def one(tmp_path: Path, io_threads: int) -> Iterator[Member]:
     """The leader of a group of one."""
-    with clusters.cluster(tmp_path, 1, redis_io_threads=io_threads) as made:
+    with cluster(tmp_path, 1, redis_io_threads=io_threads) as made:
         yield made.leader()
 
 
 @pytest.fixture(scope="module")
-def shared(tmp_path_factory: pytest.TempPathFactory, io_threads: int) -> Iterator[clusters.Cluster]:
+def shared(tmp_path_factory: pytest.TempPathFactory, io_threads: int) -> Iterator[Members]:
     """Three members for tests that break nothing."""
-    directory = tmp_path_factory.mktemp("shared")
-    with clusters.cluster(directory, 3, redis_io_threads=io_threads, **clusters.STEADY) as made:
-        made.elect_now()
-        made.follower()
+    with cluster(tmp_path_factory.mktemp("shared"), 3, redis_io_threads=io_threads) as made:
         yield made
 
 
 @pytest.fixture
-def trio(tmp_path: Path, io_threads: int) -> Iterator[clusters.Cluster]:
-    with clusters.cluster(tmp_path, 3, redis_io_threads=io_threads) as made:
-        made.leader()
-        made.follower()
+def trio(tmp_path: Path, io_threads: int) -> Iterator[Members]:
+    """Three members that soon elect another leader when they are asked to."""
+    with cluster(tmp_path, 3, SHORT_PROMISES, redis_io_threads=io_threads) as made:
         yield made
 
 
 @pytest.fixture
 def network() -> Iterator[Network]:
-    made = Network()
-    yield made
-    made.close()
+    with Network() as made:
+        yield made
 
 
 @pytest.fixture
-def held_apart(tmp_path: Path, network: Network, io_threads: int) -> Iterator[clusters.Cluster]:
-    """Three members whose links can be held up."""
-    with clusters.cluster(tmp_path, 3, network=network, redis_io_threads=io_threads) as made:
-        made.leader()
-        made.follower()
+def held_apart(tmp_path: Path, network: Network, io_threads: int) -> Iterator[Members]:
+    """As `trio`, with links that can be held up."""
+    with cluster(tmp_path, 3, SHORT_PROMISES, network=network, redis_io_threads=io_threads) as made:
         yield made
 
 
 @pytest.fixture(scope="session")
 def redis_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
     """The port of a real redis-server."""
-    binary = shutil.which("redis-server")
-    if binary is None:
-        lacking("no redis-server is installed")
-    port = clusters.free_port()
-    process = subprocess.Popen(
-        [binary, "--port", str(port), "--save", "", "--appendonly", "no", "--bind", "127.0.0.1"],
-        cwd=tmp_path_factory.mktemp("redis-server"),
-        stdout=subprocess.DEVNULL,
-    )
-    try:
-        give_up = time.monotonic() + 10
-        while True:
-            try:
-                with redis.Redis(port=port) as client:
-                    client.ping()
-                break
-            except redis.ConnectionError:
-                assert time.monotonic() < give_up
-                time.sleep(0.02)
-        yield port
-    finally:
-        process.terminate()
-        process.wait()
+    with RedisServer(tmp_path_factory.mktemp("redis-server")) as server:
+        yield server.port

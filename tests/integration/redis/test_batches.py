@@ -13,8 +13,7 @@ UNIT = 1 << 20
 
 @pytest.fixture(scope="module")
 def group(tmp_path_factory):
-    with clusters.cluster(tmp_path_factory.mktemp("batches"), 3, max_unit_bytes=UNIT, **clusters.STEADY) as made:
-        made.elect_now()
+    with clusters.cluster(tmp_path_factory.mktemp("batches"), 3, max_unit_bytes=UNIT) as made:
         yield made
 
 

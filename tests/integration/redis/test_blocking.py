@@ -11,16 +11,17 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 import pytest
-import redis
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
 from tenure._host.python.host_core import TRANSFER
 
+from .cluster import client_at
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from .cluster import Cluster, Member
+    from .cluster import Members
 
 WAITING = [  # the blocking command, the command that unblocks it, the reply
     (("BLPOP", "k", "other", 0), ("RPUSH", "k", 1, 2), [b"k", b"1"]),
@@ -43,7 +44,7 @@ def closing() -> Iterator[ExitStack]:
         yield stack
 
 
-def is_waiting(cluster: Cluster, count: int = 1) -> None:
+def is_waiting(cluster: Members, count: int = 1) -> None:
     """Wait until the leader has this many blocked requests."""
     wait_until(lambda: cluster.leader().core.gauges()["waiting"] == count)
 
@@ -52,7 +53,7 @@ def is_waiting(cluster: Cluster, count: int = 1) -> None:
     ("command", "event", "reply"), WAITING, ids=lambda one: one[0] if isinstance(one, tuple) else ""
 )
 def test_a_blocked_client_is_served(
-    shared: Cluster, command: tuple[object, ...], event: tuple[object, ...], reply: object
+    shared: Members, command: tuple[object, ...], event: tuple[object, ...], reply: object
 ) -> None:
     for waits, acts in ((shared.leader(), shared.follower()), (shared.follower(), shared.leader())):
         with Wire(waits.port) as one, Wire(acts.port) as other:
@@ -63,10 +64,10 @@ def test_a_blocked_client_is_served(
             assert not isinstance(other.call(*event), Error)
             assert one.reply() == reply
             assert one.reply() == Status(b"PONG")
-    assert shared.leader().core.gauges()["waiting"] == 0
+    is_waiting(shared, 0)
 
 
-def test_in_order_of_arrival(shared: Cluster) -> None:
+def test_in_order_of_arrival(shared: Members) -> None:
     wires = [Wire(member.port) for member in (shared.leader(), shared.follower()) for _ in range(3)]
     with Wire(shared.leader().port) as pusher:
         pusher.call("DEL", "queue")
@@ -80,7 +81,7 @@ def test_in_order_of_arrival(shared: Cluster) -> None:
         wire.close()
 
 
-def test_time_limits(shared: Cluster, redis_server: int) -> None:
+def test_time_limits(shared: Members, redis_server: int) -> None:
     for port in (shared.leader().port, shared.follower().port, redis_server):
         with Wire(port) as wire:
             for command, nothing in (
@@ -99,7 +100,7 @@ def test_time_limits(shared: Cluster, redis_server: int) -> None:
                 assert isinstance(wire.call(*wrong), Error)
 
 
-def test_nothing_is_taken_for_a_client_that_has_gone(shared: Cluster) -> None:
+def test_nothing_is_taken_for_a_client_that_has_gone(shared: Members) -> None:
     for member in (shared.leader(), shared.follower()):
         with Wire(member.port) as stays, Wire(shared.leader().port) as pusher:
             pusher.call("DEL", "queue")
@@ -111,34 +112,26 @@ def test_nothing_is_taken_for_a_client_that_has_gone(shared: Cluster) -> None:
             assert stays.call("BLPOP", "queue", 1) == [b"queue", b"kept"]
 
 
-def test_the_leader_hears_at_once_that_a_client_of_another_member_has_gone(shared: Cluster) -> None:
-    """The next element is not taken for it. On a busy machine one or the other may come too early."""
-    lost = 0
+def test_the_leader_hears_at_once_that_a_client_of_another_member_has_gone(shared: Members) -> None:
+    """The next element is not taken for it."""
     with Wire(shared.leader().port) as pusher:
         pusher.call("DEL", "queue")
         for _ in range(20):
             with Wire(shared.follower().port) as goes:
                 goes.send(encode("BLPOP", "queue", 0))
                 is_waiting(shared)
-            time.sleep(0.01)
-            assert pusher.call("RPUSH", "queue", "kept") == 1
-            lost += pusher.call("DEL", "queue") == 0
-    assert lost < 8
+            is_waiting(shared, 0)
+            assert pusher.run("RPUSH queue kept; DEL queue") == [1, 1]
 
 
-def test_a_change_of_leader_is_not_noticed(trio: Cluster, closing: ExitStack) -> None:
+def test_a_change_of_leader_is_not_noticed(trio: Members, closing: ExitStack) -> None:
     old = trio.leader()
     new, third = (m for m in trio.members.values() if m is not old)
     wires = {member.id: closing.enter_context(Wire(member.port)) for member in (old, new, third)}
     for number, wire in enumerate(wires.values(), 1):
         wire.send(encode("BLPOP", "queue", 0))
         is_waiting(trio, number)
-
-    def moved(to: Member) -> bool:
-        old.core.call(TRANSFER, None, to.id, -1)
-        return to.leads()
-
-    wait_until(lambda: moved(new))
+    trio.hand_over(new)
     is_waiting(trio, 3)
     with Wire(third.port) as pusher:
         pusher.call("RPUSH", "queue", 1, 2, 3)
@@ -148,41 +141,41 @@ def test_a_change_of_leader_is_not_noticed(trio: Cluster, closing: ExitStack) ->
         wires[member.id].send(encode("BLPOP", "queue", 0))
     is_waiting(trio, 2)
     new.close()
+    trio.elect()
     is_waiting(trio, 2)
     with Wire(old.port) as pusher:
         pusher.call("RPUSH", "queue", 4, 5)
     assert sorted(wires[member.id].reply()[1] for member in (old, third)) == [b"4", b"5"]  # type: ignore[index]
 
 
-def test_every_element_is_delivered_once_while_leaders_move(trio: Cluster) -> None:
+def test_every_element_is_delivered_once_while_leaders_move(trio: Members) -> None:
     """Workers on all members, and leadership that goes round: what was acknowledged reaches one of them."""
     jobs, workers = 600, 6
     ports = [member.port for member in trio.members.values()]
     taken: list[bytes] = []
 
     def work(number: int) -> None:
-        with redis.Redis(port=ports[number % 3], socket_timeout=30) as client:
+        with client_at(ports[number % 3]) as client:
             while (job := client.blpop(["jobs"], 0)) is not None and job[1] != b"end":  # type: ignore[index]
                 taken.append(job[1])  # type: ignore[index]
 
-    with ThreadPoolExecutor(workers) as pool, redis.Redis(port=ports[0]) as client:
+    with ThreadPoolExecutor(workers) as pool, client_at(ports[0]) as client:
         done = [pool.submit(work, number) for number in range(workers)]
         for number in range(jobs):
             client.rpush("jobs", number)
             if number % 150 == 100:
-                leader = trio.leader()
-                target = next(m for m in trio.members.values() if m is not leader)
-                leader.core.call(TRANSFER, None, target.id, -1)
+                target = trio.follower()
+                trio.leader().core.call(TRANSFER, None, target.id, -1)  # the next writes meet the transfer
         client.rpush("jobs", *["end"] * workers)
         for one in done:
-            one.result(60)
+            one.result(HANG_S)
     assert sorted(map(int, taken)) == list(range(jobs))
 
 
-def test_a_blocked_client_does_not_keep_the_answers_of_others_in_memory(shared: Cluster) -> None:
+def test_a_blocked_client_does_not_keep_the_answers_of_others_in_memory(shared: Members) -> None:
     """Answers are kept until no client can ask for them again. A client that blocks for hours holds only its own."""
     port = shared.follower().port
-    with Wire(port) as idle, Wire(port) as worker, redis.Redis(port=shared.leader().port) as leader:
+    with Wire(port) as idle, Wire(port) as worker, client_at(shared.leader().port) as leader:
         idle.send(encode("BLPOP", "idle", "0"))
         value = b"x" * 2_000
         before = 0
@@ -217,7 +210,7 @@ GROUP_READ = "XGROUP CREATE k g $ MKSTREAM", "XREADGROUP GROUP g c BLOCK 0 STREA
     ],
 )
 def test_a_blocked_command_whose_key_is_replaced_ends_as_in_redis(
-    shared: Cluster, redis_server: int, before: str, blocking: str, meanwhile: str
+    shared: Members, redis_server: int, before: str, blocking: str, meanwhile: str
 ) -> None:
     def outcome(port: int) -> object:
         with Wire(port) as blocked, Wire(port) as other:

@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+from tests.harness.redis_server import installed
+from tests.harness.waiting import HANG_S
 
-from .peers import lacking
 
-
-@pytest.mark.long
 def test_djangos_cache_and_sessions_work_with_twice_as_many_entries_as_fit():
     pytest.importorskip("django")
-    if shutil.which("redis-server") is None:
-        lacking("no redis-server is installed")
+    installed("redis-server")
     command = [sys.executable, "-m", "tests.soak.cache", "--minutes", "0.2", "--mib", "4", "--rate", "500"]
     done = subprocess.run(
-        command, cwd=Path(__file__).parents[3], capture_output=True, text=True, timeout=300, check=False
+        command, cwd=Path(__file__).parents[3], capture_output=True, text=True, timeout=4 * HANG_S, check=False
     )
     assert (done.returncode, done.stdout.splitlines()[-1:]) == (0, ["passed"]), done.stdout + done.stderr

@@ -8,30 +8,29 @@ import time
 from typing import TYPE_CHECKING
 
 import pytest
-import redis
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
-from .cluster import cluster
+from .cluster import client_at, cluster
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from .cluster import Cluster, Member
+    from .cluster import Member, Members
 
 
-def test_a_pipeline_of_any_size_ends(shared: Cluster) -> None:
+def test_a_pipeline_of_any_size_ends(shared: Members) -> None:
     """The client sends all of it before it reads anything."""
     value = b"x" * 100_000
     for member in (shared.leader(), shared.follower()):
-        with redis.Redis(port=member.port, socket_timeout=60) as client, client.pipeline(transaction=False) as pipeline:
+        with client_at(member.port) as client, client.pipeline(transaction=False) as pipeline:
             for i in range(150):
                 pipeline.set(f"p{i}", value).get(f"p{i}")
             assert pipeline.execute() == [True, value] * 150
 
 
 def test_small_requests_with_large_replies_take_no_room_for_the_replies(one: Member) -> None:
-    with Wire(one.port, 60) as wire:
+    with Wire(one.port) as wire:
         assert wire.call("SET", "v", b"x" * 1_000_000) == Status(b"OK")
         wire.send(encode("GET", "v") * 20_000)  # 20 GB, were they made at once
         for _ in range(50):
@@ -39,7 +38,7 @@ def test_small_requests_with_large_replies_take_no_room_for_the_replies(one: Mem
 
 
 def test_what_was_sent_before_the_end_is_carried_out_although_nothing_was_read(one: Member) -> None:
-    with Wire(one.port, 60) as wire, Wire(one.port) as other:
+    with Wire(one.port) as wire, Wire(one.port) as other:
         assert other.call("SET", "v", b"x" * 1_000_000) == Status(b"OK")
         wire.send((encode("GET", "v") + encode("INCR", "n")) * 40 + encode("SET", "last", "word"))
         wire.socket.shutdown(1)
@@ -52,11 +51,10 @@ def test_what_was_sent_before_the_end_is_carried_out_although_nothing_was_read(o
         assert other.call("GET", "last") == b"word"
 
 
-@pytest.mark.long(keep=1)
 def test_a_client_that_sends_too_much_and_reads_nothing_is_closed(tmp_path: Path, io_threads: int) -> None:
     with cluster(tmp_path, 1, redis_max_backlog_bytes=1_000_000, redis_io_threads=io_threads) as made:
         member = made.leader()
-        with Wire(member.port) as other, Wire(member.port, 30) as stuck, Wire(member.port, 30) as slow:
+        with Wire(member.port) as other, Wire(member.port) as stuck, Wire(member.port) as slow:
             assert other.call("SET", "v", b"x" * 500_000) == Status(b"OK")
             many = encode("GET", "v") * 100 + encode("SET", "w", b"y" * 1000) * 30_000
 
@@ -67,21 +65,21 @@ def test_a_client_that_sends_too_much_and_reads_nothing_is_closed(tmp_path: Path
             senders = [threading.Thread(target=send, args=(wire,)) for wire in (stuck, slow)]
             for sender in senders:
                 sender.start()
-            for _ in range(100):  # a client that reads a little now and then stays connected
+            for _ in range(100):  # a client that reads now and then outlasts the five seconds that the other gets
                 assert len(bytes(slow.reply())) == 500_000  # type: ignore[arg-type]
-                time.sleep(0.08)
+                time.sleep(0.07)
             for _ in range(30_000):
                 assert slow.reply() == Status(b"OK")
             for sender in senders:
-                sender.join(30)
+                sender.join(HANG_S)
                 assert not sender.is_alive()
             wait_until(lambda: member.counts()["clients"] == 2)
             assert member.counts()["overfull"] == 1
 
 
-def test_info_has_what_clients_read(shared: Cluster) -> None:
+def test_info_has_what_clients_read(shared: Members) -> None:
     leader, follower = shared.leader(), shared.follower()
-    with redis.Redis(port=leader.port) as client, redis.Redis(port=follower.port) as other, Wire(leader.port) as wire:
+    with client_at(leader.port) as client, client_at(follower.port) as other, Wire(leader.port) as wire:
         found = client.info()
         assert found["role"] == "master"
         assert other.info("replication")["role"] == "slave"
@@ -96,7 +94,7 @@ def test_info_has_what_clients_read(shared: Cluster) -> None:
 
 
 def test_resetstat_begins_the_counts_anew(one: Member) -> None:
-    with redis.Redis(port=one.port) as client:
+    with client_at(one.port) as client:
         client.set("a", 1)
         for _ in range(10):
             client.get("a")
@@ -116,7 +114,7 @@ def test_the_list_of_clients_is_filtered(one: Member) -> None:
     wires = [Wire(one.port) for _ in range(5)]
     try:
         ids = [wire.call("CLIENT", "ID") for wire in wires]
-        with redis.Redis(port=one.port) as client:
+        with client_at(one.port) as client:
             assert {int(found["id"]) for found in client.client_list(client_id=ids[1:3])} == set(ids[1:3])
             assert len(client.client_list(_type="normal")) == 6
             assert client.client_list(_type="pubsub") == []

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 TOO_LARGE = Error(b"ERR the reply would be too large: ask for less at once")
 
 
-@pytest.mark.long
+@pytest.mark.speed
 @pytest.mark.parametrize(
     "command",
     [
@@ -29,7 +29,7 @@ TOO_LARGE = Error(b"ERR the reply would be too large: ask for less at once")
 )
 def test_a_command_stops_once_its_reply_is_too_large(one: Member, command: tuple[str | int, ...]):
     large = "v" * 100_000
-    with Wire(one.port, 60) as wire:
+    with Wire(one.port) as wire:
         wire.call("SADD", "set", large)
         wire.call("HSET", "hash", "field", large)
         wire.call("XADD", "stream", "*", "field", large * 10, *["f", "v"] * 20_000)
@@ -41,6 +41,7 @@ def test_a_command_stops_once_its_reply_is_too_large(one: Member, command: tuple
         assert wire.call("PING") == Status(b"PONG")
 
 
+@pytest.mark.speed
 def test_a_client_waits_for_very_many_keys(one: Member):
     keys = [f"queue:{number}" for number in range(100_000)]
     with Wire(one.port) as many, Wire(one.port) as few, Wire(one.port) as wire:

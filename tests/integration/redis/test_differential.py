@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import time
 from typing import TYPE_CHECKING
 
 import pytest
@@ -11,7 +12,7 @@ from hypothesis import strategies as st
 from tests.harness.wire import Error, Wire, encode
 
 if TYPE_CHECKING:
-    from .cluster import Cluster
+    from .cluster import Members
 
 KEYS = [b"a", b"b", b"c", b"", b"\x00\r\n"]
 keys = st.sampled_from(KEYS)
@@ -38,8 +39,8 @@ values = st.one_of(numbers, st.binary(max_size=20), st.sampled_from([b"x" * 1000
 # TTLs that cannot expire during a test, instants long past, and values that are no valid TTL.
 ttls = st.sampled_from(
     [
-        b"1000",
-        b"100000",
+        b"1000000",
+        b"100000000",
         b"0",
         b"-1",
         b"-100",
@@ -121,12 +122,14 @@ commands = st.one_of(
 )
 
 
-def comparable(request: list[bytes], reply: object) -> object:
-    """Clocks differ by the duration of a test, and so do the expiry times that TTLs give."""
-    name = request[0].upper() if request else b""
-    if name in (b"TTL", b"EXPIRETIME") and isinstance(reply, int) and reply > 0:
-        return round(reply, -1)
-    return reply
+def without_ties(requests: list[list[bytes]]) -> list[list[bytes]]:
+    """With equal TTLs, GT and LT would ask whether a millisecond has passed. These differ by 200 seconds or more."""
+    changed = [list(request) for request in requests]
+    for position, request in enumerate(changed, 1):
+        is_compared = request[0] in (b"EXPIRE", b"PEXPIRE") and {b"GT", b"Lt"} & set(request[3:])
+        if is_compared and request[2].isdigit() and 0 < int(request[2]) < 1 << 62:
+            request[2] = b"%d" % (int(request[2]) + 200_000 * position)
+    return changed
 
 
 def run(port: int, requests: list[list[bytes]], pipelined: bool) -> list[object]:
@@ -138,18 +141,26 @@ def run(port: int, requests: list[list[bytes]], pipelined: bool) -> list[object]
         return [wire.call(*r) for r in requests]
 
 
-@pytest.mark.long(keep=1)
+def compare(port: int, redis_port: int, requests: list[list[bytes]], pipelined: bool) -> None:
+    """The two servers get a request at different times, so TTLs and dates of expiry may differ by that much."""
+    requests, began = without_ties(requests), time.monotonic()
+    ours, theirs = run(port, requests, pipelined), run(redis_port, requests, pipelined)
+    apart_s = time.monotonic() - began + 1  # both are rounded
+    for request, mine, his in zip(requests, ours, theirs, strict=True):
+        if request[0].upper() in (b"TTL", b"EXPIRETIME") and all(type(one) is int and one > 0 for one in (mine, his)):
+            assert abs(mine - his) <= apart_s, request
+        else:
+            assert mine == his, request
+
+
 @settings(
     max_examples=300, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
 )
 @given(requests=st.lists(commands, min_size=1, max_size=25), pipelined=st.booleans())
 def test_replies_are_those_of_redis(
-    shared: Cluster, redis_server: int, requests: list[list[bytes]], pipelined: bool
+    shared: Members, redis_server: int, requests: list[list[bytes]], pipelined: bool
 ) -> None:
-    ours = run(shared.leader().port, requests, pipelined)
-    theirs = run(redis_server, requests, pipelined)
-    for request, mine, his in zip(requests, ours, theirs, strict=True):
-        assert comparable(request, mine) == comparable(request, his), request
+    compare(shared.leader().port, redis_server, requests, pipelined)
 
 
 @settings(
@@ -157,12 +168,9 @@ def test_replies_are_those_of_redis(
 )
 @given(requests=st.lists(commands, min_size=1, max_size=12), pipelined=st.booleans())
 def test_a_follower_replies_the_same(
-    shared: Cluster, redis_server: int, requests: list[list[bytes]], pipelined: bool
+    shared: Members, redis_server: int, requests: list[list[bytes]], pipelined: bool
 ) -> None:
-    ours = run(shared.follower().port, requests, pipelined)
-    theirs = run(redis_server, requests, pipelined)
-    for request, mine, his in zip(requests, ours, theirs, strict=True):
-        assert comparable(request, mine) == comparable(request, his), request
+    compare(shared.follower().port, redis_server, requests, pipelined)
 
 
 CONNECTION = [
@@ -212,13 +220,13 @@ CONNECTION = [
 ]
 
 
-def test_connection_commands(shared: Cluster, redis_server: int) -> None:
+def test_connection_commands(shared: Members, redis_server: int) -> None:
     with Wire(shared.leader().port) as ours, Wire(redis_server) as theirs:
         for request in CONNECTION:
             assert ours.call(*request) == theirs.call(*request), request
 
 
-def test_resp3(shared: Cluster, redis_server: int) -> None:
+def test_resp3(shared: Members, redis_server: int) -> None:
     with Wire(shared.leader().port) as ours, Wire(redis_server) as theirs:
         mine, his = ours.call("HELLO", 3), theirs.call("HELLO", 3)
         assert isinstance(mine, dict)
@@ -240,7 +248,7 @@ def test_resp3(shared: Cluster, redis_server: int) -> None:
 NOT_FOR_USERS = {b"debug", b"pfdebug", b"pfselftest", b"restore-asking"}
 
 
-def test_no_command_of_redis_is_missing(shared: Cluster, redis_server: int) -> None:
+def test_no_command_of_redis_is_missing(shared: Members, redis_server: int) -> None:
     with Wire(shared.leader().port) as ours, Wire(redis_server) as theirs:
         mine, his = (set(wire.call("COMMAND", "LIST")) for wire in (ours, theirs))  # type: ignore[call-overload]
     assert {name for name in his if b"|" not in name} - mine <= NOT_FOR_USERS
@@ -258,7 +266,7 @@ BROKEN = [
 
 
 @pytest.mark.parametrize("data", BROKEN)
-def test_broken_requests_are_told_so_and_cut_off(shared: Cluster, redis_server: int, data: bytes) -> None:
+def test_broken_requests_are_told_so_and_cut_off(shared: Members, redis_server: int, data: bytes) -> None:
     replies = []
     for port in (shared.leader().port, redis_server):
         with Wire(port) as wire:
@@ -270,7 +278,7 @@ def test_broken_requests_are_told_so_and_cut_off(shared: Cluster, redis_server: 
     assert type(replies[0][1]) is Error
 
 
-def test_the_keys_of_migrate_are_named(shared: Cluster, redis_server: int) -> None:
+def test_the_keys_of_migrate_are_named(shared: Members, redis_server: int) -> None:
     commands = "COMMAND GETKEYS MIGRATE h 1 a 0 9 COPY; COMMAND GETKEYS MIGRATE h 1 '' 0 9 AUTH keys KEYS a b"
     with Wire(shared.leader().port) as ours, Wire(redis_server) as theirs:
         assert ours.run(commands) == theirs.run(commands)

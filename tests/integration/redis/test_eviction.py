@@ -8,9 +8,11 @@ import threading
 import time
 
 import pytest
-import redis
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.ports import free_port
 from tests.harness.speed import fast_enough
-from tests.harness.waiting import wait_until
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 from tests.unit.store.test_compaction import memory_files
 
@@ -19,14 +21,14 @@ from tenure._api import commands
 from tenure._api.services import settings_catalog
 from tenure.config import EVICTION_POLICIES
 from tenure.engine._runtime.full_store import fullest
-from tenure.testing import Cluster
 
 from . import cluster as clusters
+from .cluster import ENDLESS_S, SHORT_PROMISES, client_at
 
 OK = Status(b"OK")
 LIMIT = 1 << 20
 PAGE = "p" * 900
-LRU = {"max_memory_bytes": LIMIT, "eviction_policy": 1}
+LRU = {"max_memory_bytes": LIMIT, "eviction_policy": "allkeys-lru"}
 
 
 def fill(wire: Wire, prefix: str, count: int) -> None:
@@ -35,14 +37,14 @@ def fill(wire: Wire, prefix: str, count: int) -> None:
 
 
 def info(port: int) -> dict[str, object]:
-    with redis.Redis(port=port) as client:
+    with client_at(port) as client:
         return client.info()
 
 
 def test_config_set_on_a_follower_holds_for_the_group_and_after_restarts(tmp_path):
     settings = [b"maxmemory", b"1048576", b"maxmemory-policy", b"allkeys-lfu", b"evictable-databases", b"1,3"]
-    with clusters.cluster(tmp_path, 3, **clusters.STEADY) as made:
-        leader = made.elect_now()
+    with clusters.cluster(tmp_path, 3, SHORT_PROMISES) as made:
+        leader = made.leader()
         with Wire(made.follower().port) as wire, Wire(leader.port) as listener:
             line = "CONFIG SET maxmemory 1mb maxmemory-policy ALLKEYS-LFU evictable-databases 3,1"
             assert wire.run(f"{line} notify-keyspace-events Ee; SET flag on; SELECT 1") == [OK] * 3
@@ -55,8 +57,9 @@ def test_config_set_on_a_follower_holds_for_the_group_and_after_restarts(tmp_pat
         for member in made.members.values():
             wait_until(lambda port=member.port: 0.97 * LIMIT < info(port)["used_memory"] <= LIMIT)
         made.close()
-        made.members = {id: made.start(id) for id in made.addresses}
-        with Wire(made.elect_now().port) as wire:
+        for id in list(made.members):
+            made.start(id)
+        with Wire(made.elect().port) as wire:
             assert wire.run("GET flag; SELECT 1") == [b"on", OK]
             fill(wire, "other", 500)
             assert wire.call("CONFIG", "GET", *settings[::2]) == settings
@@ -65,12 +68,11 @@ def test_config_set_on_a_follower_holds_for_the_group_and_after_restarts(tmp_pat
             assert wire.call("CONFIG", "GET", "maxmemory") == [b"maxmemory", b"0"]
 
 
-@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("threads", [0, 2])
 def test_what_only_a_follower_reads_is_kept(tmp_path, threads):
     with (
         clusters.cluster(tmp_path, 3, redis_io_threads=threads, **LRU) as made,
-        Wire(made.elect_now().port) as leader,
+        Wire(made.leader().port) as leader,
         Wire(made.follower().port) as follower,
     ):
         fill(leader, "hot", 50)
@@ -78,15 +80,17 @@ def test_what_only_a_follower_reads_is_kept(tmp_path, threads):
         for turn in range(12):
             fill(leader, f"page{turn}:", 200)
             time.sleep(0.02)  # uses within a hundredth of a second count as simultaneous
+            began = time.monotonic()
             assert None not in follower.call("MGET", *(f"hot{n}" for n in range(50)))
-            assert follower.call("OBJECT", "IDLETIME", "hot0") <= 1  # sends the reads ahead
+            idle_s = follower.call("OBJECT", "IDLETIME", "hot0")  # sends the reads ahead
+            assert idle_s <= 1 + time.monotonic() - began
         assert leader.call("KEYS", "cold*") == []
 
 
 def test_reads_reach_an_idle_leader_unless_the_client_asks_not_to_touch(tmp_path):
     with (
-        clusters.cluster(tmp_path, 3, eviction_policy=2) as made,
-        Wire(made.elect_now().port) as leader,
+        clusters.cluster(tmp_path, 3, eviction_policy="allkeys-lfu") as made,
+        Wire(made.leader().port) as leader,
         Wire(made.follower().port) as follower,
     ):
         leader.run("SET read 1; SET unread 1; SET touched 1")
@@ -99,8 +103,8 @@ def test_reads_reach_an_idle_leader_unless_the_client_asks_not_to_touch(tmp_path
 
 
 def test_reads_in_an_attached_process_count(tmp_path):
-    port = clusters.free_port()
-    config = tenure.Config(max_memory_bytes=LIMIT, eviction_policy="allkeys-lfu")
+    port = free_port()
+    config = dataclasses.replace(STABLE, max_memory_bytes=LIMIT, eviction_policy="allkeys-lfu")
     with (
         tenure.open(tmp_path / "store", shared=True, config=config, redis=f"127.0.0.1:{port}") as holder,
         tenure.open(tmp_path / "store", shared=True, config=config) as attached,
@@ -122,16 +126,16 @@ class Shop:
 @pytest.mark.parametrize("way", ["leader", "follower", "attached", "connection"])
 def test_no_policy_evicts_the_fields_of_a_settings_object(tmp_path, monkeypatch, way):
     monkeypatch.setattr(settings_catalog, "SETTLING_S", 0 if way == "connection" else 3600)
-    config = tenure.Config(max_memory_bytes=LIMIT, eviction_policy="allkeys-lru")
+    config = dataclasses.replace(STABLE, max_memory_bytes=LIMIT, eviction_policy="allkeys-lru")
     with contextlib.ExitStack() as stack:
         if way == "follower":
-            store = member = stack.enter_context(Cluster(3, redis=True, config=config)).followers[0]
+            store = member = stack.enter_context(LocalCluster(3, redis=True, config=config)).followers[0]
         else:
             store = member = stack.enter_context(tenure.open(tmp_path, shared=True, config=config, redis="127.0.0.1:0"))
         if way == "attached":
             store = stack.enter_context(tenure.open(tmp_path, shared=True))
         elif way == "connection":
-            store = stack.enter_context(tenure.connect(member.engine.redis_address))
+            store = stack.enter_context(tenure.connect(member.engine.redis_address, timeout=HANG_S))
         wire = stack.enter_context(Wire(int(member.engine.redis_address.rpartition(":")[2])))
         wire.run("SET shop/closed true EX 3600; SET shop/other true EX 3600")
         shop = store.settings("shop/", Shop)
@@ -148,9 +152,9 @@ def test_settings_without_a_notice_and_lookups_in_a_clients_snapshot_count_as_re
     monkeypatch.setattr(settings_catalog, "MAX_FIELDS", 0)
     monkeypatch.setattr("tenure._api.services.settings.ATTEMPT_S", 0.001)
     with (
-        Cluster(1, redis=True, config=tenure.Config(eviction_policy="allkeys-lfu")) as cluster,
+        LocalCluster(1, redis=True, config=dataclasses.replace(STABLE, eviction_policy="allkeys-lfu")) as cluster,
         Wire(int(cluster.engines[1].redis_address.rpartition(":")[2])) as wire,
-        tenure.connect(cluster.engines[1].redis_address) as client,
+        tenure.connect(cluster.engines[1].redis_address, timeout=HANG_S) as client,
     ):
         wire.run("MSET shop/closed true read 1 listed 1")
         assert cluster.leader.settings("shop/", Shop).closed
@@ -162,10 +166,13 @@ def test_settings_without_a_notice_and_lookups_in_a_clients_snapshot_count_as_re
 
 
 def test_a_cache_that_marks_its_database_costs_no_flag_and_no_lock_and_is_not_reported_as_full():
-    with Cluster(1, redis=True, config=tenure.Config(max_memory_bytes=LIMIT)) as cluster:
+    with LocalCluster(1, redis=True, config=dataclasses.replace(STABLE, max_memory_bytes=LIMIT)) as cluster:
         store, engine = cluster.leader, cluster.engines[1]
         store["flag"] = b"on"
-        with store.lock("job"), Wire(int(engine.redis_address.rpartition(":")[2])) as wire:  # raises if it is lost
+        with (
+            store.lock("job", ttl=ENDLESS_S),
+            Wire(int(engine.redis_address.rpartition(":")[2])) as wire,
+        ):  # raises if it is lost
             store._backend.send(commands.mark_evictable(1), None)
             wire.call("SELECT", 1)
             fill(wire, "page", 3000)
@@ -176,11 +183,11 @@ def test_a_cache_that_marks_its_database_costs_no_flag_and_no_lock_and_is_not_re
 
 
 def test_a_client_and_an_attached_process_can_mark_a_database(tmp_path):
-    port = clusters.free_port()
+    port = free_port()
     with (
-        tenure.open(tmp_path / "store", shared=True, redis=f"127.0.0.1:{port}"),
+        tenure.open(tmp_path / "store", shared=True, redis=f"127.0.0.1:{port}", config=STABLE),
         tenure.open(tmp_path / "store", shared=True) as attached,
-        tenure.connect(f"127.0.0.1:{port}") as client,
+        tenure.connect(f"127.0.0.1:{port}", timeout=HANG_S) as client,
     ):
         for database, store in enumerate((attached, client), 1):
             assert store._backend.send(commands.mark_evictable(database), None) == b"+OK\r\n"
@@ -188,7 +195,6 @@ def test_a_client_and_an_attached_process_can_mark_a_database(tmp_path):
             assert wire.call("CONFIG", "GET", "evict*") == [b"evictable-databases", b"1,2"]
 
 
-@pytest.mark.long
 def test_members_stay_equal_while_entries_are_evicted_and_leaders_change(tmp_path):
     errors, over = [], threading.Event()
 
@@ -203,7 +209,7 @@ def test_members_stay_equal_while_entries_are_evicted_and_leaders_change(tmp_pat
                 )
                 errors.extend(reply for _ in range(2) if isinstance(reply := wire.reply(), Error))
 
-    with clusters.cluster(tmp_path, 3, snapshot_every=200, **LRU) as made:
+    with clusters.cluster(tmp_path, 3, SHORT_PROMISES, snapshot_every=200, **LRU) as made:
         for _ in range(3):
             leader, follower = made.leader(), made.follower()
             over.clear()
@@ -213,19 +219,18 @@ def test_members_stay_equal_while_entries_are_evicted_and_leaders_change(tmp_pat
                 before = leader.counts()["evicted_keys"]
                 wait_until(lambda: leader.counts()["evicted_keys"] > before + 300)  # noqa: B023
                 leader.close()
-                successor = made.leader(leader)
+                successor = made.elect()
                 before = successor.counts()["evicted_keys"]
                 wait_until(lambda: successor.counts()["evicted_keys"] > before + 600)  # noqa: B023
-                made.members[leader.id] = made.start(leader.id)
+                made.start(leader.id)
             finally:
                 over.set()
                 writer.join()
-            made.check_hashes()
+            made.local.converge()
     assert not [error for error in errors if not error.startswith((b"TRYAGAIN", b"UNKNOWN"))]
 
 
 @pytest.mark.figures
-@pytest.mark.no_share
 def test_get_and_set_cost_at_most_a_third_more_at_the_limit():
     from tests.soak.cache.costs import ratios
 
@@ -234,7 +239,7 @@ def test_get_and_set_cost_at_most_a_third_more_at_the_limit():
 
 
 def test_an_attached_reader_and_a_watch_notice_nothing_while_values_are_moved(tmp_path):
-    port, config = clusters.free_port(), tenure.Config(snapshot_every=0)
+    port, config = free_port(), dataclasses.replace(STABLE, snapshot_every=0)
     pages = {b"page%05d" % n: b"%05d" % n * 100 for n in range(16_000)}
     kept = dict(list(pages.items())[::4])  # every page of memory keeps one
     others = memory_files()

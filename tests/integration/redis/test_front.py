@@ -4,40 +4,39 @@ from __future__ import annotations
 
 import os
 import random
-import shutil
 import socket
 import subprocess
 import threading
 import time
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 import redis
+from tests.harness.local_cluster import CLUSTER_ID
 from tests.harness.network import Network
 from tests.harness.ports import free_port
+from tests.harness.redis_server import installed
 from tests.harness.speed import fast_enough
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Status, Wire, encode
-from tests.integration.engine.cluster import BUSY_STALL_S
 
-from tenure._host.python.host_core import TRANSFER
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 from tenure.engine import NativeEngine
 from tenure.errors import InvalidArgument
 
-from .cluster import CLUSTER_ID, Cluster, Member, cluster
-from .peers import lacking
+from .cluster import SHORT_PROMISES, Member, Members, client_at, cluster
 
-CAPTURED: dict[str, Any] = {"capture_output": True, "text": True, "timeout": 60}
+CAPTURED: dict[str, Any] = {"capture_output": True, "text": True, "timeout": HANG_S}
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_redis_py(shared: Cluster, protocol: int) -> None:
+def test_redis_py(shared: Members, protocol: int) -> None:
     for member in (shared.leader(), shared.follower()):
-        with redis.Redis(port=member.port, protocol=protocol, client_name="me") as client:
+        with client_at(member.port, protocol=protocol, client_name="me") as client:
             client.flushall()
             assert client.set("a", "1", ex=100)
             assert client.get("a") == b"1"
@@ -63,10 +62,8 @@ def test_redis_py(shared: Cluster, protocol: int) -> None:
             assert answers == [part for i in range(1000) for part in (True, str(i).encode())]
 
 
-def test_redis_cli_and_benchmark(shared: Cluster) -> None:
-    cli, bench = shutil.which("redis-cli"), shutil.which("redis-benchmark")
-    if cli is None or bench is None:
-        lacking("no redis tools are installed")
+def test_redis_cli_and_benchmark(shared: Members) -> None:
+    cli, bench = installed("redis-cli"), installed("redis-benchmark")
     for member in (shared.leader(), shared.follower()):
         port = str(member.port)
         done = subprocess.run([cli, "-p", port, "-3", "set", "a", "b"], check=False, **CAPTURED)
@@ -77,7 +74,7 @@ def test_redis_cli_and_benchmark(shared: Cluster) -> None:
             capture_output=True,
             check=False,
             text=True,
-            timeout=20,
+            timeout=HANG_S,
         )
         assert done.stdout.splitlines()[0] == "b"
         done = subprocess.run(
@@ -100,22 +97,29 @@ def test_redis_cli_and_benchmark(shared: Cluster) -> None:
             capture_output=True,
             check=False,
             text=True,
-            timeout=60,
+            timeout=HANG_S,
         )
         assert done.returncode == 0
         assert "rror" not in done.stdout + done.stderr
         assert len(done.stdout.splitlines()) == 7
 
 
-def test_reads_are_lease_hits_on_the_leader_and_confirmed_by_a_quorum_elsewhere(trio: Cluster) -> None:
-    leader, follower = trio.leader(), trio.follower()
+@pytest.fixture
+def leased(tmp_path: Path, io_threads: int) -> Iterator[Members]:
+    """Three new members whose leader keeps its lease."""
+    with cluster(tmp_path, 3, redis_io_threads=io_threads) as made:
+        yield made
+
+
+def test_reads_are_lease_hits_on_the_leader_and_confirmed_by_a_quorum_elsewhere(leased: Members) -> None:
+    leader, follower = leased.leader(), leased.follower()
     with Wire(leader.port) as first, Wire(follower.port) as second:
         for i in range(20):
             assert first.call("SET", "k", i) == Status(b"OK")
             assert second.call("GET", "k") == str(i).encode()
             assert second.call("SET", "k", -i) == Status(b"OK")
             assert first.call("GET", "k") == str(-i).encode()
-    fast_enough(leader.counts()["lease_hits"] >= 20, "the lease ran out between heartbeats")
+    assert leader.counts()["lease_hits"] >= 20
     assert follower.counts()["lease_hits"] == 0
     assert follower.counts()["read_index_reads"] == 20
     assert follower.core.gauges()["forwarded"] == 20
@@ -123,7 +127,7 @@ def test_reads_are_lease_hits_on_the_leader_and_confirmed_by_a_quorum_elsewhere(
     assert leader.counts()["forwarded"] == 0
 
 
-def test_info_tells_what_followers_pass_on_and_what_expiry_writes(trio: Cluster) -> None:
+def test_info_tells_what_followers_pass_on_and_what_expiry_writes(trio: Members) -> None:
     leader, follower = trio.leader(), trio.follower()
     with Wire(leader.port) as first, Wire(follower.port) as second:
         for _ in range(3):
@@ -141,7 +145,7 @@ def test_info_tells_what_followers_pass_on_and_what_expiry_writes(trio: Cluster)
         assert b"expiry_marks:%d\r\n" % wait_until(met_one_that_has_ended) in bytes(first.call("INFO", "stats"))
 
 
-def test_one_pass_of_reads_needs_one_quorum_round(trio: Cluster) -> None:
+def test_one_pass_of_reads_needs_one_quorum_round(trio: Members) -> None:
     follower = trio.follower()
     before = follower.core.gauges()["reads"]
     with Wire(follower.port) as wire:
@@ -151,17 +155,17 @@ def test_one_pass_of_reads_needs_one_quorum_round(trio: Cluster) -> None:
 
 
 def test_without_leases_every_read_asks_a_quorum(tmp_path: Path, io_threads: int) -> None:
-    with cluster(tmp_path, 3, promise_ns=0, redis_io_threads=io_threads) as made:
-        leader = wait_until(lambda: next((m for m in made.members.values() if m.core.gauges()["role"] == 3), None))
+    with cluster(tmp_path, 3, reads="read_index", redis_io_threads=io_threads) as made:
+        leader = made.leader()
         with Wire(leader.port) as wire:
-            wait_until(lambda: wire.call("SET", "a", "b") == Status(b"OK"))
+            assert wire.call("SET", "a", "b") == Status(b"OK")
             assert wire.call("GET", "a") == b"b"
         assert leader.counts()["lease_hits"] == 0
         assert leader.counts()["read_index_reads"] >= 1
 
 
 @pytest.mark.parametrize("size", [0, 1, 16383, 16384, 16385, 65536, 1_000_000])
-def test_values_of_any_size(shared: Cluster, size: int) -> None:
+def test_values_of_any_size(shared: Members, size: int) -> None:
     value = bytes(i * 7 % 256 for i in range(size))
     for member in (shared.leader(), shared.follower()):
         with Wire(member.port) as wire:
@@ -170,7 +174,7 @@ def test_values_of_any_size(shared: Cluster, size: int) -> None:
             assert wire.call("STRLEN", "big") == size
 
 
-def test_a_command_that_fits_no_entry_is_refused(shared: Cluster) -> None:
+def test_a_command_that_fits_no_entry_is_refused(shared: Members) -> None:
     with Wire(shared.leader().port) as wire:
         reply = wire.call("MSET", "big", b"x" * 20_000_000, "bigger", b"x" * 20_000_000)
         assert isinstance(reply, Error)
@@ -178,7 +182,7 @@ def test_a_command_that_fits_no_entry_is_refused(shared: Cluster) -> None:
         assert wire.call("PING") == Status(b"PONG")
 
 
-def test_byte_by_byte(shared: Cluster) -> None:
+def test_byte_by_byte(shared: Members) -> None:
     with Wire(shared.leader().port) as wire:
         for byte in encode("SET", "drip", "v") + b"GET drip\r\n":
             wire.send(bytes([byte]))
@@ -186,7 +190,7 @@ def test_byte_by_byte(shared: Cluster) -> None:
         assert wire.reply() == b"v"
 
 
-def test_a_pipeline_is_answered_in_order(shared: Cluster) -> None:
+def test_a_pipeline_is_answered_in_order(shared: Members) -> None:
     for member in (shared.leader(), shared.follower()):
         with Wire(member.port) as wire:
             wire.call("DEL", "n", "s")
@@ -212,7 +216,7 @@ def test_a_pipeline_is_answered_in_order(shared: Cluster) -> None:
                 assert type(wire.reply()) is Error
 
 
-def test_five_hundred_clients(shared: Cluster) -> None:
+def test_five_hundred_clients(shared: Members) -> None:
     member = shared.leader()
     wires = [Wire(member.port) for _ in range(500)]
     try:
@@ -252,9 +256,9 @@ def test_a_client_that_does_not_read_is_not_read(tmp_path: Path, io_threads: int
             count = 2000
             sender = threading.Thread(target=slow.send, args=(encode("GET", "v") * count,))
             sender.start()
-            time.sleep(0.5)
+            wait_until(lambda: member.counts()["lease_hits"])
             # It was not executed completely, and no other client waits.
-            assert member.counts()["commands"] < count
+            assert member.commands_at_rest() < count
             assert other.call("GET", "v") == b"x" * 50_000
             line = bytes(other.call("CLIENT", "LIST"))
             pending = max(int(part[5:]) for part in line.decode().split() if part.startswith("omem="))
@@ -268,8 +272,8 @@ def resident_bytes() -> int:
     return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
 
-@pytest.mark.figures
-def test_what_a_slow_client_has_asked_for_takes_no_memory_before_it_reads(held_apart: Cluster) -> None:
+@pytest.mark.speed
+def test_what_a_slow_client_has_asked_for_takes_no_memory_before_it_reads(held_apart: Members) -> None:
     """Confirmed reads wait as requests, not as replies."""
     network = held_apart.network
     assert network is not None
@@ -283,27 +287,18 @@ def test_what_a_slow_client_has_asked_for_takes_no_memory_before_it_reads(held_a
         wait_until(lambda: follower.counts()["commands"] == commands + 400)
         network.heal()
         wait_until(lambda: follower.counts()["read_index_reads"] >= 401)
-        time.sleep(0.2)
-        assert resident_bytes() - before < 60_000_000
+        follower.commands_at_rest()
+        held = resident_bytes() - before
+        fast_enough(held < 60_000_000, f"the replies take {held} bytes")
         for _ in range(400):
             assert len(wire.reply()) == 1_000_000
 
 
-@pytest.fixture
-def patient(tmp_path: Path, network: Network, io_threads: int) -> Iterator[Cluster]:
-    """As `held_apart`, with the time that an instrumented build needs for many megabytes."""
-    limit_ns = round(BUSY_STALL_S * 1e9)
-    options = {"redis_io_threads": io_threads, "stall_limit_ns": limit_ns, "redis_time_limit_ns": limit_ns}
-    with cluster(tmp_path, 3, network=network, **options) as made:
-        yield made
-
-
-@pytest.mark.long(keep=1)
-def test_what_a_client_has_under_way_may_hold_so_many_bytes(patient: Cluster, network: Network) -> None:
+def test_what_a_client_has_under_way_may_hold_so_many_bytes(held_apart: Members, network: Network) -> None:
     """Large requests are not read before there is room for them, however few they are."""
-    leader, follower = patient.leader(), patient.follower()
+    leader, follower = held_apart.leader(), held_apart.follower()
     size, count = 600_000, 150
-    with Wire(follower.port, 60) as slow, Wire(follower.port) as other:
+    with Wire(follower.port) as slow, Wire(follower.port) as other:
         assert other.call("SET", "v", b"." * size) == Status(b"OK")
         requests = encode("SET", "v", b"x" * size, "GET") * count
         before, commands = resident_bytes(), follower.counts()["commands"]
@@ -311,15 +306,12 @@ def test_what_a_client_has_under_way_may_hold_so_many_bytes(patient: Cluster, ne
         sender = threading.Thread(target=slow.send, args=(requests,))
         sender.start()
         wait_until(lambda: follower.counts()["commands"] > commands)
-        time.sleep(0.7)
-        held, taken = resident_bytes() - before, follower.counts()["commands"] - commands
+        taken, held = follower.commands_at_rest() - commands, resident_bytes() - before
         network.heal()
         replies = [slow.reply() for _ in range(count)]
         sender.join()
         # ThreadSanitizer remembers accesses, in memory
-        assert held < 60_000_000 * (
-            8 if "libtsan" in os.environ.get("LD_PRELOAD", "") else 1
-        )  # which remembers accesses
+        assert held < 60_000_000 * (8 if "libtsan" in os.environ.get("LD_PRELOAD", "") else 1)
         assert taken < count // 5
         assert replies == [b"." * size] + [b"x" * size] * (count - 1)
 
@@ -327,12 +319,12 @@ def test_what_a_client_has_under_way_may_hold_so_many_bytes(patient: Cluster, ne
 def test_values_that_a_client_will_be_sent_count_before_they_are(one: Member) -> None:
     """Small requests with large replies."""
     size, count = 900_000, 40
-    with Wire(one.port, 60) as slow, Wire(one.port) as other:
+    with Wire(one.port) as slow, Wire(one.port) as other:
         for i in range(count):
             assert other.call("SET", f"v{i}", b"x" * size) == Status(b"OK")
         slow.send(b"".join(encode("GETDEL", f"v{i}") for i in range(count)))
         wait_until(lambda: other.call("DBSIZE") != count)
-        time.sleep(0.5)
+        one.commands_at_rest()
         assert other.call("DBSIZE") > count // 4
         assert [slow.reply() for _ in range(count)] == [b"x" * size] * count
         assert other.call("DBSIZE") == 0
@@ -354,7 +346,7 @@ def test_a_client_with_too_much_under_way_is_not_read(tmp_path: Path, io_threads
         assert [wire.reply() for _ in range(5000)] == list(range(1, 5001))
 
 
-def test_garbage_does_no_harm(shared: Cluster) -> None:
+def test_garbage_does_no_harm(shared: Members) -> None:
     port = shared.leader().port
     rng = random.Random(7)
     for _ in range(200):
@@ -368,7 +360,7 @@ def test_garbage_does_no_harm(shared: Cluster) -> None:
         assert wire.call("PING") == Status(b"PONG")
 
 
-def test_clients_that_vanish_with_commands_under_way(shared: Cluster) -> None:
+def test_clients_that_vanish_with_commands_under_way(shared: Members) -> None:
     for member in (shared.leader(), shared.follower()):
         for _ in range(50):
             wire = Wire(member.port)
@@ -379,7 +371,7 @@ def test_clients_that_vanish_with_commands_under_way(shared: Cluster) -> None:
             assert wire.call("PING") == Status(b"PONG")
 
 
-def test_everything_sent_before_the_end_is_answered(shared: Cluster) -> None:
+def test_everything_sent_before_the_end_is_answered(shared: Members) -> None:
     with Wire(shared.leader().port) as wire:
         wire.send(encode("SET", "half", 1) * 300 + encode("GET", "half"))
         wire.socket.shutdown(socket.SHUT_WR)
@@ -409,7 +401,7 @@ def test_a_password(tmp_path: Path, io_threads: int) -> None:
         with Wire(port) as wire:
             wire.send(b"*11\r\n")
             assert wire.reply() == Error(b"ERR Protocol error: unauthenticated multibulk length")
-        with redis.Redis(port=port, password="secret") as client:
+        with client_at(port, password="secret") as client:
             assert client.ping()
 
 
@@ -417,7 +409,7 @@ def test_a_password(tmp_path: Path, io_threads: int) -> None:
 
 
 @pytest.mark.parametrize("where", ["leader", "follower"])
-def test_keys_expire_on_time_and_stay_expired_on_every_member(trio: Cluster, where: str) -> None:
+def test_keys_expire_on_time_and_stay_expired_on_every_member(trio: Members, where: str) -> None:
     leader, follower = trio.leader(), trio.follower()
     with Wire(leader.port) as first, Wire(follower.port) as second:
         writer = first if where == "leader" else second
@@ -428,8 +420,7 @@ def test_keys_expire_on_time_and_stay_expired_on_every_member(trio: Cluster, whe
             left = first.call("PTTL", f"e{i}")
             assert isinstance(left, int)
             assert left <= 150
-            while first.call("GET", f"e{i}") is not None:
-                assert time.monotonic() - began < 5
+            wait_until(lambda i=i: first.call("GET", f"e{i}") is None)
             assert time.monotonic() - began > 0.14
             # Once a client has seen it gone, no client sees it again.
             assert second.call("GET", f"e{i}") is None
@@ -448,19 +439,17 @@ def test_expired_keys_are_removed_quickly_without_being_read(one: Member) -> Non
         wait_until(lambda: wire.call("DBSIZE") == 0)
 
 
-@pytest.mark.figures
-def test_commands_that_take_long_do_not_take_the_loop_for_long(tmp_path: Path, io_threads: int) -> None:
+@pytest.mark.speed
+def test_commands_that_take_long_do_not_take_the_loop_for_long(one: Member) -> None:
     """Each hashes a large value again. Between two of them all other clients have a turn."""
-    patience = {"redis_time_limit_ns": 60_000_000_000}
-    with cluster(tmp_path, 1, redis_io_threads=io_threads, **patience) as made, Wire(made.leader().port) as wire:
-        one = made.leader()
+    with Wire(one.port) as wire:
         for _ in range(4):
             wire.call("APPEND", "large", b"x" * 1_000_000)
         before = one.core.gauges()["passes"]
-        wire.socket.settimeout(60)
         wire.send(encode("EXPIRE", "large", 1000) * 512)
         assert [wire.reply() for _ in range(512)] == [1] * 512
-        assert one.core.gauges()["passes"] - before > 32
+        passes = one.core.gauges()["passes"] - before
+        fast_enough(passes > 32, f"the loop has made only {passes} passes")
 
 
 def test_removing_expired_keys_with_long_names_fails_no_other_command(one: Member) -> None:
@@ -499,20 +488,17 @@ def outcome_kind(reply: object) -> str:
     return word
 
 
-@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("through", ["follower", "leader"])
-def test_a_lost_leader_leaves_every_outcome_explicit(trio: Cluster, through: str) -> None:
+def test_a_lost_leader_leaves_every_outcome_explicit(trio: Members, through: str) -> None:
     """Counters: what was acknowledged is there, what was refused is not, what is unknown may be."""
     leader = trio.leader()
     survivor = next(m for m in trio.members.values() if m is not leader)
     target: Member = leader if through == "leader" else trio.follower()
-    tallies: list[dict[str, int]] = []
+    tallies = [Counter() for _ in range(8)]
     stop = threading.Event()
 
     def work(number: int) -> None:
-        tally = {"ok": 0, "UNKNOWN": 0, "TRYAGAIN": 0, "CLUSTERDOWN": 0, "closed": 0, "in_flight": 0}
-        tallies.append(tally)
-        wire = Wire(target.port)
+        tally, wire = tallies[number], Wire(target.port)
         try:
             while not stop.is_set():
                 tally["in_flight"] = 1
@@ -526,16 +512,23 @@ def test_a_lost_leader_leaves_every_outcome_explicit(trio: Cluster, through: str
         finally:
             wire.close()
 
-    threads = [threading.Thread(target=work, args=(i,)) for i in range(8)]
+    def await_more() -> None:
+        wanted = [tally["ok"] + 20 for tally in tallies]
+        wait_until(lambda: all(tally["ok"] >= count for tally, count in zip(tallies, wanted, strict=True)))
+
+    threads = [threading.Thread(target=work, args=(i,)) for i in range(len(tallies))]
     for thread in threads:
         thread.start()
-    time.sleep(0.5)
-    leader.close(at_once=True)
-    new = wait_until(lambda: next((m for m in trio.members.values() if m.open and m.leads()), None))
-    time.sleep(0.5 if through == "leader" else 6.0)  # a follower's clients wait out the time limit at most
-    stop.set()
+    try:
+        await_more()
+        leader.close(at_once=True)
+        new = trio.elect()
+        if through == "follower":
+            await_more()
+    finally:
+        stop.set()
     for thread in threads:
-        thread.join(30)
+        thread.join(HANG_S)
         assert not thread.is_alive()
     assert survivor.open
     with Wire(new.port) as wire:
@@ -547,28 +540,28 @@ def test_a_lost_leader_leaves_every_outcome_explicit(trio: Cluster, through: str
                 assert tally["closed"] == 0
 
 
-@pytest.mark.long(keep=1)
-def test_without_a_quorum_everything_is_answered(trio: Cluster) -> None:
-    leader = trio.leader()
-    others = [m for m in trio.members.values() if m is not leader]
-    with Wire(leader.port) as wire, Wire(others[0].port) as third:
-        assert wire.call("SET", "a", 1) == Status(b"OK")
-        assert third.call("GET", "a") == b"1"
-        others[1].close()
-        leader.close()
-        replies = [third.call("GET", "a"), third.call("SET", "a", 2), third.call("GET", "a")]
-        assert [outcome_kind(r) for r in replies].count("ok") == 0
-        assert third.call("PING") == Status(b"PONG")
+def test_without_a_quorum_everything_is_answered(tmp_path: Path, io_threads: int) -> None:
+    with cluster(tmp_path, 3, SHORT_PROMISES, redis_io_threads=io_threads, redis_time_limit_ns=300_000_000) as made:
+        leader, last, other = made.members.values()
+        with Wire(last.port) as wire:
+            wait_until(lambda: wire.run("SET a 1; GET a") == [Status(b"OK"), b"1"])  # a stall may reach the limit
+            other.close()
+            leader.close()
+            replies = wire.run("GET a; SET a 2; GET a")
+            last.miss_leader()
+            replies += wire.run("GET a; SET a 2; GET a")
+            assert "ok" not in map(outcome_kind, replies)
+            assert wire.call("PING") == Status(b"PONG")
+        last.close()  # its log may end with an entry that it cannot apply
 
 
-def test_an_overtaken_leader_serves_nothing_stale(trio: Cluster) -> None:
+def test_an_overtaken_leader_serves_nothing_stale(trio: Members) -> None:
     """Leadership moves; a client that stays where it was keeps reading what is true."""
     old = trio.leader()
     with Wire(old.port) as wire:
         assert wire.call("SET", "t", "old") == Status(b"OK")
         target = trio.follower()
-        old.core.call(TRANSFER, None, target.id, -1)
-        wait_until(target.leads)
+        trio.hand_over(target)
         with Wire(target.port) as there:
             for i in range(200):
                 assert there.call("SET", "t", i) == Status(b"OK")

@@ -6,17 +6,17 @@ import contextlib
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.harness.ports import free_port
+from tests.harness.timing import STABLE
 from tests.harness.wire import Wire, parse
 
 import tenure
-
-from .cluster import free_port
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from .cluster import Cluster
+    from .cluster import Members
 
 END = [b"pmessage", b"*", b"end", b""]
 FAMILIES = {
@@ -89,12 +89,12 @@ def events_of(port: int, letters: str, commands: str) -> list[object]:
 
 @pytest.mark.parametrize("family", FAMILIES)
 @pytest.mark.parametrize("letters", ["EAnm", "Kg", "E$lz"])
-def test_events_are_those_of_redis(shared: Cluster, redis_server: int, family: str, letters: str) -> None:
+def test_events_are_those_of_redis(shared: Members, redis_server: int, family: str, letters: str) -> None:
     commands = FAMILIES[family]
     assert events_of(shared.follower().port, letters, commands) == events_of(redis_server, letters, commands)
 
 
-def test_restore_has_the_events_of_redis(shared: Cluster, redis_server: int) -> None:
+def test_restore_has_the_events_of_redis(shared: Members, redis_server: int) -> None:
     events = []
     for port in (shared.leader().port, redis_server):
         with listening(port, "EAnm") as (client, subscriber):
@@ -110,7 +110,10 @@ def test_restore_has_the_events_of_redis(shared: Cluster, redis_server: int) -> 
 
 def test_a_transaction_in_python_has_events_of_its_own(tmp_path: Path) -> None:
     port = free_port()
-    with tenure.open(tmp_path, redis=f"127.0.0.1:{port}") as store, listening(port, "KA") as (client, subscriber):
+    with (
+        tenure.open(tmp_path, redis=f"127.0.0.1:{port}", config=STABLE) as store,
+        listening(port, "KA") as (client, subscriber),
+    ):
         store.run(lambda transaction: transaction.set("k", b"v"))
         client.run("LPUSH l a; PUBLISH end ''")
         assert subscriber.until(END) == [

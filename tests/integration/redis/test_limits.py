@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import dataclasses
 import os
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.ports import free_port
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S
 from tests.harness.wire import Error, Status, Wire
 
 import tenure
-from tenure.config import Config
-from tenure.coordinator import Coordinator, KeyValueMachine
-from tenure.engine import NativeEngine
 from tenure.errors import StoreFull, TooLarge
 
 from . import cluster as clusters
@@ -47,31 +49,19 @@ def fill(kv: KeyValue) -> None:
 
 
 def test_a_full_store_says_so_to_python(tmp_path: Path):
-    machine = KeyValueMachine()
-    engine = NativeEngine(
-        machine,
-        directory=tmp_path / "one",
-        cluster_id="full",
-        member_id=1,
-        members={1: f"127.0.0.1:{clusters.free_port()}"},
-        config=Config(max_memory_bytes=100_000),
-    )
-    engine.wait_for_leader(timeout=10)
-    with Coordinator(engine) as coordinator:
+    with LocalCluster(1, directory=tmp_path, config=dataclasses.replace(STABLE, max_memory_bytes=100_000)) as cluster:
+        coordinator = cluster.leader.coordinator
         with pytest.raises(StoreFull, match="max_memory_bytes"):
             fill(coordinator.kv)
         assert coordinator.kv.get(b"0") == b"v" * 1000
         assert coordinator.kv.delete(b"0")
 
 
-@pytest.mark.long
 def test_a_value_of_the_largest_size_can_be_read_at_every_member(tmp_path: Path):
     value = os.urandom(LARGEST)
-    # On a busy machine, copying the value delays heartbeats by seconds.
-    patience = {"election_ticks": 6000, "redis_time_limit_ns": 30_000_000_000}
     with (
-        clusters.cluster(tmp_path, 3, max_frame_bytes=Config().max_frame_bytes, **patience) as made,
-        Wire(made.elect_now().port) as leader,
+        clusters.cluster(tmp_path, 3) as made,
+        Wire(made.leader().port) as leader,
         Wire(made.follower().port) as follower,
     ):
         assert follower.call("SET", "largest", value) == OK
@@ -102,10 +92,10 @@ def write_two(transaction: Transaction) -> None:
 
 
 def test_python_is_told_of_a_value_that_is_too_large(tmp_path: Path):
-    place = f"127.0.0.1:{clusters.free_port()}"
+    place = f"127.0.0.1:{free_port()}"
     with (
-        tenure.open(tmp_path / "one", redis=place, config=Config(max_unit_bytes=100_000)) as store,
-        tenure.connect(place) as connected,
+        tenure.open(tmp_path / "one", redis=place, config=dataclasses.replace(STABLE, max_unit_bytes=100_000)) as store,
+        tenure.connect(place, timeout=HANG_S) as connected,
     ):
         for kv in (store, connected):
             kv.set(b"largest", b"v" * 100_000)

@@ -16,17 +16,17 @@ from tenure._host.python.host_core import DELIVER
 from tenure._redis.codec import encode as command
 from tenure._store import deduplication
 
-from .cluster import cluster
+from .cluster import SHORT_PROMISES, cluster
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from tests.harness.network import Network
 
-    from .cluster import Cluster, Member
+    from .cluster import Member, Members
 
 SESSION = 7
-LIMIT_NS = 1_500_000_000
+LIMIT_NS = 6_000_000_000  # the leader is lost within this time, even after a stall
 DAY_NS = 86_400_000_000_000
 
 
@@ -36,7 +36,7 @@ def io_threads() -> int:
     return 2
 
 
-def take_sides(cluster: Cluster) -> tuple[Member, Member, Member]:
+def take_sides(cluster: Members) -> tuple[Member, Member, Member]:
     """The leader, a follower that knows it, and the third member."""
     leader, follower = cluster.leader(), cluster.follower()
     (third,) = (m for m in cluster.members.values() if m not in (leader, follower))
@@ -48,7 +48,7 @@ def test_what_is_refused_without_a_leader_was_not_carried_out_by_the_last_one(
 ) -> None:
     """S15: the answers are lost with the leader, and time is up before there is another one."""
     limits = {"redis_time_limit_ns": LIMIT_NS, "redis_io_threads": io_threads}
-    with cluster(tmp_path, 3, network=network, **limits) as made, ThreadPoolExecutor(1) as beside:
+    with cluster(tmp_path, 3, SHORT_PROMISES, network=network, **limits) as made, ThreadPoolExecutor(1) as beside:
         leader, follower, third = take_sides(made)
         inbox, finished = CompletionInbox(), []
         with Wire(follower.port) as wire:
@@ -61,6 +61,7 @@ def test_what_is_refused_without_a_leader_was_not_carried_out_by_the_last_one(
             wait_until(lambda: third.machine.get(b"by-client") == b"1" and third.machine.get(b"by-caller") == b"2")
             third.close()
             leader.close()
+            follower.miss_leader()
             told = wire.reply()
             assert isinstance(told, Error)
             assert told.startswith(b"UNKNOWN")
@@ -68,12 +69,12 @@ def test_what_is_refused_without_a_leader_was_not_carried_out_by_the_last_one(
             inbox.drain(finished)
             assert not finished
             assert not claim.give_up()
-        made.members[third.id] = made.start(third.id)
-        with Wire(made.leader().port) as wire:
+        made.start(third.id)
+        with Wire(made.elect().port) as wire:
             assert [wire.call("GET", "by-client"), wire.call("GET", "by-caller")] == [b"1", b"2"]
 
 
-def test_nothing_is_sent_again_after_its_answer_may_have_been_forgotten(held_apart: Cluster) -> None:
+def test_nothing_is_sent_again_after_its_answer_may_have_been_forgotten(held_apart: Members) -> None:
     """S11: a machine is suspended while a write is under way, and wakes up a day later."""
     network = held_apart.network
     assert network is not None
@@ -85,8 +86,9 @@ def test_nothing_is_sent_again_after_its_answer_may_have_been_forgotten(held_apa
         wait_until(lambda: third.machine.get(b"n") == b"1")
         forwarder._suspend(DAY_NS)
         try:
-            wait_until(lambda: follower.core.gauges()["leader"] == 0)
+            follower.miss_leader()
             leader.close()
+            held_apart.elect()
             told = wire.reply()
         finally:
             forwarder._suspend(0)
@@ -95,7 +97,7 @@ def test_nothing_is_sent_again_after_its_answer_may_have_been_forgotten(held_apa
         assert wire.call("GET", "n") == b"1"
 
 
-def test_a_client_blocked_at_the_next_leader_can_be_unblocked_and_has_taken_nothing(held_apart: Cluster) -> None:
+def test_a_client_blocked_at_the_next_leader_can_be_unblocked_and_has_taken_nothing(held_apart: Members) -> None:
     """It has found nothing done by the last one, from which no answer came: so the end is certain again."""
     network = held_apart.network
     assert network is not None
@@ -107,12 +109,13 @@ def test_a_client_blocked_at_the_next_leader_can_be_unblocked_and_has_taken_noth
         wait_until(lambda: leader.core.gauges()["waiting"] == 1)
         network.cut((leader.id, follower.id))
         leader.close()
+        held_apart.elect()
         wait_until(lambda: held_apart.leader().core.gauges()["waiting"] == 1)
         assert wire.call("CLIENT", "UNBLOCK", id) == 1
         assert waits.reply() is None
 
 
-def test_a_read_between_writes_does_not_show_those_behind_it_when_the_leader_was_lost(held_apart: Cluster) -> None:
+def test_a_read_between_writes_does_not_show_those_behind_it_when_the_leader_was_lost(held_apart: Members) -> None:
     """S16: the writes took effect, the answers are lost, and all of it is sent to the next leader."""
     network = held_apart.network
     assert network is not None
@@ -124,6 +127,7 @@ def test_a_read_between_writes_does_not_show_those_behind_it_when_the_leader_was
         wait_until(lambda: third.machine.get(b"n") == b"1")
         other.send(encode("SETNX", "n", 5))  # of another connection, which has an order of its own
         leader.close()
+        held_apart.elect()
         pushed, seen, *rest = (wire.reply() for _ in range(4))
         assert (pushed, rest) == (1, [1, 1])
         assert isinstance(seen, Error)
@@ -132,7 +136,7 @@ def test_a_read_between_writes_does_not_show_those_behind_it_when_the_leader_was
         assert wire.call("LRANGE", "q", 0, -1) == []
 
 
-def test_a_read_at_a_leader_has_the_fate_of_the_write_behind_it(held_apart: Cluster) -> None:
+def test_a_read_at_a_leader_has_the_fate_of_the_write_behind_it(held_apart: Members) -> None:
     """The next leader commits both writes, so the read between them saw a real state."""
     network = held_apart.network
     assert network is not None
@@ -150,14 +154,14 @@ def test_a_read_at_a_leader_has_the_fate_of_the_write_behind_it(held_apart: Clus
         wire.send(encode("DEL", "q"))
         wait_until(lambda: all(m.core.gauges()["last_index"] > last + 1 for m in others))
         network.cut(*((leader.id, m.id) for m in others))
-        held_apart.leader(leader)
+        held_apart.elect(leader)
         network.heal()
         assert [wire.reply() for _ in range(3)] == [1, [b"job"], 1]
 
 
 def test_a_read_that_a_leader_gives_back_at_its_end_may_be_asked_again(tmp_path: Path, network: Network) -> None:
     """It says that nothing was done, and for a read between two writes whose fate is open that does not suffice."""
-    with cluster(tmp_path, 4, network=network) as made:
+    with cluster(tmp_path, 4, SHORT_PROMISES, network=network) as made:
         leader, follower = made.leader(), made.follower()
         others = [m for m in made.members.values() if m not in (leader, follower)]
         with Wire(follower.port) as wire:
@@ -172,13 +176,14 @@ def test_a_read_that_a_leader_gives_back_at_its_end_may_be_asked_again(tmp_path:
             wire.send(encode("DEL", "q"))
             wait_until(lambda: all(m.core.gauges()["last_index"] > last + 1 for m in others))
             leader.close()
+            made.elect()
             pushed, seen, deleted = (wire.reply() for _ in range(3))
             assert (pushed, deleted) == (1, 1)
             assert isinstance(seen, Error)
             assert seen.startswith((b"TRYAGAIN", b"UNKNOWN"))
 
 
-def test_what_the_last_leader_carried_out_is_known_to_its_successor_that_had_sent_it(held_apart: Cluster) -> None:
+def test_what_the_last_leader_carried_out_is_known_to_its_successor_that_had_sent_it(held_apart: Members) -> None:
     """The member that passed a write on becomes the leader itself, where its clients' writes have no numbers."""
     network = held_apart.network
     assert network is not None
@@ -194,12 +199,12 @@ def test_what_the_last_leader_carried_out_is_known_to_its_successor_that_had_sen
         wait_until(lambda: leader.machine.get(b"n") == b"1")
         leader.close()
         network.hurry(leader.id)
+        assert held_apart.elect() is follower
         assert wire.reply() == 1
-        assert follower.leads()
         assert wire.call("GET", "n") == b"1"
 
 
-def test_what_a_former_leader_passes_on_is_carried_out_once(held_apart: Cluster) -> None:
+def test_what_a_former_leader_passes_on_is_carried_out_once(held_apart: Members) -> None:
     """It was evaluated there, without a number, and lost; then the next leader has it, and is lost as well."""
     network = held_apart.network
     assert network is not None
@@ -210,7 +215,7 @@ def test_what_a_former_leader_passes_on_is_carried_out_once(held_apart: Cluster)
         network.cut(*held_apart.links_of(first))
         wire.send(encode("INCR", "n"))
         wait_until(lambda: first.core.gauges()["last_index"] > last)
-        second = held_apart.leader(first)
+        second = held_apart.elect(first)
         (third,) = (m for m in held_apart.members.values() if m not in (first, second))
         network.slow(first.id, delay_s=0.1, bytes_per_s=1 << 20)
         network.heal()
@@ -219,11 +224,12 @@ def test_what_a_former_leader_passes_on_is_carried_out_once(held_apart: Cluster)
         wait_until(lambda: third.machine.get(b"n") == b"1")
         second.close()
         network.hurry(first.id)
+        held_apart.elect()
         assert wire.reply() == 1
         assert wire.call("GET", "n") == b"1"
 
 
-def test_a_blocking_command_waits_for_what_its_client_sent_before(trio: Cluster) -> None:
+def test_a_blocking_command_waits_for_what_its_client_sent_before(trio: Members) -> None:
     with Wire(trio.follower().port) as wire:
         wire.send(encode("RPUSH", "q", "a", "b") + encode("LRANGE", "q", 0, -1) + encode("BLPOP", "q", 0))
         assert [wire.reply() for _ in range(3)] == [2, [b"a", b"b"], [b"q", b"a"]]

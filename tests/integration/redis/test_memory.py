@@ -21,6 +21,7 @@ from itertools import count, pairwise
 from pathlib import Path
 
 import pytest
+from tests.harness.waiting import HANG_S
 from tests.harness.wire import Wire, encode
 
 from . import cluster as clusters
@@ -53,7 +54,7 @@ def ask(wire: Wire, *commands: bytes) -> None:
         wire.reply()
 
 
-def writes(cluster: clusters.Cluster, wires: list[Wire]) -> Iterator[None]:
+def writes(cluster: clusters.Members, wires: list[Wire]) -> Iterator[None]:
     """Values of equal size under a few keys, sent by the leader's clients and by a follower's."""
     for turn in count():
         for i, wire in enumerate(wires):
@@ -61,7 +62,7 @@ def writes(cluster: clusters.Cluster, wires: list[Wire]) -> Iterator[None]:
         yield
 
 
-def ends(cluster: clusters.Cluster, wires: list[Wire]) -> Iterator[None]:
+def ends(cluster: clusters.Members, wires: list[Wire]) -> Iterator[None]:
     """Keys that expire soon, and keys that are deleted."""
     while True:
         ask(wires[0], *(encode("SET", f"short:{n}", "value", "PX", 1 + n % 20) for n in range(BATCH // 4)))
@@ -71,13 +72,13 @@ def ends(cluster: clusters.Cluster, wires: list[Wire]) -> Iterator[None]:
         yield
 
 
-def connections(cluster: clusters.Cluster, wires: list[Wire]) -> Iterator[None]:
+def connections(cluster: clusters.Members, wires: list[Wire]) -> Iterator[None]:
     """Clients that connect and disconnect: after a request, without one, or in the middle of one."""
     ports = [member.port for member in cluster.members.values()]
     words = (encode("PING") + encode("GET", "key"), b"", encode("SET", "key", "value")[:-9], encode("NOSUCH", "x"))
     while True:
         for n in range(BATCH // 10):
-            with socket.create_connection(("127.0.0.1", ports[n % len(ports)]), 20) as one:
+            with socket.create_connection(("127.0.0.1", ports[n % len(ports)]), HANG_S) as one:
                 one.sendall(words[n % len(words)])
                 if n % len(words) == 0:
                     one.recv(100)
@@ -128,7 +129,7 @@ def test_what_is_in_use_does_not_grow(tmp_path: Path, kind: str) -> None:
         cwd=ROOT,
         capture_output=True,
         text=True,
-        timeout=150,
+        timeout=4 * HANG_S,
         check=False,
     )
     assert done.returncode == 0, done.stderr

@@ -3,39 +3,41 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
 import redis
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Status, Wire
+
+from .cluster import client_at
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from .cluster import Cluster
+    from .cluster import Members
 
 
 def heard(subscriber: redis.client.PubSub, count: int) -> list[tuple[str, bytes | None, bytes, bytes]]:
     found: list[tuple[str, bytes | None, bytes, bytes]] = []
-    give_up = time.monotonic() + 20
-    while len(found) < count and time.monotonic() < give_up:
-        message: Any = subscriber.get_message(ignore_subscribe_messages=True, timeout=1)
-        if message:
-            found.append((message["type"], message["pattern"], message["channel"], message["data"]))
+
+    def has_all() -> bool:
+        while len(found) < count and (message := subscriber.get_message()):
+            if message["type"] in ("message", "pmessage"):
+                found.append((message["type"], message["pattern"], message["channel"], message["data"]))
+        return len(found) == count
+
+    wait_until(has_all, f"{count} messages arrive")
     return found
 
 
-def test_every_member_tells_its_clients_in_one_order(shared: Cluster) -> None:
+def test_every_member_tells_its_clients_in_one_order(shared: Members) -> None:
     ports = [member.port for member in shared.members.values()]
-    clients = [redis.Redis(port=port) for port in ports]
+    clients = [client_at(port) for port in ports]
     subscribers = [client.pubsub() for client in clients]
     for subscriber in subscribers:
         subscriber.psubscribe("ne[vw]s*")
         subscriber.subscribe("news")  # known elsewhere after the pattern is
-        assert heard(subscriber, 0) == []
-        while subscriber.get_message(timeout=0.05):
-            pass
     wait_until(lambda: all(client.pubsub_numsub("news") == [(b"news", len(ports))] for client in clients))
     assert clients[1].pubsub_numpat() == 1
     for number in range(30):
@@ -49,15 +51,15 @@ def test_every_member_tells_its_clients_in_one_order(shared: Cluster) -> None:
     for subscriber, client in zip(subscribers, clients, strict=True):
         subscriber.close()
         client.close()
-    with redis.Redis(port=ports[0]) as client:
+    with client_at(ports[0]) as client:
         wait_until(lambda: client.publish("news", "nobody") == 0)
 
 
-def test_a_subscriber_reads_the_write_that_preceded_a_message(shared: Cluster) -> None:
+def test_a_subscriber_reads_the_write_that_preceded_a_message(shared: Members) -> None:
     ports = shared.leader().port, shared.follower().port
-    with redis.Redis(port=ports[0]) as writer, redis.Redis(port=ports[1]) as reader, reader.pubsub() as subscriber:
+    with client_at(ports[0]) as writer, client_at(ports[1]) as reader, reader.pubsub() as subscriber:
         subscriber.subscribe("changed")
-        subscriber.get_message(timeout=5)
+        subscriber.get_message(timeout=HANG_S)
         for number in range(50):
             writer.set("value", number)
             writer.publish("changed", number)
@@ -65,7 +67,7 @@ def test_a_subscriber_reads_the_write_that_preceded_a_message(shared: Cluster) -
             assert reader.get("value") == b"%d" % number
 
 
-def test_what_a_subscriber_may_say(shared: Cluster) -> None:
+def test_what_a_subscriber_may_say(shared: Members) -> None:
     with Wire(shared.leader().port) as wire:
         assert wire.call("SUBSCRIBE", "a") == [b"subscribe", b"a", 1]
         assert isinstance(wire.call("GET", "a"), Error)
@@ -78,25 +80,25 @@ def test_what_a_subscriber_may_say(shared: Cluster) -> None:
 
 
 @pytest.fixture
-def telling(shared: Cluster) -> Iterator[Cluster]:
+def telling(shared: Members) -> Iterator[Members]:
     """A group with keyspace events enabled."""
-    with redis.Redis(port=shared.follower().port) as client:
+    with client_at(shared.follower().port) as client:
         client.flushall()
         client.config_set("notify-keyspace-events", "KEA")
         yield shared
         client.config_set("notify-keyspace-events", "")
 
 
-def test_every_member_publishes_keyspace_events(telling: Cluster, redis_server: int) -> None:
+def test_every_member_publishes_keyspace_events(telling: Members, redis_server: int) -> None:
     """The events are those of Redis."""
     told = []
-    with redis.Redis(port=redis_server) as there:
+    with client_at(redis_server) as there:
         there.flushall()
         there.config_set("notify-keyspace-events", "KEA")
     for port, others in ((telling.leader().port, telling.follower().port), (redis_server, redis_server)):
-        with redis.Redis(port=port) as client, redis.Redis(port=others) as listener, listener.pubsub() as subscriber:
+        with client_at(port) as client, client_at(others) as listener, listener.pubsub() as subscriber:
             subscriber.psubscribe("__key*__:*")
-            subscriber.get_message(timeout=5)
+            subscriber.get_message(timeout=HANG_S)
             client.set("a", 1)
             client.incr("a")
             client.expire("a", 100)
@@ -109,18 +111,18 @@ def test_every_member_publishes_keyspace_events(telling: Cluster, redis_server: 
             client.sadd("set", 1)
             client.zadd("sorted", {"m": 1})
             client.set("short", 1, px=30)
-            time.sleep(0.05)
+            time.sleep(0.05)  # the TTL runs out
             client.get("short")
             told.append([(channel, text) for _, _, channel, text in heard(subscriber, 32)])
     assert told[0] == told[1]
     assert client.config_get("notify-keyspace-events")
 
 
-def test_keyspace_events_are_off_by_default(shared: Cluster) -> None:
-    with redis.Redis(port=shared.leader().port) as client, client.pubsub() as subscriber:
+def test_keyspace_events_are_off_by_default(shared: Members) -> None:
+    with client_at(shared.leader().port) as client, client.pubsub() as subscriber:
         assert client.config_get("notify-keyspace-events") == {"notify-keyspace-events": ""}
         subscriber.psubscribe("__key*__:*")
-        subscriber.get_message(timeout=5)
+        subscriber.get_message(timeout=HANG_S)
         client.set("a", 1)
         client.publish("__keyspace@0__:end", "end")
         assert [one[3] for one in heard(subscriber, 1)] == [b"end"]
@@ -129,7 +131,7 @@ def test_keyspace_events_are_off_by_default(shared: Cluster) -> None:
 
 
 @pytest.mark.parametrize("mode", ["OFF", "SKIP"])
-def test_a_client_without_replies_still_gets_confirmations(shared: Cluster, redis_server: int, mode: str) -> None:
+def test_a_client_without_replies_still_gets_confirmations(shared: Members, redis_server: int, mode: str) -> None:
     received = []
     for port in (shared.leader().port, redis_server):
         with Wire(port) as wire:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import time
 
 import pytest
-import redis
 from redis.cache import CacheConfig
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire
 
 from . import cluster as clusters
+from .cluster import client_at
 
 OK = Status(b"OK")
 
@@ -18,7 +18,6 @@ OK = Status(b"OK")
 @pytest.fixture(scope="module")
 def group(tmp_path_factory):
     with clusters.cluster(tmp_path_factory.mktemp("group"), 3) as made:
-        made.elect_now()
         yield made
 
 
@@ -30,7 +29,7 @@ def wire(group):
 
 
 def test_redis_py_caches_on_the_client(group, wire):
-    with redis.Redis(port=group.follower().port, protocol=3, cache_config=CacheConfig()) as client:
+    with client_at(group.follower().port, protocol=3, cache_config=CacheConfig()) as client:
         client.set("k", "old")
         assert (client.get("k"), client.get_cache().size) == (b"old", 1)
         wire.call("SET", "k", "new")
@@ -60,7 +59,7 @@ def test_a_client_shows_its_library_and_whether_it_touches(wire):
 def test_client_kill_by_age_spares_younger_clients(group, wire):
     assert wire.call("CLIENT", "KILL", "MAXAGE", 0) == Error(b"ERR maxage should be greater than 0")
     old = wire.call("CLIENT", "ID")
-    time.sleep(1)
+    time.sleep(1)  # ages are whole seconds
     with Wire(group.follower().port) as young:
         assert young.run(f"CLIENT KILL ID {old} MAXAGE 1000; CLIENT KILL ID {old} MAXAGE 1") == [0, 1]
 

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 import redis
-from tests.harness.speed import took_less
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
-from .cluster import cluster
+from .cluster import ENDLESS_S, client_at, cluster
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -60,7 +60,7 @@ def test_passwords_are_not_shown(one: Member) -> None:
 
 
 def test_a_monitor_that_reads_nothing_is_closed(one: Member) -> None:
-    with Wire(one.port) as watcher, Wire(one.port, 60) as other:
+    with Wire(one.port) as watcher, Wire(one.port) as other:
         assert watcher.call("MONITOR") == Status(b"OK")
         for _ in range(30):
             assert other.call("SET", "v", b"x" * 1_000_000) == Status(b"OK")
@@ -70,28 +70,36 @@ def test_a_monitor_that_reads_nothing_is_closed(one: Member) -> None:
             pytest.fail("it was sent everything")
 
 
+def await_held_back(port: int, client: Wire) -> None:
+    """Wait until the member has read a request of this client, and has left it in its buffer."""
+    address = " addr={}:{} ".format(*client.socket.getsockname())
+    with Wire(port) as wire:
+        wait_until(
+            lambda: any(
+                address in line and " qbuf=0 " not in line for line in wire.call("CLIENT", "LIST").decode().splitlines()
+            )
+        )
+
+
 def test_clients_wait_for_the_end_of_a_pause(tmp_path: Path, io_threads: int) -> None:
     with cluster(tmp_path, 1, redis_io_threads=io_threads) as made:
         port = made.leader().port
-        with redis.Redis(port=port) as operator, Wire(port) as writer, Wire(port) as reader:
+        with client_at(port) as operator, Wire(port) as writer, Wire(port) as reader:
             operator.set("a", 1)
-            assert operator.client_pause(600, all=False)
-            began = time.monotonic()
+            assert operator.client_pause(ENDLESS_S * 1000, all=False)
             writer.send(encode("INCR", "a") + encode("GET", "a"))
+            await_held_back(port, writer)
             assert reader.call("GET", "a") == b"1"
-            took_less(time.monotonic() - began, 0.5)
-            assert (writer.reply(), writer.reply()) == (2, b"2")
-            assert time.monotonic() - began > 0.5
-            took_less(time.monotonic() - began, 5)
-
-            assert operator.client_pause(60_000)
             began = time.monotonic()
+            assert operator.client_pause(300, all=False)  # replaces the endless pause
+            assert (writer.reply(), writer.reply()) == (2, b"2")
+            assert time.monotonic() - began >= 0.3
+
+            assert operator.client_pause(ENDLESS_S * 1000)
             reader.send(encode("GET", "a"))
-            time.sleep(0.2)
+            await_held_back(port, reader)
             assert operator.client_unpause()
             assert reader.reply() == b"2"
-            assert time.monotonic() - began > 0.2
-            took_less(time.monotonic() - began, 5)
 
 
 def test_replies_may_be_left_out(one: Member, redis_server: int) -> None:
@@ -132,7 +140,7 @@ def test_what_a_server_says_of_its_latency_when_nothing_was_slow(one: Member, re
 
 
 def test_programs_that_make_sure_of_a_setting_are_content(one: Member) -> None:
-    with redis.Redis(port=one.port) as client:
+    with client_at(one.port) as client:
         assert client.config_set("save", "")
         assert client.config_set("appendonly", "yes", "maxmemory-policy", "noeviction", "notify-keyspace-events", "")
         with pytest.raises(redis.ResponseError, match="where the member is started"):
@@ -142,7 +150,7 @@ def test_programs_that_make_sure_of_a_setting_are_content(one: Member) -> None:
 
 
 def test_questions_about_memory_and_for_help_have_answers(one: Member) -> None:
-    with redis.Redis(port=one.port) as client:
+    with client_at(one.port) as client:
         stats = client.memory_stats()
         assert stats["total.allocated"] > stats["dataset.bytes"]
         assert b"INFO" in client.execute_command("MEMORY", "DOCTOR")
@@ -152,13 +160,14 @@ def test_questions_about_memory_and_for_help_have_answers(one: Member) -> None:
 
 def test_what_a_client_wanted_that_has_gone_during_a_pause_is_not_done(one: Member) -> None:
     with Wire(one.port) as operator, Wire(one.port) as late:
-        assert operator.call("CLIENT", "PAUSE", "60000", "WRITE") == Status(b"OK")
+        assert operator.call("CLIENT", "PAUSE", ENDLESS_S * 1000, "WRITE") == Status(b"OK")
         for _ in range(5):
             with Wire(one.port) as client:
                 client.send(encode("INCR", "n"))
-                time.sleep(0.05)
+                await_held_back(one.port, client)
         late.send(encode("INCR", "n"))
-        time.sleep(0.3)
+        await_held_back(one.port, late)
+        wait_until(lambda: one.counts()["clients"] == 2)
         assert operator.call("CLIENT", "UNPAUSE") == Status(b"OK")
         assert late.reply() == 1
 

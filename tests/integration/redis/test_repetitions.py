@@ -15,7 +15,7 @@ from tenure._host.python.host_core import DELIVER
 from tenure._redis.codec import encode as command
 from tenure._store import deduplication, locks, transaction
 
-from .cluster import cluster
+from .cluster import ENDLESS_S, cluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -55,8 +55,8 @@ class Pair:
 
 @pytest.fixture
 def pair(tmp_path: Path, network: Network) -> Iterator[Pair]:
-    with cluster(tmp_path, 3, network=network, redis_time_limit_ns=30_000_000_000) as made:
-        leader, follower = made.elect_now(), made.follower()
+    with cluster(tmp_path, 3, network=network) as made:
+        leader, follower = made.leader(), made.follower()
         with Wire(leader.port) as direct, Wire(follower.port) as forwarded:
             assert forwarded.call("SET", "a", 1) == Status(b"OK")
             yield Pair(network, leader, follower, direct, forwarded)
@@ -100,6 +100,7 @@ def test_the_conflict_of_a_repeated_transaction_is_kept(pair: Pair) -> None:
     assert pair.leader.machine.count(OWN_DATABASE) == sessions + 1
 
 
+@pytest.mark.usefixtures("soon_busy")
 @pytest.mark.parametrize("words", [("INCR", "n"), ("TENURE.CALL", INCREMENT)], ids=["redis", "connect"])
 def test_a_write_that_took_effect_is_not_refused_as_busy(pair: Pair, words: tuple[str, str | bytes]) -> None:
     pytest.importorskip("lupa")
@@ -130,7 +131,7 @@ def test_a_repeated_script_that_is_begun_again_gives_its_own_answer(pair: Pair) 
 
 def test_a_lock_stays_held_when_the_connection_of_its_late_copy_ends(pair: Pair) -> None:
     """A member releases a lock that was granted over a connection that has ended. But this client has come back."""
-    take = locks.encode(locks.TAKE, b"job", 5, 1_000_000)
+    take = locks.encode(locks.TAKE, b"job", 5, ENDLESS_S * 1000)
     assert locks.decode(pair.direct.call("TENURE.TAKE", as_repetition(take)))
     before, clients = pair.sent(), pair.follower.counts()["clients"]
     pair.network.cut(pair.answers)

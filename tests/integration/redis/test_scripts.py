@@ -10,13 +10,11 @@ import pytest
 import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
-from tests.harness.speed import fast_enough
+from tests.harness.redis_limits import long_time_limits
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Wire
 
-from tenure._redis.scripting.script_runs import limit_scripts
-
-from .cluster import cluster
+from .cluster import SHORT_PROMISES, client_at, cluster
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -24,7 +22,7 @@ if TYPE_CHECKING:
 
     from tests.harness.network import Network
 
-    from .cluster import Cluster, Member
+    from .cluster import Member, Members
 
 ADD = "redis.call('INCRBY', KEYS[1], ARGV[1]) return redis.call('GET', KEYS[1])"
 ENDLESS = "redis.call('SET', 'half', 'done') while true do end"
@@ -37,35 +35,17 @@ redis.register_function('spin', function() redis.call('SET', 'half', 'done') whi
 
 
 def client_of(member: Member, protocol: int = 2) -> redis.Redis:
-    return redis.Redis(port=member.port, protocol=protocol, decode_responses=True, retry=Retry(NoBackoff(), 0))
-
-
-@pytest.fixture(scope="module")
-def shared(tmp_path_factory: pytest.TempPathFactory, io_threads: int) -> Iterator[Cluster]:
-    """Three members and clients with the patience that a busy machine may need."""
-    patience = {"election_ticks": 200, "redis_time_limit_ns": 60_000_000_000}
-    with cluster(tmp_path_factory.mktemp("scripts"), 3, redis_io_threads=io_threads, **patience) as made:
-        made.leader()
-        made.follower()
-        yield made
+    return client_at(member.port, protocol=protocol, decode_responses=True, retry=Retry(NoBackoff(), 0))
 
 
 @pytest.fixture(params=["leader", "follower"])
-def client(request: pytest.FixtureRequest, shared: Cluster) -> Iterator[redis.Redis]:
+def client(request: pytest.FixtureRequest, shared: Members) -> Iterator[redis.Redis]:
     member = shared.leader() if request.param == "leader" else shared.follower()
     with client_of(member, 2 if request.param == "leader" else 3) as made:
         made.flushdb()
         made.script_flush()
         made.function_flush()
         yield made
-
-
-@pytest.fixture
-def soon_busy() -> Iterator[None]:
-    """No test waits a second to be told that a script is running, and no script ends before it is told to."""
-    limit_scripts(60000, 50)
-    yield
-    limit_scripts(4000, 1000)
 
 
 @contextlib.contextmanager
@@ -92,7 +72,7 @@ def test_a_script_that_fails_leaves_what_it_has_written(client: redis.Redis) -> 
     assert client.get("a") == "1"
 
 
-def test_texts_are_known_to_every_member(client: redis.Redis, shared: Cluster) -> None:
+def test_texts_are_known_to_every_member(client: redis.Redis, shared: Members) -> None:
     sha = client.script_load(ADD)
     for member in shared.members.values():
         with client_of(member) as other:
@@ -119,7 +99,7 @@ def test_scripts_in_transactions(client: redis.Redis) -> None:
     assert replies[4] == "3"
 
 
-def test_functions(client: redis.Redis, shared: Cluster) -> None:
+def test_functions(client: redis.Redis, shared: Members) -> None:
     assert client.function_load(LIBRARY) == "counters"
     for member in shared.members.values():
         with client_of(member) as other:
@@ -135,7 +115,7 @@ def test_functions(client: redis.Redis, shared: Cluster) -> None:
     assert client.fcall("look", 1, "n") == "6"
 
 
-def test_a_script_that_only_reads_needs_no_log(shared: Cluster) -> None:
+def test_a_script_that_only_reads_needs_no_log(shared: Members) -> None:
     leader = shared.leader()
     with client_of(leader) as client:
         client.set("a", "here")
@@ -148,7 +128,7 @@ def test_a_script_that_only_reads_needs_no_log(shared: Cluster) -> None:
 
 
 @pytest.mark.usefixtures("soon_busy")
-def test_others_go_on_while_a_script_runs_until_it_is_killed(client: redis.Redis, shared: Cluster) -> None:
+def test_others_go_on_while_a_script_runs_until_it_is_killed(client: redis.Redis, shared: Members) -> None:
     leader = shared.leader()
     client.set("a", "here")
     with client_of(leader) as there, running(leader, lambda other: other.eval(ENDLESS, 0)) as script:
@@ -157,8 +137,8 @@ def test_others_go_on_while_a_script_runs_until_it_is_killed(client: redis.Redis
         for _ in range(50):
             assert there.get("a") == "here"
             assert there.get("half") is None
-        fast_enough(leader.leads(), "the leader lost its office")
-        fast_enough(leader.core.gauges()["term"] == term, "there was an election")
+        assert leader.leads()
+        assert leader.core.gauges()["term"] == term
         with pytest.raises(redis.ResponseError, match="SCRIPT KILL"):
             client.function_kill()
         assert client.script_kill()
@@ -179,7 +159,7 @@ def told_busy(client: redis.Redis) -> bool:
 
 
 @pytest.mark.usefixtures("soon_busy")
-def test_a_function_is_killed_by_its_own_command(client: redis.Redis, shared: Cluster) -> None:
+def test_a_function_is_killed_by_its_own_command(client: redis.Redis, shared: Members) -> None:
     client.function_load(LIBRARY)
     with running(shared.leader(), lambda other: other.fcall("spin", 0)) as function:
         wait_until(lambda: told_busy(client))
@@ -196,7 +176,7 @@ def test_a_function_is_killed_by_its_own_command(client: redis.Redis, shared: Cl
 
 @pytest.mark.usefixtures("soon_busy")
 def test_a_script_that_is_killed_takes_no_other_part_of_a_transaction_with_it(
-    client: redis.Redis, shared: Cluster
+    client: redis.Redis, shared: Members
 ) -> None:
     def together(other: redis.Redis) -> list[object]:
         with other.pipeline(transaction=True) as pipe:
@@ -216,35 +196,31 @@ def test_a_script_that_is_killed_takes_no_other_part_of_a_transaction_with_it(
     assert client.exists("before", "half", "behind") == 2
 
 
-def test_a_script_ends_by_itself_in_time(shared: Cluster) -> None:
-    limit_scripts(200, 100)
-    try:
-        with client_of(shared.follower()) as client:
-            with pytest.raises(redis.ResponseError, match="ran for too long"):
-                client.eval(ENDLESS, 0)
-            assert client.exists("half") == 0
-    finally:
-        limit_scripts(4000, 1000)
+def test_a_script_ends_by_itself_in_time(shared: Members) -> None:
+    with long_time_limits(script_ms=200, busy_after_ms=100), client_of(shared.follower()) as client:
+        with pytest.raises(redis.ResponseError, match="ran for too long"):
+            client.eval(ENDLESS, 0)
+        assert client.exists("half") == 0
 
 
 @pytest.mark.usefixtures("soon_busy")
 def test_a_script_goes_to_the_next_leader_when_its_own_is_cut_off(tmp_path: Path, network: Network) -> None:
     """It runs there from its beginning, and what it had written here is forgotten."""
     script = "redis.call('INCR', 'runs') if redis.call('EXISTS', 'stop') == 1 then return 'ended' end while true do end"
-    with cluster(tmp_path, 3, network=network, redis_time_limit_ns=60_000_000_000) as apart:
+    with cluster(tmp_path, 3, SHORT_PROMISES, network=network) as apart:
         old = apart.leader()
         with running(old, lambda other: other.eval(script, 0)) as ended:
             with client_of(old) as there:
                 wait_until(lambda: told_busy(there))
             network.cut(*apart.links_of(old))
-            with client_of(apart.leader(old)) as client:
+            with client_of(apart.elect(old)) as client:
                 client.set("stop", 1)
                 network.heal()
                 assert ended.result() == "ended"
                 assert client.get("runs") == "1"
 
 
-def test_followers_tell_collections_apart_whose_keys_begin_alike(shared: Cluster) -> None:
+def test_followers_tell_collections_apart_whose_keys_begin_alike(shared: Members) -> None:
     """The log omits the key of an element that goes into the same collection as the one before it."""
     script = "for _, key in ipairs(KEYS) do redis.call('SADD', key, key) end"
     keys = [b"jobs:1", b"jobs", b""]

@@ -6,23 +6,25 @@ import contextlib
 import os
 import shutil
 import subprocess
-import threading
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
 import redis
 from redis.sentinel import MasterNotFoundError, Sentinel
-from tests.harness.waiting import wait_until
+from tests.harness.processes import Process
+from tests.harness.timing import FAILOVER, STABLE
+from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
 import tenure
-from tenure._host.python.host_core import TRANSFER
 
-from .cluster import cluster
+from .cluster import SHORT_PROMISES, client_at, cluster
 
 if TYPE_CHECKING:
-    from .cluster import Cluster, Member
+    from collections.abc import Iterator
+
+    from .cluster import Member, Members
 
 PROGRAMS = Path(__file__).parent / "programs"
 HOST = b"127.0.0.1"
@@ -38,17 +40,17 @@ def by_name(port: int, name: str = "mymaster") -> object:
         return wire.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", name)
 
 
-def everybody_knows(made: Cluster, leader: Member) -> None:
+def everybody_knows(made: Members, leader: Member) -> None:
     alive = [m for m in made.members.values() if m.open]
     wait_until(lambda: all(by_name(m.port) == place(leader) for m in alive))
 
 
-def test_every_member_names_the_leader_and_the_followers(shared: Cluster) -> None:
+def test_every_member_names_the_leader_and_the_followers(shared: Members) -> None:
     leader = shared.leader()
     everybody_knows(shared, leader)
     others = {m.port for m in shared.members.values() if m is not leader}
     for member in shared.members.values():
-        with redis.Redis(port=member.port, decode_responses=True) as client:
+        with client_at(member.port, decode_responses=True) as client:
             wait_until(lambda client=client: len(client.sentinel_slaves("any")) == 2)
             assert {one["port"] for one in client.sentinel_slaves("any")} == others
             assert not any(one["is_sdown"] or one["is_disconnected"] for one in client.sentinel_slaves("any"))
@@ -62,10 +64,10 @@ def test_every_member_names_the_leader_and_the_followers(shared: Cluster) -> Non
             assert str(client.execute_command("SENTINEL", "CKQUORUM", "any")).startswith("OK")
 
 
-def test_role_and_info_name_the_others(shared: Cluster) -> None:
+def test_role_and_info_name_the_others(shared: Members) -> None:
     leader, follower = shared.leader(), shared.follower()
     everybody_knows(shared, leader)
-    with redis.Redis(port=leader.port) as client, Wire(leader.port) as wire, Wire(follower.port) as other:
+    with client_at(leader.port) as client, Wire(leader.port) as wire, Wire(follower.port) as other:
         assert client.set("a", 1)
 
         def told() -> list[Any]:
@@ -82,21 +84,22 @@ def test_role_and_info_name_the_others(shared: Cluster) -> None:
         assert found["connected_slaves"] == 2
         assert {found["slave0"]["port"], found["slave1"]["port"]} == {int(one[1]) for one in told()[2]}
         assert found["slave0"]["state"] == "online"
-    with redis.Redis(port=follower.port) as client:
+    with client_at(follower.port) as client:
         found = client.info("replication")
         assert (found["role"], found["master_host"], found["master_port"]) == ("slave", "127.0.0.1", leader.port)
         assert found["master_link_status"] == "up"
 
 
-def test_redis_py_finds_the_leader_and_follows_it(trio: Cluster) -> None:
+def test_redis_py_finds_the_leader_and_follows_it(trio: Members) -> None:
     old = trio.leader()
     everybody_knows(trio, old)
-    sentinel = Sentinel([("127.0.0.1", m.port) for m in trio.members.values()], socket_timeout=2)
-    master = sentinel.master_for("mymaster", socket_timeout=5)
+    sentinel = Sentinel([("127.0.0.1", m.port) for m in trio.members.values()], socket_timeout=HANG_S)
+    master = sentinel.master_for("mymaster", socket_timeout=HANG_S)
     assert master.set("a", 1)
     assert sentinel.discover_master("mymaster") == ("127.0.0.1", old.port)
-    assert sentinel.slave_for("mymaster", socket_timeout=5).get("a") == b"1"
+    assert sentinel.slave_for("mymaster", socket_timeout=HANG_S).get("a") == b"1"
     old.close()
+    new = trio.elect()
 
     def again() -> bool:
         with contextlib.suppress(redis.ConnectionError, redis.TimeoutError, redis.ResponseError):
@@ -104,16 +107,16 @@ def test_redis_py_finds_the_leader_and_follows_it(trio: Cluster) -> None:
         return False
 
     wait_until(again)
-    new = trio.leader(old)
     assert sentinel.discover_master("mymaster") == ("127.0.0.1", new.port)
     assert master.info("replication")["member_id"] == new.id
     wait_until(lambda: old.port not in [port for _, port in sentinel.discover_slaves("mymaster")])
 
 
 def test_the_question_for_the_leader_waits_for_the_election(tmp_path: Path, io_threads: int) -> None:
-    with cluster(tmp_path, 3, redis_io_threads=io_threads, redis_time_limit_ns=60 * 10**9) as made:
+    with cluster(tmp_path, 3, FAILOVER, is_elected=False, redis_io_threads=io_threads) as made:
         assert by_name(made.members[1].port) in [place(member) for member in made.members.values()]
-        old, asked = made.leader(), made.follower()
+        old = made.leader()
+        asked = next(member for member in made.members.values() if member is not old)
         with Wire(asked.port) as wire:
             wait_until(lambda: str(wire.call("SENTINEL", "SENTINELS", "x")).count("b'sentinel'") == 2)  # none is down
         old.close()
@@ -125,16 +128,25 @@ def test_the_question_for_the_leader_waits_for_the_election(tmp_path: Path, io_t
 def test_the_wait_for_an_election_has_the_time_limit_of_a_command(tmp_path: Path, io_threads: int) -> None:
     with cluster(tmp_path, 3, redis_io_threads=io_threads, redis_time_limit_ns=50_000_000) as made:
         made.close()
-        made.members[1] = made.start(1)
-        assert by_name(made.members[1].port) is None
+        alone = made.start(1)
+        assert by_name(alone.port) is None
+        alone.close()  # it cannot apply its log
 
 
-def test_without_a_majority_no_leader_is_named(trio: Cluster) -> None:
-    last, *others = trio.members.values()
-    everybody_knows(trio, trio.leader())
+@pytest.fixture
+def impatient(tmp_path: Path, io_threads: int) -> Iterator[Members]:
+    """Three members that soon miss a majority, and soon give up waiting for an election."""
+    with cluster(tmp_path, 3, FAILOVER, redis_io_threads=io_threads, redis_time_limit_ns=50_000_000) as made:
+        yield made
+        made.close()  # the last one may have entries that it cannot apply
+
+
+def test_without_a_majority_no_leader_is_named(impatient: Members) -> None:
+    last, *others = impatient.members.values()
+    wait_until(lambda: by_name(last.port))
     for member in others:
         member.close()
-    wait_until(lambda: by_name(last.port) is None)
+    wait_until(lambda: last.core.gauges()["leader"] == 0 and by_name(last.port) is None)
     with Wire(last.port) as wire:
         assert wire.call("SENTINEL", "MASTERS") == []
         assert isinstance(wire.call("SENTINEL", "MASTER", "x"), Error)
@@ -146,14 +158,14 @@ def test_without_a_majority_no_leader_is_named(trio: Cluster) -> None:
         Sentinel([("127.0.0.1", last.port)]).discover_master("mymaster")
 
 
-def test_a_member_that_comes_back_with_its_clients_elsewhere_is_found_there(trio: Cluster) -> None:
+def test_a_member_that_comes_back_with_its_clients_elsewhere_is_found_there(trio: Members) -> None:
     leader = trio.leader()
     away = next(m for m in trio.members.values() if m is not leader)
     everybody_knows(trio, leader)
     away.close()
-    trio.members[away.id] = back = trio.start(away.id)
+    back = trio.start(away.id)
     assert back.port != away.port
-    with redis.Redis(port=leader.port) as client:
+    with client_at(leader.port) as client:
         wait_until(lambda: back.port in [one["port"] for one in client.sentinel_slaves("x") if not one["is_sdown"]])
         assert away.port not in [one["port"] for one in client.sentinel_slaves("x")]
 
@@ -164,12 +176,12 @@ def test_what_others_dial_is_told_and_the_name_of_the_cluster(tmp_path: Path, io
     ) as made:
         member = made.leader()
         wait_until(lambda: by_name(member.port) == [b"redis.example", b"6379"])
-        with redis.Redis(port=member.port) as client:
+        with client_at(member.port) as client:
             assert {one["ip"] for one in client.sentinel_masters().values()} == {"redis.example"}
             assert set(client.sentinel_masters()) == {"mymaster", "shop"}
 
 
-def test_subscribers_are_told_of_a_new_leader(trio: Cluster) -> None:
+def test_subscribers_are_told_of_a_new_leader(trio: Members) -> None:
     old = trio.leader()
     everybody_knows(trio, old)
     new = next(m for m in trio.members.values() if m is not old)
@@ -182,8 +194,7 @@ def test_subscribers_are_told_of_a_new_leader(trio: Cluster) -> None:
         ]  # fmt: skip
         assert isinstance(modern.call("HELLO", 3), dict)
         assert modern.call("SUBSCRIBE", SWITCH) == [b"subscribe", SWITCH, 1]
-        old.core.call(TRANSFER, None, new.id, -1)
-        wait_until(new.leads)
+        trio.hand_over(new)
         text = b"mymaster " + b" ".join(place(old) + place(new))
         assert plain.reply() == modern.reply() == [b"message", SWITCH, text]
         assert pattern.reply() == [b"pmessage", b"+switch*", SWITCH, text]
@@ -193,7 +204,7 @@ def test_subscribers_are_told_of_a_new_leader(trio: Cluster) -> None:
         assert modern.call("GET", "a") is None
 
 
-def test_a_question_that_sentinel_does_not_know_is_refused(shared: Cluster) -> None:
+def test_a_question_that_sentinel_does_not_know_is_refused(shared: Members) -> None:
     with Wire(shared.leader().port) as wire:
         for wrong in (("failover", "x"), ("masters", "x"), ("master",), ("slaves", "x", "y")):
             assert isinstance(wire.call("SENTINEL", *wrong), Error)
@@ -206,7 +217,7 @@ def test_a_question_that_sentinel_does_not_know_is_refused(shared: Cluster) -> N
 def test_memory_and_its_limit_are_told_as_they_are(tmp_path: Path, io_threads: int) -> None:
     limit = 50_000_000
     options = {"redis_io_threads": io_threads, "max_memory_bytes": limit}
-    with cluster(tmp_path, 1, **options) as made, redis.Redis(port=made.leader().port) as client:
+    with cluster(tmp_path, 1, **options) as made, client_at(made.leader().port) as client:
         before = client.info("memory")["used_memory_dataset"]
         assert client.set("a", b"x" * 1_000_000)
         found = client.info("memory")
@@ -217,7 +228,9 @@ def test_memory_and_its_limit_are_told_as_they_are(tmp_path: Path, io_threads: i
 
 
 def test_an_opened_store_is_found_by_the_name_of_its_cluster(tmp_path: Path) -> None:
-    with tenure.open(tmp_path / "1", cluster="shop", redis="localhost:0", redis_password="secret") as store:
+    with tenure.open(
+        tmp_path / "1", cluster="shop", redis="localhost:0", redis_password="secret", config=STABLE
+    ) as store:
         host, port = str(store.engine.redis_address).split(":")
         assert host == "localhost"
         with (
@@ -252,23 +265,19 @@ def environment() -> dict[str, str]:
     return {**os.environ, "NODE_PATH": node_modules()}
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("program", ["ioredis.js", "node_redis.js", "redis_rb.rb"])
 def test_clients_of_other_languages_find_the_leader_and_follow_it(tmp_path: Path, program: str) -> None:
     command = command_of(program)
-    with cluster(tmp_path, 3) as made:
+    with cluster(tmp_path, 3, SHORT_PROMISES) as made:
         old = made.leader()
         everybody_knows(made, old)
         ports = [str(m.port) for m in made.members.values()]
-        with subprocess.Popen([*command, *ports], stdout=subprocess.PIPE, text=True, env=environment()) as client:
-            assert client.stdout is not None
-            patience = threading.Timer(60, client.kill)
-            patience.start()
-            try:
-                assert client.stdout.readline() == f"{old.id}\n"
-                old.close()
-                new = made.leader(old)
-                assert f"{new.id}\n" in client.stdout  # reads on until it comes
-            finally:
-                patience.cancel()
-                client.kill()
+        with Process([*command, *ports], log=(log := tmp_path / "client.log"), env=environment()):
+
+            def leaders() -> list[int]:
+                return [int(line) for line in log.read_text().splitlines() if line.isdigit()]
+
+            assert wait_until(leaders)[0] == old.id
+            old.close()
+            new = made.elect()
+            wait_until(lambda: new.id in leaders())

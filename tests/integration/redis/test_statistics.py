@@ -9,6 +9,8 @@ import redis
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Wire
 
+from .cluster import client_at
+
 if TYPE_CHECKING:
     from .cluster import Member
 
@@ -28,7 +30,7 @@ def counts(client: redis.Redis) -> dict[str, Any]:
 
 
 def counts_of_load(port: int) -> list[dict[str, Any]]:
-    with redis.Redis(port=port) as client, Wire(port) as wire:
+    with client_at(port) as client, Wire(port) as wire:
         client.flushall()
         client.config_resetstat()
         wire.run(LOAD)
@@ -43,7 +45,7 @@ def test_commands_errors_and_keys_are_counted_as_by_redis(one: Member, redis_ser
 
 
 def test_expiring_fields_are_counted_as_by_redis_7_4(one: Member) -> None:
-    with redis.Redis(port=one.port) as client, Wire(one.port) as wire:
+    with client_at(one.port) as client, Wire(one.port) as wire:
         wire.run("HSET plain a 1; HSETEX some EX 900 FIELDS 3 a 1 b 2 c 3; HSETEX all EX 900 FIELDS 2 a 1 b 2")
         assert client.info("keyspace")["db0"] == {"keys": 3, "expires": 0, "avg_ttl": 0, "subexpiry": 2}
         wire.run("HPEXPIRE some 1 FIELDS 1 a; HPEXPIRE all 1 FIELDS 2 a b")
@@ -55,7 +57,7 @@ def test_expiring_fields_are_counted_as_by_redis_7_4(one: Member) -> None:
 
 
 def test_time_and_traffic_are_measured(one: Member) -> None:
-    with redis.Redis(port=one.port) as client:
+    with client_at(one.port) as client:
         before = time.process_time()
         client.set("a", b"x" * 100_000)
         for _ in range(3):
@@ -73,13 +75,13 @@ def test_error_names_from_scripts_are_limited_and_stay_on_their_line(one: Member
     with Wire(one.port) as wire:
         for number in range(150):
             wire.call("EVAL", "return {err = ARGV[1]}", 0, f"A:{number} text")
-        with redis.Redis(port=one.port, protocol=2) as client:
+        with client_at(one.port, protocol=2) as client:
             names = {name for name in client.info("errorstats") if name != "errorstat_ERR"}
         assert names == {f"errorstat_A_{number}" for number in range(128)}
 
 
 def test_client_info_has_the_fields_of_redis(one: Member, redis_server: int) -> None:
-    with redis.Redis(port=one.port) as client, redis.Redis(port=redis_server) as real:
+    with client_at(one.port) as client, client_at(redis_server) as real:
         ours, theirs = client.client_info(), real.client_info()
     assert ours.keys() >= theirs.keys()
     assert ours["laddr"] == f"127.0.0.1:{one.port}"

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import random
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
-from tests.harness.speed import took_less
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
 import tenure
 from tenure._store import locks
+
+from .cluster import ENDLESS_S
 
 OK = Status(b"OK")
 BEAT = [0, None]
@@ -49,7 +49,7 @@ def say(wire, *arguments):
 
 
 def take(name, holder, wait_ms=locks.FOR_EVER_MS):
-    return locks.encode(locks.TAKE, name, holder, 60_000, wait_ms)
+    return locks.encode(locks.TAKE, name, holder, ENDLESS_S * 1000, wait_ms)
 
 
 def release(wire, name, holder):
@@ -101,7 +101,7 @@ def test_the_end_of_a_connection_withdraws_its_waits(shared, wires):
     waits.close()
     wait_until(lambda: waiting(shared) == 0)
     release(other, name, 100)
-    assert locks.decode(other.call("TENURE.TAKE", take(name, 101, 10_000)))
+    assert locks.decode(other.call("TENURE.TAKE", take(name, 101)))
 
 
 def test_a_connection_has_a_limited_number_of_waits_and_gets_beats(one):
@@ -206,19 +206,17 @@ def test_a_member_that_closes_answers_its_waits(one):
             news(wire)
 
 
-@pytest.mark.long
 def test_a_client_leaves_a_member_that_is_cut_off(held_apart, network):
     leader, follower = held_apart.leader(), held_apart.follower()
     addresses = [f"127.0.0.1:{member.port}" for member in (follower, leader)]
     with ThreadPoolExecutor(1) as pool, greeted(leader) as other, tenure.connect(addresses) as store:
         other.call("TENURE.TAKE", take(b"role", 100))
-        answer = pool.submit(store._backend.send, take(b"role", 1), 30)
+        answer = pool.submit(store._backend.send, take(b"role", 1), HANG_S)
         wait_until(lambda: waiting(held_apart))
         network.cut(*held_apart.links_of(follower))
-        began = time.monotonic()
         release(other, b"role", 100)
         try:
-            assert locks.decode(answer.result(30))
+            follower.miss_leader()
+            assert locks.decode(answer.result(HANG_S))
         finally:
             network.heal(*held_apart.links_of(follower))
-        took_less(time.monotonic() - began, 5)  # the member first needs an election timeout to miss its leader

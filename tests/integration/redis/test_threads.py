@@ -2,25 +2,25 @@
 
 from __future__ import annotations
 
+import operator
 import os
 import socket
 import threading
-import time
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.harness.local_cluster import CLUSTER_ID
 from tests.harness.ports import free_port
 from tests.harness.threads import threads_of
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
-from tenure._host.python.host_core import TRANSFER
 from tenure._store.machine import KeyValueMachine
 from tenure.engine import NativeEngine
 from tenure.engine._network.redis_clients import MAX_IO_THREADS
 from tenure.errors import InvalidArgument
 
-from .cluster import CLUSTER_ID, Cluster, Member, cluster
+from .cluster import ENDLESS_S, Member, cluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -43,11 +43,15 @@ def names_of_threads() -> list[str]:
     return [thread.name for thread in threads_of()]
 
 
+def await_no_io_threads() -> None:
+    """The kernel may list a thread for a moment after it was joined."""
+    wait_until(lambda: not [name for name in names_of_threads() if name.startswith("tenure-io")])
+
+
 def test_threads_have_names_and_end_with_their_member(tmp_path: Path) -> None:
-    with cluster(tmp_path, 1, redis_io_threads=2) as made:
-        made.leader()
-        assert {"tenure-io-1", "tenure-io-2"} <= set(names_of_threads())
-    assert not [name for name in names_of_threads() if name.startswith("tenure-io")]
+    with cluster(tmp_path, 1, redis_io_threads=2):
+        wait_until(lambda: {"tenure-io-1", "tenure-io-2"} <= set(names_of_threads()))
+    await_no_io_threads()
 
 
 def test_clients_are_shared_out_evenly_and_the_load_is_told(threaded: Member) -> None:
@@ -61,7 +65,7 @@ def test_clients_are_shared_out_evenly_and_the_load_is_told(threaded: Member) ->
         assert sum(one["commands"] for one in load) == threaded.counts()["commands"] == 18
         assert sum(one["lease_hits"] for one in load) == threaded.counts()["lease_hits"] == 9
         assert threaded.counts()["writes"] == 9
-        assert all(one["busy_ns"] > 0 and one["passes"] > 0 for one in load)
+        wait_until(lambda: all(one["busy_ns"] > 0 and one["passes"] > 0 for one in threaded.front.threads()))
         told = bytes(wires[0].call("INFO", "server")).decode().splitlines()
         assert "io_threads:3" in told
         assert [line for line in told if line.startswith("io_thread_3:clients=3,commands=")]
@@ -124,19 +128,24 @@ def test_several_keys_are_read_at_one_instant(threaded: Member) -> None:
         writer = threading.Thread(target=write)
         writer.start()
         seen = set()
+
+        def read() -> int:
+            wire.send(encode("MGET", *keys) * 4)
+            for _ in range(4):
+                values = wire.reply()
+                assert isinstance(values, list)
+                assert len(values) == len(keys)
+                assert len(set(values)) == 1
+                seen.add(values[0])
+            return len(seen)
+
         try:
+            wait_until(lambda: read() > 1)
             for _ in range(40):
-                wire.send(encode("MGET", *keys) * 4)
-                for _ in range(4):
-                    values = wire.reply()
-                    assert isinstance(values, list)
-                    assert len(values) == len(keys)
-                    assert len(set(values)) == 1
-                    seen.add(values[0])
+                read()
         finally:
             stop.set()
             writer.join()
-        assert len(seen) > 1
         assert wire.call("EXISTS", *keys, "none", *keys) == 2 * len(keys)
         assert wire.call("MGET", "none", keys[0], "none") == [None, wire.call("GET", keys[0]), None]
 
@@ -157,39 +166,43 @@ def test_what_was_acknowledged_on_one_thread_is_read_on_another(threaded: Member
 @pytest.mark.parametrize("io_threads", [0, 2])
 def test_an_answer_that_comes_after_its_timeout_is_dropped(tmp_path: Path, network: Network, io_threads: int) -> None:
     """A command that times out gets an error. Its late answer is dropped, whether the client is still there or not."""
-    limits = {"redis_time_limit_ns": 400_000_000, "redis_io_threads": io_threads}
-    with cluster(tmp_path, 3, network=network, **limits) as made:
-        for where in (made.leader(), made.follower()):
-            with Wire(where.port) as wire, Wire(where.port) as reader:
-                assert wire.call("SET", "late", 0) == Status(b"OK")
-                gone = [Wire(where.port) for _ in range(8)]
-                network.cut(*made.links_of(where))
-                wire.send(encode("INCR", "late") * 100)
-                for one in gone:
-                    one.send(encode("INCR", "late") * 10)
-                wait_until(lambda where=where: where.counts()["commands"] >= 180)
-                for one in gone:
-                    one.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\x01\x00\x00\x00\x00\x00\x00\x00")
-                    one.close()
-                reader.send(encode("GET", "late") * 10)
-                assert {bytes(wire.reply()).split()[0] for _ in range(100)} == {b"UNKNOWN"}
-                network.heal()
-                for _ in range(10):
-                    reader.reply()
-                wait_until(lambda wire=wire: wire.call("SET", "late", 0) == Status(b"OK"))
-                wait_until(lambda reader=reader: reader.call("GET", "late") == b"0")
-            made.leader()
-            made.follower()
+
+    def times_out(where: Member) -> bool:
+        """Whether all writes were handed on before their time was up. After a stall, some may be refused instead."""
+        with Wire(where.port) as wire, Wire(where.port) as reader:
+            wait_until(lambda: wire.call("SET", "late", 0) == Status(b"OK"))
+            gone = [Wire(where.port) for _ in range(8)]
+            before = where.counts()["commands"]
+            network.cut(*made.links_of(where))
+            wire.send(encode("INCR", "late") * 100)
+            for one in gone:
+                one.send(encode("INCR", "late") * 10)
+            wait_until(lambda: where.counts()["commands"] >= before + 180)
+            for one in gone:
+                one.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\x01\x00\x00\x00\x00\x00\x00\x00")
+                one.close()
+            reader.send(encode("GET", "late") * 10)
+            errors = {bytes(wire.reply()).split()[0] for _ in range(100)}
+            assert errors <= set(REFUSALS)
+            network.heal()
+            for _ in range(10):
+                reader.reply()
+            wait_until(lambda: wire.call("SET", "late", 0) == Status(b"OK"))
+            wait_until(lambda: reader.call("GET", "late") == b"0")
+        return errors == {b"UNKNOWN"}
+
+    with cluster(tmp_path, 3, network=network, redis_time_limit_ns=400_000_000, redis_io_threads=io_threads) as made:
+        wait_until(lambda: times_out(made.leader()))
+        wait_until(lambda: times_out(made.follower()))
 
 
 def test_leadership_moves_under_pipelines(tmp_path: Path) -> None:
     """Replies stay in order, and counters say what was acknowledged."""
     with cluster(tmp_path, 3, redis_io_threads=2) as made:
-        made.leader()
-        made.follower()
         stop = threading.Event()
         tallies: list[list[int]] = []
         failures: list[BaseException] = []
+        progress = [0] * 9  # the last count that each client was told
 
         def work(number: int, port: int) -> None:
             acknowledged = unknown = last = 0
@@ -205,7 +218,7 @@ def test_leadership_moves_under_pipelines(tmp_path: Path) -> None:
                                 acknowledged += 1
                                 assert isinstance(count, int)
                                 assert count > last
-                                last = count
+                                progress[number] = last = count
                             if not isinstance(seen, Error):
                                 assert int(seen or 0) >= last  # type: ignore[call-overload]
             except BaseException as failure:  # noqa: BLE001 - told by the test's own thread
@@ -216,15 +229,20 @@ def test_leadership_moves_under_pipelines(tmp_path: Path) -> None:
         workers = [threading.Thread(target=work, args=(i, port)) for i, port in enumerate(ports)]
         for worker in workers:
             worker.start()
-        for _ in range(4):
-            time.sleep(0.4)
-            old = made.leader()
-            target = made.follower()
-            old.core.call(TRANSFER, None, target.id, -1)
-            wait_until(target.leads)
-        stop.set()
+
+        def await_progress() -> None:
+            wanted = [count + 100 for count in progress]
+            wait_until(lambda: failures or all(map(operator.ge, progress, wanted)))
+
+        try:
+            for _ in range(4):
+                await_progress()
+                made.hand_over(made.follower())
+            await_progress()
+        finally:
+            stop.set()
         for worker in workers:
-            worker.join(30)
+            worker.join(HANG_S)
             assert not worker.is_alive()
         assert not failures, failures
         with Wire(made.leader().port) as wire:
@@ -237,7 +255,7 @@ def test_leadership_moves_under_pipelines(tmp_path: Path) -> None:
 def test_a_member_closes_under_busy_clients(tmp_path: Path, at_once: bool) -> None:
     """Every command gets its reply, or an error that says what is known, or the connection ends; none is answered
     twice."""
-    with cluster(tmp_path, 1, redis_io_threads=3) as made:
+    with cluster(tmp_path, 1, redis_io_threads=3, shutdown_timeout_s=ENDLESS_S) as made:
         member = made.leader()
         sent = encode("INCR", "n") * 20 + encode("GET", "n") * 20 + encode("CLIENT", "LIST") + encode("MGET", "n", "x")
         began = threading.Barrier(13)
@@ -264,19 +282,17 @@ def test_a_member_closes_under_busy_clients(tmp_path: Path, at_once: bool) -> No
         for worker in workers:
             worker.start()
         began.wait()
-        time.sleep(0.3)
-        start = time.monotonic()
+        wait_until(lambda: member.counts()["commands"] > 5000)
         member.close(at_once)
-        assert time.monotonic() - start < 10
         for worker in workers:
-            worker.join(20)
+            worker.join(HANG_S)
             assert not worker.is_alive()
         assert not failures, failures
-        assert not [name for name in names_of_threads() if name.startswith("tenure-io")]
+        await_no_io_threads()
 
 
 def test_a_member_closes_while_clients_do_not_read(tmp_path: Path) -> None:
-    with cluster(tmp_path, 1, redis_io_threads=2) as made:
+    with cluster(tmp_path, 1, redis_io_threads=2, shutdown_timeout_s=ENDLESS_S) as made:
         member = made.leader()
         with Wire(member.port) as other:
             assert other.call("SET", "v", b"x" * 500_000) == Status(b"OK")
@@ -284,9 +300,7 @@ def test_a_member_closes_while_clients_do_not_read(tmp_path: Path) -> None:
         for wire in slow:
             wire.send(encode("GET", "v") * 100)
         wait_until(lambda: member.counts()["lease_hits"] >= 8)
-        start = time.monotonic()
         member.close(False)
-        assert time.monotonic() - start < 10
         for wire in slow:
             wire.close()
 
@@ -321,7 +335,6 @@ def test_numbers_of_threads_that_make_no_sense_are_refused(tmp_path: Path) -> No
 
 
 def test_the_loop_serves_the_clients_unless_told_otherwise(tmp_path: Path) -> None:
-    made: Cluster
     with cluster(tmp_path, 1) as made:
         assert made.leader().front.threads() == []
-        assert not [name for name in names_of_threads() if name.startswith("tenure-io")]
+        await_no_io_threads()

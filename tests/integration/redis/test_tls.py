@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import os
 import shutil
 import socket
@@ -14,9 +15,10 @@ from pathlib import Path
 import pytest
 import redis
 from tests.harness.certificates import Authority
+from tests.harness.local_cluster import CLUSTER_ID, LocalCluster
 from tests.harness.ports import free_port
-from tests.harness.speed import fast_enough
-from tests.harness.waiting import wait_until
+from tests.harness.timing import STABLE, without_sync
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
@@ -24,73 +26,53 @@ from tenure.engine import NativeEngine, State
 from tenure.engine._network.credentials import new_secret
 from tenure.errors import InvalidArgument
 
-from .cluster import CLUSTER_ID
+from .cluster import client_at
 
 PASSWORD = "a password"
 
 
-class SecureCluster:
+def write_secret(file: Path, *secrets: str) -> None:
+    new = file.with_name("new.secret")
+    new.write_text("\n".join(secrets))
+    new.chmod(0o600)
+    new.replace(file)
+
+
+@dataclasses.dataclass
+class Secured:
     """Three members with one secret, one certificate and one password."""
 
-    def __init__(self, folder: Path, io_threads: int) -> None:
-        self.folder = folder
-        self.authority = Authority(folder / "authority")
-        self.own = self.authority.issue()
-        self.secret = folder / "cluster.secret"
-        self.write_secret(new_secret())
-        self.addresses = {id: f"127.0.0.1:{free_port()}" for id in (1, 2, 3)}
-        self.io_threads = io_threads
-        self.engines = {id: self.start(id) for id in self.addresses}
-
-    def write_secret(self, *secrets: str) -> None:
-        new = self.folder / "new.secret"
-        new.write_text("\n".join(secrets))
-        new.chmod(0o600)
-        os.replace(new, self.secret)  # noqa: PTH105
-
-    def start(self, id: int) -> NativeEngine:
-        return NativeEngine(
-            KeyValueMachine(),
-            directory=self.folder / str(id),
-            cluster_id=CLUSTER_ID,
-            member_id=id,
-            members=self.addresses,
-            redis="127.0.0.1:0",
-            redis_password=PASSWORD,
-            io_threads=self.io_threads,
-            config=Config(
-                secret_file=str(self.secret), certificate_file=self.own.certificate, key_file=self.own.key
-            ),
-        )  # fmt: skip
-
-    def leader(self) -> NativeEngine:
-        found = wait_until(lambda: next((e for e in self.engines.values() if e.state is State.LEADER), None))
-        found.linearizable_read(timeout=10)
-        return found
+    cluster: LocalCluster
+    authority: Authority
 
     def address(self, engine: NativeEngine | None = None) -> tuple[str, int]:
-        host, port = str((engine or self.leader()).redis_address).split(":")
+        host, port = str((engine or self.cluster.leading_engine()).redis_address).split(":")
         return host, int(port)
 
-    def client(self, engine: NativeEngine | None = None, **more: object) -> redis.Redis:
+    def client(self, engine: NativeEngine | None = None) -> redis.Redis:
         host, port = self.address(engine)
-        return redis.Redis.from_url(
-            f"rediss://:{PASSWORD}@{host}:{port}?ssl_ca_certs={self.authority.certificate}", **more
-        )
+        return client_of(f"rediss://:{PASSWORD}@{host}:{port}?ssl_ca_certs={self.authority.certificate}")
 
-    def close(self) -> None:
-        for engine in self.engines.values():
-            engine.close(graceful=False)
+
+def client_of(url: str) -> redis.Redis:
+    return redis.Redis.from_url(url, socket_timeout=HANG_S, socket_connect_timeout=HANG_S)
 
 
 @pytest.fixture(scope="module")
-def secure(tmp_path_factory: pytest.TempPathFactory, io_threads: int) -> Iterator[SecureCluster]:
-    with contextlib.closing(SecureCluster(tmp_path_factory.mktemp("secure"), io_threads)) as made:
-        yield made
+def secure(tmp_path_factory: pytest.TempPathFactory, io_threads: int) -> Iterator[Secured]:
+    folder = tmp_path_factory.mktemp("secure")
+    authority = Authority(folder / "authority")
+    own = authority.issue()
+    write_secret(secret := folder / "cluster.secret", new_secret())
+    config = dataclasses.replace(STABLE, secret_file=secret, certificate_file=own.certificate, key_file=own.key)
+    with LocalCluster(
+        3, config=without_sync(config), directory=folder, redis=True, redis_password=PASSWORD, io_threads=io_threads
+    ) as cluster:
+        yield Secured(cluster, authority)
 
 
-def test_redis_py_writes_and_reads(secure: SecureCluster) -> None:
-    follower = next(engine for engine in secure.engines.values() if engine is not secure.leader())
+def test_redis_py_writes_and_reads(secure: Secured) -> None:
+    follower = secure.cluster.following_engines()[0]
     with secure.client() as client, secure.client(follower) as other:
         for size in (1, 16384, 16385, 1_000_000):
             value = os.urandom(size)
@@ -104,7 +86,7 @@ def test_redis_py_writes_and_reads(secure: SecureCluster) -> None:
         assert pipeline.execute()[1::2] == [b"%d" % number for number in range(2000)]
 
 
-def test_redis_cli_with_tls(secure: SecureCluster) -> None:
+def test_redis_cli_with_tls(secure: Secured) -> None:
     binary = shutil.which("redis-cli")
     if binary is None or b"--tls" not in subprocess.run(
         [binary, "--help"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False
@@ -116,38 +98,38 @@ def test_redis_cli_with_tls(secure: SecureCluster) -> None:
         env=os.environ | {"REDISCLI_AUTH": PASSWORD},
         capture_output=True,
         text=True,
-        timeout=30,
+        timeout=HANG_S,
         check=False,
     )
     assert done.stdout == "hello\n", done.stderr
 
 
-def test_a_client_without_tls_is_told_to_use_it(secure: SecureCluster) -> None:
-    host, port = secure.address()
-    with redis.Redis(host, port) as client, pytest.raises(redis.RedisError, match="rediss://"):
+def test_a_client_without_tls_is_told_to_use_it(secure: Secured) -> None:
+    _, port = secure.address()
+    with client_at(port) as client, pytest.raises(redis.RedisError, match="rediss://"):
         client.ping()
 
 
-def test_a_client_that_trusts_another_authority_does_not_connect(secure: SecureCluster, tmp_path: Path) -> None:
+def test_a_client_that_trusts_another_authority_does_not_connect(secure: Secured, tmp_path: Path) -> None:
     host, port = secure.address()
     other = Authority(tmp_path).certificate
     with (
-        redis.Redis.from_url(f"rediss://{host}:{port}?ssl_ca_certs={other}") as client,
+        client_of(f"rediss://{host}:{port}?ssl_ca_certs={other}") as client,
         pytest.raises(redis.ConnectionError, match="certificate verify failed"),
     ):
         client.ping()
 
 
-def test_no_password_no_service(secure: SecureCluster) -> None:
+def test_no_password_no_service(secure: Secured) -> None:
     host, port = secure.address()
     with (
-        redis.Redis.from_url(f"rediss://{host}:{port}?ssl_ca_certs={secure.authority.certificate}") as client,
+        client_of(f"rediss://{host}:{port}?ssl_ca_certs={secure.authority.certificate}") as client,
         pytest.raises(redis.AuthenticationError),
     ):
         client.get("k")
 
 
-def test_garbage_and_partial_handshakes_disturb_no_other_client(secure: SecureCluster) -> None:
+def test_garbage_and_partial_handshakes_disturb_no_other_client(secure: Secured) -> None:
     address = secure.address()
     with contextlib.ExitStack() as stack:
         for data in (b"", b"\x16", b"\x16\x03\x01\x02\x00" + b"\x01" * 100, b"\x16\x03\x01\x00\x20" + os.urandom(32)):
@@ -156,10 +138,10 @@ def test_garbage_and_partial_handshakes_disturb_no_other_client(secure: SecureCl
             assert client.ping()
 
 
-def test_a_client_that_says_goodbye_gets_its_answers_first(secure: SecureCluster) -> None:
+def test_a_client_that_says_goodbye_gets_its_answers_first(secure: Secured) -> None:
     context = ssl.create_default_context(cafile=secure.authority.certificate)
     with socket.create_connection(secure.address()) as plain:
-        plain.settimeout(10)
+        plain.settimeout(HANG_S)
         with context.wrap_socket(plain, server_hostname="localhost") as client:
             client.sendall(f"AUTH {PASSWORD!r}\r\nQUIT\r\n".encode().replace(b"'", b'"'))
             received = b""
@@ -168,30 +150,31 @@ def test_a_client_that_says_goodbye_gets_its_answers_first(secure: SecureCluster
     assert received == b"+OK\r\n+OK\r\n"
 
 
-def test_secrets_and_certificates_change_while_the_group_runs(secure: SecureCluster, tmp_path: Path) -> None:
-    old, new = secure.secret.read_text(), new_secret()
-    term = secure.leader().status().term
+def test_secrets_and_certificates_change_while_the_group_runs(secure: Secured, tmp_path: Path) -> None:
+    config = secure.cluster.config
+    old, new = Path(config.secret_file).read_text(), new_secret()
+    term = secure.cluster.leading_engine().status().term
     connected = secure.client()
     connected.set("before", "1")
     theirs = Authority(tmp_path / "other")
     fresh = theirs.issue()
-    os.replace(fresh.key, secure.own.key)  # noqa: PTH105
-    os.replace(fresh.certificate, secure.own.certificate)  # noqa: PTH105
+    os.replace(fresh.key, config.key_file)  # noqa: PTH105
+    os.replace(fresh.certificate, config.certificate_file)  # noqa: PTH105
 
     def is_served_with_the_new_one() -> bool:
         host, port = secure.address()
         url = f"rediss://:{PASSWORD}@{host}:{port}?ssl_ca_certs={theirs.certificate}"
-        with contextlib.suppress(redis.ConnectionError), redis.Redis.from_url(url) as client:
+        with contextlib.suppress(redis.ConnectionError), client_of(url) as client:
             return bool(client.ping())
         return False
 
     for secrets in ((new, old), (new,)):
-        secure.write_secret(*secrets)
+        write_secret(Path(config.secret_file), *secrets)
         wait_until(is_served_with_the_new_one)
         wait_until(lambda: connected.set("during", "2"))
     assert connected.get("before") == b"1"  # connected clients stay connected
-    fast_enough(secure.leader().status().term == term, "there was an election")
-    stranger = secure.engines[1]
+    assert secure.cluster.leading_engine().status().term == term
+    stranger = secure.cluster.engines[1]
     assert stranger.state is not State.FAILED
     connected.close()
 

@@ -7,13 +7,12 @@ import threading
 from typing import TYPE_CHECKING
 
 import pytest
-import redis
 from redis.cache import CacheConfig
 from redis.connection import CacheProxyConnection
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Status, Wire, parse
 
-from .cluster import cluster
+from .cluster import client_at, cluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -21,11 +20,11 @@ if TYPE_CHECKING:
 
     from tests.harness.network import Network
 
-    from .cluster import Cluster, Member
+    from .cluster import Member, Members
 
 
 @pytest.fixture(params=["leader", "follower"])
-def member(request: pytest.FixtureRequest, shared: Cluster) -> Member:
+def member(request: pytest.FixtureRequest, shared: Members) -> Member:
     found: Member = getattr(shared, request.param)()
     return found
 
@@ -46,8 +45,8 @@ def told(wire: Wire) -> set[bytes] | None:
     return None if keys is None else set(keys)
 
 
-def test_a_client_that_has_read_a_key_gets_one_invalidation(tracked: Wire, shared: Cluster) -> None:
-    with redis.Redis(port=shared.leader().port) as other:
+def test_a_client_that_has_read_a_key_gets_one_invalidation(tracked: Wire, shared: Members) -> None:
+    with client_at(shared.leader().port) as other:
         assert tracked.call("GET", "a") is None
         other.mset({"a": 1, "b": 1})
         assert told(tracked) == {b"a"}
@@ -55,8 +54,8 @@ def test_a_client_that_has_read_a_key_gets_one_invalidation(tracked: Wire, share
         assert tracked.call("GET", "b") == b"1"
 
 
-def test_a_flush_and_a_rename_are_changes(tracked: Wire, shared: Cluster) -> None:
-    with redis.Redis(port=shared.leader().port) as other:
+def test_a_flush_and_a_rename_are_changes(tracked: Wire, shared: Members) -> None:
+    with client_at(shared.leader().port) as other:
         other.set("from", 1)
         assert tracked.call("MGET", "from", "to") == [b"1", None]
         other.rename("from", "to")
@@ -67,13 +66,13 @@ def test_a_flush_and_a_rename_are_changes(tracked: Wire, shared: Cluster) -> Non
         assert told(tracked) is None
 
 
-def test_it_ends_when_the_client_says_so(tracked: Wire, shared: Cluster) -> None:
+def test_it_ends_when_the_client_says_so(tracked: Wire, shared: Members) -> None:
     info = tracked.call("CLIENT", "TRACKINGINFO")
     assert isinstance(info, dict)
     assert info[b"flags"] == [b"on"]
     tracked.call("GET", "a")
     assert tracked.call("CLIENT", "TRACKING", "OFF") == Status(b"OK")
-    with redis.Redis(port=shared.leader().port) as other:
+    with client_at(shared.leader().port) as other:
         other.set("a", 1)
         wait_until(lambda: other.get("a") == b"1")
     assert tracked.call("PING") == Status(b"PONG")
@@ -89,7 +88,7 @@ OPTIONS = """
     TRACKING off; TRACKING on BCAST"""
 
 
-def test_options_are_checked_and_shown_as_by_redis(shared: Cluster, redis_server: int) -> None:
+def test_options_are_checked_and_shown_as_by_redis(shared: Members, redis_server: int) -> None:
     with Wire(shared.leader().port) as ours, Wire(redis_server) as theirs:
         for words in parse(OPTIONS):
             commands = f"CLIENT {' '.join(words)}; CLIENT TRACKINGINFO; CLIENT GETREDIR"
@@ -166,9 +165,8 @@ def test_invalidations_are_redirected(member: Member, redis_server: int, protoco
             assert " flags=tR " in str(client.call("CLIENT", "INFO"))
 
 
-@pytest.mark.long(keep=1)
 def test_the_cache_of_a_client_library_ends_up_with_what_is_true(
-    member: Member, shared: Cluster, monkeypatch: pytest.MonkeyPatch
+    member: Member, shared: Members, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Writers everywhere, and a reader that keeps all: when they stop, it has the last of each."""
     monkeypatch.setattr(CacheProxyConnection, "MIN_ALLOWED_VERSION", "7.0.0")  # it asks for more than it uses
@@ -177,13 +175,13 @@ def test_the_cache_of_a_client_library_ends_up_with_what_is_true(
 
     def write(port: int, seed: int) -> None:
         rng = random.Random(seed)
-        with redis.Redis(port=port) as client:
+        with client_at(port) as client:
             while not stop.is_set():
                 client.incrby(rng.choice(names), rng.randrange(10))
 
     ports = [one.port for one in shared.members.values()]
     writers = [threading.Thread(target=write, args=(port, seed)) for seed, port in enumerate(ports)]
-    with redis.Redis(port=member.port, protocol=3, cache_config=CacheConfig()) as reader:
+    with client_at(member.port, protocol=3, cache_config=CacheConfig()) as reader:
         for writer in writers:
             writer.start()
         try:
@@ -194,7 +192,7 @@ def test_the_cache_of_a_client_library_ends_up_with_what_is_true(
             stop.set()
             for writer in writers:
                 writer.join()
-        with redis.Redis(port=member.port) as sure:
+        with client_at(member.port) as sure:
             wait_until(lambda: [reader.get(name) for name in names] == [sure.get(name) for name in names])
             cache = reader.get_cache()
             assert cache is not None
@@ -202,13 +200,12 @@ def test_the_cache_of_a_client_library_ends_up_with_what_is_true(
                 wait_until(lambda: [reader.get(name) for name in names] and cache.size == len(names))
 
 
-@pytest.mark.long
 def test_a_member_that_catches_up_by_a_snapshot_invalidates_caches(tmp_path: Path, network: Network) -> None:
-    short_log = {"snapshot_every": 8, "segment_bytes": 2 << 20, "snapshot_hold_bytes": 1}
+    short_log = {"snapshot_every": 8, "segment_bytes": 2 << 20, "max_snapshot_hold_bytes": 1}
     # With more in flight, the held link would keep the write and deliver it as an entry.
     with cluster(tmp_path, 3, network=network, max_inflight_bytes=1 << 20, **short_log) as made:
         leader, behind = made.leader(), made.follower()
-        with Wire(behind.port, timeout_s=50) as reader, Wire(leader.port) as writer:
+        with Wire(behind.port) as reader, Wire(leader.port) as writer:
             reader.run("HELLO 3; CLIENT TRACKING ON; GET cached")
             network.cut(*made.links_of(behind))
             for number in range(200):

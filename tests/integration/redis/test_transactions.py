@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 import threading
 from typing import TYPE_CHECKING
 
 import pytest
 import redis
+from tests.harness.redis_server import installed
+from tests.harness.waiting import HANG_S
 from tests.harness.wire import Error, Status, Wire, encode, parse
 
-from .peers import lacking
+from .cluster import ENDLESS_S, client_at
 
 if TYPE_CHECKING:
-    from .cluster import Cluster
+    from .cluster import Members
 
 CONVERSATIONS = [
     [("MULTI",), ("SET", "a", 1), ("INCR", "a"), ("GET", "a"), ("EXEC",), ("GET", "a")],
@@ -45,7 +46,7 @@ CONVERSATIONS = [
 @pytest.mark.parametrize("conversation", CONVERSATIONS, ids=lambda c: "-".join(words[0].lower() for words in c[:4]))
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_conversations_are_those_with_redis(
-    shared: Cluster, redis_server: int, conversation: list[tuple[object, ...]], protocol: int
+    shared: Members, redis_server: int, conversation: list[tuple[object, ...]], protocol: int
 ) -> None:
     for port in (shared.leader().port, shared.follower().port):
         for pipelined in (False, True):
@@ -62,14 +63,14 @@ def test_conversations_are_those_with_redis(
             assert replies[0] == replies[1]
 
 
-def test_a_watching_client_loses_to_an_earlier_write(shared: Cluster) -> None:
+def test_a_watching_client_loses_to_an_earlier_write(shared: Members) -> None:
     """Many clients increment a counter with WATCH, GET, MULTI, SET and EXEC. No increment is lost."""
     turns, counters = 25, 4
-    with redis.Redis(port=shared.leader().port) as client:
+    with client_at(shared.leader().port) as client:
         client.set("total", 0)
 
     def raise_total(port: int) -> None:
-        with redis.Redis(port=port) as client:
+        with client_at(port) as client:
             for _ in range(turns):
                 while True:
                     with client.pipeline() as pipe:
@@ -88,16 +89,16 @@ def test_a_watching_client_loses_to_an_earlier_write(shared: Cluster) -> None:
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(60)
-    with redis.Redis(port=shared.follower().port) as client:
+        thread.join(HANG_S)
+    with client_at(shared.follower().port) as client:
         assert client.get("total") == b"%d" % (turns * counters)
 
 
-def test_a_transaction_is_seen_whole_or_not_at_all(shared: Cluster) -> None:
+def test_a_transaction_is_seen_whole_or_not_at_all(shared: Members) -> None:
     stop = threading.Event()
 
     def write() -> None:
-        with redis.Redis(port=shared.leader().port) as client:
+        with client_at(shared.leader().port) as client:
             number = 0
             while not stop.is_set():
                 number += 1
@@ -107,37 +108,35 @@ def test_a_transaction_is_seen_whole_or_not_at_all(shared: Cluster) -> None:
     writer.start()
     try:
         for port in (shared.leader().port, shared.follower().port):
-            with redis.Redis(port=port) as client:
+            with client_at(port) as client:
                 for _ in range(300):
                     one, two = client.mget("one", "two")
                     assert one == two
     finally:
         stop.set()
-        writer.join(10)
+        writer.join(HANG_S)
 
 
-def test_a_refused_database_leaves_the_client_where_it_was(shared: Cluster) -> None:
+def test_a_refused_database_leaves_the_client_where_it_was(shared: Members) -> None:
     with Wire(shared.leader().port) as wire:
         assert wire.call("SET", "here", 1) == Status(b"OK")
         for wrong in (("SELECT", 16), ("SELECT", "x"), ("SELECT",), ("SELECT", 0, 1)):
             assert isinstance(wire.call(*wrong), Error)
             assert wire.call("GET", "here") == b"1"
-    cli = shutil.which("redis-cli")
-    if cli is None:
-        lacking("no redis tools are installed")
+    cli = installed("redis-cli")
     done = subprocess.run(
         [cli, "-p", str(shared.leader().port), "-n", "1", "flushdb"],
         capture_output=True,
         check=False,
         text=True,
-        timeout=20,
+        timeout=HANG_S,
     )
     assert done.stdout == "OK\n"
     with Wire(shared.leader().port) as wire:
         assert wire.call("GET", "here") == b"1"
 
 
-def test_a_subscription_in_a_transaction_misses_no_later_message(shared: Cluster) -> None:
+def test_a_subscription_in_a_transaction_misses_no_later_message(shared: Members) -> None:
     for member in (shared.leader(), shared.follower()):
         with Wire(member.port) as wire:
             wire.call("GET", "fence")  # a follower that is behind would still deliver the first round's message
@@ -147,12 +146,12 @@ def test_a_subscription_in_a_transaction_misses_no_later_message(shared: Cluster
             assert wire.call("PING") == [b"pong", b""]
 
 
-def test_a_pause_of_writes_lets_a_transaction_pass_that_only_reads(shared: Cluster) -> None:
+def test_a_pause_of_writes_lets_a_transaction_pass_that_only_reads(shared: Members) -> None:
     with Wire(shared.leader().port) as wire:
-        assert wire.run("CLIENT PAUSE 60000 WRITE; MULTI; GET unset; EXEC; CLIENT UNPAUSE")[3] == [None]
+        assert wire.run(f"CLIENT PAUSE {ENDLESS_S * 1000} WRITE; MULTI; GET unset; EXEC; CLIENT UNPAUSE")[3] == [None]
 
 
-def test_the_replies_of_commands_about_the_connection_are_limited(shared: Cluster) -> None:
+def test_the_replies_of_commands_about_the_connection_are_limited(shared: Members) -> None:
     with Wire(shared.leader().port) as subscriber, Wire(shared.leader().port) as wire:
         subscriber.call("SUBSCRIBE", b"x" * (4 << 20))
         replies = wire.run("MULTI;" + "PUBSUB CHANNELS;" * 18 + "SET a 1; EXEC")[-1]

@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 import hashlib
-import time
 from typing import TYPE_CHECKING
 
 import pytest
-import redis
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
+
+from .cluster import client_at
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from .cluster import Cluster, Member
+    from .cluster import Member, Members
 
 RULES = (
     "on",
@@ -73,18 +73,19 @@ ASKED: list[tuple[str, ...]] = [
 
 
 @pytest.fixture
-def users(shared: Cluster) -> Iterator[Cluster]:
+def users(shared: Members) -> Iterator[Members]:
     """A group in which `alice` is known, until the end of the test."""
-    with redis.Redis(port=shared.follower().port) as client:
+    with client_at(shared.follower().port) as client:
         client.execute_command("ACL", "SETUSER", "alice", "reset", *RULES, *MORE)
+        shared.local.converge()
         yield shared
         client.execute_command("ACL", "DELUSER", "alice", "bob", "carol")
 
 
 @pytest.mark.parametrize("at", ["leader", "follower"])
-def test_a_user_may_do_what_a_real_server_allows(users: Cluster, redis_server: int, at: str) -> None:
+def test_a_user_may_do_what_a_real_server_allows(users: Members, redis_server: int, at: str) -> None:
     member = getattr(users, at)()
-    with redis.Redis(port=redis_server) as there, redis.Redis(port=member.port) as here:
+    with client_at(redis_server) as there, client_at(member.port) as here:
         there.execute_command("ACL", "SETUSER", "alice", "reset", *RULES, *MORE)
         there.flushall()
         here.flushall()
@@ -93,7 +94,7 @@ def test_a_user_may_do_what_a_real_server_allows(users: Cluster, redis_server: i
             assert [one.call("AUTH", "alice", "secret") for one in (theirs, ours)] == [Status(b"OK")] * 2
             found = [one.call(*request) for one in (theirs, ours)]
             assert found[0] == found[1], request
-    with redis.Redis(port=redis_server) as there:
+    with client_at(redis_server) as there:
         there.execute_command("ACL", "DELUSER", "alice")
 
 
@@ -115,7 +116,7 @@ OTHERWISE = {
 }
 
 
-def test_every_category_has_the_commands_that_a_real_server_counts_there(shared: Cluster, redis_server: int) -> None:
+def test_every_category_has_the_commands_that_a_real_server_counts_there(shared: Members, redis_server: int) -> None:
     with Wire(redis_server) as there, Wire(shared.leader().port) as here:
         categories = there.call("ACL", "CAT")
         assert here.call("ACL", "CAT") == categories
@@ -129,8 +130,8 @@ def test_every_category_has_the_commands_that_a_real_server_counts_there(shared:
             assert ours == theirs, category
 
 
-def test_acl_commands_report_the_current_rules(users: Cluster) -> None:
-    with redis.Redis(port=users.leader().port) as client:
+def test_acl_commands_report_the_current_rules(users: Members) -> None:
+    with client_at(users.leader().port) as client:
         digest = hashlib.sha256(b"secret").hexdigest()
         found = client.acl_getuser("alice")
         assert found["passwords"] == [digest]
@@ -155,7 +156,7 @@ def test_acl_commands_report_the_current_rules(users: Cluster) -> None:
         ("bla",),
     ],
 )
-def test_a_rule_that_is_none_is_refused_in_the_same_words(users: Cluster, redis_server: int, rules: tuple[str]) -> None:
+def test_a_rule_that_is_none_is_refused_in_the_same_words(users: Members, redis_server: int, rules: tuple[str]) -> None:
     with Wire(redis_server) as theirs, Wire(users.follower().port) as ours:
         wanted = theirs.call("ACL", "SETUSER", "carol", *rules)
         assert isinstance(wanted, Error)
@@ -163,8 +164,8 @@ def test_a_rule_that_is_none_is_refused_in_the_same_words(users: Cluster, redis_
         assert ours.call("ACL", "GETUSER", "carol") is None
 
 
-def test_revoked_rights_apply_to_connected_clients(users: Cluster) -> None:
-    with redis.Redis(port=users.leader().port) as admin, Wire(users.follower().port) as wire:
+def test_revoked_rights_apply_to_connected_clients(users: Members) -> None:
+    with client_at(users.leader().port) as admin, Wire(users.follower().port) as wire:
         wire.call("AUTH", "alice", "secret")
         assert wire.call("SET", "app:1", "x") == Status(b"OK")
         admin.execute_command("ACL", "SETUSER", "alice", "-set")
@@ -182,7 +183,7 @@ def is_closed(wire: Wire) -> bool:
     return False
 
 
-def test_default_can_be_given_a_password_by_the_group(shared: Cluster) -> None:
+def test_default_can_be_given_a_password_by_the_group(shared: Members) -> None:
     ports = [member.port for member in shared.members.values()]
     with Wire(ports[0]) as admin:
         assert admin.call("ACL", "SETUSER", "default", ">first", ">second") == Status(b"OK")
@@ -205,7 +206,7 @@ def refused(port: int) -> bool:
         return isinstance(wire.call("GET", "a"), Error)
 
 
-def test_commands_whose_answers_come_later_are_refused_in_a_transaction(shared: Cluster) -> None:
+def test_commands_whose_answers_come_later_are_refused_in_a_transaction(shared: Members) -> None:
     with Wire(shared.leader().port) as wire:
         assert wire.call("MULTI") == Status(b"OK")
         assert isinstance(wire.call("CLIENT", "LIST"), Error)
@@ -236,14 +237,16 @@ def test_commands_whose_answers_come_later_are_refused_in_a_transaction(shared: 
     ],
     ids=lambda request_: request_[0],
 )
-def test_getkeys_answers_as_a_real_server_does(shared: Cluster, redis_server: int, request_: tuple[str, ...]) -> None:
+def test_getkeys_answers_as_a_real_server_does(shared: Members, redis_server: int, request_: tuple[str, ...]) -> None:
     with Wire(redis_server) as theirs, Wire(shared.leader().port) as ours:
         assert ours.call("COMMAND", "GETKEYS", *request_) == theirs.call("COMMAND", "GETKEYS", *request_)
 
 
-def change(member_port: int, *rules: str) -> None:
-    with Wire(member_port) as admin:
+def change(users: Members, *rules: str, at: str = "leader") -> None:
+    """Change a user, and wait until every member knows."""
+    with Wire(getattr(users, at)().port) as admin:
         assert admin.call("ACL", "SETUSER", *rules) == Status(b"OK")
+    users.local.converge()
 
 
 def entered(port: int, name: str = "alice", password: str = "secret") -> Wire:
@@ -263,19 +266,19 @@ def test_no_client_gets_in_as_default_after_its_last_password_is_removed(one: Me
             assert stranger.call("GET", "a") is None
 
 
-def test_a_blocked_or_subscribed_client_is_closed_when_it_loses_its_rights(users: Cluster) -> None:
+def test_a_blocked_or_subscribed_client_is_closed_when_it_loses_its_rights(users: Members) -> None:
     admin = users.leader().port
-    change(admin, "alice", "+blpop", "+subscribe")
+    change(users, "alice", "+blpop", "+subscribe")
     with entered(users.follower().port) as waiting, entered(users.follower().port) as hearing:
         waiting.send(encode("BLPOP", "app:queue", "0"))
         assert hearing.call("SUBSCRIBE", "news1") == [b"subscribe", b"news1", 1]
-        time.sleep(0.2)
-        change(admin, "alice", "resetchannels")
+        wait_until(lambda: users.leader().core.gauges()["waiting"] == 1)
+        change(users, "alice", "resetchannels")
         with pytest.raises((EOFError, ConnectionError)):
             hearing.reply()
         with Wire(admin) as wire:
             assert wire.call("ACL", "DELUSER", "alice") == 1
-            time.sleep(0.5)
+            wait_until(lambda: users.leader().core.gauges()["waiting"] == 0)
             assert wire.call("RPUSH", "app:queue", "topsecret") == 1
             with pytest.raises((EOFError, ConnectionError)):
                 waiting.reply()
@@ -284,19 +287,19 @@ def test_a_blocked_or_subscribed_client_is_closed_when_it_loses_its_rights(users
 
 
 @pytest.mark.parametrize("at", ["leader", "follower"])
-def test_a_transaction_is_judged_when_it_is_carried_out(users: Cluster, at: str) -> None:
-    change(users.leader().port, "alice", "+get")
+def test_a_transaction_is_judged_when_it_is_carried_out(users: Members, at: str) -> None:
+    change(users, "alice", "+get")
     with entered(getattr(users, at)().port) as wire:
         assert wire.call("MULTI") == Status(b"OK")
         assert wire.call("SET", "app:late", "x") == Status(b"QUEUED")
-        change(users.leader().port, "alice", "-set")
+        change(users, "alice", "-set")
         (said,) = wire.call("EXEC")  # type: ignore[misc]
         assert bytes(said).startswith(b"NOPERM")
         assert wire.call("GET", "app:late") is None
 
 
-def test_operators_commands_are_dangerous(users: Cluster) -> None:
-    change(users.leader().port, "alice", "+@all", "-@dangerous", "-@admin")
+def test_operators_commands_are_dangerous(users: Members) -> None:
+    change(users, "alice", "+@all", "-@dangerous", "-@admin")
     with entered(users.leader().port) as wire:
         for request in (
             ("CLIENT", "KILL", "TYPE", "normal"),
@@ -308,7 +311,7 @@ def test_operators_commands_are_dangerous(users: Cluster) -> None:
         assert isinstance(wire.call("CLIENT", "ID"), int)
 
 
-def test_clients_are_closed_by_the_name_of_their_user(users: Cluster) -> None:
+def test_clients_are_closed_by_the_name_of_their_user(users: Members) -> None:
     with entered(users.leader().port) as alice, Wire(users.leader().port) as admin:
         assert admin.call("CLIENT", "KILL", "USER", "alice") == 1
         with pytest.raises((EOFError, ConnectionError)):
@@ -317,37 +320,37 @@ def test_clients_are_closed_by_the_name_of_their_user(users: Cluster) -> None:
 
 
 @pytest.mark.parametrize("at", ["leader", "follower"])
-def test_a_user_that_deletes_itself_gets_the_reply_first(users: Cluster, at: str) -> None:
+def test_a_user_that_deletes_itself_gets_the_reply_first(users: Members, at: str) -> None:
     port = getattr(users, at)().port
-    change(port, "bob", "on", ">secret", "+@all")
+    change(users, "bob", "on", ">secret", "+@all", at=at)
     with entered(port, "bob") as wire:
         assert wire.call("ACL", "DELUSER", "bob") == 1
         wait_until(lambda: is_closed(wire))
 
 
-def test_a_user_with_limited_rights_can_kill_a_script(users: Cluster) -> None:
-    change(users.leader().port, "alice", "+@all", "-flushall", "~*")
+@pytest.mark.usefixtures("soon_busy")
+def test_a_user_with_limited_rights_can_kill_a_script(users: Members) -> None:
+    change(users, "alice", "+@all", "-flushall", "~*")
     with entered(users.leader().port) as busy, entered(users.follower().port) as other:
         busy.send(encode("EVAL", "redis.call('set', 'app:1', 1) while true do end", "0"))
-        time.sleep(0.3)
         assert wait_until(lambda: other.call("SCRIPT", "KILL") == Status(b"OK"))
         assert isinstance(busy.reply(), Error)
 
 
-def test_a_client_cannot_act_as_another_user(users: Cluster) -> None:
+def test_a_client_cannot_act_as_another_user(users: Members) -> None:
     with Wire(users.follower().port) as wire:
         assert isinstance(wire.call("TENURE.AS", "alice", "GET", "app:1"), Error)
         assert isinstance(wire.call(*["TENURE.AS", "u"] * 1000, "EVAL", "return 1", "0"), Error)
         assert wire.call("PING") == Status(b"PONG")
 
 
-def test_a_repeated_pattern_replaces_only_itself(users: Cluster) -> None:
+def test_a_repeated_pattern_replaces_only_itself(users: Members) -> None:
     with Wire(users.leader().port) as wire:
         wire.call("ACL", "SETUSER", "bob", "~ab", "~b~a", "~a~a", "~a", "~c", "~a", "~a")
         (line,) = (line for line in wire.call("ACL", "LIST") if line.startswith(b"user bob"))
         assert [word for word in line.split() if word.startswith(b"~")] == [b"~ab", b"~b~a", b"~a~a", b"~c", b"~a"]
 
 
-def test_patterns_are_bounded(users: Cluster) -> None:
+def test_patterns_are_bounded(users: Members) -> None:
     with Wire(users.leader().port) as wire:
         assert b"Too many" in bytes(wire.call("ACL", "SETUSER", "bob", *[f"~{i}" for i in range(30_000)]))  # type: ignore[arg-type]
