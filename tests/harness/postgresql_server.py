@@ -15,11 +15,12 @@ import shutil
 import signal
 import subprocess
 import tempfile
-import time
 from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_port
+from tests.harness.processes import Process
+from tests.harness.waiting import wait_until
 
 HOW = "install PostgreSQL and PgBouncer (apt-get install postgresql pgbouncer), or set TENURE_POSTGRESQL"
 PASSWORD = "s3cret-of-app"
@@ -73,17 +74,15 @@ def url_of(port, user="app", database="app"):
     return f"postgresql://{user}@127.0.0.1:{port}/{database}?sslmode=disable&gssencmode=disable"
 
 
-def await_answer(url, process, log):
+def await_answer(url, process):
     import psycopg
 
-    deadline = time.monotonic() + 60
-    while True:
-        try:
-            return psycopg.connect(url).close()
-        except psycopg.OperationalError:
-            assert process.poll() is None, log.read_text()
-            assert time.monotonic() < deadline, log.read_text()
-            time.sleep(0.02)
+    def answers():
+        assert process.poll() is None, process.describe()
+        psycopg.connect(url).close()
+        return True
+
+    wait_until(answers, "the server answers", ignoring=psycopg.OperationalError)
 
 
 class Server:
@@ -109,16 +108,15 @@ class Server:
 
     def start(self):
         options = [word for name, value in self._settings.items() for word in ("-c", f"{name}={value}")]
-        with self.log.open("ab") as log:
-            command = unprivileged(programs() / "postgres", "-D", self.data, "-p", self.port, *options)
-            self.process = subprocess.Popen(command, stdout=log, stderr=log, cwd="/", env=environment())
-        await_answer(url_of(self.port, "postgres", "postgres"), self.process, self.log)
+        command = unprivileged(programs() / "postgres", "-D", self.data, "-p", self.port, *options)
+        self.process = Process(command, log=self.log, cwd="/", env=environment())
+        await_answer(url_of(self.port, "postgres", "postgres"), self.process)
 
     def crash(self):
         """Stop it without a checkpoint."""
         if self.process is not None:
-            self.process.send_signal(signal.SIGQUIT)
-            self.process.wait(60)
+            with self.process:
+                self.process.stop(signal.SIGQUIT)
 
     def promote(self):
         self.sql("SELECT pg_promote()")
@@ -178,12 +176,11 @@ def bouncer(server, size=3):
         f"listen_port = {port}\nunix_socket_dir =\nauth_type = trust\nauth_file = {folder / 'users'}\n"
         f"pool_mode = transaction\ndefault_pool_size = {size}\nmax_client_conn = 1000\nserver_login_retry = 0.2\n"
     )
-    with (folder / "log").open("wb") as log:
-        process = subprocess.Popen(unprivileged(program, folder / "settings"), stderr=log, cwd="/", env=environment())
     try:
-        await_answer(url_of(port), process, folder / "log")
-        yield url_of(port)
+        with Process(
+            unprivileged(program, folder / "settings"), log=folder / "log", cwd="/", env=environment()
+        ) as made:
+            await_answer(url_of(port), made)
+            yield url_of(port)
     finally:
-        process.kill()
-        process.wait()
         shutil.rmtree(folder, ignore_errors=True)

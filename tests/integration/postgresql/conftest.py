@@ -3,10 +3,27 @@
 from __future__ import annotations
 
 import contextlib
+import importlib.util
 
 import pytest
 from tests.harness.postgresql_server import Server, shared_server
-from tests.integration.postgresql.places import Place
+from tests.harness.waiting import HANG_S
+from tests.integration.postgresql.places import ENDLESS_S, Place
+
+
+@pytest.fixture(autouse=True)
+def _long_time_limits():
+    """A stall neither ends a connection nor lets `open` return without a copy. `monkeypatch.undo` leaves this alone."""
+    if importlib.util.find_spec("psycopg") is None:
+        yield
+        return
+    from tenure._postgresql import asking, tables
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(asking, "OPENING_S", HANG_S)
+        patch.setattr(tables, "RENEWAL_S", ENDLESS_S)
+        patch.setattr(tables.Tables._row, "__defaults__", (ENDLESS_S,))
+        yield
 
 
 @pytest.fixture
@@ -26,8 +43,13 @@ def own_place(stack):
     return Place(stack.enter_context(Server()), stack)
 
 
-@pytest.fixture(
-    params=[pytest.param(False, id="with the rule"), pytest.param(True, id="without", marks=pytest.mark.long)]
-)
+@pytest.fixture(params=[False, True], ids=["with the rule", "without"])
 def broken(request):
     return request.param
+
+
+@pytest.fixture
+def no_late_rows(monkeypatch):
+    """The server takes a row however long it was under way. Locks last that much longer."""
+    for name in ("SLACK_MS", "MAX_SLACK_MS"):
+        monkeypatch.setattr(f"tenure._postgresql.clock.{name}", round(HANG_S * 1000))

@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
+import re
 import time
 
+import pytest
 from tests.harness.postgresql_proxy import PostgresqlProxy
 from tests.harness.postgresql_server import new_name
-from tests.harness.waiting import wait_until
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import Worker
 
 import tenure
+from tenure.errors import OutcomeUnknown, Timeout
+
+ENDLESS_S = 3600
+SHORT_S = 0.3  # for a call that cannot succeed
 
 
 class Place:
@@ -23,7 +30,7 @@ class Place:
         return f"{getattr(via or self.server, 'url', via)}&name={self.name}"
 
     def open(self, via=None, **arguments):
-        store = tenure.open(self.url(via), **arguments)
+        store = tenure.open(self.url(via), config=STABLE, **arguments)
         self.stack.callback(store.close, graceful=False)
         return store
 
@@ -33,7 +40,9 @@ class Place:
     def worker(self, via=None, launcher=(), arguments=""):
         worker = self.stack.enter_context(Worker(self.url(via), launcher))
         self.stack.callback(worker.kill)
-        assert worker.do(f"store = tenure.open(directory, {arguments})") is None
+        worker.do(f"from tenure._postgresql.tables import Tables; Tables._row.__defaults__ = ({ENDLESS_S},)")
+        config = f"tenure.Config(call_timeout_s={HANG_S})"
+        assert worker.do(f"store = tenure.open(directory, config={config}, {arguments})") is None
         return worker
 
     def sql(self, text, *values):
@@ -48,6 +57,12 @@ class Place:
         ((text,),) = self.sql(f"SELECT pg_get_functiondef('@.{function}'::regproc)")
         assert old in text
         self.server.sql(text.replace(old, new.replace("@", self.schema)))
+
+    def prolong_posts(self, monkeypatch):
+        """Posts outlast any stall, instead of 1.5 seconds."""
+        monkeypatch.setattr("tenure._postgresql.author.POST_MS", ENDLESS_S * 1000)
+        self.rewrite("exchange_1", "now_ms + 1500", f"now_ms + {ENDLESS_S * 1000}")
+        self.rewrite("exchange_1", "now_ms + 5000", f"now_ms + {ENDLESS_S * 2000}")
 
     def shift_clock(self, by_s):
         """Step the clock that the store reads."""
@@ -67,6 +82,42 @@ def await_lease(store, key):
     wait_until(lambda: (store.get(key), store._backend.leased_view(key.encode()))[1] is not None)
 
 
+def is_stale(reader, key):
+    """Whether a reader that is cut off still has the value `old`."""
+    try:
+        return reader.get(key, timeout=0.05) == b"old"
+    except Timeout:
+        return False
+
+
+def error_of(call, *arguments):
+    with pytest.raises((Timeout, OutcomeUnknown)) as raised:
+        call(*arguments, timeout=SHORT_S)
+    return raised.value
+
+
+def await_timeout(cause, call, *arguments):
+    """Repeat a call that must not succeed, until its `Timeout` names the cause. After a stall, none is known yet."""
+
+    def names_cause():
+        error = error_of(call, *arguments)
+        assert isinstance(error, Timeout), error
+        assert re.search(cause, str(error)), error
+        return True
+
+    wait_until(names_cause, f"a timeout says {cause!r}", ignoring=AssertionError)
+
+
+def errors_until(happened, call, *arguments):
+    """Repeat a call that must not succeed, until it has met the proxy's fault. Returns the types of its errors.
+
+    After a stall, the time of a call may be up before it is sent.
+    """
+    errors = []
+    wait_until(lambda: errors.append(type(error_of(call, *arguments))) or happened.is_set())
+    return errors
+
+
 def timed(call, *arguments, **named):
     began = time.monotonic()
     call(*arguments, **named)
@@ -77,6 +128,6 @@ def is_free(store, name):
     """Whether the store can take the lock now. It keeps it."""
     try:
         store.lock(name).acquire(timeout=0)
-    except tenure.errors.Timeout:
+    except Timeout:
         return False
     return True

@@ -5,23 +5,25 @@ from __future__ import annotations
 import contextlib
 import json
 import re
+import socket
 import subprocess
 import urllib.request
 
 import pytest
-from tests.harness.ports import free_addresses, free_port
+from tests.harness.ports import free_addresses
 from tests.harness.postgresql_server import url_of
+from tests.harness.processes import Process
+from tests.harness.timing import FAILOVER, STABLE
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import TENURE, environment
 from tests.integration.cli.processes import tenure as command
-from tests.integration.postgresql.places import Place
+from tests.integration.postgresql.places import ENDLESS_S, Place
 
 import tenure
 
-pytestmark = pytest.mark.long
-
 
 def output(*arguments):
-    done = command(*map(str, arguments), timeout=90)
+    done = command(*map(str, arguments), timeout=2 * HANG_S)
     assert done.returncode == 0, done.stderr
     return done.stdout
 
@@ -31,21 +33,25 @@ def test_keys_locks_and_status(place):
     output("set", "--url", url, "colour", "green")
     assert store["colour"] == b"green"
     assert output("get", "--url", url, "colour") == "green\n"
-    with store.lock("door"):
+    with store.lock("door", ttl=ENDLESS_S):
         assert "door" in output("locks", "--url", url)
         shown = output("status", url)
     assert shown.startswith("The store is working\n")
     assert "rows in the log" in shown
     assert json.loads(output("status", "--json", url))["keys"] == 1
     assert "is already" in output("postgresql", "upgrade", "--url", url)
-    for failing, cause in (
-        (url_of(place.server.port, "guarded:wrong-s3cret"), "password"),
-        (url_of(free_port()), "reached"),
-    ):
-        done = command("status", failing, "--timeout", "0.5")
+
+    def names(cause, failing):
+        """After a stall, the command may know no cause yet."""
+        done = command("status", failing, "--timeout", "0.5", timeout=HANG_S)
         assert done.returncode == 1
-        assert cause in done.stdout + done.stderr
         assert "s3cret" not in done.stdout + done.stderr
+        return cause in done.stdout + done.stderr
+
+    wait_until(lambda: names("password", url_of(place.server.port, "guarded:wrong-s3cret")))
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        wait_until(lambda: names("reached", url_of(refusing.getsockname()[1])))
 
 
 def test_an_operator_raises_the_level_of_a_store_that_an_older_release_has_made(place, monkeypatch):
@@ -61,16 +67,12 @@ def test_an_operator_raises_the_level_of_a_store_that_an_older_release_has_made(
 def test_the_page_and_its_metrics(place):
     place.open()["key"] = b""
     arguments = [*TENURE, "page", "--url", place.url(), "--port", "0"]
-    with subprocess.Popen(arguments, stdout=subprocess.PIPE, text=True, env=environment()) as page:
-        try:
-            address = page.stdout.readline().strip()
-            texts = {}
-            for path in ("", "page/group", "metrics", "health"):
-                with urllib.request.urlopen(address + path) as response:
-                    texts[path] = response.read().decode()
-        finally:
-            page.terminate()
-    assert page.returncode == 0
+    with Process(arguments, stdout=subprocess.PIPE, text=True, env=environment()) as page:
+        address, texts = page.read_line().strip(), {}
+        for path in ("", "page/group", "metrics", "health"):
+            with urllib.request.urlopen(address + path) as response:
+                texts[path] = response.read().decode()
+        assert page.stop() == 0
     assert place.name in texts["page/group"]
     assert "\ntenure_keys 1\n" in texts["metrics"]
     for name in ("copy_age_seconds", "statements_total", "conflicts_total", "epochs_total", "log_rows", "tables_bytes"):
@@ -78,7 +80,10 @@ def test_the_page_and_its_metrics(place):
 
 
 def test_the_demo_shows_three_instances_and_leaves_nothing(place):
-    shown = output("demo", "--url", place.server.url, "--seconds", "12", "--fail-leader")
+    for seconds in (12, 40):  # after a stall, the first may end before the role has moved
+        shown = output("demo", "--url", place.server.url, "--seconds", seconds, "--fail-leader")
+        if re.search(r"is killed.* chief ", shown, re.DOTALL):
+            break
     assert re.search(r"is killed.* chief .*has each of the [1-9][\d,]* increments", shown, re.DOTALL), shown
     assert "No instance read the old one afterwards" in shown
     assert max(map(len, shown.splitlines()[1:])) < 100
@@ -91,17 +96,17 @@ def test_a_store_moves_between_all_its_homes_with_its_ttls_and_rising_tokens(pla
     def visit(store):
         if not tokens:
             store.set("brief", b"here", ex=1000)
-        assert store.increment("moves", timeout=30) == len(tokens) + 1
+        assert store.increment("moves", timeout=HANG_S) == len(tokens) + 1
         assert 800 < store.ttl("brief") <= 1000
-        with store.lock("door", timeout=5) as held:
+        with store.lock("door", ttl=ENDLESS_S, timeout=HANG_S) as held:
             tokens.append(held.token)
 
-    with tenure.open(tmp_path / "first", shared=True) as store:
+    with tenure.open(tmp_path / "first", shared=True, config=STABLE) as store:
         visit(store)
         output("backup", file := next(files), "--url", tmp_path / "first")
     output("restore", file, place.url())
     visit(place.open())
-    refused = command("restore", str(file), place.url())
+    refused = command("restore", str(file), place.url(), timeout=HANG_S)
     assert (refused.returncode, "has been used already" in refused.stderr) == (1, True)
 
     output("backup", file := next(files), "--url", place.url())
@@ -111,7 +116,12 @@ def test_a_store_moves_between_all_its_homes_with_its_ttls_and_rising_tokens(pla
             output("restore", file, tmp_path / f"{number}", "--id", number, "--members", "1,2,3")
         for number in members:
             store = tenure.open(
-                tmp_path / f"{number}", cluster="tenure", member_id=number, members=members, admin=admin
+                tmp_path / f"{number}",
+                cluster="tenure",
+                member_id=number,
+                members=members,
+                admin=admin,
+                config=FAILOVER,
             )
             running.enter_context(store)
         visit(store)
@@ -122,7 +132,7 @@ def test_a_store_moves_between_all_its_homes_with_its_ttls_and_rising_tokens(pla
 
     output("backup", file := next(files), "--url", other.url())
     output("restore", file, tmp_path / "last")
-    with tenure.open(tmp_path / "last") as store:
+    with tenure.open(tmp_path / "last", config=STABLE) as store:
         visit(store)
     output("backup", next(files), "--url", tmp_path / "last")
     assert tokens == sorted(set(tokens))
@@ -130,8 +140,8 @@ def test_a_store_moves_between_all_its_homes_with_its_ttls_and_rising_tokens(pla
 
 def test_a_restored_cache_keeps_the_ttls_of_its_fields_and_is_not_evicted(place, tmp_path):
     redis = pytest.importorskip("redis")
-    with tenure.open(tmp_path / "data", shared=True, redis="127.0.0.1:0") as store:
-        with redis.Redis.from_url(f"redis://{store.engine.redis_address}") as client:
+    with tenure.open(tmp_path / "data", shared=True, redis="127.0.0.1:0", config=STABLE) as store:
+        with redis.Redis.from_url(f"redis://{store.engine.redis_address}", socket_timeout=HANG_S) as client:
             client.config_set("maxmemory", "2mb", "maxmemory-policy", "allkeys-lru")
             client.hset("flags/hash", "field", "value")
             client.hexpire("flags/hash", 1000, "field")

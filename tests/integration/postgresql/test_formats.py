@@ -9,6 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as some
 from tests.harness.postgresql_server import url_of
+from tests.harness.timing import STABLE
+from tests.integration.postgresql.places import ENDLESS_S
 
 import tenure
 from tenure._postgresql.requests import lock_request, read_before
@@ -24,8 +26,6 @@ EVERYTHING = Row(
 quickly = settings(max_examples=300, derandomize=True, deadline=None, database=None)
 
 
-@pytest.mark.long
-@pytest.mark.every_share
 @pytest.mark.parametrize("dump", RECORDED, ids=lambda path: path.stem)
 def test_a_recorded_store_opens_whole_and_has_the_functions_of_a_new_one(place, dump):
     from tenure._postgresql.tables import script
@@ -34,7 +34,9 @@ def test_a_recorded_store_opens_whole_and_has_the_functions_of_a_new_one(place, 
     for database in databases:
         place.server.sql(f"CREATE DATABASE {database} OWNER app")
     place.server.sql("SET ROLE app;" + dump.read_text(), database=old)
-    with tenure.open(url_of(place.server.port, database=old), name="recorded", failover_pause_s=0) as store:
+    with tenure.open(
+        url_of(place.server.port, database=old), name="recorded", failover_pause_s=0, config=STABLE
+    ) as store:
         token = int(store.pop("token"))
         assert dict(store.items()) == {
             b"bytes": bytes(range(256)), b"count": b"2", b"flags/colour": b"green", b"lasting": b"", b"prices/tea": b"4"
@@ -42,7 +44,7 @@ def test_a_recorded_store_opens_whole_and_has_the_functions_of_a_new_one(place, 
         assert store.ttl("lasting") > 86400
         assert store.lock("door").owner().token == token
         assert store._backend.instance.copy.ledger.prefixes.keys() == {b"flags/"}
-        with store.lock("other") as held:
+        with store.lock("other", ttl=ENDLESS_S) as held:
             assert held.token > token
     tenure.open(url_of(place.server.port, database=new), name="recorded").close()
     place.server.sql("SET ROLE app;" + script("recorded"), database=old)

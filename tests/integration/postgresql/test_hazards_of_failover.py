@@ -4,23 +4,27 @@ from __future__ import annotations
 
 import contextlib
 import threading
-import time
+from collections import Counter
 
 import pytest
 from tests.harness.postgresql_server import Server
-from tests.harness.speed import fast_enough
-from tests.integration.postgresql.places import await_lease, counts, is_free
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.postgresql.places import (
+    ENDLESS_S,
+    Place,
+    await_lease,
+    await_timeout,
+    counts,
+    is_free,
+    is_stale,
+)
 
 from tenure.errors import Conflict, Timeout
 
 pytest.importorskip("psycopg")
 
-from tests.harness.waiting import wait_until
-
 from tenure._postgresql import author, copy, drafts, servers
 from tenure._store.machine import KeyValueMachine
-
-pytestmark = pytest.mark.long
 
 
 def lagging_standby(place):
@@ -39,11 +43,10 @@ def without_jump(monkeypatch):
 
 
 def token_of(store, name):
-    with store.lock(name, timeout=20) as held:
+    with store.lock(name, ttl=ENDLESS_S, timeout=HANG_S) as held:
         return held.token
 
 
-@pytest.mark.every_share
 def test_p12_no_token_is_given_twice_and_the_loss_is_an_error_in_the_log(own_place, monkeypatch, caplog, broken):
     name = own_place.network()
     old = own_place.open(name, failover_pause_s=0)
@@ -74,7 +77,7 @@ def test_p12_a_transaction_does_not_commit_what_it_read_from_lost_rows(own_place
     store["key"] = b"kept"
     standby = lagging_standby(own_place)
     store["key"] = b"lost"
-    with contextlib.suppress(Conflict), store.transaction(timeout=30) as transaction:
+    with contextlib.suppress(Conflict), store.transaction(timeout=HANG_S) as transaction:
         found = transaction["key"]
         standby.promote()
         name.point(standby.port)
@@ -100,35 +103,36 @@ def test_p12_one_dump_restored_twice_gives_other_tokens(place, monkeypatch, brok
 def test_p13_a_lock_that_a_failover_has_lost_is_not_granted_within_its_ttl(own_place, broken):
     holder = own_place.open()
     standby = lagging_standby(own_place)
-    held = holder.lock("door", ttl=5).acquire()
+    held = holder.lock("door", ttl=ENDLESS_S if broken else 5).acquire()
     own_place.server.crash()
     standby.promote()
     rival = own_place.open(standby, failover_pause_s=0 if broken else 5)
     if not broken:
         with pytest.raises(Timeout, match="failover_pause_s"):
             rival.lock("door").acquire(timeout=0)
-    with rival.lock("door", timeout=20):
-        assert broken or held.lost.is_set()
-        fast_enough(held.lost.is_set() != broken, "the promotion has taken longer than the TTL")
+    with rival.lock("door", ttl=ENDLESS_S, timeout=HANG_S):
+        assert held.lost.is_set() != broken
 
 
 def test_p11_a_write_waits_for_leases_that_lost_rows_may_have_given(own_place, monkeypatch, broken):
     if broken:
         monkeypatch.setattr(author, "EVERY_KEY", b"no key")
-    network = own_place.network()
-    reader = own_place.open(network, read_mostly=["flags/"])
-    reader["flags/a"] = b"old"
-    standby = lagging_standby(own_place)
-    standby.promote()  # already, so that little time passes below
-    await_lease(reader, "flags/a")
-    reader.get("elsewhere")
-    network.point()
-    own_place.open(standby)["flags/a"] = b"new"
-    is_stale = False
-    with contextlib.suppress(Timeout):
-        is_stale = reader.get("flags/a", timeout=0.05) == b"old"
-    assert broken or not is_stale
-    fast_enough(is_stale == broken, "the lease has ended by itself")
+
+    def reads_stale():
+        with contextlib.ExitStack() as stack:
+            place = Place(own_place.server, stack)
+            network = place.network()
+            reader = place.open(network, read_mostly=["flags/"])
+            reader["flags/a"] = b"old"
+            standby = lagging_standby(place)
+            standby.promote()  # already, so that little time passes below
+            await_lease(reader, "flags/a")
+            reader.get("elsewhere")
+            network.point()
+            place.open(standby)["flags/a"] = b"new"
+            return is_stale(reader, "flags/a")
+
+    assert wait_until(reads_stale) if broken else not reads_stale()  # in a stall, the lease ends by itself
 
 
 @pytest.mark.parametrize("has_met_it", [True, False])
@@ -147,8 +151,7 @@ def test_p14_an_instance_does_not_return_to_a_replaced_primary(own_place, monkey
     if broken:
         assert store["key"] == b"old"
         return
-    with pytest.raises(Timeout, match="former primary"):
-        store.get("key", timeout=1)
+    await_timeout("former primary", store.get, "key")
     name.point(standby.port)
     assert store["key"] == b"new"
 
@@ -176,11 +179,20 @@ def test_p15_readers_never_see_a_copy_that_is_being_replaced(place, monkeypatch,
         store.increment("noise")
     store["flags/a"] = b"present"
     await_lease(store, "flags/a")
-    stop, seen, versions = threading.Event(), set(), []
+    stop, seen, versions, done = threading.Event(), set(), [], Counter()
 
     def repeat(read):
         while not stop.wait(0.0005):
             seen.add(read())
+            done[read] += 1
+
+    def go_back():
+        store["doomed"] = b""
+        versions.append(store.snapshot().version)
+        place.sql("DELETE FROM @.log WHERE n >= (SELECT max(n) FROM @.log WHERE position('doomed' IN body) > 0)")
+        assert store.get("doomed") is None
+        before = done.copy()
+        wait_until(lambda: all(done[read] > before[read] + 10 for read in reads))
 
     reads = (
         lambda: store.get("flags/a"),
@@ -193,19 +205,14 @@ def test_p15_readers_never_see_a_copy_that_is_being_replaced(place, monkeypatch,
             thread.start()
         try:
             for _ in range(3):
-                store["doomed"] = b""
-                versions.append(store.snapshot().version)
-                place.sql(
-                    "DELETE FROM @.log WHERE n >= (SELECT max(n) FROM @.log WHERE position('doomed' IN body) > 0)"
-                )
-                assert store.get("doomed") is None
-                time.sleep(0.1)
+                go_back()
+            if broken:  # until a reader has run while a copy was loaded
+                wait_until(lambda: seen != {b"present"} or go_back())
         finally:
             stop.set()
             for thread in threads:
                 thread.join()
         assert held["noise"] == b"50"
-    assert broken or seen == {b"present"}
-    fast_enough((seen != {b"present"}) == broken, "no reader has run while the copy was loaded")
+    assert (seen != {b"present"}) == broken
     assert versions == sorted(set(versions))
     assert is_free(store, "door")

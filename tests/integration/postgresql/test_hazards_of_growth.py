@@ -5,12 +5,13 @@ from __future__ import annotations
 import contextlib
 import os
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.harness.waiting import wait_until
-from tests.integration.postgresql.places import counts
+from tests.integration.postgresql.places import ENDLESS_S, counts
 
-from tenure.errors import LockHeld, OutcomeUnknown
+from tenure.errors import OutcomeUnknown
 
 psycopg = pytest.importorskip("psycopg")
 
@@ -38,12 +39,12 @@ def test_p19_the_first_write_after_a_cut_has_a_known_outcome(place, monkeypatch,
     if broken:
         monkeypatch.setattr(calls.Call, "mark_unsent", lambda _: None)
     unused, busy = place.open(), place.open()
-    busy.set("count", b"41", ex=100)
+    busy.set("count", b"41", ex=1000)
     unused.get("count")
     cut_log(place, busy)
     with pytest.raises(OutcomeUnknown) if broken else contextlib.nullcontext():
         assert unused.increment("count") == 42
-    assert 50 < unused.ttl("count") < 100
+    assert 900 < unused.ttl("count") < 1000
     assert (counts(unused)["loads"], counts(unused)["losses"]) == (2, 0)
     assert unused.state_hash == busy.state_hash == place.open().state_hash
 
@@ -73,7 +74,7 @@ def test_a_later_author_repeats_a_snapshot_that_has_failed(place, monkeypatch):
         wait_until(lambda: first.set("small", b"") or time.sleep(0.01) or happened.is_set())
         first.close()
     assert (place.count("snapshots"), place.count("pieces")) == (1, 1)
-    time.sleep(0.2)
+    time.sleep(0.2)  # the attempt is older than `KEPT_MS`
     later["key"] = b""
     wait_until(
         lambda: (
@@ -83,7 +84,6 @@ def test_a_later_author_repeats_a_snapshot_that_has_failed(place, monkeypatch):
     )
 
 
-@pytest.mark.long
 def test_a_program_that_ends_at_once_finishes_its_snapshot(place):
     worker = place.worker()
     worker.do("for size in (8, 6, 5): store['large'] = bytes(size << 20)\nstore['small'] = b''")
@@ -92,7 +92,6 @@ def test_a_program_that_ends_at_once_finishes_its_snapshot(place):
     assert len(place.open()["large"]) == 5 << 20
 
 
-@pytest.mark.long
 @pytest.mark.usefixtures("hurried")
 def test_p18_steady_writes_leave_the_tables_bounded(place, monkeypatch, broken):
     if broken:
@@ -100,28 +99,36 @@ def test_p18_steady_writes_leave_the_tables_bounded(place, monkeypatch, broken):
     store = place.open()
     for number in range(600):
         store[f"key/{number % 10}"] = bytes(5000)
-        time.sleep(0.002 * (number > 400))
+        time.sleep(0.002 * (number > 400))  # so that earlier snapshots get older than `KEPT_MS`
     store.close()
     assert (place.count("log") > 400) == broken
     assert place.count("snapshots") < 10
 
 
-@pytest.mark.long
 def test_p18_so_does_a_waiter_that_stands_for_an_hour(place, monkeypatch, broken):
     """It posts a thousand times as fast."""
     monkeypatch.setattr(author, "REPOST_S", 0.0005)
     if broken:
         monkeypatch.setattr(upkeep.Upkeep, "note_posts", lambda *_: None)
     monkeypatch.setattr(upkeep, "SWEEP_POSTS", 100)
+    monkeypatch.setattr(upkeep, "SWEEP_S", ENDLESS_S)
     holder, waiter = place.open(), place.open()
-    with holder.lock("role", ttl=600), pytest.raises(LockHeld):
-        waiter.lock("role").acquire(timeout=7)
-    ((span_ms,),) = place.sql("SELECT max(until_ms) - min(until_ms) FROM @.posts")
-    assert (span_ms > 5000) == broken
+
+    def ends_ms(which):
+        return place.sql(f"SELECT coalesce({which}(until_ms), 0) FROM @.posts WHERE topic <> 0")[0][0]
+
+    with ThreadPoolExecutor(1) as pool, holder.lock("role", ttl=ENDLESS_S):
+        waiting = pool.submit(waiter.lock("role").acquire)
+        first_ms = wait_until(lambda: ends_ms("min"))
+        wait_until(lambda: ends_ms("max") > first_ms + 5000)
+        if broken:
+            assert ends_ms("min") == first_ms
+        else:
+            wait_until(lambda: ends_ms("min") > first_ms + 2000)
+        assert not waiting.done()
     assert place.count("log") < 10
 
 
-@pytest.mark.long
 def test_p16_a_long_transaction_makes_no_poll_dearer(place, broken):
     store = place.open()
     if broken:  # as with one row that names the end of the log

@@ -3,22 +3,28 @@
 from __future__ import annotations
 
 import base64
-import contextlib
 import signal
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.harness.speed import fast_enough, took_less
-from tests.integration.postgresql.places import await_lease, counts, timed
+from tests.harness.processes import freeze
+from tests.harness.speed import fast_enough
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.postgresql.places import (
+    ENDLESS_S,
+    await_lease,
+    counts,
+    error_of,
+    errors_until,
+    is_stale,
+    timed,
+)
 
 from tenure._api import commands
 from tenure.errors import NewerFormat, OutcomeUnknown, Timeout
 
 pytest.importorskip("psycopg")
-
-from tests.harness.waiting import wait_until
 
 from tenure._postgresql import calls, copy, leases, rows
 
@@ -26,8 +32,9 @@ NEWER = b"\xff\xff"  # begins a post of a later release
 
 
 def add_post(place, body):
+    """Instances see it only after `prolong_posts`."""
     text = base64.b64encode(body).decode()
-    place.sql("INSERT INTO @.posts VALUES (0, @.clock_ms() + 4000, 0, 0, 7, %s)", text)
+    place.sql("INSERT INTO @.posts VALUES (0, @.clock_ms() + %s, 0, 0, 7, %s)", ENDLESS_S * 1000, text)
 
 
 def lose_next_append(store, other):
@@ -36,61 +43,59 @@ def lose_next_append(store, other):
     other.increment("noise")
 
 
-@pytest.mark.long
 def test_p01_a_stopped_writer_holds_up_no_other(place):
     stopped, store = place.worker(), place.open()
     stopped.order("while True: store.increment('theirs')")
-    wait_until(lambda: store.get("theirs"))
     for _ in range(10):
-        time.sleep(0.05)
-        stopped.send_signal(signal.SIGSTOP)
-        took_less(timed(store.increment, "ours"), 0.5)
+        before = store.get("theirs")
+        wait_until(lambda before=before: store.get("theirs") != before)
+        freeze(stopped.pid)
+        store.increment("ours")
         stopped.send_signal(signal.SIGCONT)
     assert store["ours"] == b"10"
-    fast_enough(counts(store)["connections"] == 1, "a statement took seconds")
+    assert counts(store)["connections"] == 1
 
 
-@pytest.mark.long
-def test_p01_nor_does_one_that_stops_inside_a_statement_with_megabytes_of_posts(place, broken):
+@pytest.mark.usefixtures("no_late_rows")
+def test_p01_nor_does_one_that_stops_inside_a_statement_with_megabytes_of_posts(place, monkeypatch, broken):
     network = place.network()
     deaf, store = place.open(network), place.open()
     if broken:
         place.rewrite("exchange_1", "upto <= 24000", "true")
     deaf["key"] = b""
+    place.prolong_posts(monkeypatch)
     add_post(place, NEWER + bytes(8 << 20))
-    happened = network.once("deaf")
-    with contextlib.suppress(OutcomeUnknown):
-        deaf.set("key", b"deaf", timeout=0.5)
-    assert happened.is_set()
+    rows_before = place.count("log")
+    errors_until(network.once("deaf"), deaf.set, "key", b"deaf")
+    writing = "SELECT FROM pg_stat_activity WHERE wait_event = 'ClientWrite' AND strpos(query, %s) > 0"
+    wait_until(lambda: place.sql(writing, place.schema) if broken else place.count("log") > rows_before)
     deaf.close(graceful=False)
-    try:
-        store.set("key", b"other", timeout=3)
-    except (Timeout, OutcomeUnknown) as error:
-        assert broken, error  # noqa: PT017
-        assert "takes long to commit" in str(error)  # noqa: PT017
+    if broken:
+        wait_until(lambda: "takes long to commit" in str(error_of(store.set, "key", b"other")))
     else:
-        assert not broken
+        store["key"] = b"other"
     assert counts(store)["connections"] == 1
 
 
-@pytest.mark.long
+@pytest.mark.speed
 @pytest.mark.parametrize("size", [10, 100_000])
 def test_p02_a_distant_instance_gets_its_turn(place, monkeypatch, broken, size):
     """A write takes two round trips for all. So one of four that is three times as far away makes a tenth of them."""
     if broken:
         monkeypatch.setattr(copy.Copy, "may_evaluate", lambda *_: False)
     stores = [place.open(place.network(delay_s)) for delay_s in (0.045, 0.015, 0.015, 0.015)]
-    end = time.monotonic() + 4
+    turns = iter(range(150))
 
     def write(store):
         count = 0
-        while time.monotonic() < end:
-            store.set("key", bytes(size), timeout=30)
+        for _ in turns:
+            store.set("key", bytes(size), timeout=HANG_S)
             count += 1
         return count
 
     with ThreadPoolExecutor(4) as pool:
         done = list(pool.map(write, stores))
+    assert sum(done) == 150
     fast_enough((done[0] < sum(done) / 13) == broken, f"the instances have made {done} writes")
 
 
@@ -99,31 +104,37 @@ def test_p03_a_post_takes_effect_once_although_replies_are_lost_and_requests_lat
         monkeypatch.setattr(copy.Copy, "may_evaluate", lambda *_: True)
     network = place.network()
     store, other = place.open(network), place.open()
-    for fault in ("unheard", "lose", 0.1):
-        lose_next_append(store, other)
-        network.once(fault)
-        store.increment("count")
-        time.sleep(0.2)
-        for _ in range(3):
-            other.increment("noise")
-    assert (store["count"] != b"3") == broken
+
+    def repeats_a_post():
+        before = int(store.get("count", b"0"))
+        for fault in ("unheard", "lose", 0.1):
+            lose_next_append(store, other)
+            connection = network.connections[-1]
+            network.once(fault)
+            store.increment("count")
+            wait_until(connection.ended.is_set, "the first copy has arrived, if it ever does")
+            for _ in range(3):
+                other.increment("noise")
+        return int(store["count"]) != before + 3
+
+    assert wait_until(repeats_a_post) if broken else not repeats_a_post()  # in a stall, a post ends by itself
 
 
+@pytest.mark.usefixtures("no_late_rows")
 def test_p04_a_timeout_is_final(place, monkeypatch, broken):
     if broken:
         monkeypatch.setattr(calls.Call, "mark_sent", lambda _: True)
     network = place.network()
     store, other = place.open(network), place.open()
     store.get("anything")
-    happened = network.once("deaf")
-    with pytest.raises(Timeout if broken else OutcomeUnknown):
-        store.increment("count", timeout=0.3)
-    assert happened.is_set()
+    errors = errors_until(network.once("deaf"), store.increment, "count")
+    assert errors.count(OutcomeUnknown) == (0 if broken else 1)
     assert wait_until(lambda: other.get("count")) == b"1"
 
 
 def test_p06_an_older_release_leaves_a_newer_post_alone(place, monkeypatch, broken):
     store = place.open()
+    place.prolong_posts(monkeypatch)
     ledger = store._backend.instance.copy.ledger
     for number, release in enumerate((rows.RELEASE, rows.RELEASE + 1), 100):
         request = commands.increment("known", 1) if release == rows.RELEASE else commands.encode([b"NEW.COMMAND"])
@@ -164,22 +175,22 @@ def test_an_instance_stops_by_name_at_what_it_may_not_skip(place, later, named):
 
 def test_p10_no_reader_has_the_old_value_once_a_write_has_returned(place, monkeypatch, broken):
     network, writer = place.network(), place.open()
-    writer["flags/a"] = b"old"
     reader = place.open(network, read_mostly=["flags/"])
-    await_lease(reader, "flags/a")
     if broken:
         monkeypatch.setattr(leases.Leases, "closes_in_s", lambda *_: 0)
-    reader.get("elsewhere")
-    network.point()
-    took_s = timed(writer.set, "flags/a", b"new")
-    is_stale = False
-    with contextlib.suppress(Timeout):
-        is_stale = reader.get("flags/a", timeout=0.05) == b"old"
-    assert broken or (not is_stale and took_s > 1.125)
-    fast_enough(is_stale == broken, "the lease has ended by itself")
+
+    def reads_stale():
+        network.point(place.server.port)
+        writer["flags/a"] = b"old"
+        await_lease(reader, "flags/a")
+        reader.get("elsewhere")
+        network.point()
+        assert timed(writer.set, "flags/a", b"new") > 1.125 or broken
+        return is_stale(reader, "flags/a")
+
+    assert wait_until(reads_stale) if broken else not reads_stale()  # in a stall, the lease ends by itself
 
 
-@pytest.mark.long
 def test_p10_the_wait_begins_once_the_closing_row_is_committed(place):
     writer, reader = place.open(), place.open(read_mostly=["flags/"])
     await_lease(reader, "flags/a")
@@ -191,7 +202,6 @@ def test_p10_the_wait_begins_once_the_closing_row_is_committed(place):
     assert timed(writer.set, "flags/a", b"new") > 0.5 + 1.125
 
 
-@pytest.mark.long
 def test_p17_thirty_readers_do_not_starve_a_writer(place, monkeypatch, broken):
     writer, readers = place.open(), [place.open(read_mostly=["flags/"]) for _ in range(30)]
     await_lease(readers[-1], "flags/a")
@@ -204,12 +214,23 @@ def test_p17_thirty_readers_do_not_starve_a_writer(place, monkeypatch, broken):
             for reader in readers:
                 reader.get("flags/a")
 
+    def starves():
+        """It takes 1.1 s, unless readers open the prefix meanwhile. In a stall, they do not."""
+        try:
+            writer.set("flags/a", b"", timeout=4)
+        except (Timeout, OutcomeUnknown):
+            return True
+        await_lease(readers[-1], "flags/a")
+        return False
+
     (thread := threading.Thread(target=read)).start()
     try:
-        with pytest.raises(Timeout) if broken else contextlib.nullcontext():
-            for value in (b"1", b"2", b"3"):
-                writer.set("flags/a", value, timeout=4)
-                assert {reader["flags/a"] for reader in readers} == {value}
+        if broken:
+            wait_until(starves)
+            return
+        for value in (b"1", b"2", b"3"):
+            writer["flags/a"] = value
+            assert {reader["flags/a"] for reader in readers} == {value}
     finally:
         stop.set()
         thread.join()

@@ -13,13 +13,23 @@ import pytest
 from tests.harness.certificates import Authority
 from tests.harness.postgresql_server import bouncer
 from tests.harness.speed import fast_enough, took_less
-from tests.harness.waiting import wait_until
-from tests.integration.postgresql.places import await_lease, counts, is_free, statements, timed
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.postgresql.places import (
+    ENDLESS_S,
+    await_lease,
+    await_timeout,
+    counts,
+    is_free,
+    statements,
+    timed,
+)
 
 import tenure
 from tenure.errors import Closed, InvalidArgument, LockHeld, Timeout, TooLarge
 
 
+@pytest.mark.usefixtures("no_late_rows")
 def test_a_read_and_a_write_are_one_statement_each_and_an_unused_instance_sends_none(place):
     store = place.open()
     store["key"] = b"0"
@@ -28,9 +38,8 @@ def test_a_read_and_a_write_are_one_statement_each_and_an_unused_instance_sends_
         assert store.increment("key") == number + 1
         assert store.get("key") == b"%d" % (number + 1)
     assert not store.set_if_absent("key", b"other")
-    time.sleep(0.3)
-    assert statements(store) - before >= 41
-    fast_enough(statements(store) - before == 41, "a row was too late, and was offered again")
+    time.sleep(0.3)  # unused
+    assert statements(store) - before == 41
     assert place.count("log") == 23  # the first row, the epoch and 21 writes
 
 
@@ -45,7 +54,7 @@ def test_a_plain_read_sees_what_another_instance_has_just_written(place):
     assert one.state_hash == other.state_hash
 
 
-@pytest.mark.parametrize("is_pooled", [False, pytest.param(True, marks=[pytest.mark.long, pytest.mark.every_share])])
+@pytest.mark.parametrize("is_pooled", [False, True])
 def test_counters_and_locks_hold_among_instances(place, stack, is_pooled):
     via = stack.enter_context(bouncer(place.server, size=2)) if is_pooled else None
     stores, tokens = [place.open(via) for _ in range(4)], []
@@ -53,7 +62,7 @@ def test_counters_and_locks_hold_among_instances(place, stack, is_pooled):
     def work(store):
         counted = [store.increment("count") for _ in range(25)]
         for _ in range(5):
-            with store.lock("ledger", timeout=30) as held:
+            with store.lock("ledger", ttl=ENDLESS_S, timeout=HANG_S) as held:
                 tokens.append(held.token)
                 store["ledger"] = b"%d" % (int(store.get("ledger", b"0")) + 1)
         return counted
@@ -65,18 +74,20 @@ def test_counters_and_locks_hold_among_instances(place, stack, is_pooled):
     assert tokens == sorted(set(tokens))
 
 
-def test_a_lock_goes_to_its_waiters_in_their_order_before_its_holder_has_it_again(place):
+def test_a_lock_goes_to_its_waiters_in_their_order_before_its_holder_has_it_again(place, monkeypatch):
     holder, order = place.open(), []
+    place.prolong_posts(monkeypatch)
 
     def wait(name, store):
-        with store.lock("door", timeout=30):
+        with store.lock("door", ttl=ENDLESS_S, timeout=HANG_S):
             order.append(name)
 
     with ThreadPoolExecutor(3) as pool:
-        with holder.lock("door"):
+        with holder.lock("door", ttl=ENDLESS_S):
             for number in range(3):
                 pool.submit(wait, number, place.open())
                 wait_until(lambda: place.sql("SELECT count(DISTINCT id) FROM @.posts")[0][0] > number)  # noqa: B023
+                time.sleep(0.25)  # an instance's estimate of the time of arrival may be early by a slow reply
         wait("holder", holder)
     assert order == [0, 1, 2, "holder"]
 
@@ -88,7 +99,7 @@ def test_a_waiter_that_gives_up_never_gets_the_lock(place):
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(waiter.aio.lock("door").acquire(), 0.2)
 
-    with holder.lock("door"):
+    with holder.lock("door", ttl=ENDLESS_S):
         with pytest.raises(LockHeld):
             waiter.lock("door").acquire(timeout=0.2)
         asyncio.run(cancelled())
@@ -97,23 +108,30 @@ def test_a_waiter_that_gives_up_never_gets_the_lock(place):
     assert is_free(holder, "door")
 
 
+@pytest.mark.speed
 def test_a_key_expires_for_all_instances_at_its_time(place):
     one, other = place.open(), place.open()
-    one.set("brief", b"here", ex=0.4)
     began = time.monotonic()
+    one.set("brief", b"here", ex=0.4)
     assert (other.ttl("brief") or 0) <= 0.4
     wait_until(lambda: other.get("brief") is None)
     took_less(time.monotonic() - began, 0.8)
     assert one.get("brief") is None
 
 
-@pytest.mark.long
+@pytest.mark.speed
 @pytest.mark.parametrize("shared", [False, True])
 def test_reads_with_max_age_come_from_memory_and_polls_end_with_them(place, shared):
     writer, reader = place.open(), place.open(shared=shared)
 
     def sent():
-        return next(one.value for one in reader._backend.metrics() if one.name == "postgresql_statements_total")
+        metrics = wait_until(reader._backend.metrics)  # a stalled holder gives none
+        return next(one.value for one in metrics if one.name == "postgresql_statements_total")
+
+    def sends_nothing_during(call):
+        before = sent()
+        call()
+        return sent() == before
 
     writer["key"] = b"old"
     assert reader["key"] == b"old"
@@ -124,55 +142,61 @@ def test_reads_with_max_age_come_from_memory_and_polls_end_with_them(place, shar
         reads += 1
         time.sleep(0.001)
     fast_enough(sent() - before < 25 < reads, "polls came too late")
-    time.sleep(2)
-    before = sent()
-    time.sleep(0.5)
-    assert sent() == before
+    wait_until(lambda: sends_nothing_during(lambda: [reader.get("key", max_age=0.2) for _ in range(25)]))
+    wait_until(lambda: sends_nothing_during(lambda: time.sleep(0.5)), "the polls end")
 
 
-@pytest.mark.parametrize("shared", [False, pytest.param(True, marks=pytest.mark.long)])
+@pytest.mark.parametrize("shared", [False, True])
 def test_all_plain_reads_below_a_leased_prefix_come_from_memory(place, shared):
     network, writer = place.network(), place.open()
     writer["flags/a"] = b"1"
     reader = place.open(network, read_mostly=["flags/"], shared=shared)
-    await_lease(reader, "flags/a")
-    reader.get("elsewhere")
-    network.point()
-    try:
+
+    def reads_without_the_server():
+        network.point(place.server.port)
+        await_lease(reader, "flags/a")
+        reader.get("elsewhere")
+        network.point()
         assert reader.get("flags/a", timeout=0.01) == b"1"
         assert reader.get_many(["flags/a", "flags/b"], timeout=0.01) == [b"1", None]
         assert reader.exists("flags/a", timeout=0.01)
         assert reader.json.get("flags/a", timeout=0.01) == 1
         assert list(reader.items("flags/", timeout=0.01)) == [(b"flags/a", b"1")]
         assert asyncio.run(reader.aio.get("flags/a", timeout=0.01)) == b"1"
-    except Timeout:
-        fast_enough(False, "the lease has ended first")
+        return True
+
+    wait_until(reads_without_the_server, ignoring=Timeout)  # in a stall, the lease ends first
     for read in (reader.get, lambda key, **limit: reader.get_many(["flags/a", key], **limit), reader.items):
         with pytest.raises(Timeout):
             read("flags", timeout=0.01)
 
 
-@pytest.mark.long
-def test_only_the_first_write_below_a_prefix_waits_and_a_short_timeout_says_why(place):
+@pytest.mark.speed
+def test_only_the_first_write_below_a_prefix_waits_and_a_short_timeout_says_why(place, monkeypatch):
     writer, reader = place.open(), place.open(read_mostly=["flags/"])
     await_lease(reader, "flags/a")
-    took_less(timed(writer.set, "other", b""), 0.5)
-    began = time.monotonic()
-    with pytest.raises(Timeout, match="read_mostly"):
-        writer.set("flags/never", b"", timeout=0.3)
+    with monkeypatch.context() as patch:
+        patch.setattr("tenure._postgresql.leases.Leases.closes_in_s", lambda *_: ENDLESS_S)
+        writer["other"] = b""
+        began = time.monotonic()
+        await_timeout("read_mostly", writer.set, "flags/never", b"")
     writer["flags/a"] = b"1"
     assert time.monotonic() - began > 1.1
     took_less(timed(writer.set, "flags/a", b"2"), 0.5)
     assert reader.get_many(["flags/a", "flags/never"]) == [b"2", None]
 
 
-@pytest.mark.long
 def test_a_prefix_with_a_ttl_in_it_is_leased_only_once_that_key_is_gone(place):
     store = place.open(read_mostly=["flags/"])
     store.set("flags/brief", b"", ex=2.5)
-    while store.get("flags/brief") is not None:
-        assert store._backend.leased_view(b"flags/") is None
-        time.sleep(0.05)
+
+    def is_gone():
+        was_leased = store._backend.leased_view(b"flags/") is not None
+        found = store.get("flags/brief")
+        assert found is None or not was_leased
+        return found is None
+
+    wait_until(is_gone)
     await_lease(store, "flags/brief")
 
 
@@ -191,17 +215,16 @@ def test_watchers_and_settings_follow_other_instances(place):
     wait_until(lambda: flags.size == 3)
 
 
-@pytest.mark.long
 def test_values_up_to_the_limit_pass_and_larger_ones_are_refused(place):
     one, other = place.open(), place.open()
     large = os.urandom(32 << 20)
-    one.set("large", large, timeout=50)
-    assert other.get("large", timeout=50) == large
+    one.set("large", large, timeout=HANG_S)
+    assert other.get("large", timeout=HANG_S) == large
     for refused in (lambda: other.append("large", b"!"), lambda: other.set("larger", large + bytes(1 << 20))):
         with pytest.raises(TooLarge):
             refused()
     one.close()
-    assert place.open().get("large", timeout=50) == large
+    assert place.open().get("large", timeout=HANG_S) == large
     place.sql("DROP SCHEMA @ CASCADE")
 
 
@@ -218,7 +241,7 @@ os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), store["before"], store._back
 
 def test_closing_ends_waiting_calls_and_the_connection(place):
     holder = place.open()
-    store = tenure.open(f"{place.url()}&application_name={place.name}")
+    store = tenure.open(f"{place.url()}&application_name={place.name}", config=STABLE)
     errors = []
 
     def wait():
@@ -226,7 +249,7 @@ def test_closing_ends_waiting_calls_and_the_connection(place):
             store.lock("door").acquire()
         errors.append(raised.value)
 
-    with holder.lock("door"):
+    with holder.lock("door", ttl=ENDLESS_S):
         (waiter := threading.Thread(target=wait)).start()
         wait_until(lambda: place.count("posts"))
         store.close()
@@ -241,7 +264,7 @@ def test_a_function_makes_each_connection(place):
     import psycopg
 
     network, made = place.network(), []
-    with tenure.open(lambda: made.append(1) or psycopg.connect(network.url), name=place.name) as store:
+    with tenure.open(lambda: made.append(1) or psycopg.connect(network.url), name=place.name, config=STABLE) as store:
         store["key"] = b"1"
         network.point(place.server.port)
         assert store.increment("key") == 2
@@ -267,7 +290,6 @@ def test_wrong_arguments_are_refused_before_connecting(arguments, complaint):
         tenure.open("postgresql:///app?host=/no/such/folder", **arguments)
 
 
-@pytest.mark.long
 def test_an_instance_that_refuses_from_memory_learns_that_a_limit_was_reset(place):
     one, other = place.open(), place.open()
     wait_until(lambda: not one.limit("login", 3, per=3600))
@@ -275,7 +297,6 @@ def test_an_instance_that_refuses_from_memory_learns_that_a_limit_was_reset(plac
     wait_until(lambda: one.limit("login", 3, per=3600))
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("shared", [False, True])
 def test_tls_with_a_verified_name(own_place, tmp_path, monkeypatch, shared):
     authority = Authority(tmp_path)
@@ -285,9 +306,10 @@ def test_tls_with_a_verified_name(own_place, tmp_path, monkeypatch, shared):
         os.chown(server.data / name, server.data.stat().st_uid, -1)
         (server.data / name).chmod(0o600)
     server.set("ssl", "on")
+    wait_until(lambda: server.sql("SHOW ssl") == [("on",)])
     monkeypatch.chdir(tmp_path)
     url = server.url.replace("sslmode=disable", "sslmode=verify-full&sslrootcert=authority.crt")
     store, large = own_place.open(url, shared=shared), os.urandom(5 << 20)
-    store.set("large", large, timeout=40)
-    assert own_place.open(url).get("large", timeout=40) == large
-    assert own_place.sql("SELECT count(*) FROM pg_stat_ssl WHERE ssl") == [(2,)]
+    store.set("large", large, timeout=HANG_S)
+    assert own_place.open(url).get("large", timeout=HANG_S) == large
+    wait_until(lambda: own_place.sql("SELECT count(*) FROM pg_stat_ssl WHERE ssl") == [(2,)])

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import pytest
-
-from tenure.errors import Timeout
+from tests.integration.postgresql.places import await_timeout
 
 pytest.importorskip("psycopg")
 
@@ -20,7 +19,6 @@ def test_no_append_wins_until_the_log_has_its_primary_key(place, is_upgraded):
     assert stores[0].increment("invoice") == 1
     place.sql("ALTER TABLE @.log DROP CONSTRAINT log_pkey")  # pg_restore adds keys last
     for store in stores:
-        with pytest.raises(Timeout, match="no primary key"):
-            store.increment("invoice", timeout=1)
+        await_timeout("no primary key", store.increment, "invoice")
     place.sql("ALTER TABLE @.log ADD PRIMARY KEY (n)")
     assert [store.increment("invoice") for store in stores] == [2, 3]

@@ -14,15 +14,13 @@ from tests.integration.sharing.workers import keepers, mapped_stores
 
 from tenure.errors import StorageError
 
-COUNT = "[store.increment('count', timeout=30) for _ in range(400)][-1]"
+COUNT = "[store.increment('count') for _ in range(400)][-1]"
 
 
 def connections(place):
     return len(place.sql("SELECT FROM pg_stat_activity WHERE application_name = %s", place.name))
 
 
-@pytest.mark.long
-@pytest.mark.every_share
 def test_workers_share_one_copy_and_count_each_write_once_while_holders_die(place):
     url = f"{url_of(place.server.port, f'guarded:{PASSWORD}')}&application_name={place.name}"
     judge = place.open()

@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import os
 import subprocess
-import time
 
 import pytest
 from tests.harness.postgresql_server import PASSWORD, Server, new_folder, url_of
-from tests.harness.speed import took_less
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import tenure as command
-from tests.integration.postgresql.places import Place, timed
+from tests.integration.postgresql.places import ENDLESS_S, Place, await_timeout, timed
 
 import tenure
-from tenure.errors import DiskFull, InvalidArgument, Timeout, Unauthorized
+from tenure.errors import DiskFull, InvalidArgument, Unauthorized
 
 
 @pytest.mark.parametrize("shared", [False, True])
@@ -34,7 +32,7 @@ def test_a_role_without_create_works_after_the_printed_script(place):
     place.sql(f'CREATE ROLE "{role}" LOGIN')
     with pytest.raises(Unauthorized, match="tenure postgresql schema"):
         place.open(url_of(place.server.port, role))
-    script = command("postgresql", "schema", "--name", place.name, "--role", role).stdout
+    script = command("postgresql", "schema", "--name", place.name, "--role", role, timeout=HANG_S).stdout
     place.server.sql(script)
     place.server.sql(script)
     store = place.open(url_of(place.server.port, role))
@@ -47,21 +45,20 @@ def test_a_role_without_create_works_after_the_printed_script(place):
     assert store.increment("key") == 2
 
 
-@pytest.mark.parametrize("shared", [False, pytest.param(True, marks=pytest.mark.long)])
+@pytest.mark.parametrize("shared", [False, True])
 def test_an_unreachable_server_is_an_outage(place, shared):
     network = place.network()
     network.point()
     store = place.open(network, shared=shared)
-    began = time.monotonic()
-    with pytest.raises(Timeout, match=r"had no effect.*cannot be reached.*check that it runs"):
-        store.set("key", b"never", timeout=0.3)
-    took_less(time.monotonic() - began, 0.5)
+    await_timeout("had no effect.*cannot be reached.*check that it runs", store.set, "key", b"never")
     network.point(place.server.port)
     assert store.increment("key") == 1
 
 
-@pytest.mark.long
-def test_a_silent_server_costs_a_connection_and_no_write(place):
+def test_a_silent_server_costs_a_connection_and_no_write(place, monkeypatch):
+    from tenure._postgresql import tables
+
+    monkeypatch.setattr(tables.Tables._row, "__defaults__", (tables.SILENCE_S,))
     network = place.network()
     store = place.open(network)
     network.once("deaf")
@@ -72,22 +69,18 @@ def test_a_silent_server_costs_a_connection_and_no_write(place):
 def test_a_dropped_schema_is_not_made_again_by_a_running_instance(place):
     store = place.open()
     place.sql("DROP SCHEMA @ CASCADE")
-    with pytest.raises(Timeout, match="schema has disappeared"):
-        store.get("key", timeout=0.5)
+    await_timeout("schema has disappeared", store.get, "key")
 
 
-@pytest.mark.long
 def test_a_standby_is_refused_until_it_is_promoted(own_place, stack):
     own_place.open()["key"] = b"1"
     standby = stack.enter_context(Server(own_place.server))
     store = own_place.open(standby)
-    with pytest.raises(Timeout, match="is a standby: give the address of the primary"):
-        store.get("key", timeout=0.5)
+    await_timeout("is a standby: give the address of the primary", store.get, "key")
     standby.promote()
     assert store.increment("key") == 2
 
 
-@pytest.mark.long
 def test_a_full_disk_refuses_writes_and_leaves_reads(own_place, stack):
     disk = new_folder()
     stack.callback(disk.rmdir)
@@ -108,18 +101,17 @@ def test_a_full_disk_refuses_writes_and_leaves_reads(own_place, stack):
     assert own_place.open()["key"] == b"after"
 
 
-@pytest.mark.long
 def test_acknowledged_writes_survive_a_crash_whatever_the_server_defaults_to(stack):
     defaults = {"synchronous_commit": "off", "wal_writer_delay": "10s", "default_transaction_isolation": "serializable"}
     place = Place(stack.enter_context(Server(**defaults)), stack)
     place.sql("CHECKPOINT")
-    store = place.open()
-    with store.lock("door") as held, store.watch("") as watch:
+    store = place.open(failover_pause_s=ENDLESS_S)
+    with store.lock("door", ttl=ENDLESS_S) as held, store.watch("") as watch:
         assert [store.increment("key") for _ in range(20)][-1] == 20
         place.server.crash()
         place.server.start()
-        assert place.open().increment("key") == 21
-        with store.lock("other", timeout=5) as later:  # a restart pauses no lock
+        assert place.open(failover_pause_s=ENDLESS_S).increment("key") == 21
+        with store.lock("other", ttl=ENDLESS_S, timeout=HANG_S) as later:  # a restart pauses no lock
             assert later.token > held.token
         assert not held.lost.is_set()
         with pytest.raises(tenure.errors.Compacted):
