@@ -11,15 +11,14 @@ there is no leader. Their answers must still be true: a refused write never happ
 
 from __future__ import annotations
 
-import contextlib
-import json
 import random
-import socket
 import threading
 import time
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+
+from tests.harness.member_connection import Connection, NoAnswerError
 
 from tenure.sim.history import HistoryWriter, Operation
 
@@ -29,52 +28,6 @@ if TYPE_CHECKING:
 ANSWER_S = 8.0
 IDLE_S = 0.02
 IMPATIENCE_S = (0.05, 0.9)  # an election takes 1 to 2 s
-
-
-class NoAnswerError(Exception):
-    """The connection closed or the call timed out. If `sent` is true, the member may have received the request."""
-
-    def __init__(self, why: object, *, sent: bool) -> None:
-        super().__init__(str(why))
-        self.sent = sent
-
-
-class Connection:
-    """One connection to one member; used by one thread at a time."""
-
-    def __init__(self, port: int, timeout_s: float = ANSWER_S) -> None:
-        try:
-            self.socket = socket.create_connection(("127.0.0.1", port), timeout=timeout_s)
-        except OSError as error:
-            raise NoAnswerError(error, sent=False) from None
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.lines = self.socket.makefile("rb")
-
-    def send(self, **request: Any) -> None:
-        try:
-            self.socket.sendall(json.dumps(request).encode() + b"\n")
-        except OSError as error:
-            raise NoAnswerError(error, sent=True) from None
-
-    def receive(self, timeout_s: float = ANSWER_S) -> dict[str, Any]:
-        self.socket.settimeout(timeout_s)
-        try:
-            line = self.lines.readline()
-        except OSError as error:
-            raise NoAnswerError(error, sent=True) from None
-        if not line.endswith(b"\n"):
-            raise NoAnswerError("the connection ended", sent=True)
-        return json.loads(line)
-
-    def ask(self, timeout_s: float = ANSWER_S, **request: Any) -> dict[str, Any]:
-        self.send(**request)
-        return self.receive(timeout_s)
-
-    def close(self) -> None:
-        with contextlib.suppress(OSError):
-            self.lines.close()
-        with contextlib.suppress(OSError):
-            self.socket.close()
 
 
 class Book:

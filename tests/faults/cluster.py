@@ -179,7 +179,7 @@ class Cluster:
             *(self.network.command(id) if isinstance(self.network, Namespaces) else []),
             sys.executable,
             "-P",
-            str(Path(__file__).with_name("member_process.py")),
+            str(ROOT / "tests" / "harness" / "member_process.py"),
             "--directory",
             str(self.directories[id]),
             "--id",

@@ -24,7 +24,7 @@ import traceback
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from tests.faults.member_process import PR_SET_PDEATHSIG, hold
+from tests.harness.member_process import PR_SET_PDEATHSIG, hold
 
 import tenure
 from tenure.errors import Refused, TenureError

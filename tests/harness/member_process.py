@@ -1,6 +1,6 @@
 """One member of a cluster under test, as a process of its own: an engine, the native store, and a server for the tests.
 
-Run as a script by `tests.faults.cluster`, never by hand. Requests and answers are lines of JSON over TCP on loopback,
+Run as a script by `process_cluster.py`, never by hand. Requests and answers are lines of JSON over TCP on loopback,
 through a socket that the tests listen on and hand over;
 every connection has a thread of its own and is answered in order. The first line on standard output tells the port, the
 process id, and whether this build compares a lease's expiry with the clock at all.
@@ -10,13 +10,15 @@ process id, and whether this build compares a lease's expiry with the clock at a
                                                                         `give_up_s`: an asyncio caller is cancelled then
     {"op": "hold", "key", "ttl", "timeout", "seconds"}                  take a lock, and hold it for so long
     {"op": "fields", "key", "count"}                                    several fields of a hash at once
+    {"op": "propose", "commands"}; {"op": "machine", "attribute"}       for a state machine in Python
     {"op": "status"}                                                    the engine's numbers
     {"op": "transfer", "target"}                                        hand leadership over
     {"op": "change", "changes": [{"change", "id", "address"}]}          change the group, as one
     {"op": "replace", "member"}                                         a voter that lost its disk
     {"op": "group"}; {"op": "snapshot"}                                 list its members; take a snapshot
     {"op": "campaign"}                                                  ask the core to stand for election
-    {"op": "hold_gil", "seconds"}; {"op": "garbage", "seconds"}         disturb the member's process
+    {"op": "hold_gil", "fifo"}                                          hold the GIL until the FIFO has had two bytes
+    {"op": "garbage", "seconds"}                                        keep the garbage collector busy
     {"op": "fault", ...}                                                the disk of this process, see `storage_fault`
 
 A `get` is fenced first and reads the key afterwards, in the same thread. Modes: "lease" (falls back to a quorum),
@@ -38,6 +40,7 @@ import importlib
 import json
 import logging
 import os
+import runpy
 import signal
 import socket
 import sys
@@ -64,7 +67,7 @@ logger = logging.getLogger(__name__)
 
 PR_SET_PDEATHSIG = 1
 MAX_LINE_BYTES = 1 << 20
-GRACE_S = 5.0
+HANG_S = 60.0
 
 
 def module_of_this_build(name: str, former_name: str):
@@ -85,13 +88,13 @@ def expiry_is_checked() -> bool:
 class Server:
     """Answers the tests' clients."""
 
-    def __init__(self, engine: NativeEngine, machine: KeyValueMachine, door: int) -> None:
+    def __init__(self, engine: NativeEngine, machine: Any, listener: int) -> None:
         self.engine = engine
         self.machine = machine
         self.stopping = threading.Event()
         self.busy = 0
         self.lock = threading.Condition()
-        self.listener = socket.socket(fileno=door)
+        self.listener = socket.socket(fileno=listener)
         self.port = self.listener.getsockname()[1]
         self.store: Any = None
         self.loop: asyncio.AbstractEventLoop | None = None
@@ -129,7 +132,7 @@ class Server:
     def drain(self) -> bool:
         """Wait until every pending request is answered. Returns whether they are."""
         with self.lock:
-            return self.lock.wait_for(lambda: self.busy == 0, GRACE_S)
+            return self.lock.wait_for(lambda: self.busy == 0, HANG_S)
 
     def answer(self, line: bytes) -> dict:
         request = json.loads(line)
@@ -157,7 +160,7 @@ class Server:
     # ---- the store
 
     def propose(self, request: dict, *arguments: bytes) -> object:
-        value = self.engine.propose(encode(arguments), timeout=request.get("timeout", 5.0)).value
+        value = self.engine.propose(encode(arguments), timeout=request.get("timeout", HANG_S)).value
         return None if value is None else decode(value)
 
     def do_set(self, request: dict) -> dict:
@@ -193,10 +196,11 @@ class Server:
         if index is None:
             if mode == "lease_only":
                 return {"status": "fail", "code": LeaseUnavailable.code, "state": state}
-            index = self.engine.linearizable_read(timeout=request.get("timeout", 5.0))
+            index = self.engine.linearizable_read(timeout=request.get("timeout", HANG_S))
             how = "read_index"
         value = self.machine.get(request["key"].encode())
-        return {"out": None if value is None else value.decode(), "how": how, "index": index, "state": state}
+        answer = {"out": None if value is None else value.decode(), "how": how, "index": index, "state": state}
+        return answer | {"term": self.engine.status().term} if request.get("with_term") else answer
 
     # ---- the store as programs use it
 
@@ -220,7 +224,7 @@ class Server:
             "cas": lambda: ("compare_and_set", [None if value[0] is None else value[0].encode(), value[1].encode()]),
             "del": lambda: ("delete", []),
         }[op]()
-        store, timeout = self.opened(), request.get("timeout", 5.0)
+        store, timeout = self.opened(), request.get("timeout", HANG_S)
         if "give_up_s" in request:
             assert self.loop is not None
             call = given_up(getattr(store.aio, name), request["key"], arguments, timeout, request["give_up_s"])
@@ -230,7 +234,7 @@ class Server:
         return {"out": out.decode() if isinstance(out, bytes) else out}
 
     def do_recent(self, request: dict) -> dict:
-        value = self.opened().get(request["key"], max_age=request["max_age"], timeout=request.get("timeout", 5.0))
+        value = self.opened().get(request["key"], max_age=request["max_age"], timeout=request.get("timeout", HANG_S))
         return {"out": None if value is None else value.decode()}
 
     def do_hold(self, request: dict) -> dict:
@@ -240,18 +244,34 @@ class Server:
             took_ns, held_ns = hold(lock, request["seconds"])
             return {"out": lock.token, "took_ns": took_ns, "held_ns": held_ns}
 
+    # ---- a state machine in Python
+
+    def do_propose(self, request: dict) -> dict:
+        """Propose all commands at once. Returns the class of each one's error, or None."""
+
+        async def propose() -> list:
+            calls = (self.engine.aio.propose(one.encode(), timeout=HANG_S) for one in request["commands"])
+            return await asyncio.gather(*calls, return_exceptions=True)
+
+        return {"out": [type(one).__name__ if isinstance(one, Exception) else None for one in asyncio.run(propose())]}
+
+    def do_machine(self, request: dict) -> dict:
+        return {"out": getattr(self.machine, request["attribute"])}
+
     # ---- the member
 
     def do_status(self, request: dict) -> dict:
         status = self.engine.status()
+        has_lease = status.lease_remaining_ns > 0 and self.engine.try_lease_read() is not None
         return {
+            "is_serving": has_lease or getattr(self.engine, "lease_duration_ns", None) == 0,
             "member": status.member_id,
             "state": str(status.state),
             "term": status.term,
             "leader": status.leader,
             "commit": status.commit_index,
             "applied": status.applied_index,
-            "state_hash": self.machine.state_hash,
+            "state_hash": getattr(self.machine, "state_hash", None),
             "applied_after": self.engine.applied_index,  # the hash is of `applied` when this is the same
             "last": status.last_index,
             "first": status.first_index,
@@ -273,17 +293,17 @@ class Server:
         return {"out": list(self.engine._core.call(CAMPAIGN, None, 0, time.monotonic_ns() + 1_000_000_000) or ())[:1]}
 
     def do_transfer(self, request: dict) -> dict:
-        return {"out": self.engine.transfer_leadership(request.get("target"), timeout=2.0)}
+        return {"out": self.engine.transfer_leadership(request.get("target"), timeout=request.get("timeout", HANG_S))}
 
     def do_change(self, request: dict) -> dict:
         """Change the group. Returns the resulting voters and learners."""
         changes = [MemberChange(Change[one["change"]], one["id"], one.get("address")) for one in request["changes"]]
-        found = self.engine.change_members(changes, timeout=request.get("timeout", 5.0))
+        found = self.engine.change_members(changes, timeout=request.get("timeout", HANG_S))
         return {"voters": list(found.voters), "learners": list(found.learners)}
 
     def do_replace(self, request: dict) -> dict:
         """Let a voter that lost its disk come back as a new member."""
-        found = self.engine.replace(request["member"], timeout=request.get("timeout", 5.0))
+        found = self.engine.replace(request["member"], timeout=request.get("timeout", HANG_S))
         return {"voters": list(found.voters), "learners": list(found.learners)}
 
     def do_group(self, request: dict) -> dict:
@@ -291,13 +311,15 @@ class Server:
         return {"voters": list(found.voters), "learners": list(found.learners), "joint": found.joint}
 
     def do_snapshot(self, request: dict) -> dict:
-        return {"out": self.engine.take_snapshot(timeout=5.0)}
+        return {"out": self.engine.take_snapshot(timeout=HANG_S)}
 
     def do_hold_gil(self, request: dict) -> dict:
         """One C call that does not let go of the GIL; on a free-threaded interpreter it blocks no other thread."""
-        began = time.monotonic_ns()
-        ctypes.PyDLL(None).usleep(int(request["seconds"] * 1e6))
-        return {"out": time.monotonic_ns() - began}
+        libc = ctypes.PyDLL(None)
+        libc.fopen.restype = ctypes.c_void_p
+        stream = ctypes.c_void_p(libc.fopen(request["fifo"].encode(), b"r"))
+        libc.fread(ctypes.create_string_buffer(2), 1, 2, stream)
+        return {"out": libc.fclose(stream)}
 
     def do_garbage(self, request: dict) -> dict:
         """Cycles by the hundred thousand, collected again and again."""
@@ -358,7 +380,8 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--bootstrap", default="null", help="JSON: the voters that the group began with")
     parser.add_argument("--door", type=int, required=True, help="the socket where the tests' clients are listened for")
     parser.add_argument("--config", default="{}", help="JSON: fields of Config")
-    parser.add_argument("--redis", default="127.0.0.1:0", help="where Redis clients reach it")
+    parser.add_argument("--machine", help="FILE:CLASS of a state machine in Python, in place of the key-value store")
+    parser.add_argument("--redis", help="where Redis clients reach it")
     parser.add_argument("--io-threads", type=int, default=0, help="that serve Redis clients")
     parser.add_argument("--lifetime", type=int, default=300, help="seconds after which this process ends itself")
     return parser.parse_args()
@@ -383,7 +406,8 @@ def main() -> None:
     if faults:
         file_faults = module_of_this_build("_dev.file_faults", "_storage.file_faults")
         file_faults.configure(faults)  # before anything is opened
-    machine = KeyValueMachine()
+    file, _, name = (arguments.machine or "").rpartition(":")
+    machine = runpy.run_path(file)[name]() if file else KeyValueMachine()
     began_with = json.loads(arguments.bootstrap)
     bootstrap = {} if began_with is None else {"bootstrap": began_with}  # older builds do not know it
     settings = {field.name for field in dataclasses.fields(Config)}  # older builds have fewer

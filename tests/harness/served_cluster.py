@@ -1,0 +1,93 @@
+"""Members that run `tenure serve` from one settings file, as an operator sets them up."""
+
+from __future__ import annotations
+
+import json
+import os
+from typing import TYPE_CHECKING, Any
+
+from tests.harness.cluster import MemberState
+from tests.harness.ports import free_port
+from tests.harness.process_cluster import MemberProcess, MemberProcesses
+from tests.harness.processes import PACKAGES, TENURE
+from tests.harness.timing import STABLE, settings_of
+from tests.harness.waiting import HANG_S
+
+from tenure.admin import ask_status
+from tenure.errors import TenureError
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+    from pathlib import Path
+
+    from tenure.config import Config
+
+
+class ServedCluster(MemberProcesses):
+    """The founders elect their first leader at once. Later elections need a handover or an election timeout.
+
+    Attributes:
+        file: the settings of the founders.
+        arguments: of `tenure serve`, for each member.
+    """
+
+    def __init__(
+        self,
+        folder: Path,
+        size: int = 3,
+        *,
+        config: Config = STABLE,
+        front_ends: Sequence[str] = ("redis",),
+        settings: Mapping[str, str] | None = None,
+    ) -> None:
+        """`front_ends` are "redis" and "dynamodb". `settings` go to the top of the file."""
+        super().__init__(folder, size)
+        self.file = folder / "cluster.toml"
+        self.arguments = {id: [str(self.file), "--id", str(id)] for id in self.members}
+        self._ports: dict[tuple[int, str], int] = {}
+        lines = [*toml({"cluster": "test", **(settings or {})}), "[config]", *toml(settings_of(config))]
+        for id in self.members:
+            addresses = {name: self.address(id, name) for name in ("peer", "admin", *front_ends)}
+            lines += [f"[members.{id}]", *toml({"directory": str(folder / str(id)), **addresses})]
+        self.file.write_text("\n".join(lines) + "\n")
+
+    def port(self, id: int, listener: str) -> int:
+        """The port of "peer", "admin" or a front end, also for a member that is yet to join."""
+        if (id, listener) not in self._ports:
+            self._ports[id, listener] = free_port()
+        return self._ports[id, listener]
+
+    def address(self, id: int, listener: str) -> str:
+        return f"127.0.0.1:{self.port(id, listener)}"
+
+    def launch(self, id: int) -> MemberProcess:
+        environment = os.environ | {"PYTHONPATH": str(PACKAGES)}
+        return MemberProcess([*TENURE, "serve", *self.arguments[id]], log=self.log(id), env=environment)
+
+    def status(self, id: int) -> dict[str, Any] | None:
+        try:
+            return ask_status(self.address(id, "admin"), timeout=HANG_S)
+        except (TenureError, OSError):
+            return None
+
+    def state(self, id: int) -> MemberState | None:
+        """A report reads the hash after the indexes, so a second one must show that the log has not grown since."""
+        first, second = self.status(id), self.status(id)
+        if not (first and second and "term" in first and "term" in second):
+            return None
+        leads = second["state"] == "leader"
+        return MemberState(
+            second["term"],
+            id if leads else second["leader"],
+            leads and (second["lease_remaining_ns"] > 0 or not second["lease_duration_ns"]),
+            second["last_index"],
+            first["applied_index"],
+            first["state_hash"],
+        )
+
+    def campaign(self, id: int) -> None:
+        """No command starts an election, so `elect` waits for a timeout."""
+
+
+def toml(values: Mapping[str, Any]) -> list[str]:
+    return [f"{name} = {json.dumps(value)}" for name, value in values.items()]
