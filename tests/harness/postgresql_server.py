@@ -85,6 +85,16 @@ def await_answer(url, process):
     wait_until(answers, "the server answers", ignoring=psycopg.OperationalError)
 
 
+@functools.cache
+def empty_data() -> Path:
+    """What `initdb` makes. Copying it takes a fraction of the time."""
+    initdb, folder, pid = programs() / "initdb", new_folder(), os.getpid()
+    atexit.register(lambda: os.getpid() == pid and shutil.rmtree(folder, ignore_errors=True))
+    run(initdb, "-D", folder / "data", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync")
+    (folder / "data" / "pg_hba.conf").write_text(ACCESS)
+    return folder / "data"
+
+
 class Server:
     """A running primary, or a standby of `source`, which it reaches at the port `via`."""
 
@@ -95,8 +105,7 @@ class Server:
         self._settings = SETTINGS | settings
         self.process = None
         if source is None:
-            run(programs() / "initdb", "-D", self.data, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync")
-            (self.data / "pg_hba.conf").write_text(ACCESS)
+            run("cp", "-R", "--preserve=mode", empty_data(), self.data)
         else:
             address = ("-h", "127.0.0.1", "-p", via or source.port, "-U", "postgres")
             run(programs() / "pg_basebackup", "-D", self.data, *address, "-R", "-c", "fast", "--no-sync")
