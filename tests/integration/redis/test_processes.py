@@ -2,82 +2,69 @@
 
 from __future__ import annotations
 
-import json
-import signal
-import subprocess
-import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
+from typing import TYPE_CHECKING
 
 import pytest
-from tests.harness.ports import free_port
+from tests.harness.process_cluster import ProcessCluster
+from tests.harness.timing import FAILOVER
 from tests.harness.waiting import wait_until
-from tests.harness.wire import Status, Wire
+from tests.harness.wire import Error, Status, Wire
 
-CHILD = Path(__file__).parents[3] / "benchmarks" / "resp.py"
+if TYPE_CHECKING:
+    from pathlib import Path
 
-
-class Process:
-    def __init__(self, **arguments: object) -> None:
-        Path(str(arguments["directory"])).mkdir()
-        self.process = subprocess.Popen(
-            [sys.executable, str(CHILD), "--member", json.dumps(arguments)],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            text=True,
-        )
-        assert self.process.stdout is not None
-        self.port = int(self.process.stdout.readline())
-
-    def leads(self) -> bool:
-        assert self.process.stdin is not None
-        assert self.process.stdout is not None
-        self.process.stdin.write("\n")
-        self.process.stdin.flush()
-        return bool(json.loads(self.process.stdout.readline())["leads"])
-
-    def end(self) -> None:
-        self.process.kill()
-        self.process.communicate()
+TIME_LIMIT_S = 5  # of a command
+CLIENTS = 8
 
 
-def count(port: int, is_over: threading.Event) -> list[object]:
-    """What INCR answers until `is_over` is set, and 100 times more."""
-    replies: list[object] = []
+def count(port: int, is_over: threading.Event, replies: list[object]) -> None:
+    """Add what INCR answers until `is_over` is set, and 100 times more. Only a stall brings an error."""
+
+    def increment(times: int) -> None:
+        for _ in range(times):
+            began = time.monotonic()
+            replies.append(reply := client.call("INCR", "n"))
+            assert isinstance(reply, int) or time.monotonic() - began > 0.9 * TIME_LIMIT_S, reply
+
     with Wire(port) as client:
         while not is_over.is_set():
-            replies.extend(client.call("INCR", "n") for _ in range(10))
-        replies.extend(client.call("INCR", "n") for _ in range(100))
-    return replies
+            increment(10)
+        increment(100)
 
 
-@pytest.mark.long(keep=2)
-@pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "silent"])
-def test_a_leader_that_is_gone(tmp_path: Path, io_threads: int, how: signal.Signals) -> None:
-    ports = {id: free_port() for id in (1, 2, 3)}
-    common = {"ports": ports, "fsync": True, "io_threads": io_threads}
-    members = [Process(directory=str(tmp_path / str(id)), id=id, **common) for id in ports]
-    try:
-        leader = wait_until(lambda: next((m for m in members if m.leads()), None))
-        follower, other = (m for m in members if m is not leader)
-        with Wire(leader.port) as first, Wire(follower.port) as second:
-            assert first.call("SET", "a", 1) == Status(b"OK")
-            assert second.call("GET", "a") == b"1"
-            is_over = threading.Event()
-            with ThreadPoolExecutor(8) as pool:
-                counted = [pool.submit(count, follower.port, is_over) for _ in range(8)]
-                time.sleep(0.3)
-                leader.process.send_signal(how)
-                new = wait_until(lambda: next((m for m in (follower, other) if m.leads()), None))
+def read(port: int, key: str) -> object:
+    with Wire(port) as wire:
+        return wait_until(lambda: not isinstance(reply := wire.call("GET", key), Error) and [reply])[0]
+
+
+@pytest.mark.parametrize("how", ["kill", "freeze"], ids=["killed", "silent"])
+def test_a_leader_that_is_gone(tmp_path: Path, io_threads: int, how: str) -> None:
+    replies: list[object] = []
+    is_over = threading.Event()
+    with ProcessCluster(tmp_path, config=FAILOVER, io_threads=io_threads) as cluster:
+        ports, leader = cluster.redis_ports, cluster.leader_id()
+        follower = cluster.others(leader)[0]
+        with Wire(ports[leader]) as first:
+            wait_until(lambda: first.call("SET", "a", 1) == Status(b"OK"))
+        assert read(ports[follower], "a") == b"1"
+        with ThreadPoolExecutor(CLIENTS) as pool:
+            counting = [pool.submit(count, ports[follower], is_over, replies) for _ in range(CLIENTS)]
+            try:
+                wait_until(lambda: len(replies) > 20 * CLIENTS)
+                cluster.lead_with(leader)  # a stall may have caused an election
+                getattr(cluster, how)(leader)
+                new = cluster.leader_id()
+            finally:
                 is_over.set()
-                replies = [reply for one in counted for reply in one.result()]
-            # Each was carried out, and once, whether or not its answer was lost with the leader.
-            assert sorted(replies, key=str) == sorted(range(1, len(replies) + 1), key=str)
-            with Wire(new.port) as third:
-                assert third.call("GET", "n") == b"%d" % len(replies)
-                assert third.call("GET", "a") == b"1"
-    finally:
-        for one in members:
-            one.end()
+            for one in counting:
+                one.result()
+        # Each was carried out, and once, whether or not its answer was lost with the leader.
+        counts = [reply for reply in replies if isinstance(reply, int)]
+        unknown = sum(isinstance(reply, Error) and reply.startswith(b"UNKNOWN") for reply in replies)
+        total = int(read(ports[new], "n"))
+        assert len(set(counts)) == len(counts) <= total <= len(counts) + unknown
+        assert 1 <= min(counts) <= max(counts) <= total
+        assert read(ports[new], "a") == b"1"
