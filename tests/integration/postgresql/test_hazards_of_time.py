@@ -6,8 +6,8 @@ import itertools
 import time
 
 import pytest
-from tests.faults.wall_clocks import WallClock
 from tests.harness.waiting import wait_until
+from tests.harness.wall_clocks import WallClock
 from tests.integration.postgresql.places import errors_until, is_free
 
 from tenure.errors import OutcomeUnknown

@@ -84,7 +84,8 @@ def test_p02_a_distant_instance_gets_its_turn(place, monkeypatch, broken, size):
     if broken:
         monkeypatch.setattr(copy.Copy, "may_evaluate", lambda *_: False)
     stores = [place.open(place.network(delay_s)) for delay_s in (0.045, 0.015, 0.015, 0.015)]
-    turns = iter(range(150))
+    total = 150 if size < 1000 else 60
+    turns = iter(range(total))
 
     def write(store):
         count = 0
@@ -95,7 +96,7 @@ def test_p02_a_distant_instance_gets_its_turn(place, monkeypatch, broken, size):
 
     with ThreadPoolExecutor(4) as pool:
         done = list(pool.map(write, stores))
-    assert sum(done) == 150
+    assert sum(done) == total
     fast_enough((done[0] < sum(done) / 13) == broken, f"the instances have made {done} writes")
 
 

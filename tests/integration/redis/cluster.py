@@ -8,7 +8,6 @@ import time
 from typing import TYPE_CHECKING, Any
 
 import redis
-from tests.harness.cluster import CAMPAIGN_AGAIN_S
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import STABLE, without_sync
 from tests.harness.waiting import HANG_S, wait_until
@@ -28,6 +27,7 @@ if TYPE_CHECKING:
 ENDLESS_S = 3600  # what waits for such a limit fails the test
 # For tests that lose a leader and call `elect`, which waits for the promises. Any stall may end a lease.
 SHORT_PROMISES = dataclasses.replace(STABLE, promise_s=0.3)
+CAMPAIGN_AGAIN_S = 0.1
 TURNS = 100
 
 
@@ -118,7 +118,11 @@ class Members:
             gauges = {member.id: member.core.gauges() for member in voters}
             if any(one["leader"] == id for id, one in gauges.items()):
                 return True
-            self.local.campaign(max(gauges, key=lambda id: gauges[id]["last_index"]))
+            best = max(gauges, key=lambda id: gauges[id]["last_index"])
+            for id, one in gauges.items():
+                if id != best and one["leader"]:  # it would ignore candidates until its own election timeout
+                    self.local.campaign(id)
+            self.local.campaign(best)
             time.sleep(CAMPAIGN_AGAIN_S)
             return False
 

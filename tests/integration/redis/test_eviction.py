@@ -251,8 +251,8 @@ def test_an_attached_reader_and_a_watch_notice_nothing_while_values_are_moved(tm
         (file,) = (path for inode, path in memory_files().items() if inode not in others)
         store.set_many(pages)
         store.delete(*(pages.keys() - kept))
-        assert wire.call("WATCH", *kept) == wire.call("CONFIG", "SET", "maxmemory", "6mb") == OK
         before = file.stat().st_blocks
+        assert wire.call("WATCH", *kept) == wire.call("CONFIG", "SET", "maxmemory", "6mb") == OK
 
         def has_shrunk() -> bool:
             for _ in range(20):
@@ -260,5 +260,5 @@ def test_an_attached_reader_and_a_watch_notice_nothing_while_values_are_moved(tm
                 assert attached.get_many(list(kept)) == list(kept.values())
             return (before - file.stat().st_blocks) * 512 > 5 << 20
 
-        wait_until(has_shrunk)
+        assert any(has_shrunk() for _ in range(500))  # writes move the values, not time
         assert wire.run("MULTI; SET other 2; EXEC")[2] == [OK]
