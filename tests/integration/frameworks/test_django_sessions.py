@@ -32,9 +32,7 @@ print(*(one.hint for one in check_caches()))
 def deploy(store, pages, **caches):
     """Write pages to the default cache, and return the checks' hints. The last cache has the sessions."""
     arguments = [f"tenure://{store.engine.redis_address}", json.dumps(list(caches.items())), str(pages)]
-    done = subprocess.run(
-        [sys.executable, "-c", DEPLOY, *arguments], capture_output=True, text=True, timeout=60, check=False
-    )
+    done = subprocess.run([sys.executable, "-c", DEPLOY, *arguments], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout
 

@@ -25,8 +25,6 @@ if TYPE_CHECKING:
     from tenure.engine._network.front_ends import HostFacts
 
 ENDLESS_S = 3600  # what waits for such a limit fails the test
-# For tests that lose a leader and call `elect`, which waits for the promises. Any stall may end a lease.
-SHORT_PROMISES = dataclasses.replace(STABLE, promise_s=0.3)
 CAMPAIGN_AGAIN_S = 0.1
 TURNS = 100
 

@@ -6,8 +6,9 @@ import pytest
 from tests.harness.network import Network
 from tests.harness.redis_limits import long_time_limits
 from tests.harness.redis_server import RedisServer
+from tests.harness.timing import SHORT_PROMISES
 
-from .cluster import SHORT_PROMISES, Member, Members, cluster
+from .cluster import Member, Members, cluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

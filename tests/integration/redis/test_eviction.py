@@ -11,7 +11,7 @@ import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_port
 from tests.harness.speed import fast_enough
-from tests.harness.timing import STABLE
+from tests.harness.timing import SHORT_PROMISES, STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 from tests.unit.store.test_compaction import memory_files
@@ -23,7 +23,7 @@ from tenure.config import EVICTION_POLICIES
 from tenure.engine._runtime.full_store import fullest
 
 from . import cluster as clusters
-from .cluster import ENDLESS_S, SHORT_PROMISES, client_at
+from .cluster import ENDLESS_S, client_at
 
 OK = Status(b"OK")
 LIMIT = 1 << 20

@@ -20,6 +20,7 @@ from tests.harness.network import Network
 from tests.harness.ports import free_port
 from tests.harness.redis_server import installed
 from tests.harness.speed import fast_enough
+from tests.harness.timing import SHORT_PROMISES
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
@@ -28,7 +29,7 @@ from tenure.config import Config
 from tenure.engine import NativeEngine
 from tenure.errors import InvalidArgument
 
-from .cluster import SHORT_PROMISES, Member, Members, client_at, cluster
+from .cluster import Member, Members, client_at, cluster
 
 CAPTURED: dict[str, Any] = {"capture_output": True, "text": True, "timeout": HANG_S}
 

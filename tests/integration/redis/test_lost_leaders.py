@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.harness.timing import SHORT_PROMISES
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
@@ -16,7 +17,7 @@ from tenure._host.python.host_core import DELIVER
 from tenure._redis.codec import encode as command
 from tenure._store import deduplication
 
-from .cluster import SHORT_PROMISES, cluster
+from .cluster import cluster
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import pytest
+from tests.harness.wire import Error, Wire, encode
 
 from . import cluster as clusters
-from .wire import Error, Wire, encode
 
 UNIT = 1 << 20
 
 
 @pytest.fixture(scope="module")
 def group(tmp_path_factory):
-    with clusters.cluster(tmp_path_factory.mktemp("refused"), 3, max_unit_bytes=UNIT, **clusters.STEADY) as made:
-        made.elect_now()
+    with clusters.cluster(tmp_path_factory.mktemp("refused"), 3, max_unit_bytes=UNIT) as made:
         yield made
 
 

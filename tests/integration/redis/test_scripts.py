@@ -11,10 +11,11 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 from tests.harness.redis_limits import long_time_limits
+from tests.harness.timing import SHORT_PROMISES
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Wire
 
-from .cluster import SHORT_PROMISES, client_at, cluster
+from .cluster import client_at, cluster
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -13,13 +13,13 @@ import pytest
 import redis
 from redis.sentinel import MasterNotFoundError, Sentinel
 from tests.harness.processes import Process
-from tests.harness.timing import FAILOVER, STABLE
+from tests.harness.timing import FAILOVER, SHORT_PROMISES, STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
 import tenure
 
-from .cluster import SHORT_PROMISES, client_at, cluster
+from .cluster import client_at, cluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -79,7 +79,7 @@ def test_quickly(walk, memory):
     walk("quick", SCENES, 1, memory)
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize("memory", MEMORY)
 def test_at_length(walk, memory):
     walk("long", SCENES, LONG_ROUNDS, memory)
