@@ -32,18 +32,12 @@ def bench() -> list[Step]:
 def long() -> list[Step]:
     """What CI runs with fixed seeds and few rounds, or not at all. A step's log shows its seed in the command."""
     seed = random.randrange(10**9)
-    seeds = (
-        f"TENURE_FAULTS_SEED={seed}",
-        f"TENURE_SIZES_SEED={seed}",
-        "TENURE_FAULTS_LONG=1",
-        "TENURE_SIZES_ROUNDS=10",
-    )
-    elsewhere = ("--ignore", "tests/faults/test_mixed_versions.py", "--ignore", "tests/faults/test_first_version.py")
-    campaigns = ("env", *seeds, *PYTEST, "-n", "3", *elsewhere, "tests/faults", "tests/integration/sizes")
+    at_length = ("env", f"TENURE_FAULTS_SEED={seed}", f"TENURE_SIZES_SEED={seed}", "TENURE_FAULTS_LONG=1", *PYTEST)
+    elsewhere = ("--ignore-glob", "tests/faults/test_mixed_*", "--ignore", "tests/faults/test_first_version.py")
     in_apache = (*PYTEST, "tests/integration/hosts", "-k", "mod_wsgi")
     return [
-        Step("tests of minutes", (*PYTEST, "-n", "3", "--tier", "release", "-m", "not other_server", *elsewhere)),
-        Step("faults and sizes at full length", (*campaigns, "--tier", "system", "-m", "not other_server")),
+        Step("tests of minutes", (*at_length, "-n", "3", *elsewhere, "--tier", "release")),
+        Step("faults at full length", (*at_length, "-n", "3", *elsewhere, "--tier", "system", "tests/faults")),
         Step("properties with a fresh seed", (*PYTEST, "-n", "2", "-m", "hypothesis", f"--hypothesis-seed={seed}")),
         Step("in Apache", in_apache, program=MOD_WSGI, variables={"TENURE_MOD_WSGI": PROGRAM}),
     ]
