@@ -94,7 +94,7 @@ jobs:
           # The tests of the generated C++ read files of a build in place, which a wheel does not come with.
           CIBW_TEST_COMMAND: >-
             tenure demo --seconds 3 --plain &&
-            python -m pytest -n auto --dist loadfile -m "not figures" --ignore {package}/tests/unit/dynamodb
+            python -m pytest -n auto --dist loadfile -m "not uninstrumented" --ignore {package}/tests/unit/dynamodb
             --ignore-glob "*/test_generated_cpp.py" {package}/tests/unit
       - uses: actions/upload-artifact@v4
         with:

@@ -54,23 +54,42 @@ def test_other(): assert False
 """
 
 
+def run_pytest(folder, *options):
+    """The output of a run with one worker."""
+    command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "-p", "xdist", "-n", "1", *options]
+    environment = os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, (str(ROOT), os.environ.get("PYTHONPATH"))))}
+    ran = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
+    return ran.stdout + ran.stderr
+
+
 @pytest.mark.undisturbed("it disturbs a run of its own")
 @pytest.mark.parametrize(("disturbance", "text"), [("freeze", FROZEN), ("disk", STALLED)], ids=["freeze", "disk"])
 def test_a_disturbance_reaches_the_workers(tmp_path, disturbance, text):
     (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = undisturbed\n")
     (tmp_path / "conftest.py").write_text(CONFTEST)
     (tmp_path / "test_some.py").write_text(text + OPTED_OUT)
-    command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "-p", "xdist", "-n", "1"]
-    environment = os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, (str(ROOT), os.environ.get("PYTHONPATH"))))}
-    ran = subprocess.run(
-        [*command, f"--disturb={disturbance}"],
-        cwd=tmp_path,
-        env=environment,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert "1 passed, 1 skipped" in ran.stdout, ran.stdout + ran.stderr
+    assert "1 passed, 1 skipped" in run_pytest(tmp_path, f"--disturb={disturbance}")
+
+
+CRASH = """
+import os
+
+def test_crash():
+    with open("attempts", "a") as attempts:
+        attempts.write("x")
+    os.kill(os.getpid(), 9)
+
+def test_later(): pass
+"""
+
+
+def test_a_crash_of_the_worker_is_never_tried_again(tmp_path):
+    (tmp_path / "pytest.ini").write_text("[pytest]\n")
+    (tmp_path / "test_some.py").write_text(CRASH)
+    output = run_pytest(tmp_path, "-p", "tests.harness.scheduling")
+    assert "crashed while running 'test_some.py::test_crash'" in output
+    assert "1 failed, 1 passed" in output
+    assert (tmp_path / "attempts").read_text() == "x"
 
 
 def test_a_wait_that_gives_up_describes_members_and_processes(tmp_path):

@@ -6,13 +6,15 @@ import contextlib
 import http.client
 import json
 
+from tests.harness.waiting import HANG_S
+
 TOKEN = "a-token-for-the-tests"
 BEARER = {"Authorization": f"Bearer {TOKEN}"}
 
 
 def ask(endpoint, path, request=None, headers=None):
     """The status and the JSON of the answer to a POST, or to a GET if there is no request."""
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", endpoint.port, timeout=30)) as connection:
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", endpoint.port, timeout=HANG_S)) as connection:
         method, body = ("GET", None) if request is None else ("POST", json.dumps(request))
         connection.request(method, path, body, {"Content-Type": "application/json", **(headers or {})})
         response = connection.getresponse()

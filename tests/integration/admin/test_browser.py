@@ -9,6 +9,8 @@ import shutil
 import time
 
 import pytest
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S
 from tests.integration.cli.processes import plain
 from tests.integration.services.runs import run_here
 
@@ -174,7 +176,10 @@ def shop(tmp_path, monkeypatch):
     """A service with a failed job, a mistyped flag, a limit that refuses and a lock. Yields its store and settings."""
     monkeypatch.setattr(schedule_runner, "SETTLING_S", 0)
     monkeypatch.setattr(settings_catalog, "SETTLING_S", 0)
-    with tenure.open(tmp_path, cluster="shop", redis="127.0.0.1:0") as store, store.lock("import:catalogue", ttl=60):
+    with (
+        tenure.open(tmp_path, cluster="shop", redis="127.0.0.1:0", config=STABLE) as store,
+        store.lock("import:catalogue", ttl=60),
+    ):
 
         @store.every("03:00", name="invoices", tz="Europe/Berlin")
         def invoices():
@@ -234,7 +239,10 @@ def test_an_operator_mends_a_mistyped_flag_and_runs_a_failed_job_again(page, sho
 def test_a_store_without_a_member_has_facts_and_its_editor_overwrites_no_change(page, shop):
     store, _ = shop
     row = page.locator("#setting-rows tbody tr", has_text="shop/banner")
-    with tenure.connect(store.engine.redis_address) as other, tenure.admin.serve(other, token=TOKEN) as endpoint:
+    with (
+        tenure.connect(store.engine.redis_address, timeout=HANG_S) as other,
+        tenure.admin.serve(other, token=TOKEN) as endpoint,
+    ):
         unlock(page, endpoint)
         expect(page.locator("#summary h2")).to_contain_text("The job invoices has failed")
         expect(page.locator("#facts")).to_contain_text(store.engine.redis_address)

@@ -12,7 +12,8 @@ import time
 
 import pytest
 from tests.harness.speed import took_less
-from tests.harness.waiting import wait_until
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import NO_ANSWER, environment
 from tests.integration.services.runs import run_here
 
@@ -30,8 +31,14 @@ PROCESS = {"pid": str(os.getpid())}
 @pytest.fixture(params=["member", "shared", "connect"])
 def store(request, tmp_path):
     with contextlib.ExitStack() as stack:
-        opened = stack.enter_context(tenure.open(tmp_path, redis="127.0.0.1:0", shared=request.param == "shared"))
-        yield stack.enter_context(tenure.connect(opened.engine.redis_address)) if request.param == "connect" else opened
+        opened = stack.enter_context(
+            tenure.open(tmp_path, redis="127.0.0.1:0", shared=request.param == "shared", config=STABLE)
+        )
+        yield (
+            stack.enter_context(tenure.connect(opened.engine.redis_address, timeout=HANG_S))
+            if request.param == "connect"
+            else opened
+        )
 
 
 def registry_of(store):

@@ -5,23 +5,24 @@ from __future__ import annotations
 import contextlib
 import logging
 import time
+from dataclasses import replace
 
 import pytest
 import redis
 from tests.harness.ports import free_addresses
-from tests.harness.waiting import wait_until
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import NO_ANSWER
 
 import tenure
 from tenure.admin.client import ask_status, exchange
 from tenure.admin.report import metrics_text
-from tenure.config import Config
 from tenure.coordinator import KeyValueMachine, ShardedCoordinator
 from tenure.engine import NativeEngine
 from tenure.errors import StoreFull
 
 LIMIT = 1_000_000
-CONFIG = Config(max_memory_bytes=LIMIT)
+CONFIG = replace(STABLE, max_memory_bytes=LIMIT)
 
 
 def fill(write):
@@ -48,7 +49,7 @@ def test_a_full_store_is_reported_until_it_has_space_again(tmp_path, caplog, by_
         (notice,) = status["notices"]
         assert notice["code"] == "store_full"
         assert "1,000,000 bytes of max_memory_bytes" in notice["message"]
-        assert "max_memory_bytes" in " ".join(exchange(admin, "GET", "/page/group", timeout=10)[1]["problems"])
+        assert "max_memory_bytes" in " ".join(exchange(admin, "GET", "/page/group", timeout=HANG_S)[1]["problems"])
         metrics = dict(line.rsplit(" ", 1) for line in metrics_text(status).splitlines())
         assert float(metrics["tenure_store_limit_bytes"]) == LIMIT
         assert float(metrics["tenure_store_used_bytes"]) == pytest.approx(LIMIT, rel=0.05)
@@ -73,7 +74,7 @@ def test_the_notice_names_the_group_that_is_full(tmp_path):
 
 def test_a_full_cache_never_warns_and_counts_its_evictions_without_a_redis_port(tmp_path, caplog):
     (admin,) = free_addresses("a").values()
-    config = Config(max_memory_bytes=LIMIT, eviction_policy="allkeys-lru", snapshot_every=20)
+    config = replace(STABLE, max_memory_bytes=LIMIT, eviction_policy="allkeys-lru", snapshot_every=20)
     for start in range(3):
         with tenure.open(tmp_path, admin=admin, config=config) as store, store.snapshot():
             before = len(store)

@@ -11,7 +11,7 @@ import pytest
 from click.testing import CliRunner
 from tests.harness.ports import free_addresses
 from tests.harness.processes import Process
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import NO_ANSWER, environment
 from tests.integration.sharing.workers import keepers
 
@@ -28,7 +28,7 @@ def test_members_know_each_other_and_their_endpoints_end_with_them(tmp_path):
     group = {"cluster": "shop", "members": {1: a, 2: b}, "admin": {1: c, 2: d}}
     with tenure.open(tmp_path / "1", **group), tenure.open(tmp_path / "2", member_id=2, **group):
         wait_until(
-            lambda: "report" in exchange(c, "GET", "/page/group", timeout=10)[1]["members"][1],
+            lambda: "report" in exchange(c, "GET", "/page/group", timeout=HANG_S)[1]["members"][1],
             "a report",
             ignoring=NO_ANSWER,
         )
@@ -51,7 +51,7 @@ def test_the_status_shows_every_member_and_waits_for_a_voter(tmp_path, knows_the
 
     with contextlib.ExitStack() as stack:
         stores = {id: stack.enter_context(start(id)) for id in members}
-        stores[1].set("founded", b"1", timeout=30)
+        stores[1].set("founded", b"1", timeout=HANG_S)
         leader = stores[1].engine.wait_for_leader()
         other = leader % 3 + 1
         up, down = ("follower", "no answer") if knows_the_others else ("connected", "unreachable")
@@ -83,12 +83,12 @@ def test_the_endpoint_and_its_token_follow_a_shared_member(tmp_path):
         assert holder.stdout.readline()
         with tenure.open(tmp_path, shared=True) as store:
             store["kept"] = b"1"
-            assert ask_status(address, timeout=10)["pid"] == holder.pid
+            assert ask_status(address, timeout=HANG_S)["pid"] == holder.pid
             holder.kill()
             wait_until(
                 lambda: ask_status(address)["pid"] == store.holder_pid != holder.pid, "the takeover", ignoring=NO_ANSWER
             )
             assert store["kept"] == b"1"
-            assert exchange(address, "POST", "/page/keys", {}, timeout=10)[0] == 401
-            assert exchange(address, "POST", "/page/keys", {}, timeout=10, token=TOKEN)[1]["total"] == 1
+            assert exchange(address, "POST", "/page/keys", {}, timeout=HANG_S)[0] == 401
+            assert exchange(address, "POST", "/page/keys", {}, timeout=HANG_S, token=TOKEN)[1]["total"] == 1
     wait_until(lambda: not keepers(tmp_path), "the end of the keeper", ignoring=NO_ANSWER)

@@ -12,7 +12,7 @@ from email.message import Message
 
 import pytest
 import redis
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import NO_ANSWER, environment
 
 import tenure.admin
@@ -212,5 +212,7 @@ with tenure.testing.Cluster(1) as cluster:
 
 
 def test_a_forked_child_does_not_keep_the_port():
-    done = subprocess.run([sys.executable, "-c", FORK], env=environment(), capture_output=True, timeout=50, check=False)
+    done = subprocess.run(
+        [sys.executable, "-c", FORK], env=environment(), capture_output=True, timeout=HANG_S, check=False
+    )
     assert done.returncode == 0, done.stderr

@@ -28,7 +28,7 @@ def listed(endpoint, headers=None):
 
 
 def metrics(endpoint):
-    with urllib.request.urlopen(f"http://127.0.0.1:{endpoint.port}/metrics", timeout=30) as response:
+    with urllib.request.urlopen(f"http://127.0.0.1:{endpoint.port}/metrics", timeout=HANG_S) as response:
         return response.read().decode()
 
 

@@ -15,7 +15,8 @@ from typing import Literal
 
 import pytest
 from click.testing import CliRunner
-from tests.harness.waiting import wait_until
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import NO_ANSWER
 from tests.integration.cli.processes import tenure as tenure_command
 from tests.integration.services.runs import run_here
@@ -57,21 +58,21 @@ def impatient(monkeypatch):
 
 @pytest.fixture
 def member(tmp_path):
-    with tenure.open(tmp_path / "data", redis="127.0.0.1:0") as store:
+    with tenure.open(tmp_path / "data", redis="127.0.0.1:0", config=STABLE) as store:
         yield store
 
 
 @pytest.fixture
 def service(member):
     """The store of the service, which is not the one that serves the page."""
-    with tenure.connect(member.engine.redis_address) as store:
+    with tenure.connect(member.engine.redis_address, timeout=HANG_S) as store:
         yield store
 
 
 @pytest.fixture(params=["member", "connect"])
 def endpoint(request, member):
     with (
-        tenure.connect(member.engine.redis_address) as connected,
+        tenure.connect(member.engine.redis_address, timeout=HANG_S) as connected,
         tenure.admin.serve(member if request.param == "member" else connected, token=TOKEN) as serving,
     ):
         yield serving
@@ -90,7 +91,7 @@ def headline(endpoint, headers=BEARER):
 
 
 def metrics_text(endpoint):
-    with urllib.request.urlopen(f"http://127.0.0.1:{endpoint.port}/metrics", timeout=30) as response:
+    with urllib.request.urlopen(f"http://127.0.0.1:{endpoint.port}/metrics", timeout=HANG_S) as response:
         return response.read().decode()
 
 
@@ -208,7 +209,7 @@ def test_only_the_first_process_writes_a_field_and_a_new_default_replaces_it(mem
 
     def declare(default):
         count = len(reviews)
-        with tenure.connect(member.engine.redis_address) as store:
+        with tenure.connect(member.engine.redis_address, timeout=HANG_S) as store:
             store.settings("a/", model(default))
             wait_until(lambda: len(reviews) > count, "its review", ignoring=NO_ANSWER)
         return member.snapshot().version, settings_of(endpoint)["a/size"]["default"]

@@ -5,14 +5,13 @@ from __future__ import annotations
 import os
 import subprocess
 import textwrap
-import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import ModuleType
 
 import pytest
-from tests.harness.speed import fast_enough
-from tests.harness.waiting import HANG_S
+from tests.harness.waiting import wait_until
 
 from tenure._core import clock
 from tenure._core.applied_index import AppliedIndex
@@ -56,20 +55,20 @@ def test_the_handle_outlives_the_python_objects(guest: ModuleType) -> None:
     assert reader.read() == 3
 
 
-@pytest.mark.speed
 def test_the_loop_runs_without_the_gil(guest: ModuleType, member: tuple[Lease, AppliedIndex, Fence]) -> None:
     """The loop ends because this thread, which needs the GIL for it, withdraws the lease while the loop runs."""
     lease, _, fence = member
-    lease.extend(clock.now_ns() + 10**12, lease.generation)
     reader = guest.Reader(fence)
-    held: list[int] = []
-    thread = threading.Thread(target=lambda: held.append(reader.read_until_refused(1 << 62)), daemon=True)
-    thread.start()
-    time.sleep(0.05)
-    lease.invalidate()
-    thread.join(HANG_S)
-    assert held
-    fast_enough(held[0] > 1000, "the loop had too little time to read")
+
+    def reads_meanwhile() -> int:
+        lease.extend(clock.now_ns() + 10**12, lease.generation)
+        with ThreadPoolExecutor(1) as pool:
+            reads = pool.submit(reader.read_until_refused, 1 << 62)
+            time.sleep(0.05)
+            lease.invalidate()
+        return reads.result()
+
+    wait_until(lambda: reads_meanwhile() > 1000)  # on a busy machine, the loop may begin too late
 
 
 @pytest.mark.parametrize("other", [None, 1, Lease(), AppliedIndex()])

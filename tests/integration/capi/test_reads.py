@@ -18,7 +18,7 @@ from tests.harness.local_cluster import LocalCluster
 from tests.harness.postgresql_server import new_store
 from tests.harness.speed import fast_enough
 from tests.harness.timing import STABLE
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.engine.ledger import Ledger
 from tests.integration.sharing.workers import OPEN, Worker, keepers
 
@@ -80,7 +80,7 @@ def attached(holder, tmp_path):
 
 @pytest.fixture
 def own(tmp_path):
-    with tenure.open(tmp_path, redis="127.0.0.1:0") as store:
+    with tenure.open(tmp_path, redis="127.0.0.1:0", config=STABLE) as store:
         yield store
 
 
@@ -134,7 +134,7 @@ def test_another_state_machine_has_a_lease_but_no_keys(guest):
 
 def test_a_connection_always_asks(guest, own):
     own["key"] = b"value"
-    with tenure.connect(own.engine.redis_address) as connection:
+    with tenure.connect(own.engine.redis_address, timeout=HANG_S) as connection:
         reader = guest.Reader(connection)
         assert connection["key"] == b"value"
         assert reader.get(b"key", FOR_EVER) == reader.read() == guest.ASK

@@ -229,8 +229,15 @@ def without_leader(requests):
 
 
 def test_a_write_that_a_member_may_have_carried_out_is_unknown_whatever_others_say():
-    with without_leader([]) as address, tenure.connect(address, timeout=0.5) as kv:
-        fails_with(OutcomeUnknown, lambda: kv.increment("n"), unless_late=Timeout)
+    def outcome_once_sent():
+        """After a stall, the time may be over before anything was sent."""
+        with pytest.raises((Timeout, OutcomeUnknown)) as caught:
+            kv.increment("n")
+        return (caught.type is OutcomeUnknown or requests) and caught.type
+
+    requests = []
+    with without_leader(requests) as address, tenure.connect(address, timeout=0.5) as kv:
+        assert wait_until(outcome_once_sent) is OutcomeUnknown
         fails_with(Timeout, lambda: kv.increment("n"), unless_late=OutcomeUnknown)  # no client was lost with this one
 
 

@@ -77,12 +77,16 @@ def test_a_call_ends_with_its_timeout(gateway, call, is_greeted):
             if is_greeted:
                 call(store, "set", "other", b"")
             gateway.is_stopped = True
+            gateway.commands.clear()
             began = time.monotonic()
-            with pytest.raises(OutcomeUnknown if is_greeted else Timeout):
+            with pytest.raises((OutcomeUnknown, Timeout) if is_greeted else Timeout) as caught:
                 call(store, "set", "other", b"", timeout=timedelta(seconds=0.2))
+            if is_greeted and caught.type is Timeout:  # after a stall, the time may be over before anything was sent
+                assert b"TENURE.CALL" not in gateway.commands
+                return None
             return time.monotonic() - began
 
-    took_s = wait_until(ends, ignoring=Timeout)  # after a stall, the time may be over before anything was sent
+    took_s = wait_until(ends)
     assert took_s >= 0.2
     took_less(took_s, 0.4)
 
@@ -122,7 +126,8 @@ def test_one_member_gets_only_a_part_of_the_time(member, gateway, call, is_greet
             assert call(store, "increment", key, timeout=math.inf if is_greeted else 1.5) == 1
             return time.monotonic() - began
 
-    took_s = wait_until(reaches_the_other, ignoring=(Timeout, OutcomeUnknown))  # a stall may take the whole time
+    # A stall may take the whole time, unless that is endless.
+    took_s = wait_until(reaches_the_other, ignoring=() if is_greeted else (Timeout, OutcomeUnknown))
     took_less(took_s, 2 if is_greeted else 1.2)
 
 

@@ -18,7 +18,7 @@ from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
 from tests.harness.processes import Process
 from tests.harness.timing import STABLE
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import NO_ANSWER, plain
 
 import tenure.admin
@@ -59,7 +59,7 @@ def test_members_gather_reports_and_certificate_dates_over_https(group):
     _, admins, authority = group
 
     def complete():
-        _, view = exchange(admins[1], "GET", "/page/group", timeout=10, tls=tenure.admin.client_tls(authority))
+        _, view = exchange(admins[1], "GET", "/page/group", timeout=HANG_S, tls=tenure.admin.client_tls(authority))
         return [bool(one.get("report", {}).get("certificates")) for one in view["members"]] == [True] * 3
 
     wait_until(complete, "all three reports", ignoring=NO_ANSWER)
@@ -73,7 +73,9 @@ def test_every_query_gives_numbers(group, prometheus):
         for store in group[0].stores.values():
             store.increment("load")
             store.get("load")
-        with opener.open(f"http://{prometheus}/api/v1/query?query={urllib.parse.quote(query)}", timeout=10) as answer:
+        with opener.open(
+            f"http://{prometheus}/api/v1/query?query={urllib.parse.quote(query)}", timeout=HANG_S
+        ) as answer:
             series = json.load(answer)["data"]["result"]
         return series and all(math.isfinite(float(one["value"][1])) for one in series)
 

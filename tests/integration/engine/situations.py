@@ -25,7 +25,7 @@ def stop_unheard(cluster, id, *, graceful=True):
     return cluster.leading_engine()
 
 
-def write_until_unknown(write):
+def write_until_unknown(engine, write):
     """Expect `OutcomeUnknown` of a write with a short timeout. It is repeated if no leader took it in that time."""
 
     def is_unknown():
@@ -33,4 +33,7 @@ def write_until_unknown(write):
             write()
         return True
 
+    before = engine.status().last_index
     wait_until(is_unknown, "a leader takes the write", ignoring=Timeout)
+    engine.configuration()  # the loop has seen all earlier calls
+    assert engine.status().last_index <= before + 1, "a write that ended with Timeout was logged"

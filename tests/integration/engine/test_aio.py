@@ -97,7 +97,7 @@ def test_cancelling_gives_up_and_nothing_else(three):
 def test_a_late_write_is_unknown_and_a_late_read_times_out(one):
     one.machines[1].gate.clear()
     engine = one.engines[1]
-    write_until_unknown(lambda: asyncio.run(engine.aio.propose(b"a=1", timeout=0.1)))
+    write_until_unknown(engine, lambda: asyncio.run(engine.aio.propose(b"a=1", timeout=0.1)))
     with pytest.raises(errors.Timeout):
         asyncio.run(engine.aio.propose(b"a=2", timeout=0))
     one.machines[1].gate.set()

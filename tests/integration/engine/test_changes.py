@@ -214,6 +214,19 @@ def test_what_no_group_can_do_is_refused(clusters):
         leader.add_learner(follower.member_id, NOBODY)
 
 
+def test_a_leader_notices_by_itself_that_a_member_has_gone_silent(clusters):
+    """From then on it keeps no log for that member, and does not count on its vote."""
+    cluster = clusters(3, machine=KeyValueMachine, config=replace(STABLE, election_timeout_s=6, snapshot_every=20))
+    write(cluster, 1)
+    cluster.converge()
+    leader, (gone, other) = cluster.leading_engine(), cluster.follower_ids()
+    left_at = leader.status().last_index
+    cluster.kill(gone)
+    wait_until(lambda: write(cluster, 1) or leader.status().first_index > left_at + 1, "the log is shortened")
+    with pytest.raises(errors.WouldLoseQuorum):
+        leader.remove(other)
+
+
 def test_the_last_voter_cannot_go(clusters):
     cluster = clusters(1)
     with pytest.raises(errors.WouldLoseQuorum):

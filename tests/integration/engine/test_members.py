@@ -199,7 +199,7 @@ def test_a_leader_cut_off_from_its_quorum_has_no_lease_and_leaves_writes_unknown
     for engine in three.engines.values():
         if engine is not leader:
             engine.close(graceful=False)
-    write_until_unknown(lambda: leader.propose(b"a=1", timeout=0.3))
+    write_until_unknown(leader, lambda: leader.propose(b"a=1", timeout=0.3))
     time.sleep(leader.lease_duration_ns / 1e9)
     assert leader.try_lease_read() is None
     with pytest.raises(errors.Timeout):
@@ -503,7 +503,7 @@ def test_a_machine_that_raises_stops_its_member_and_says_so(one, caplog):
 def test_a_slow_machine_leaves_late_writes_unknown_but_applied(one):
     engine, machine = one.engines[1], one.machines[1]
     machine.gate.clear()
-    write_until_unknown(lambda: engine.propose(b"a=1", timeout=0.2))
+    write_until_unknown(engine, lambda: engine.propose(b"a=1", timeout=0.2))
     machine.gate.set()
     wait_until(lambda: machine.values == {b"a": b"1"})
 

@@ -96,16 +96,18 @@ def error_of(call, *arguments):
     return raised.value
 
 
-def await_timeout(cause, call, *arguments):
-    """Repeat a call that must not succeed, until its `Timeout` names the cause. After a stall, none is known yet."""
+def await_timeout(cause, call, *arguments, may_be_sent=False):
+    """Repeat a call that must not succeed, until its `Timeout` names the cause. After a stall, none is known yet.
+
+    With `may_be_sent`, the server gets the statement, so a stall before its refusal leaves the outcome unknown.
+    """
 
     def names_cause():
         error = error_of(call, *arguments)
-        assert isinstance(error, Timeout), error
-        assert re.search(cause, str(error)), error
-        return True
+        assert isinstance(error, Timeout) or may_be_sent, error
+        return isinstance(error, Timeout) and re.search(cause, str(error))
 
-    wait_until(names_cause, f"a timeout says {cause!r}", ignoring=AssertionError)
+    wait_until(names_cause, f"a timeout says {cause!r}")
 
 
 def errors_until(happened, call, *arguments):

@@ -179,7 +179,7 @@ def test_only_the_first_write_below_a_prefix_waits_and_a_short_timeout_says_why(
         patch.setattr("tenure._postgresql.leases.Leases.closes_in_s", lambda *_: ENDLESS_S)
         writer["other"] = b""
         began = time.monotonic()
-        await_timeout("read_mostly", writer.set, "flags/never", b"")
+        await_timeout("read_mostly", writer.set, "flags/never", b"", may_be_sent=True)
     writer["flags/a"] = b"1"
     assert time.monotonic() - began > 1.1
     took_less(timed(writer.set, "flags/a", b"2"), 0.5)

@@ -19,6 +19,6 @@ def test_no_append_wins_until_the_log_has_its_primary_key(place, is_upgraded):
     assert stores[0].increment("invoice") == 1
     place.sql("ALTER TABLE @.log DROP CONSTRAINT log_pkey")  # pg_restore adds keys last
     for store in stores:
-        await_timeout("no primary key", store.increment, "invoice")
+        await_timeout("no primary key", store.increment, "invoice", may_be_sent=True)
     place.sql("ALTER TABLE @.log ADD PRIMARY KEY (n)")
     assert [store.increment("invoice") for store in stores] == [2, 3]

@@ -19,7 +19,7 @@ from tests.harness.local_cluster import CLUSTER_ID
 from tests.harness.network import Network
 from tests.harness.ports import free_port
 from tests.harness.redis_server import installed
-from tests.harness.speed import fast_enough
+from tests.harness.speed import took_less
 from tests.harness.timing import SHORT_PROMISES
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Status, Wire, encode
@@ -269,11 +269,16 @@ def test_a_client_that_does_not_read_is_not_read(tmp_path: Path, io_threads: int
             sender.join()
 
 
+def stores_no_key(wire: Wire) -> bool:
+    """Unlike DBSIZE, INFO counts the keys that have expired and are not removed yet."""
+    return b"db0:" not in wire.call("INFO", "keyspace")
+
+
 def resident_bytes() -> int:
     return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
 
-@pytest.mark.speed
+@pytest.mark.uninstrumented  # a sanitizer keeps freed memory
 def test_what_a_slow_client_has_asked_for_takes_no_memory_before_it_reads(held_apart: Members) -> None:
     """Confirmed reads wait as requests, not as replies."""
     network = held_apart.network
@@ -290,7 +295,7 @@ def test_what_a_slow_client_has_asked_for_takes_no_memory_before_it_reads(held_a
         wait_until(lambda: follower.counts()["read_index_reads"] >= 401)
         follower.commands_at_rest()
         held = resident_bytes() - before
-        fast_enough(held < 60_000_000, f"the replies take {held} bytes")
+        assert held < 60_000_000
         for _ in range(400):
             assert len(wire.reply()) == 1_000_000
 
@@ -428,19 +433,21 @@ def test_keys_expire_on_time_and_stay_expired_on_every_member(trio: Members, whe
             assert second.call("EXISTS", f"e{i}") == 0
             assert first.call("TTL", f"e{i}") == -2
         # No client reads these any more, but they are removed anyway.
-        wait_until(lambda: first.call("DBSIZE") == 0)
+        wait_until(lambda: stores_no_key(first))
 
 
+@pytest.mark.speed
 def test_expired_keys_are_removed_quickly_without_being_read(one: Member) -> None:
     count = 20_000
     with Wire(one.port) as wire:
         for begin in range(0, count, 500):
             wire.send(b"".join(encode("SET", f"gone{i}", "", "PX", 1) for i in range(begin, begin + 500)))
             assert [wire.reply() for _ in range(500)] == [Status(b"OK")] * 500
-        wait_until(lambda: wire.call("DBSIZE") == 0)
+        began = time.monotonic()
+        wait_until(lambda: stores_no_key(wire))
+        took_less(time.monotonic() - began, 4)
 
 
-@pytest.mark.speed
 def test_commands_that_take_long_do_not_take_the_loop_for_long(one: Member) -> None:
     """Each hashes a large value again. Between two of them all other clients have a turn."""
     with Wire(one.port) as wire:
@@ -450,7 +457,7 @@ def test_commands_that_take_long_do_not_take_the_loop_for_long(one: Member) -> N
         wire.send(encode("EXPIRE", "large", 1000) * 512)
         assert [wire.reply() for _ in range(512)] == [1] * 512
         passes = one.core.gauges()["passes"] - before
-        fast_enough(passes > 32, f"the loop has made only {passes} passes")
+        assert passes > 32
 
 
 def test_removing_expired_keys_with_long_names_fails_no_other_command(one: Member) -> None:

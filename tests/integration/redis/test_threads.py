@@ -182,14 +182,16 @@ def test_an_answer_that_comes_after_its_timeout_is_dropped(tmp_path: Path, netwo
                 one.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\x01\x00\x00\x00\x00\x00\x00\x00")
                 one.close()
             reader.send(encode("GET", "late") * 10)
-            errors = {bytes(wire.reply()).split()[0] for _ in range(100)}
-            assert errors <= set(REFUSALS)
+            errors = [bytes(wire.reply()).split()[0] for _ in range(100)]
+            assert set(errors) <= set(REFUSALS)
             network.heal()
             for _ in range(10):
                 reader.reply()
+            counted = wait_until(lambda: type(reply := wire.call("GET", "late")) is bytes and reply)
+            assert int(counted) <= 80 + errors.count(b"UNKNOWN"), "a refused write was carried out"
             wait_until(lambda: wire.call("SET", "late", 0) == Status(b"OK"))
             wait_until(lambda: reader.call("GET", "late") == b"0")
-        return errors == {b"UNKNOWN"}
+        return set(errors) == {b"UNKNOWN"}
 
     with cluster(tmp_path, 3, network=network, redis_time_limit_ns=400_000_000, redis_io_threads=io_threads) as made:
         wait_until(lambda: times_out(made.leader()))

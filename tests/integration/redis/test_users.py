@@ -292,7 +292,8 @@ def test_a_transaction_is_judged_when_it_is_carried_out(users: Members, at: str)
     with entered(getattr(users, at)().port) as wire:
         assert wire.call("MULTI") == Status(b"OK")
         assert wire.call("SET", "app:late", "x") == Status(b"QUEUED")
-        change(users, "alice", "-set")
+        with Wire(users.leader().port) as admin:  # no wait for the follower, which may still have the old rules
+            assert admin.call("ACL", "SETUSER", "alice", "-set") == Status(b"OK")
         (said,) = wire.call("EXEC")  # type: ignore[misc]
         assert bytes(said).startswith(b"NOPERM")
         assert wire.call("GET", "app:late") is None

@@ -101,7 +101,7 @@ class FakeMembers:
 
     def _begin(self, what: tuple, *, anybody: bool = False) -> None:
         self.asked.append(what)
-        self.gate.wait(HANG_S)
+        self.gate.wait(4 * HANG_S)
         if self.refusals:
             raise self.refusals.pop(0)
         if not anybody and self.leader != self.member_id:

@@ -364,8 +364,11 @@ def test_an_answer_that_makes_no_sense_is_no_membership(cluster, joins, monkeypa
 def test_it_gives_up_when_it_is_told_to(cluster):
     engine = Newcomer(cluster.engine)
     engine.failures = [Timeout("no quorum")] * 10_000
-    joiner = Joiner(engine, AdminClient([cluster.admin]), MemberAddresses("127.0.0.1:7104"), learner=False, limit_s=60)
+    joiner = Joiner(
+        engine, AdminClient([cluster.admin]), MemberAddresses("127.0.0.1:7104"), learner=False, limit_s=3600
+    )
     joiner.start()
     joiner.stop()
     assert joiner.done.wait(HANG_S)
     assert isinstance(joiner.error, Refused)
+    assert "stopped while joining" in str(joiner.error)

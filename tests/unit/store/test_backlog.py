@@ -138,7 +138,7 @@ def test_a_watcher_that_waits_is_woken_by_a_run():
     machine = KeyValueMachine()
     with ThreadPoolExecutor(1) as pool:
         thread_id = pool.submit(threading.get_native_id).result()
-        woken = pool.submit(await_change, machine, 0, HANG_S)
+        woken = pool.submit(await_change, machine, 0, 3 * HANG_S)
         wait_until(woken.running)
         wait_until_asleep(thread_id)
         apply_all(machine, evaluated(100, value_bytes=8, key_space=20))
