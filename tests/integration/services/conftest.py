@@ -3,14 +3,25 @@
 import contextlib
 
 import pytest
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S
+from tests.integration.services.timeouts import lengthen
 
 import tenure
-from tenure.testing import Cluster
+
+
+@pytest.fixture(autouse=True)
+def long_timeouts():
+    """A test of an outage calls its `undo`."""
+    with pytest.MonkeyPatch.context() as patch:
+        lengthen(patch)
+        yield patch
 
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster(3, redis=True) as running:
+    with LocalCluster(3, redis=True) as running:
         yield running
 
 
@@ -24,7 +35,7 @@ def addresses(cluster):
 def connect(addresses):
     """Makes connections. Each has its own limits and schedules, as a process does."""
     with contextlib.ExitStack() as stack:
-        yield lambda: stack.enter_context(tenure.connect(addresses))
+        yield lambda: stack.enter_context(tenure.connect(addresses, timeout=HANG_S))
 
 
 @pytest.fixture(params=["open", "shared", "connect"])
@@ -32,5 +43,5 @@ def store(request, tmp_path):
     if request.param == "connect":
         yield request.getfixturevalue("connect")()
     else:
-        with tenure.open(tmp_path / "data", shared=request.param == "shared") as opened:
+        with tenure.open(tmp_path / "data", shared=request.param == "shared", config=STABLE) as opened:
             yield opened

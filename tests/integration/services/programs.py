@@ -1,17 +1,20 @@
 """Small programs in processes of their own, for tests that fork, exit or are killed."""
 
-import subprocess
 import sys
 import textwrap
+from subprocess import PIPE
 
+from tests.harness.processes import Process
+from tests.harness.waiting import HANG_S
 from tests.integration.cli.processes import environment
+from tests.integration.services.timeouts import LENGTHEN
 
 
 def run_program(addresses, body, *, exit_code=0):
     """Run `body` with a connection in `store`. Returns what it printed."""
-    source = f"import os, time, tenure\nstore = tenure.connect({addresses!r})\n{textwrap.dedent(body)}"
-    done = subprocess.run(
-        [sys.executable, "-c", source], capture_output=True, text=True, timeout=50, env=environment(), check=False
-    )
-    assert done.returncode == exit_code, done.stderr
-    return done.stdout
+    head = f"import os, time, tenure\n{LENGTHEN}\nstore = tenure.connect({addresses!r}, timeout={HANG_S})\n"
+    command = [sys.executable, "-c", head + textwrap.dedent(body)]
+    with Process(command, stdout=PIPE, stderr=PIPE, text=True, env=environment(), start_new_session=True) as program:
+        printed, errors = program.communicate(timeout=4 * HANG_S)
+    assert program.returncode == exit_code, errors
+    return printed

@@ -11,13 +11,15 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from click.testing import CliRunner
-from tests.harness.speed import fast_enough
-from tests.harness.waiting import wait_until
+from tests.harness.processes import Process
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli import processes
 
 import tenure
+from tenure._api import problems
 from tenure._api.codec import locks
 from tenure._api.services.limit_credit import CLAIM
+from tenure.cli import keys
 from tenure.cli.app import app
 
 
@@ -36,8 +38,18 @@ def test_get_and_set(cluster, run):
     assert (missing.exit_code, missing.output) == (1, "tenure: the key 'none' does not exist\n")
 
 
-def test_set_and_delete_warn_of_what_a_running_process_rejects(connect, run):
-    store = connect()
+def test_set_and_delete_warn_of_what_a_running_process_rejects(connect, run, monkeypatch):
+    def notices():
+        return [one for one in problems.listed(store._backend) if one.kind == "setting_invalid"]
+
+    def after_the_reaction(*arguments):
+        errors = tenure.feed_of(settings).errors
+        wait_until(lambda: len(notices()) == len(errors), "the process has reported its errors")
+        warn_of_rejection(*arguments)
+
+    store, warn_of_rejection = connect(), keys.warn_of_rejection
+    monkeypatch.setattr(keys, "warn_of_rejection", after_the_reaction)
+    monkeypatch.setattr(keys, "LISTING_S", HANG_S)
     store.json["shop/size"] = 1
     settings = store.settings("shop/", dataclasses.make_dataclass("Shop", [("size", int)]))
     for command, is_rejected in [
@@ -49,7 +61,7 @@ def test_set_and_delete_warn_of_what_a_running_process_rejects(connect, run):
         done = run(*command.split())
         assert (done.exit_code, done.stderr.count("\n") <= 1) == (0, True)
         warning = f"warning: process {os.getpid()} on {socket.gethostname()} rejects this"
-        fast_enough((warning in done.stderr) == is_rejected, f"the process had not yet reacted to `{command}`")
+        assert (warning in done.stderr) == is_rejected, command
     assert settings.size == 2
 
 
@@ -94,14 +106,13 @@ def test_schedules_shows_the_last_and_the_next_run(cluster, run):
     ]
 
 
-@pytest.mark.long
 def test_a_process_runs_what_schedules_asks_for(connect, run):
     runs = queue.Queue()
     schedule = connect().every("@yearly", name="report", tz="Europe/Berlin")(runs.put)
     (row,) = map(json.loads, wait_until(lambda: run("schedules", "--json").output).splitlines())
     assert (row["last_run"], datetime.fromisoformat(row["next_run"])) == (None, schedule.next_run())
     assert run("schedules", "--run", "report").exit_code == 0
-    assert runs.get(timeout=30).attempt == 1
+    assert runs.get(timeout=HANG_S).attempt == 1
     wait_until(lambda: json.loads(run("schedules", "--json").output)["state"] == "done")
 
 
@@ -138,18 +149,15 @@ def test_locks(cluster, run):
 
 def test_watch_prints_each_change_at_once(cluster, addresses):
     command = [*processes.TENURE, "watch", "a/", "--count", "2", "--redis", addresses]
-    with subprocess.Popen(
+    with Process(
         command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=processes.environment()
     ) as watcher:
-        try:
-            assert "watching" in watcher.stdout.readline()
-            cluster.leader.set_many({"a/1": b"on", "b": b""})
-            assert watcher.stdout.readline() == "set\ta/1\ton\n"
-            del cluster.leader["a/1"]
-            assert watcher.stdout.read() == "deleted\ta/1\n"
-            assert watcher.wait(30) == 0
-        finally:
-            watcher.kill()
+        assert "watching" in watcher.read_line()
+        cluster.leader.set_many({"a/1": b"on", "b": b""})
+        assert watcher.read_line() == "set\ta/1\ton\n"
+        del cluster.leader["a/1"]
+        assert watcher.stdout.read() == "deleted\ta/1\n"
+        assert watcher.wait(HANG_S) == 0
 
 
 def test_a_missing_password_and_a_stopped_member_are_explained(tmp_path, run):

@@ -4,6 +4,7 @@ import json
 
 import pytest
 from tests.harness.speed import fast_enough
+from tests.harness.waiting import HANG_S
 
 from tenure._api.services.limit_credit import CLAIM
 
@@ -53,7 +54,7 @@ def test_five_an_hour_with_eight_workers(addresses):
     assert printed_by(addresses, body) == 5
 
 
-@pytest.mark.parametrize("has_credit", [False, pytest.param(True, marks=pytest.mark.long)])
+@pytest.mark.parametrize("has_credit", [False, True])
 def test_a_burst_in_twelve_workers(addresses, has_credit):
     body = f"""
         def work(barrier):
@@ -67,7 +68,6 @@ def test_a_burst_in_twelve_workers(addresses, has_credit):
     assert 1000 <= printed_by(addresses, body) <= 1250
 
 
-@pytest.mark.long
 def test_recycled_workers_get_no_new_share_of_a_full_window(addresses):
     body = """
         def work(barrier):
@@ -79,7 +79,7 @@ def test_recycled_workers_get_no_new_share_of_a_full_window(addresses):
     assert 1000 <= printed_by(addresses, body) <= 1250
 
 
-@pytest.mark.long
+@pytest.mark.speed
 @pytest.mark.parametrize("sliding", [False, True])
 def test_under_steady_traffic_nine_tenths_pass(addresses, sliding):
     """Twelve workers offer up to 360 requests a second, both to a limit of 100 and to a limit of 500."""
@@ -87,20 +87,19 @@ def test_under_steady_traffic_nine_tenths_pass(addresses, sliding):
         def work(barrier):
             get_credit()
             barrier.wait()
-            began, passed = time.monotonic(), [0, 0, 0]
-            while time.monotonic() - began < 6:
+            began, over, under = time.monotonic(), 0, 0
+            for _ in range(120):
                 time.sleep(1 / 30)
-                passed[0] += 1
-                passed[1] += store.limit("over", 100, per=1, sliding={sliding}).allowed
-                passed[2] += store.limit("under", 500, per=1, sliding={sliding}).allowed
-            return passed
+                over += store.limit("over", 100, per=1, sliding={sliding}).allowed
+                under += store.limit("under", 500, per=1, sliding={sliding}).allowed
+            return began, time.monotonic(), over, under
 
-        print(json.dumps([sum(one) for one in zip(*in_workers(12, work))]))
+        print(json.dumps(list(zip(*in_workers(12, work)))))
     """
-    offered, over, under = printed_by(addresses, body)
-    assert under >= 0.9 * offered
-    assert over <= 8 * 125  # the last requests may fall into an eighth window
-    fast_enough(over >= 6 * 90, f"of {offered} requests, only {over} passed")
+    began, ended, over, under = printed_by(addresses, body)
+    assert sum(under) >= 0.9 * 12 * 120
+    assert sum(over) <= (int(max(ended) - min(began)) + 2) * 125  # the first and the last window may be partial
+    fast_enough(sum(over) >= 4 * 90, f"only {sum(over)} requests passed in four seconds")
 
 
 def test_the_last_counts_are_sent_at_exit_and_the_credit_is_released(cluster, addresses):
@@ -113,7 +112,6 @@ def test_the_last_counts_are_sent_at_exit_and_the_credit_is_released(cluster, ad
     assert [name for name, *_ in cluster.leader._backend.query([b"TENURE.LOCKS"], None) if name.startswith(CLAIM)] == []
 
 
-@pytest.mark.long(keep=1)
 @pytest.mark.parametrize(("limit", "cost"), [(10_000, 900), (3, 1)])
 @pytest.mark.parametrize("handler", ["raise KeyboardInterrupt", "passed.append(call().allowed)"])
 def test_a_signal_handler_at_every_place(addresses, handler, limit, cost):
@@ -139,7 +137,7 @@ def test_a_signal_handler_at_every_place(addresses, handler, limit, cost):
 
         get_credit()
         def call(cost={cost}):
-            return store.limit(f"{{stage}} {{place}}", {limit}, per=3600, cost=cost, timeout=20)
+            return store.limit(f"{{stage}} {{place}}", {limit}, per=3600, cost=cost, timeout={HANG_S})
 
         for stage, before in enumerate((0, 1, {limit})):
             for place in itertools.count():

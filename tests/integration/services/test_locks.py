@@ -13,12 +13,16 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from tests.harness.ports import free_addresses
 from tests.harness.speed import took_less
-from tests.harness.waiting import wait_until
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.services.timeouts import OUTAGE
 
 import tenure
 from tenure._api import problems
 from tenure._api.locks import claims
+from tenure._api.locks.renewals import renewals
 from tenure._process import clock
+from tenure._process.background import background
 from tenure.errors import InvalidArgument, LockHeld, OutcomeUnknown, Timeout
 
 HOUR = timedelta(hours=1)
@@ -34,7 +38,7 @@ def test_acquire_and_release_and_who_holds_it(store):
     assert lock.acquire() is lock
     owner = store.lock("export").owner()
     assert (owner.host, owner.pid, owner.token) == (socket.gethostname(), os.getpid(), lock.token)
-    assert abs(datetime.now(UTC) - owner.since) < timedelta(seconds=30)
+    assert abs(datetime.now(UTC) - owner.since) < timedelta(seconds=HANG_S)
     assert store.lock("expor").owner() is store.elected("export").owner() is None
     with pytest.raises(LockHeld, match="another client has the lock 'export'") as caught:
         lock.acquire(timeout=0)
@@ -70,9 +74,12 @@ def test_a_lock_as_a_decorator(store):
             store.lock("export")(function)
 
 
+@pytest.mark.speed
 @pytest.mark.parametrize("shared", [False, True])
-def test_an_outage_is_not_a_held_lock_and_ends_the_wait_in_time(tmp_path, shared):
-    with tenure.open(tmp_path, cluster="shop", members=free_addresses([1, 2, 3]), shared=shared) as store:
+def test_an_outage_is_not_a_held_lock_and_ends_the_wait_in_time(tmp_path, shared, long_timeouts):
+    long_timeouts.undo()
+    members = free_addresses([1, 2, 3])
+    with tenure.open(tmp_path, cluster="shop", members=members, shared=shared, config=OUTAGE) as store:
         began = time.monotonic()
         with pytest.raises((Timeout, OutcomeUnknown)) as caught, store.lock("export", timeout=0):
             pass
@@ -81,7 +88,11 @@ def test_an_outage_is_not_a_held_lock_and_ends_the_wait_in_time(tmp_path, shared
 
 
 def test_a_lock_that_was_entered_without_with_outlives_its_object(tmp_path):
-    with tenure.open(tmp_path) as store, contextlib.ExitStack() as stack:
+    async def look_at_all_locks():
+        renewals()._look()
+        await asyncio.gather(*renewals()._busy.values())
+
+    with tenure.open(tmp_path, config=STABLE) as store, contextlib.ExitStack() as stack:
         store.lock("acquired", ttl=HOUR).acquire()
         stack.enter_context(store.lock("stacked", ttl=HOUR))
         entered = store.lock("entered", ttl=HOUR)
@@ -89,8 +100,7 @@ def test_a_lock_that_was_entered_without_with_outlives_its_object(tmp_path):
         entered.__enter__()
         del leave, entered
         gc.collect()
-        with store.lock("another", ttl=0.3):  # the background thread looks at all of them
-            time.sleep(0.1)
+        background().run(look_at_all_locks)
         assert all(store.lock(name).owner() for name in ("acquired", "stacked", "entered"))
 
 
@@ -113,17 +123,19 @@ def test_a_blocking_wait_for_the_lock_of_another_task_raises(store):
     asyncio.run(hold())
 
 
-def test_a_lock_is_renewed_while_its_event_loop_is_blocked(connect):
+def test_a_lock_is_renewed_while_its_event_loop_is_blocked(connect, monkeypatch):
     async def hold(store):
-        async with store.lock("stock", ttl=1) as lock:
-            time.sleep(1.2)  # noqa: ASYNC251
+        async with store.lock("stock", ttl=HANG_S) as lock:
+            until = lock.lost.claim.until
+            wait_until(lambda: lock.lost.claim.until > until, "it is renewed")
             return lock.lost.is_set()
 
+    monkeypatch.setattr(claims, "RENEWALS", int(HANG_S))  # about one a second
     assert not asyncio.run(hold(connect().aio))
 
 
 def test_a_loss_is_reported_although_the_holder_never_looked(tmp_path, caplog, monkeypatch):
-    with tenure.open(tmp_path) as store:
+    with tenure.open(tmp_path, config=STABLE) as store:
         lock = store.lock("stock", ttl=HOUR, timeout=0)
         lost = lock.lost
         with monkeypatch.context() as suspended, lock:
@@ -163,5 +175,5 @@ def test_a_request_that_arrives_after_its_interrupted_caller_has_given_up_leaves
     with pytest.raises(KeyboardInterrupt), store.lock("late", ttl=HOUR):
         pass
     assert wait_until(lambda: granted, "the request arrives") != [b"\0"]
-    with connect().lock("late", timeout=20):
+    with connect().lock("late", timeout=HANG_S):
         pass

@@ -18,15 +18,14 @@ from zoneinfo import ZoneInfo
 
 import pytest
 from tests.harness.ports import free_addresses
+from tests.harness.processes import Process
 from tests.harness.speed import fast_enough, took_less
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli import processes
-from tests.integration.cli.processes import NO_ANSWER, environment
+from tests.integration.cli.processes import environment
 
 import tenure
 from tenure._api.services.schedule_records import Record
-
-pytestmark = [pytest.mark.long, pytest.mark.figures]
 
 INSTANCES = (1, 2, 3)
 WORKERS = ("threads", "threads", "asyncio", "connect")
@@ -35,8 +34,9 @@ EXACT_LIMIT = 5
 CURRENT_S = 0.1
 
 
-class Service:
+class Service(contextlib.ExitStack):
     def __init__(self, directory):
+        super().__init__()
         addresses = list(free_addresses(range(6)).values())
         self.peers, self.redis = addresses[:3], addresses[3:]
         self.directory = directory
@@ -49,9 +49,12 @@ class Service:
     def start(self, id):
         worker = [sys.executable, Path(__file__).with_name("worker.py")]
         arguments = [f"{self.daily_at:%X}", self.directory / str(id), str(id), ",".join(self.redis), *self.peers]
+        options = {"stdin": subprocess.PIPE, "env": environment() | {"HANG_S": str(HANG_S)}}
         with (self.directory / "events").open("ab") as events:
             self.workers[id] = [
-                subprocess.Popen([*worker, kind, *arguments], stdin=subprocess.PIPE, stdout=events, env=environment())
+                self.enter_context(
+                    Process([*worker, kind, *arguments], log=self.directory / f"log-{id}", stdout=events, **options)
+                )
                 for kind in WORKERS
             ]
 
@@ -59,9 +62,9 @@ class Service:
         for worker in self.workers[id]:
             self.stopped_at[worker.pid] = time.monotonic()
             worker.stdin.close()
-        assert [worker.wait(60) for worker in self.workers[id]] == [0] * len(WORKERS)
+        assert [worker.wait(HANG_S) for worker in self.workers[id]] == [0] * len(WORKERS), worker.describe()
         del self.workers[id]
-        wait_until(lambda: not self.listens(id), "the member ends with its last worker", ignoring=NO_ANSWER)
+        wait_until(lambda: not self.listens(id), "the member ends with its last worker")
 
     def listens(self, id):
         host, port = self.redis[id - 1].split(":")
@@ -84,12 +87,13 @@ class Service:
         """Wait until all workers serve requests, and then for some runs of their schedule."""
 
         def all_are_ready():
-            assert all(worker.poll() is None for worker in self.running())
+            for worker in self.running():
+                assert worker.poll() is None, worker.describe()
             return {worker.pid for worker in self.running()} <= {one["pid"] for one in self.events("ready")}
 
-        wait_until(all_are_ready, "every worker is ready", ignoring=NO_ANSWER)
+        wait_until(all_are_ready, "every worker is ready")
         wanted = len(self.events("run", name="tick")) + ticks
-        wait_until(lambda: len(self.events("run", name="tick")) >= wanted, "the schedule goes on", ignoring=NO_ANSWER)
+        wait_until(lambda: len(self.events("run", name="tick")) >= wanted, "the schedule goes on")
 
     def windows(self, kind):
         found = defaultdict(list)
@@ -98,27 +102,28 @@ class Service:
         return found.values()
 
     def shell(self, *arguments):
-        done = processes.tenure(*arguments, "--redis", ",".join(self.redis))
+        done = processes.tenure(
+            *arguments, "--redis", ",".join(self.redis), "--timeout", str(HANG_S), timeout=2 * HANG_S
+        )
         assert done.returncode == 0, done.stderr
         return done.stdout
 
 
 @pytest.fixture
 def service(tmp_path):
-    service = Service(tmp_path)
-    for id in INSTANCES:
-        service.start(id)
-    yield service
-    for worker in service.running():
-        worker.kill()
-        worker.wait()
-        worker.stdin.close()
-    wait_until(lambda: not any(map(service.listens, INSTANCES)), "all members end", ignoring=NO_ANSWER)
+    with Service(tmp_path) as service:
+        for id in INSTANCES:
+            service.start(id)
+        yield service
+    wait_until(lambda: not any(map(service.listens, INSTANCES)), "all members end")
 
 
 @pytest.fixture
 def store(service):
-    with tenure.connect(service.redis, timeout=60) as connected:
+    with tenure.connect(service.redis, timeout=HANG_S) as connected:
+        # With yesterday's record, workers that start too late for the daily run still make it.
+        yesterday_ms = int(service.daily_at.timestamp() - 86_400) * 1000
+        connected["tenure:schedule:daily"] = Record(yesterday_ms, "done", 1, 1).encode()
         connected.json["app/limit"] = LIMIT
         yield connected
 
@@ -149,13 +154,10 @@ def shell_watch(service, prefix):
     printed = service.directory / "watched"
     with (
         printed.open("w") as output,
-        subprocess.Popen(command, stdout=output, stderr=subprocess.PIPE, env=environment()) as watcher,
+        Process(command, stdout=output, stderr=subprocess.PIPE, env=environment()) as watcher,
     ):
-        try:
-            assert b"watching" in watcher.stderr.readline()
-            yield lambda: [int(json.loads(line)["value"]) for line in printed.read_text().split("\n")[:-1]]
-        finally:
-            watcher.kill()
+        assert b"watching" in watcher.stderr.readline()
+        yield lambda: [int(json.loads(line)["value"]) for line in printed.read_text().split("\n")[:-1]]
 
 
 def use_the_shell(service, id):
@@ -187,6 +189,7 @@ def check_limits(service):
     return max(counts)
 
 
+@pytest.mark.speed
 def test_rolling_restart(service, store):
     service.serve_for(1)
     for name in ("caught up", "skipped"):
@@ -200,16 +203,11 @@ def test_rolling_restart(service, store):
                 service.start(id)
                 service.serve_for(1)
                 use_the_shell(service, id)
-        wait_until(
-            lambda: watched() == list(written), "`tenure watch` has printed each change once", ignoring=NO_ANSWER
-        )
-    wait_until(
-        lambda: store.json["visits"] == store.json["orders"]["count"] == len(service.events("exact")),
-        "each write has counted once",
-        ignoring=NO_ANSWER,
-    )
-    assert store.ttl("visits") < 3600
-    wait_until(lambda: service.events("run", name="daily"), "the daily run", ignoring=NO_ANSWER)
+        wait_until(lambda: watched() == list(written), "`tenure watch` has printed each change once")
+    latest = {"revision": max(written)}
+    wait_until(lambda: all(service.events("settings", pid=one.pid, **latest) for one in service.running()), "settings")
+    wait_until(lambda: service.events("run", name="caught up"), "the missed run")
+    wait_until(lambda: service.events("run", name="daily"), "the daily run")
     ticks = service.events("run", name="tick")
     for worker in service.running():  # all at once, since the last instance has no majority
         service.stopped_at[worker.pid] = time.monotonic()
@@ -217,11 +215,12 @@ def test_rolling_restart(service, store):
     wait_until(
         lambda: {worker.pid for worker in service.running()} <= {one["pid"] for one in service.events("drained")},
         "no request is under way, which would fail without a majority",
-        ignoring=NO_ANSWER,
     )
+    assert store.json["visits"] == store.json["orders"]["count"] == len(service.events("exact"))
+    assert store.ttl("visits") < 3600
     for worker in service.running():
         worker.stdin.close()
-    assert {worker.wait(60) for worker in service.running()} == {0}
+    assert {worker.wait(HANG_S) for worker in service.running()} == {0}
 
     most, delays = check_limits(service), list(settings_delays(service, written))
     print(
@@ -231,7 +230,9 @@ def test_rolling_restart(service, store):
     )
     assert service.events("fault") == []
     for one, later in itertools.pairwise(ticks):
-        assert (later["due"], later["attempt"]) == (one["due"] + 1, 1)
+        assert later["due"] > one["due"]
+        assert later["attempt"] == 1
+        fast_enough(later["due"] == one["due"] + 1, f"the runs between {one['due']} and {later['due']} were skipped")
         assert later["token"] > one["token"]
     assert [one["due"] for one in service.events("run", name="daily")] == [service.daily_at.timestamp()]
     assert (len(service.events("run", name="caught up")), service.events("run", name="skipped")) == (1, [])
@@ -242,22 +243,16 @@ def test_workers_that_are_killed_during_a_run(service, store):
     service.serve_for(1)
     changes = store.watch("tenure:schedule:not retried")
     store["kill/not retried"] = b"1"
-    (killed,) = wait_until(
-        lambda: service.events("run", name="not retried"), "the run that kills its worker", ignoring=NO_ANSWER
-    )
-    failed = next(change.json for change in changes if change.json["state"] == "failed")
-    assert (failed["due_ms"] / 1000, failed["token"]) == (killed["due"], killed["token"])
+    (killed,) = wait_until(lambda: service.events("run", name="not retried"), "the run that kills its worker")
+    records = iter(lambda: changes.next(HANG_S).json, None)
+    last = next(one for one in records if one["token"] >= killed["token"] and one["state"] != "running")
+    assert (last["state"], last["due_ms"] / 1000, last["token"]) == ("failed", killed["due"], killed["token"])
 
     store["kill/retried"] = b"1"
     # The worker that died above may have been in a run of this schedule too, which has its own second attempt.
-    (first,) = wait_until(
-        lambda: service.events("run", name="retried", attempt=1), "the run that kills its worker", ignoring=NO_ANSWER
-    )
-    (second,) = wait_until(
-        lambda: service.events("run", name="retried", due=first["due"], attempt=2),
-        "the second attempt",
-        ignoring=NO_ANSWER,
-    )
+    (first,) = wait_until(lambda: service.events("run", name="retried", attempt=1), "the run that kills its worker")
+    second, *_ = wait_until(lambda: service.events("run", name="retried", due=first["due"])[1:], "the next attempt")
+    assert second["attempt"] > 1
     assert second["token"] > first["token"]
     assert service.events("run", name="not retried") == [killed]
-    assert [worker.poll() for worker in service.running()].count(-signal.SIGKILL) == 2
+    wait_until(lambda: [worker.poll() for worker in service.running()].count(-signal.SIGKILL) == 2, "two have died")

@@ -8,10 +8,13 @@ import signal
 import sys
 import threading
 import time
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from tests.harness.waiting import wait_until
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.services.timeouts import ENDLESS_S
 
 import tenure
 from tenure._api import problems
@@ -72,7 +75,7 @@ def test_only_the_latest_missed_run_is_caught_up(store):
     noon = datetime.now(UTC).replace(second=0, microsecond=0) - timedelta(hours=12)
     store[KEY] = done_at(noon - timedelta(days=400))
     runs, schedule = collect(store, f"{noon:%H:%M}")
-    run = runs.get(timeout=30)
+    run = runs.get(timeout=HANG_S)
     last = finished(schedule)
     assert (run.due, last.due, last.state, last.token) == (noon, noon, "done", run.token)
     assert runs.empty()
@@ -88,22 +91,22 @@ def test_a_run_that_is_moved_to_a_later_hour_is_not_repeated_that_day(connect, i
     runs, schedule = collect(store, f"{later:%H:%M}" if is_old else f"{now.minute} {ran.hour},{later.hour} * * *")
     wait_until(lambda: store.json[KEY]["since_ms"], "the new timetable is recorded")
     assert schedule.next_run() == (later if is_old else ran) + timedelta(days=1)
-    with pytest.raises(queue.Empty):
-        runs.get(timeout=0.3)
+    schedule.run_now()  # a missed run would come first
+    assert runs.get(timeout=HANG_S).due >= now
 
 
 def test_a_changed_timetable_applies_from_now_on(connect):
     store = connect()
     store[KEY] = Record(1, "done", 1, 1).encode()
     runs, _ = collect(store, OFTEN)
-    assert runs.get(timeout=30).attempt == 1
+    assert runs.get(timeout=HANG_S).attempt == 1
 
 
 def test_a_record_from_a_wrong_date_does_not_block_the_schedule(connect, caplog):
     store = connect()
     store[KEY] = done_at(datetime(2099, 1, 1, tzinfo=UTC))
     runs, _ = collect(store, OFTEN)
-    assert runs.get(timeout=30).due.year < 2099
+    assert runs.get(timeout=HANG_S).due.year < 2099
     assert "its record is of 2099-01-01" in caplog.text
 
 
@@ -114,7 +117,7 @@ def test_a_damaged_record_is_reported_and_can_be_deleted(connect, caplog, due):
     runs, _ = collect(store, OFTEN)
     wait_until(lambda: "does not hold the record of a schedule: delete it" in caplog.text, "the warning")
     del store[KEY]
-    assert runs.get(timeout=30)
+    assert runs.get(timeout=HANG_S)
 
 
 def test_a_lack_of_threads_costs_no_attempt_and_is_reported(connect, monkeypatch):
@@ -130,7 +133,7 @@ def test_a_lack_of_threads_costs_no_attempt_and_is_reported(connect, monkeypatch
         lacking.setattr(background, "start_like_the_host", fail)
         runs, _ = collect(store, OFTEN, retry=False)
         wait_until(is_reported, "the notice")
-    assert runs.get(timeout=30).attempt == 1
+    assert runs.get(timeout=HANG_S).attempt == 1
     wait_until(lambda: not is_reported(), "the notice is gone")
 
 
@@ -152,15 +155,15 @@ def test_an_exception_is_recorded_and_the_schedule_goes_on(connect, caplog):
     wait_until(lambda: len(runs) > 2, "it takes part again")
 
 
-@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("retry", [True, False])
 def test_a_run_whose_process_is_killed(addresses, connect, retry):
     store = connect()
     store[KEY] = LONG_AGO
     program = """
-        from datetime import timedelta
-        store.every(timedelta(days=20_000), name="job", ttl=0.9)(lambda: os.kill(os.getpid(), 9))
-        time.sleep(40)
+        import datetime, signal
+        tenure._api.services.schedule_runner.SETTLING_S = 0
+        store.every(datetime.timedelta(days=20_000), name="job", ttl=4)(lambda: os.kill(os.getpid(), 9))
+        signal.pause()
     """
     run_program(addresses, program, exit_code=-signal.SIGKILL)
     killed = store.json[KEY]
@@ -195,7 +198,7 @@ def test_a_lost_answer_neither_loses_nor_repeats_a_run(connect):
 
     send, store._backend.send_async = store._backend.send_async, lose_the_answer
     runs, schedule = collect(store, RARELY, retry=False)
-    assert runs.get(timeout=30).attempt == 1
+    assert runs.get(timeout=HANG_S).attempt == 1
     assert finished(schedule).state == "done"
 
 
@@ -229,7 +232,7 @@ def test_a_coroutine_runs_on_its_loop_and_closing_waits_for_it(store):
             @store.aio.every(OFTEN, name="job")
             async def job(run):
                 started.put_nowait(asyncio.get_running_loop())
-                await asyncio.to_thread(run.stopping.wait, 30)
+                await asyncio.to_thread(run.stopping.wait, HANG_S)
                 counts.append(await store.aio.increment("runs"))
 
             assert await started.get() is asyncio.get_running_loop()
@@ -258,7 +261,7 @@ def test_a_run_that_ends_with_its_loop_is_started_again(addresses, connect):
     async def on_a_loop_of_its_own(run):
         runs.put(run)
 
-    assert runs.get(timeout=30).attempt > 1
+    assert runs.get(timeout=HANG_S).attempt > 1
 
 
 def test_wrong_arguments(connect):
@@ -319,31 +322,30 @@ def test_the_schedule_goes_on_after_a_run_has_exceeded_its_time_limit(tmp_path, 
 
     def hang(run):
         runs.put(run)
-        released.wait(60)
+        released.wait(ENDLESS_S)
 
     async def hang_async(run):
         runs.put(run)
         try:
-            await asyncio.sleep(60)
+            await asyncio.sleep(ENDLESS_S)
         finally:
             cancelled.set()
 
-    with tenure.open(tmp_path) as store:
+    with tenure.open(tmp_path, config=STABLE) as store:
         store[KEY] = LONG_AGO
         job = store.every(RARELY, name="job", time_limit=timedelta(seconds=0.1))(hang_async if is_async else hang)
-        first, last = runs.get(timeout=30), finished(job)
+        first, last = runs.get(timeout=HANG_S), finished(job)
         assert (last.state, last.error) == ("failed", "it has exceeded its time limit of 0.1 s")
         assert first.stopping.is_set()
         assert first.lost.is_set()
-        assert not is_async or cancelled.wait(30)
+        assert not is_async or cancelled.wait(HANG_S)
         wait_until(lambda: [one.kind for one in problems.listed(store._backend)] == ["job_overdue"], "the notice")
         job.run_now()
-        assert runs.get(timeout=30).token > first.token
+        assert runs.get(timeout=HANG_S).token > first.token
         released.set()
     assert "exceeded its time limit" in caplog.text
 
 
-@pytest.mark.long
 def test_a_process_that_takes_no_part_can_ask_for_a_run(connect):
     runs, _ = collect(connect(), RARELY)
     own_runs, schedule = collect(store := connect(), RARELY, take_part=False)
@@ -351,7 +353,7 @@ def test_a_process_that_takes_no_part_can_ask_for_a_run(connect):
     next_run = schedule.next_run()
     assert next_run.year == 2079
     schedule.run_now()
-    assert runs.get(timeout=30).due.timestamp() == pytest.approx(time.time(), abs=60)
+    assert runs.get(timeout=HANG_S).due.timestamp() == pytest.approx(time.time(), abs=60)
     assert finished(schedule).state == "done"
     assert (schedule.next_run(), list(store.keys())) == (next_run, [KEY.encode()])
     assert own_runs.empty()
@@ -375,23 +377,25 @@ def test_the_record_counts_failures_and_keeps_the_last_success(connect):
     never, first, second, third, last = (one["succeeded_ms"] for one in seen)
     assert never == 0 < seen[0]["due_ms"] + 45 < first == second == third < seen[3]["due_ms"] + 45 < last
     assert seen[0]["duration_ms"] is None
-    assert all(50 <= one["duration_ms"] < 30_000 for one in seen[1:])
+    assert all(50 <= one["duration_ms"] < 1000 * HANG_S for one in seen[1:])
 
 
 def test_the_variable_keeps_a_process_out_of_all_schedules(connect, monkeypatch):
-    store = connect()
+    store, other_runs = connect(), []
+    connect().every(OFTEN, name="other")(other_runs.append)
     monkeypatch.setenv("TENURE_SCHEDULES", "off")
     runs, schedule = collect(store, OFTEN)
     schedule.start()
-    with pytest.raises(queue.Empty):
-        runs.get(timeout=0.3)
+    wanted = len(other_runs) + 3
+    wait_until(lambda: len(other_runs) >= wanted, "a process without the variable makes some runs")
+    assert runs.empty()
     assert KEY not in store
     monkeypatch.setenv("TENURE_SCHEDULES", "of")
     with pytest.raises(InvalidArgument, match=r"^TENURE_SCHEDULES: "):
         schedule.start()
     monkeypatch.delenv("TENURE_SCHEDULES")
     schedule.start()
-    assert runs.get(timeout=30)
+    assert runs.get(timeout=HANG_S)
 
 
 def test_a_full_store_does_not_stop_a_schedule(tmp_path):
@@ -401,9 +405,9 @@ def test_a_full_store_does_not_stop_a_schedule(tmp_path):
             raise ValueError("no room " * 100)
 
     runs, is_full = queue.Queue(), False
-    with tenure.open(tmp_path, config=tenure.Config(max_memory_bytes=2 << 20)) as store:
+    with tenure.open(tmp_path, config=replace(STABLE, max_memory_bytes=2 << 20)) as store:
         job = store.every(OFTEN, name="job")(fail)
-        runs.get(timeout=30)
+        runs.get(timeout=HANG_S)
         with contextlib.suppress(StoreFull):
             for number in itertools.count():
                 store.set(f"page/{number}", bytes(100_000))
@@ -413,25 +417,36 @@ def test_a_full_store_does_not_stop_a_schedule(tmp_path):
         assert finished(job).error.startswith("ValueError: no room")
 
 
-@pytest.mark.long
 def test_only_a_process_that_has_loaded_its_module_and_stays_takes_a_run(cluster, addresses, tmp_path):
     """The run is due at the declaration, and no wait of the process makes it too late."""
     (tmp_path / "jobs.py").write_text(
-        "from __main__ import loading_s, runs, store, time\n"
-        "store.every(10, name='job', catch_up=False)(lambda run: runs.append((run, last_line)))\n"
+        "from __main__ import due, loading_s, note, store, time\n"
+        "store.every(due, name='job', catch_up=False)(lambda run: note(run, 'last_line' in globals()))\n"
         "time.sleep(loading_s)\n"
         "last_line = True\n"
     )
-    program = f"""
-        import sys
+    head = f"""
+        import queue, sys
         sys.path.append({str(tmp_path)!r})
-        runs, loading_s = [], {{}}
-        time.sleep(-time.time() % 10)
-        began = time.time()
+        tenure._api.services.schedule_plans.LATE_MS = 6000
+        store.get("connected")
+        runs, began = queue.Queue(), time.monotonic()
+        due = int(time.time())  # as an interval, it has just ended for the first time since 1970
+
+        def note(run, is_loaded):
+            runs.put((run.due.timestamp() == due, is_loaded, time.monotonic() - began >= 2))
+    """
+    short_command = """
+        loading_s = 0
         import jobs
         time.sleep(1)
-        print([run.due.timestamp() <= began for run, _ in runs])
+        print(all(is_settled for _, _, is_settled in runs.queue))  # only a slow machine stays long enough for a run
     """
-    cluster.leader[KEY] = LONG_AGO
-    assert run_program(addresses, program.format(0)) == "[]\n"
-    assert run_program(addresses, program.format(6)) == "[True]\n"
+    slow_start = """
+        loading_s = 6.5
+        import jobs
+        print(all(runs.get()))
+    """
+    for body in (short_command, slow_start):
+        cluster.leader[KEY] = LONG_AGO
+        assert run_program(addresses, head + body) == "True\n"

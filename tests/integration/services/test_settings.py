@@ -12,16 +12,18 @@ from typing import Literal
 import pydantic
 import pytest
 import redis
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
-from tests.harness.speed import took_less
-from tests.harness.waiting import wait_until
+from tests.harness.speed import fast_enough, took_less
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.services.timeouts import OUTAGE
 
 import tenure
 from tenure._api import problems
 from tenure._api.services import registry
 from tenure._api.services import settings as feeds
 from tenure.errors import Closed, InvalidArgument, Timeout
-from tenure.testing import Cluster
 
 from .programs import run_program
 
@@ -157,6 +159,7 @@ def test_a_child_that_is_forked_during_an_outage_has_its_parents_values_until_it
         if os.fork():
             assert os.wait()[1] == 0
         else:
+            tenure._api.services.settings.CHILD_WAIT_S = 0.2
             assert settings.n == 1
             with tenure.open({str(tmp_path)!r}, redis={address!r}) as member:
                 member.json["app/n"] = 2
@@ -244,7 +247,7 @@ def test_all_fields_keep_their_values_if_a_validator_across_fields_fails(store):
 
 
 def test_strict_settings_refuse_to_start_and_change_all_or_nothing(tmp_path):
-    with tenure.open(tmp_path) as store:
+    with tenure.open(tmp_path, config=STABLE) as store:
         store["span/low"] = b"x"
         with pytest.raises(InvalidArgument, match="low: "):
             store.settings("span/", Span, strict=True)
@@ -280,8 +283,8 @@ def test_callbacks_get_each_change_and_may_write_or_fail(store, caplog):
         store.json["span/name"] = "named"
 
     store.json["span/low"] = 1
-    assert changes.get(timeout=30) == (Span(), Span(1))
-    assert changes.get(timeout=30) == (Span(1), Span(1, name="named"))
+    assert changes.get(timeout=HANG_S) == (Span(), Span(1))
+    assert changes.get(timeout=HANG_S) == (Span(1), Span(1, name="named"))
     assert "ZeroDivisionError" in caplog.text
     with pytest.raises(InvalidArgument, match=r"^callback: "):
         feed.on_change(lambda: None)
@@ -312,13 +315,14 @@ def test_a_copy_shares_no_list_with_the_live_settings(connect, model):
     assert settings.hosts == ["a"]
 
 
+@pytest.mark.speed
 def test_settings_start_without_a_majority_and_follow_later(caplog, monkeypatch):
     monkeypatch.setattr(registry, "START_S", 0.3)
-    with Cluster(2) as cluster:
+    with LocalCluster(2, config=OUTAGE) as cluster:
         cluster.leader.json["span/low"] = 1
         store = cluster.stores[1]
         assert store["span/low"] == b"1"
-        cluster.stop(2, graceful=False)
+        cluster.kill(2)
         wait_until(lambda: store.coordinator.try_lease_read() is None, "the lease ends")
         began = time.monotonic()
         own, defaults = store.settings("span/", Span), store.settings("other/", Span)
@@ -334,7 +338,8 @@ def test_settings_start_without_a_majority_and_follow_later(caplog, monkeypatch)
                 store.settings("third/", model, strict=strict, timeout=0.05)
 
         cluster.start(2)
-        assert feed.wait(40)
+        cluster.elect()
+        assert feed.wait(HANG_S)
         assert feed.is_current
         with monkeypatch.context() as another_process:
             another_process.setattr(registry.own_writes, "followers", {})
@@ -342,16 +347,18 @@ def test_settings_start_without_a_majority_and_follow_later(caplog, monkeypatch)
         wait_until(lambda: defaults.low == 2, "the change arrives")
 
 
-@pytest.mark.long
+@pytest.mark.speed
 def test_settings_say_when_they_have_lost_the_group(caplog):
-    with Cluster(2) as cluster:
+    with LocalCluster(2, config=OUTAGE) as cluster:
         feed = tenure.feed_of(cluster.stores[1].settings("span/", Span))
         time.sleep(feeds.STALE_S + 1)
-        assert feed.is_current, "an idle group is not a lost one"
-        cluster.stop(2, graceful=False)
+        wait_until(lambda: feed.is_current, "an idle group is not a lost one")
+        fast_enough("may be out of date" not in caplog.text, "the idle group counted as lost for a while")
+        cluster.kill(2)
         wait_until(lambda: "'span/' may be out of date: the leader" in caplog.text, "the warning")
-        assert not feed.is_current
+        wait_until(lambda: not feed.is_current, "the feed says so too")
         cluster.start(2)
+        cluster.elect()
         wait_until(lambda: feed.is_current, "the group is back")
         wait_until(
             lambda: any("current again" in one.message for one in problems.listed(cluster.stores[1]._backend)),

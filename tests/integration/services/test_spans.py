@@ -5,6 +5,7 @@ import dataclasses
 from datetime import timedelta
 
 import pytest
+from tests.harness.timing import STABLE
 from tests.harness.waiting import wait_until
 
 import tenure
@@ -54,7 +55,7 @@ def test_a_write_is_a_child_of_the_callers_span_and_names_no_key(store, recorder
 
 
 def test_reads_from_memory_and_the_background_have_none(tmp_path, recorder):
-    with tenure.open(tmp_path) as store:
+    with tenure.open(tmp_path, config=STABLE) as store:
         store.engine.wait_for_leader()
         store["a/size"] = b"2"
         wait_until(store.coordinator.try_local_read, "the lease")

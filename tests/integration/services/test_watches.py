@@ -3,17 +3,16 @@
 import asyncio
 import gc
 import random
-import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from itertools import islice
 
 import pytest
-from tests.harness.waiting import wait_until
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._api import watchers
 from tenure.errors import Closed, Compacted, InvalidArgument, Timeout
-from tenure.testing import Cluster
 
 from .programs import run_program
 
@@ -23,7 +22,7 @@ def test_one_step_may_time_out_and_the_watch_goes_on(store):
         with pytest.raises(Timeout):
             changes.next(timedelta(seconds=0.01))
         store["a/1"] = b""
-        assert changes.next(30).key == b"a/1"
+        assert changes.next(HANG_S).key == b"a/1"
     assert list(changes) == []
     with pytest.raises(Closed):
         changes.next()
@@ -49,9 +48,9 @@ def test_closing_or_dropping_the_last_watch_ends_the_reader(store):
     wait_until(lambda: closed._subscription.watchers and dropped[0]._subscription.watchers, "both are live")
     with ThreadPoolExecutor(1) as pool:
         waiting = pool.submit(list, closed)
-        time.sleep(0.05)
+        wait_until(lambda: closed._subscription.bell._wakers, "the thread waits")
         closed.close()
-        assert waiting.result(30) == []
+        assert waiting.result(HANG_S) == []
     dropped = None
     gc.collect()
     wait_until(lambda: store._backend not in watchers.everyone(), "the reader ends")
@@ -76,7 +75,6 @@ def test_watches_that_join_at_any_cursor_and_fill_their_queues_miss_nothing(stor
             changes.next(0)
 
 
-@pytest.mark.long(keep=1)
 def test_large_writes_end_only_the_watches_of_their_keys(store):
     before, concerned, behind = store.watch("a/"), store.watch("m/large"), store.watch("z/")
     wait_until(lambda: all(one._subscription.watchers for one in (before, concerned, behind)), "all are live")
@@ -84,19 +82,18 @@ def test_large_writes_end_only_the_watches_of_their_keys(store):
     for _ in range(10):  # more than the journal holds
         store["n/other"] = bytes(500_000)
     store.set_many({"a/flag": b"", "z/flag": b""})
-    assert (before.next(30).key, behind.next(30).key) == (b"a/flag", b"z/flag")
+    assert (before.next(HANG_S).key, behind.next(HANG_S).key) == (b"a/flag", b"z/flag")
     with pytest.raises(Compacted):
-        concerned.next(30)
+        concerned.next(HANG_S)
 
 
-@pytest.mark.long
 def test_a_watch_on_a_removed_member_raises():
-    with Cluster(3) as cluster:
+    with LocalCluster(3) as cluster:
         leader, follower = cluster.leader, cluster.followers[0]
         changes = follower.watch()
         leader.engine.remove(follower.engine.member_id)
         with pytest.raises(Closed, match="was removed from its group"):
-            changes.next(40)
+            changes.next(HANG_S)
 
 
 def test_a_forked_child_continues_a_watch(addresses):
@@ -113,7 +110,6 @@ def test_a_forked_child_continues_a_watch(addresses):
     run_program(addresses, program)
 
 
-@pytest.mark.long
 def test_a_small_write_is_not_lost_for_sharing_its_log_entry_with_a_large_one(store):
     def write_large():
         for _ in range(12):
@@ -124,6 +120,6 @@ def test_a_small_write_is_not_lost_for_sharing_its_log_entry_with_a_large_one(st
         count = 0
         while not large.done():
             list(pool.map(store.increment, ["small"] * 6))
-            assert [changes.next(30).json for _ in range(6)] == list(range(count + 1, count + 7))
+            assert [changes.next(HANG_S).json for _ in range(6)] == list(range(count + 1, count + 7))
             count += 6
         large.result()

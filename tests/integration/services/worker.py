@@ -18,6 +18,7 @@ import pydantic
 import tenure
 from tenure.errors import Closed
 
+HANG_S = float(os.environ["HANG_S"])
 EXACT_LIMIT = 5
 PAUSE_S = 0.005
 TICK = timedelta(seconds=1)
@@ -91,7 +92,7 @@ def seconds():
 
 
 def serve(store, decisions):
-    app = store.settings("app/", Plain, timeout=30)
+    app = store.settings("app/", Plain, timeout=HANG_S)
 
     @store.every(TICK, name="tick", ttl=20)
     def tick(run):
@@ -100,7 +101,7 @@ def serve(store, decisions):
 
     own = f"drafts/{os.getpid()}/"
     for second, is_first in seconds():
-        decisions[second, store.limit(f"fast:{second}", app.limit, per=3600, timeout=30).allowed] += 1
+        decisions[second, store.limit(f"fast:{second}", app.limit, per=3600, timeout=HANG_S).allowed] += 1
         if is_first:
             report("exact", window=second, allowed=store.limit(f"x:{second}", EXACT_LIMIT, per=60, exact=True).allowed)
             store.increment("visits", ex=3600)
@@ -114,7 +115,7 @@ def serve(store, decisions):
 async def serve_asyncio(opened, decisions):
     async with opened:
         store = opened.aio
-        app = await store.settings("app/", Validated, timeout=30)
+        app = await store.settings("app/", Validated, timeout=HANG_S)
 
         @store.every(TICK, name="tick", ttl=20)
         async def tick(run):
@@ -123,7 +124,7 @@ async def serve_asyncio(opened, decisions):
 
         own = f"drafts/{os.getpid()}/"
         for second, is_first in seconds():
-            decisions[second, (await store.limit(f"fast:{second}", app.limit, per=3600, timeout=30)).allowed] += 1
+            decisions[second, (await store.limit(f"fast:{second}", app.limit, per=3600, timeout=HANG_S)).allowed] += 1
             if is_first:
                 decision = await store.limit(f"x:{second}", EXACT_LIMIT, per=60, exact=True)
                 report("exact", window=second, allowed=decision.allowed)
@@ -137,15 +138,22 @@ async def serve_asyncio(opened, decisions):
 
 def main(kind, daily_at, directory, member_id, all_redis, *peers):
     if kind == "connect":
-        store = tenure.connect(all_redis)
+        store = tenure.connect(all_redis, timeout=HANG_S)
     else:
         members, redis = dict(enumerate(peers, 1)), all_redis.split(",")[int(member_id) - 1]
+        config = tenure.Config(call_timeout_s=HANG_S, stall_limit_s=HANG_S)
         store = tenure.open(
-            directory, shared=True, cluster="shop", member_id=int(member_id), members=members, redis=redis
+            directory,
+            shared=True,
+            cluster="shop",
+            member_id=int(member_id),
+            members=members,
+            redis=redis,
+            config=config,
         )
     decisions = Counter()
     with store:
-        while store.get("app/limit", timeout=30) is None:  # the test writes it once the group is founded
+        while store.get("app/limit", timeout=HANG_S) is None:  # the test writes it once the group is founded
             if select.select([sys.stdin], [], [], 0.05)[0]:
                 return
         declare_rare_schedules(store, daily_at)
