@@ -13,7 +13,7 @@ import tenure
 def directory(tmp_path):
     """Its path is too long for the address of a socket."""
     yield tmp_path / ("deep" * 30) / "data"
-    wait_until(lambda: not keepers(tmp_path))
+    wait_until(lambda: not keepers(tmp_path), "the keepers end")
 
 
 @pytest.fixture
@@ -33,7 +33,7 @@ def worker(directory):
 def holder(worker):
     """A process that holds the member."""
     one = worker()
-    assert one.do("store = tenure.open(directory, shared=True, config=tenure.Config(call_timeout_s=40))") is None
+    assert one.do("store = tenure.open(directory, shared=True, config=tenure.Config(call_timeout_s=HANG_S))") is None
     return one
 
 

@@ -6,7 +6,6 @@ import asyncio
 import math
 import os
 import pickle
-import signal
 import socket
 import stat
 from concurrent.futures import ThreadPoolExecutor
@@ -14,7 +13,8 @@ from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.services.timeouts import LENGTHEN
 from tests.integration.sharing.workers import OPEN
 
 import tenure
@@ -40,6 +40,7 @@ def test_an_attached_process_has_the_calls_of_a_store(holder, store):
     with ThreadPoolExecutor(4) as threads:
         list(threads.map(store.run, [add_one] * 20))
     assert store["n"] == b"20"
+    holder.do(LENGTHEN)
     with store.lock("job", ttl=100):
         assert holder.do("with store.lock('job', timeout=0): pass").startswith("LockHeld")
     assert holder.do("with store.lock('job', timeout=0): pass") is None
@@ -58,7 +59,7 @@ def test_an_attached_process_has_the_calls_of_a_store(holder, store):
 
 def test_tasks_share_one_connection_and_a_cancelled_one_leaves_the_queue_of_a_lock(store):
     async def take():
-        async with store.aio.lock("job", ttl=100, timeout=30):
+        async with store.aio.lock("job", ttl=100, timeout=HANG_S):
             pass
 
     async def use(key):
@@ -103,7 +104,7 @@ def test_a_process_attaches_without_the_holders_interpreter(holder, worker, how)
     other.do(OPEN if how == "forked" else "None")
     holder.order("import ctypes; libc = ctypes.PyDLL(None); libc.write(1, b'1\\n', 2); libc.read(0, bytes(9), 1)")
     assert holder.answer() == 1
-    use = "store.increment('n', timeout=20) + store._backend.attachment(None).mapped"
+    use = "store.increment('n', timeout=HANG_S) + store._backend.attachment(None).mapped"
     if how == "forked":
         assert other.do(f"os.waitstatus_to_exitcode(os.waitpid(os.fork() or os._exit({use}), 0)[1])") == 2
     else:
@@ -119,8 +120,7 @@ def test_a_process_attaches_without_the_holders_interpreter(holder, worker, how)
 def test_a_child_that_cannot_attach_to_a_stopped_holder_says_so(holder, worker):
     other = worker()
     other.do(OPEN)
-    holder.send_signal(signal.SIGSTOP)
-    os.waitpid(holder.pid, os.WUNTRACED)
+    holder.freeze()
     said = other.do("""
 if (child := os.fork()) == 0:
     try:
@@ -176,8 +176,8 @@ def test_a_failed_open_says_why_and_leaves_the_directory_usable(directory, tmp_p
 
 
 def test_a_write_that_no_leader_took_is_refused_for_good(directory, tmp_path, monkeypatch):
-    monkeypatch.setattr(channels, "GRACE_S", 30)
-    monkeypatch.setattr(socket_backend, "DIAGNOSIS_S", 30)
+    monkeypatch.setattr(channels, "GRACE_S", HANG_S)
+    monkeypatch.setattr(socket_backend, "DIAGNOSIS_S", HANG_S)
     group = {"cluster": "shop", "members": free_addresses([1, 2])}
     with tenure.open(directory, shared=True, **group) as store:
         wait_until(lambda: store.engine.status().notices)
@@ -186,20 +186,19 @@ def test_a_write_that_no_leader_took_is_refused_for_good(directory, tmp_path, mo
         with pytest.raises(Timeout, match="never will be"):
             asyncio.run(store.aio.increment("n", timeout=0.1))
         with tenure.open(tmp_path / "second", shared=True, member_id=2, **group) as second:
-            assert store.increment("n", timeout=40) == 1
-            assert second.increment("n", timeout=40) == 2
-            assert store.get("n", timeout=40) == second.get("n", timeout=40) == b"2"
+            assert store.increment("n", timeout=HANG_S) == 1
+            assert second.increment("n", timeout=HANG_S) == 2
+            assert store.get("n", timeout=HANG_S) == second.get("n", timeout=HANG_S) == b"2"
 
 
 def test_a_write_to_a_stopped_holder_has_an_unknown_outcome(holder, store):
     store["a"] = b"1"
-    holder.send_signal(signal.SIGSTOP)
-    os.waitpid(holder.pid, os.WUNTRACED)
+    holder.freeze()
     with pytest.raises(OutcomeUnknown, match=f"process {holder.pid}"):
         store.increment("n", timeout=0.5)
     with pytest.raises(OutcomeUnknown):
         asyncio.run(store.aio.increment("n", timeout=0.5))
-    holder.send_signal(signal.SIGCONT)
+    holder.resume()
     assert store.increment("other", 7) == 7  # not the late reply to an earlier call
 
 
@@ -256,7 +255,7 @@ def give_up(*_):
 signal.signal(signal.SIGALRM, give_up)
 try:
     signal.setitimer(signal.ITIMER_REAL, 0.1)
-    store.lock("job", timeout=5).__enter__()
+    store.lock("job", timeout=HANG_S).__enter__()
 except TimeoutError as error:
     ending = str(error)
 ending

@@ -14,15 +14,16 @@ from pathlib import Path
 import pytest
 from tests.harness.ports import free_addresses
 from tests.harness.speed import took_less
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import OPEN
 
 import tenure
+from tenure._api.locks import claims
 from tenure._shared import attachment, socket_backend
 from tenure.errors import Timeout
 
 LIMIT = 128
-SMALL_FILES = "config=tenure.Config(segment_bytes=1 << 17, max_message_bytes=1 << 16, call_timeout_s=40)"
+SMALL_FILES = "config=tenure.Config(segment_bytes=1 << 17, max_message_bytes=1 << 16, call_timeout_s=HANG_S)"
 TAKE_ALL = """
 taken = []
 try:
@@ -51,9 +52,9 @@ def is_closed(connection):
         return True
 
 
-@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("limited", [True, False])
-def test_many_waiting_calls_starve_neither_other_processes_nor_the_log(worker, directory, limited):
+def test_many_waiting_calls_starve_neither_other_processes_nor_the_log(worker, directory, monkeypatch, limited):
+    monkeypatch.setattr(claims, "GRACE_S", HANG_S)
     holder, other = worker(), worker()
     holder.do(f"store = tenure.open(directory, shared=True, {SMALL_FILES})")
     if limited:
@@ -86,16 +87,20 @@ def test_threads_on_the_common_channel_survive_a_takeover_and_an_interruption(ho
     def interrupt(*_):
         raise KeyboardInterrupt
 
+    def interrupt_the_waiter(thread):
+        wait_until(lambda: store.engine.status().counters["waiting"], "the test waits for the lock")
+        signal.pthread_kill(thread, signal.SIGUSR1)
+
     former = signal.signal(signal.SIGUSR1, interrupt)
     try:
         holder.do("held = store.lock('job', ttl=100); held.__enter__(); None")
-        threading.Timer(0.2, signal.pthread_kill, [threading.get_ident(), signal.SIGUSR1]).start()
+        threading.Thread(target=interrupt_the_waiter, args=[threading.get_ident()]).start()
         with pytest.raises(KeyboardInterrupt):
             store.lock("job", ttl=100).__enter__()
     finally:
         signal.signal(signal.SIGUSR1, former)
     holder.do("held.__exit__(None, None, None)")
-    with store.lock("job", timeout=40):
+    with store.lock("job", timeout=HANG_S):
         store["large"] = bytes(3 << 20)
     with ThreadPoolExecutor(8) as pool:
         counts = [pool.submit(store.increment, "n") for _ in range(300)]
@@ -139,18 +144,23 @@ def test_a_member_whose_log_waits_for_a_descriptor_can_be_closed(worker, directo
 
 
 def test_a_holder_without_descriptors_says_so_and_admits_the_process_later(holder, directory, monkeypatch):
+    def says_so():
+        with pytest.raises(Timeout) as raised:
+            tenure.open(directory, shared=True)
+        return "too many open files" in str(raised.value)
+
     limit(holder)
     holder.do(TAKE_ALL + "for _ in range(3): os.close(taken.pop())")
     with monkeypatch.context() as patch:
         patch.setattr(socket_backend, "OPEN_S", 1.5)
-        with pytest.raises(Timeout, match="too many open files"):
-            tenure.open(directory, shared=True)
-    threading.Timer(0.1, holder.do, [RELEASE_ALL]).start()
+        wait_until(says_so, "the holder's reason arrives before the timeout")
+    holder.order(f"time.sleep(0.1)\n{RELEASE_ALL}")  # so that the first attempts are usually turned away
     with tenure.open(directory, shared=True) as store:
         assert store._backend.attachment(None).mapped
         assert store.increment("n") == 1
 
 
+@pytest.mark.speed
 @pytest.mark.parametrize("listener", ["peers", "redis", "admin", "dynamodb"])
 def test_no_listener_takes_the_last_descriptors(worker, listener):
     address = dict(zip(["peers", "redis", "admin", "dynamodb"], free_addresses(range(4)).values(), strict=True))
@@ -170,4 +180,4 @@ server = dynamodb.serve(store, address["dynamodb"])
         begun = time.monotonic()
         wait_until(lambda: all(map(is_closed, clients)))
         took_less(time.monotonic() - begun, 1.0)  # a silent client is closed later in any case
-        assert member.do("store.engine.take_snapshot(timeout=20) and None") is None
+        assert member.do("store.engine.take_snapshot(timeout=HANG_S) and None") is None

@@ -6,16 +6,14 @@ import contextlib
 import http.client
 import signal
 import socket
-import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.harness.waiting import wait_until
+from tests.harness.processes import Process
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import keepers
-
-pytestmark = pytest.mark.long
 
 APPLICATION = """
 import pathlib, time
@@ -49,7 +47,7 @@ def test_a_reload_with_a_changed_setting_loses_no_request(tmp_path):
     counts, over = [], threading.Event()
 
     def ask(path):
-        with contextlib.closing(http.client.HTTPConnection(*listener.getsockname(), timeout=60)) as connection:
+        with contextlib.closing(http.client.HTTPConnection(*listener.getsockname(), timeout=HANG_S)) as connection:
             connection.request("GET", path)
             return int(connection.getresponse().read())
 
@@ -60,7 +58,9 @@ def test_a_reload_with_a_changed_setting_loses_no_request(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
         options = [f"--bind=fd://{listener.fileno()}", "--workers=2", "--timeout=120", "--graceful-timeout=120"]
         command = [sys.executable, "-m", "gunicorn", "shop:app", *options]
-        with subprocess.Popen(command, cwd=tmp_path, pass_fds=[listener.fileno()]) as gunicorn:
+        with Process(
+            command, log=tmp_path / "log", cwd=tmp_path, pass_fds=[listener.fileno()], start_new_session=True
+        ) as gunicorn:
             try:
                 slow = pool.submit(ask, "/slow")
                 wait_until((tmp_path / "begun").exists)
@@ -79,7 +79,6 @@ def test_a_reload_with_a_changed_setting_loses_no_request(tmp_path):
             finally:
                 over.set()
                 (tmp_path / "may-end").touch()
-                gunicorn.terminate()
-    assert gunicorn.returncode == 0
+            assert gunicorn.stop() == 0
     assert sorted(counts) == list(range(1, len(counts) + 1))
     wait_until(lambda: not keepers(tmp_path))

@@ -13,8 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from tests.harness.ports import free_addresses
-from tests.harness.waiting import wait_until
+from tests.harness.ports import free_addresses, free_port
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import OPEN, keepers, mapped_stores
 
 import tenure
@@ -22,13 +22,13 @@ from tenure._shared import link
 from tenure._storage.directory import identity_of
 from tenure.errors import InvalidArgument, OutcomeUnknown, TooLarge
 
-SMALL = tenure.Config(call_timeout_s=40, max_unit_bytes=1000)
+SMALL = tenure.Config(call_timeout_s=HANG_S, max_unit_bytes=1000)
 
 
 def is_small(store):
     """Whether the member runs with `SMALL`."""
     try:
-        store.set("probe", bytes(2000), timeout=40)
+        store.set("probe", bytes(2000), timeout=HANG_S)
     except TooLarge:
         return True
     except OutcomeUnknown as error:  # it was sent to the former holder first
@@ -53,11 +53,11 @@ def installed_copy(folder):
 
 def test_a_changed_setting_applies_when_the_last_old_process_has_left(worker, directory, caplog):
     old = [worker(), worker()]
-    given = "config=tenure.Config(call_timeout_s=40), redis='127.0.0.1:0', redis_password='sesame'"
+    given = "config=tenure.Config(call_timeout_s=HANG_S), redis='127.0.0.1:0', redis_password='sesame'"
     for one in old:
         one.do(f"store = tenure.open(directory, shared=True, {given})")
     bystander = worker()
-    bystander.do(OPEN)
+    bystander.do("from tenure._shared import link; link.YIELD_S = HANG_S; " + OPEN)
     with tenure.open(directory, shared=True, config=SMALL) as store:
         assert "max_unit_bytes is 1000 here" in caplog.text
         changes = store.watch("n")
@@ -98,21 +98,20 @@ def test_a_command_with_other_arguments_changes_nothing_for_the_service(director
 
 def test_a_stopped_process_with_the_old_arguments_still_counts_after_a_takeover(holder, worker, directory):
     stopped = worker()
-    stopped.do("store = tenure.open(directory, shared=True, config=tenure.Config(call_timeout_s=40))")
+    stopped.do("store = tenure.open(directory, shared=True, config=tenure.Config(call_timeout_s=HANG_S))")
     with tenure.open(directory, shared=True, config=SMALL) as store:
-        stopped.send_signal(signal.SIGSTOP)
-        os.waitpid(stopped.pid, os.WUNTRACED)
+        stopped.freeze()
         holder.kill()
         holder.wait()
         store.increment("n")
         tenure.open(directory, shared=True, cluster="tenure").close()  # makes the holder reconsider
-        stopped.send_signal(signal.SIGCONT)
+        stopped.resume()
         assert stopped.do("store.increment('n')") == 2
         assert (is_small(store), starts(directory)) == (False, 2)
 
 
 def test_stores_of_one_process_count_separately_and_a_pickle_asks_for_nothing(directory):
-    old = tenure.open(directory, shared=True, config=tenure.Config(call_timeout_s=40))
+    old = tenure.open(directory, shared=True, config=tenure.Config(call_timeout_s=HANG_S))
     with old, pickle.loads(pickle.dumps(old)) as copy, tenure.open(directory, shared=True, config=SMALL):
         assert not is_small(copy)
         old.close()
@@ -131,8 +130,7 @@ def test_members_does_not_change_the_membership(worker, directory):
 
 @pytest.mark.parametrize("name", ["redis", "admin"])
 def test_arguments_that_cannot_be_opened_are_tried_once_for_each_generation(holder, directory, caplog, name):
-    with socket.create_server(("127.0.0.1", 0)) as squatter:
-        port = squatter.getsockname()[1]
+    with socket.create_server(("127.0.0.1", port := free_port())) as squatter:
         given = {name: f"127.0.0.1:{port}"}
         with tenure.open(directory, shared=True, config=SMALL, **given) as store:
             holder.finish()
@@ -165,7 +163,7 @@ def test_every_write_counts_once_and_locks_stay_during_a_hand_over(directory, ca
 
     def count():
         while not over.is_set():
-            counts.append(store.increment("n", timeout=40))
+            counts.append(store.increment("n", timeout=HANG_S))
 
     former = mapped_stores()
     with tenure.open(directory, shared=True) as store, store.lock("job", ttl=100) as lock, ThreadPoolExecutor() as pool:
@@ -186,7 +184,6 @@ def test_every_write_counts_once_and_locks_stay_during_a_hand_over(directory, ca
     assert "is opened again, since a test says so" in caplog.text
 
 
-@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("end", ["processes", "files"])
 def test_a_keeper_makes_way_for_the_next_installation(holder, worker, directory, tmp_path, end):
     old = worker(installed_copy(tmp_path / "release"))
@@ -218,7 +215,6 @@ def test_on_sigterm_another_service_starts_the_next_keeper(holder, worker, direc
         assert f"PPid:\t{os.getpid()}\n" in Path(f"/proc/{store.holder_pid}/status").read_text()
 
 
-@pytest.mark.long
 def test_on_sigterm_a_keeper_does_not_wait_for_ever_for_its_own_service(holder, store, directory):
     holder.finish()
     store.increment("n")

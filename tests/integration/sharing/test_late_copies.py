@@ -7,6 +7,7 @@ import socket
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from tests.harness.waiting import HANG_S
 
 from tenure._shared.channels import REPLY, AsyncChannel, Channel
 
@@ -36,7 +37,7 @@ def test_a_write_that_changed_nothing_never_takes_effect(holder, store, delete):
         assert deleted.result() == 0
     holder.do("store['k'] = b'new'")
     with attachment._connect() as connection:
-        connection.settimeout(60)
+        connection.settimeout(HANG_S)
         connection.sendall(first_copy)
         assert len(connection.recv(1 << 16)) >= REPLY.size
     assert store.get("k") == b"new"

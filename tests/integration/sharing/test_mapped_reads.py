@@ -11,7 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.harness.waiting import wait_until
+from tests.harness.timing import FAILOVER
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import OPEN
 
 import tenure
@@ -43,7 +44,7 @@ def every_read(store):
 def test_a11_leader_and_follower_read_acknowledged_writes_from_memory(directory, monkeypatch):
     monkeypatch.setattr(SocketBackend, "query", None)
     monkeypatch.setattr(SocketBackend, "query_async", None)
-    group = {"cluster": "c", "members": free_addresses([1, 2]), "config": tenure.Config(call_timeout_s=40)}
+    group = {"cluster": "c", "members": free_addresses([1, 2]), "config": FAILOVER}
     with contextlib.ExitStack() as stack:
         stores = [
             stack.enter_context(tenure.open(directory / str(id), member_id=id, shared=True, **group)) for id in (1, 2)
@@ -56,7 +57,7 @@ def test_a11_leader_and_follower_read_acknowledged_writes_from_memory(directory,
 def test_an_expired_key_is_gone_for_every_read(store):
     for read in (store.get, lambda key: store.snapshot().get(key)):
         store.set("k", b"v", px=20)
-        while read("k") is not None:
+        while read("k") is not None:  # without a pause, since the leader soon removes the key
             pass
         assert every_read(store) == (None, [None], None, None)
 
@@ -64,7 +65,8 @@ def test_an_expired_key_is_gone_for_every_read(store):
 def test_closing_one_store_ends_only_its_own_reads_and_watchers(store, directory):
     store["k"] = b"v"
     with ThreadPoolExecutor() as pool, tenure.open(directory, shared=True) as other:
-        waiting = pool.submit(next, other.watch())
+        waiting = pool.submit(next, changes := other.watch())
+        wait_until(lambda: changes._subscription.bell._wakers, "the thread waits")
         wait_until(lambda: other.get("k") == other._get_now("k", None, None))
     assert isinstance(waiting.exception(), Closed)
     with pytest.raises(Closed):
@@ -83,7 +85,7 @@ def test_snapshots_and_watchers_outlive_the_holder(holder, store, end):
         waiting = asyncio.ensure_future(anext(prompt))
         await asyncio.to_thread(getattr(holder, end))
         await store.aio.set("k", b"2")
-        assert (await asyncio.wait_for(waiting, 40)).value == b"2"
+        assert (await asyncio.wait_for(waiting, HANG_S)).value == b"2"
         assert [next(late).value, next(late).value] == [b"1", b"2"]
         assert (then["k"], store["k"]) == (b"0", b"2")
 
@@ -120,4 +122,4 @@ def test_a10_another_build_uses_the_socket_and_says_so_once(holder, directory, m
 @pytest.mark.parametrize("shared", [True, False])
 def test_a_watcher_lets_other_greenlets_run(directory, shared):
     pytest.importorskip("gevent")
-    subprocess.run([sys.executable, "-c", GEVENT_WATCHER, directory, str(shared)], check=True, timeout=60)
+    subprocess.run([sys.executable, "-c", GEVENT_WATCHER, directory, str(shared)], check=True, timeout=HANG_S)

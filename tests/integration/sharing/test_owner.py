@@ -83,7 +83,6 @@ def test_recovery_keeps_the_owner(data):
     assert owners(data) == {SERVICE}
 
 
-@pytest.mark.long
 def test_a_restore_belongs_to_the_owner_of_its_directory(tmp_path):
     def run(*arguments):
         subprocess.run([sys.executable, "-m", "tenure.cli", *map(str, arguments)], check=True, capture_output=True)
@@ -105,7 +104,6 @@ def test_a_link_does_not_give_away_a_file_elsewhere(data, tmp_path):
     assert (tmp_path / "elsewhere").stat().st_uid == 0
 
 
-@pytest.mark.long(keep=1)
 @pytest.mark.parametrize(("name", "shared"), [("members", True), ("identity", False)])
 def test_the_error_names_the_owner_of_the_file(name, shared):
     with tempfile.TemporaryDirectory() as top:  # other users cannot enter pytest's folders

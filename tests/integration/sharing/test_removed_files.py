@@ -5,7 +5,8 @@ from __future__ import annotations
 import shutil
 
 import pytest
-from tests.harness.waiting import wait_until
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import OPEN
 
 import tenure
@@ -35,18 +36,18 @@ def remove(directory):
 @pytest.mark.parametrize("shared", [False, True])
 @pytest.mark.parametrize("harm", [remove, empty, move, replace_by_a_copy])
 def test_no_write_is_acknowledged_that_a_restart_would_not_find(tmp_path, harm, shared):
-    with tenure.open(tmp_path / "data", shared=shared) as store:
+    with tenure.open(tmp_path / "data", shared=shared, config=STABLE) as store:
         store["key"] = b"before"
         harm(tmp_path / "data")
         with pytest.raises((MemberFailed, OutcomeUnknown)):
-            store.set("key", b"after", timeout=5)
+            store.set("key", b"after", timeout=HANG_S)
         with pytest.raises(MemberFailed, match="directory was removed or moved") as raised:
             store.get("key")
         assert raised.value.cause == "directory_removed"
 
 
 def test_an_idle_member_stops_answering_reads(tmp_path, caplog):
-    with tenure.open(tmp_path / "data") as store:
+    with tenure.open(tmp_path / "data", config=STABLE) as store:
         store["key"] = b"value"
         remove(tmp_path / "data")
         wait_until(lambda: store.engine.state is State.FAILED)
@@ -57,7 +58,7 @@ def test_an_idle_member_stops_answering_reads(tmp_path, caplog):
 
 
 def test_a_moved_directory_has_all_that_was_acknowledged(tmp_path):
-    with tenure.open(tmp_path / "data") as store:
+    with tenure.open(tmp_path / "data", config=STABLE) as store:
         store["key"] = b"value"
         move(tmp_path / "data")
         wait_until(lambda: store.engine.state is State.FAILED)

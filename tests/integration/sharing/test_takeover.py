@@ -9,24 +9,24 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.harness.waiting import wait_until
+from tests.harness.timing import STABLE, settings_of
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.services.timeouts import ENDLESS_S
 from tests.integration.sharing.workers import OPEN, keepers, mapped_stores
 
 import tenure
+from tenure._host.python.host_core import CAMPAIGN
 from tenure._shared import link
 from tenure.errors import MemberFailed, OutcomeUnknown, Timeout
 
 AS_PID_1 = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--kill-child"]
-
-
-def stop(process):
-    process.send_signal(signal.SIGSTOP)
-    os.waitpid(process.pid, os.WUNTRACED)
 
 
 def next_holder(store, former):
@@ -91,7 +91,7 @@ def test_watchers_keep_no_memory_of_an_ended_holder_and_miss_nothing(holder, sto
             wait_until(lambda: not mapped_stores() & holders)
         finally:
             may_start.set()
-            store.set_many({"n": b"3", "later": b"x"}, timeout=40)
+            store.set_many({"n": b"3", "later": b"x"}, timeout=HANG_S)
         assert later.result().value == b"x"
     assert [next(paused).value for _ in range(2)] == [b"2", b"3"]
     assert [next(unused).value for _ in range(3)] == [b"1", b"2", b"3"]
@@ -99,7 +99,7 @@ def test_watchers_keep_no_memory_of_an_ended_holder_and_miss_nothing(holder, sto
 
 def test_a3_an_idle_child_does_not_hide_the_end_of_the_holder(holder, store):
     store.increment("n")
-    child = holder.do("os.fork() or time.sleep(100) or os._exit(0)")
+    child = holder.do("os.fork() or time.sleep(4 * HANG_S) or os._exit(0)")
     try:
         holder.kill()
         holder.wait()
@@ -113,7 +113,7 @@ def test_the_keeper_outlives_its_starter_and_sigterm_and_has_the_members_argumen
     first.do("store = tenure.open(directory, shared=True, cluster='shop', redis='127.0.0.1:0', redis_password='x')")
     assert second.do("os.closerange(0, 3); " + OPEN) == first.pid
     assert first.finish() == 0
-    assert second.do("store.increment('n', timeout=40)") == 1
+    assert second.do("store.increment('n', timeout=HANG_S)") == 1
     with tenure.open(directory, shared=True, cluster="shop") as store:
         (keeper,) = keepers(directory)
         assert {str(Path(f"/proc/{keeper}/fd/{number}").readlink()) for number in range(3)} == {os.devnull}
@@ -126,27 +126,27 @@ def test_the_keeper_outlives_its_starter_and_sigterm_and_has_the_members_argumen
 
 
 def test_a_new_process_leaves_the_takeover_to_one_that_knows_the_arguments(holder, worker, directory, monkeypatch):
-    monkeypatch.setattr(link, "YIELD_S", 100)
+    monkeypatch.setattr(link, "YIELD_S", ENDLESS_S)
     attached = worker()
     attached.do(OPEN)
-    stop(attached)
+    attached.freeze()
     holder.finish()
-    threading.Timer(0.3, attached.send_signal, [signal.SIGCONT]).start()
+    threading.Timer(0.3, attached.resume).start()  # meanwhile this process could take over
     with tenure.open(directory, shared=True) as store:
         assert [store.holder_pid] == keepers(directory)
-        tenure.open(directory, shared=True, config=tenure.Config(call_timeout_s=40)).close()
+        tenure.open(directory, shared=True, config=tenure.Config(call_timeout_s=HANG_S)).close()
 
 
 def test_a_new_process_takes_over_from_stopped_ones(holder, worker, directory, monkeypatch):
     monkeypatch.setattr(link, "YIELD_S", 0.1)
     attached = worker()
     attached.do(OPEN)
-    stop(attached)
+    attached.freeze()
     holder.kill()
     holder.wait()
     with tenure.open(directory, shared=True) as store:
         assert store.holder_pid == os.getpid()
-        attached.send_signal(signal.SIGCONT)
+        attached.resume()
         assert attached.do("store.increment('n')") == 1
         attached.finish()
 
@@ -212,19 +212,35 @@ def test_sigterm_to_all_processes_leaves_nothing(holder, worker, directory):
     assert not (directory / "member.sock").exists()
 
 
-@pytest.mark.long
 def test_on_sigterm_the_keeper_hands_leadership_over(worker, directory, tmp_path):
+    def elect(id, campaign):
+        def leads():
+            campaign()
+            time.sleep(0.1)  # between two campaigns
+            return peer.engine.leader == id
+
+        wait_until(leads, f"member {id} leads")
+
+    config = replace(STABLE, election_timeout_s=ENDLESS_S, promise_s=0.5)  # so only a handover changes the leader
     group = {"cluster": "shop", "members": free_addresses([1, 2])}
     first = worker()
-    first.do(f"store = tenure.open(directory, shared=True, **{group})")
-    with tenure.open(directory, shared=True) as store, tenure.open(tmp_path / "two", member_id=2, **group) as peer:
+    first.do(f"store = tenure.open(directory, shared=True, config=tenure.Config(**{settings_of(config)}), **{group})")
+    with (
+        tenure.open(directory, shared=True) as store,
+        tenure.open(tmp_path / "two", member_id=2, config=config, **group) as peer,
+    ):
+        first.do("core = store._backend.link()._holder.tenant.engine._core")
+        elect(1, lambda: first.do(f"core.call({int(CAMPAIGN)}, None, 0, time.monotonic_ns() + 10**9); None"))
+        store.increment("n")
         first.finish()
-        store.increment("n", timeout=40)
-        if store.engine.leader == 2:
-            peer.engine.transfer_leadership(1)
+        next_holder(store, first.pid)
+        elect(2, lambda: peer.engine._core.call(CAMPAIGN, None, 0, time.monotonic_ns() + 10**9))
+        store.increment("n")
+        peer.engine.transfer_leadership(1)
+        wait_until(lambda: peer.engine.leader == 1, "the keeper leads")
         os.kill(store.holder_pid, signal.SIGTERM)
-        wait_until(lambda: peer.engine.leader == 2)
-        assert store.increment("n") == 2
+        wait_until(lambda: peer.engine.leader == 2, "the keeper has handed over")
+        assert store.increment("n") == 3
 
 
 @pytest.mark.parametrize("name", ["uwsgi", "python-that-fails"])
@@ -268,14 +284,14 @@ has_pipe, has_forked, pipe = threading.Event(), threading.Event(), os.pipe
 def slow_pipe():
     ends = pipe()
     has_pipe.set()
-    has_forked.wait(0.5)
+    has_forked.wait(0.5)  # in vain, unless the fork comes between
     return ends
 
 os.pipe = slow_pipe
 print(None, file=answers, flush=True)
-assert has_pipe.wait(40)
+assert has_pipe.wait(HANG_S)
 if (child := os.fork()) == 0:
-    time.sleep(60)
+    time.sleep(4 * HANG_S)
     os._exit(0)
 has_forked.set()
 child
@@ -290,6 +306,6 @@ def test_a_fork_while_the_keeper_starts_does_not_hold_up_the_takeover(holder, wo
     holder.kill()
     child = forking.answer()
     try:
-        assert forking.do("store.increment('n', timeout=15)") == 1
+        assert forking.do("store.increment('n', timeout=HANG_S)") == 1
     finally:
         os.kill(child, signal.SIGKILL)

@@ -15,7 +15,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from tests.harness.waiting import wait_until
+from tests.harness.processes import Process
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import keepers
 
 import tenure
@@ -31,7 +33,9 @@ pytestmark = [
 APPLICATION = """
 import asyncio, dataclasses, datetime, json, os, sys, threading, time
 import tenure, uwsgi
+from tenure._api.services import schedule_runner
 
+schedule_runner.SETTLING_S = 0
 store = {opening}
 
 # Everything is used once while the application is imported.
@@ -69,18 +73,17 @@ def application(environ, start_response):
     start_response("200 OK", [])
     return [json.dumps(answer).encode()]
 """
-SHARED = "tenure.open('{}', shared=True, config=tenure.Config(call_timeout_s=40))"
+SHARED = f"tenure.open('{{}}', shared=True, config=tenure.Config(call_timeout_s={HANG_S}))"
 
 
-class Server(subprocess.Popen):
+class Server(Process):
     """uWSGI on a socket that already listens, so that requests wait for its workers."""
 
     def __init__(self, folder, application, options):
         (folder / "app.py").write_text(application)
-        self.log = folder / "log"
         # After a reload, the wheel's uWSGI runs outside the virtual environment.
         path = os.pathsep.join([str(Path(tenure.__file__).parent.parent), sysconfig.get_path("platlib")])
-        with socket.create_server(("127.0.0.1", 0)) as listener, self.log.open("w") as log:
+        with socket.create_server(("127.0.0.1", 0)) as listener:
             self.port = listener.getsockname()[1]
             super().__init__(
                 [PROGRAM, "--http-socket", f"fd://{listener.fileno()}", "--module", "app", "--need-app", *options],
@@ -88,13 +91,12 @@ class Server(subprocess.Popen):
                 env=os.environ | {"PYTHONPATH": path},
                 pass_fds=[listener.fileno()],
                 stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
+                log=folder / "log",
                 start_new_session=True,
             )
 
     def ask(self, path):
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)) as connection:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=HANG_S)) as connection:
             connection.request("GET", path)
             return json.loads(connection.getresponse().read())
 
@@ -109,9 +111,7 @@ def serve(tmp_path):
 
     yield start
     for server in servers:
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(server.pid, signal.SIGKILL)
-        server.wait()
+        server.end()
         print(server.log.read_text())
     wait_until(lambda: not keepers(tmp_path))
 
@@ -122,9 +122,9 @@ def opening(request, tmp_path):
     if request.param == "shared":
         yield SHARED.format(tmp_path / "data"), lambda: tenure.open(tmp_path / "data", shared=True)
     else:
-        with tenure.open(tmp_path / "data", redis="127.0.0.1:0") as member:
+        with tenure.open(tmp_path / "data", redis="127.0.0.1:0", config=STABLE) as member:
             address = member.engine.redis_address
-            yield f"tenure.connect({address!r}, timeout=40)", lambda: tenure.connect(address)
+            yield f"tenure.connect({address!r}, timeout={HANG_S})", lambda: tenure.connect(address)
 
 
 @pytest.mark.parametrize("options", ["--master --processes 3", "--processes 3", "--master --processes 2 --threads 2"])
@@ -150,7 +150,7 @@ HOOK = "uwsgi.post_fork_hook = lambda: open('hook', 'w').close()"
 
 
 def test_workers_run_a_schedule_without_a_request_and_the_programs_hook_is_called(serve, tmp_path):
-    with tenure.open(tmp_path / "data", redis="127.0.0.1:0") as member:
+    with tenure.open(tmp_path / "data", redis="127.0.0.1:0", config=STABLE) as member:
         line = f"tenure.connect({member.engine.redis_address!r}); {HOOK}"
         serve(APPLICATION.format(opening=line, ending=""), "--master")
         wait_until(lambda: "ran/1" in member)
@@ -187,8 +187,7 @@ def test_a_shared_store_outlasts_a_killed_worker_a_killed_keeper_and_a_reload(se
     server.send_signal(signal.SIGHUP)
     wait_until(lambda: not Path(f"/proc/{answer['pid']}").exists())
     assert server.ask("/")["visit"] == 4
-    server.send_signal(signal.SIGINT)
-    assert server.wait(60) == 0
+    assert server.stop(signal.SIGINT) == 0
     wait_until(lambda: not keepers(tmp_path))
 
 
@@ -208,5 +207,5 @@ def test_the_keepers_log_reaches_a_worker(serve, tmp_path):
 
 def test_a_member_that_is_not_shared_warns_in_the_master(serve):
     server = serve("import sys, tenure; tenure.open('data').close(); sys.exit()", "--master")
-    server.wait(60)
+    server.wait(HANG_S)
     assert "its threads can make a new worker hang" in server.log.read_text()

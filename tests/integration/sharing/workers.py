@@ -8,12 +8,15 @@ import subprocess
 import sys
 from pathlib import Path
 
-PROGRAM = """
+from tests.harness.processes import Process
+from tests.harness.waiting import HANG_S
+
+PROGRAM = f"""
 import ast, asyncio, os, signal, sys, threading, time, warnings
 import tenure
 
 warnings.simplefilter("ignore", DeprecationWarning)  # of forks beside threads
-directory = sys.argv[1]
+directory, HANG_S = sys.argv[1], {HANG_S}
 orders, answers = open(os.dup(0)), open(os.dup(1), "w")
 for line in orders:
     tree = ast.parse(ast.literal_eval(line))
@@ -22,31 +25,40 @@ for line in orders:
         exec(compile(tree, "order", "exec"))
         answer = last and eval(ast.unparse(last))
     except tenure.TenureError as error:
-        answer = f"{type(error).__name__}: {error}"
+        answer = f"{{type(error).__name__}}: {{error}}"
     print(repr(answer), file=answers, flush=True)
 """
 OPEN = "store = tenure.open(directory, shared=True); store.holder_pid"
 
 
-class Worker(subprocess.Popen):
+class Worker(Process):
+    """At the end of its block it exits in order, unless the test has killed it."""
+
     def __init__(self, directory, launcher=()):
         command = [*launcher, sys.executable, "-c", PROGRAM, directory]
         super().__init__(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+    def __exit__(self, *_):
+        try:
+            self.finish()
+        finally:
+            self.end()
 
     def order(self, code):
         print(repr(code), file=self.stdin, flush=True)
 
     def answer(self):
         """The value of the order's last expression, or its error as text."""
-        return ast.literal_eval(self.stdout.readline())
+        return ast.literal_eval(self.read_line())
 
     def do(self, code):
         self.order(code)
         return self.answer()
 
     def finish(self):
-        self.stdin.close()
-        return self.wait()
+        with contextlib.suppress(BrokenPipeError):
+            self.stdin.close()
+        return self.wait(HANG_S)
 
 
 def keepers(directory):
