@@ -21,7 +21,8 @@ import sys
 import threading
 import traceback
 
-LIMIT_S = 20
+from tests.harness.waiting import HANG_S
+
 VISITS = 2  # of one instruction in one call: taking a lock and giving it back pass the same ones
 Flags = dataclasses.make_dataclass("Flags", [("number", int, 0)])
 numbers = itertools.count(1)
@@ -33,18 +34,18 @@ class Calls:
     def __init__(self, store):
         self.store = store
         self.flags = store.settings("flags/", Flags)
-        self.shared_lock = store.lock("shared", ttl=600, timeout=LIMIT_S)
+        self.shared_lock = store.lock("shared", ttl=600, timeout=HANG_S)
 
     def name(self):
         return f"{os.getpid()}-{next(numbers)}"
 
     def set_and_get(self, nested):
-        self.store.set(key := self.name(), b"1", ex=60)
+        self.store.set(key := self.name(), b"1", ex=600)
         assert self.store.get(key) == b"1"
         assert list(self.store.items(key, limit=1)) == [(key.encode(), b"1")]
 
     def increment(self, nested):
-        assert self.store.increment(self.name(), ex=60) == 1
+        assert self.store.increment(self.name(), ex=600) == 1
 
     def run(self, nested):
         """Its first attempt meets a conflict, so it takes the key's turn."""
@@ -56,12 +57,12 @@ class Calls:
             transaction.set(key, value * 2)
 
         key, attempts = self.name() if nested else "contested", []
-        self.store.run(double, timeout=LIMIT_S)
+        self.store.run(double, timeout=HANG_S)
         assert self.store.get_many([key]) == [b"11"]
 
     def lock(self, nested):
         """The TTL is so long that a lock which was left behind would make the next call fail."""
-        with self.store.lock(self.name() if nested else "one", ttl=600, timeout=LIMIT_S) as lock:
+        with self.store.lock(self.name() if nested else "one", ttl=600, timeout=HANG_S) as lock:
             assert lock.token
 
     def one_lock_object(self, nested):
@@ -75,12 +76,12 @@ class Calls:
 
     def watch(self, nested):
         with self.store.watch(key := self.name() + "/") as changes:
-            self.store.set(key, b"3", ex=60)
-            assert changes.next(LIMIT_S).value == b"3"
+            self.store.set(key, b"3", ex=600)
+            assert changes.next(HANG_S).value == b"3"
 
     def new_settings(self, nested):
         self.store.set((prefix := self.name() + "/") + "number", b"4")
-        flags = self.store.settings(prefix, Flags, timeout=LIMIT_S)
+        flags = self.store.settings(prefix, Flags, timeout=HANG_S)
         assert copy.copy(flags) == Flags(4)
 
     def change_of_settings(self, nested):
@@ -88,13 +89,13 @@ class Calls:
 
         before = self.flags.number
         self.store.increment("flags/number")
-        assert tenure.feed_of(self.flags).wait(LIMIT_S)
+        assert tenure.feed_of(self.flags).wait(HANG_S)
         assert self.flags.number > before
 
     def limit(self, nested):
-        assert self.store.limit(self.name(), 5, per=60, timeout=LIMIT_S)
-        assert self.store.limit(self.name(), 10**6, per=60, timeout=LIMIT_S)
-        assert self.store.limit("many", 10**6, per=60, timeout=LIMIT_S)
+        assert self.store.limit(self.name(), 5, per=600, timeout=HANG_S)
+        assert self.store.limit(self.name(), 10**6, per=600, timeout=HANG_S)
+        assert self.store.limit("many", 10**6, per=600, timeout=HANG_S)
 
     def every(self, nested):
         schedule = self.store.every("@yearly", name=self.name())(lambda: None)
@@ -103,10 +104,10 @@ class Calls:
 
     def with_asyncio(self, nested):
         async def use(store, key):
-            async with store.watch(key) as changes, store.lock("async", ttl=600, timeout=LIMIT_S):
-                await store.set(key, b"5", ex=60)
-                assert await store.get(key) == (await changes.next(LIMIT_S)).value == b"5"
-                assert await store.limit(key, 5, per=60, timeout=LIMIT_S)
+            async with store.watch(key) as changes, store.lock("async", ttl=600, timeout=HANG_S):
+                await store.set(key, b"5", ex=600)
+                assert await store.get(key) == (await changes.next(HANG_S)).value == b"5"
+                assert await store.limit(key, 5, per=600, timeout=HANG_S)
 
         if nested:  # a signal handler cannot await
             self.lock(nested)
@@ -118,7 +119,7 @@ def leave_garbage(store):
     """A watch and the block of a lock that only the collector can end."""
 
     def block():
-        with store.lock("garbage", ttl=600, timeout=LIMIT_S):
+        with store.lock("garbage", ttl=600, timeout=HANG_S):
             yield
 
     cycle = [store.watch("garbage/"), block()]
@@ -131,7 +132,7 @@ def fork(call, children):
         children.append(pid)
         return
     try:
-        threading.Timer(3 * LIMIT_S, os._exit, (2,)).start()
+        threading.Timer(3 * HANG_S, os._exit, (2,)).start()
         call(nested=True)
         in_another_thread(call, nested=True)
     except BaseException:  # noqa: BLE001
@@ -144,7 +145,7 @@ def in_another_thread(call, nested=False):
     done = []
     thread = threading.Thread(target=lambda: done.append(call(nested=nested)), daemon=True)
     thread.start()
-    thread.join(2 * LIMIT_S)
+    thread.join(2 * HANG_S)
     assert done, "the call does not work in another thread"
 
 
@@ -199,7 +200,7 @@ def try_places(store, name, disturbance, choose):
     places = choose(disturb(call, None, None))
     for place in places:
         print(name, place, flush=True)
-        faulthandler.dump_traceback_later(4 * LIMIT_S, exit=True)
+        faulthandler.dump_traceback_later(4 * HANG_S, exit=True)
         if disturbance == "collect":
             gc.freeze()  # so that a collection takes no time
             leave_garbage(store)
@@ -221,12 +222,18 @@ def main(way, disturbance, directory, address, seed, most):
     def choose(places):
         return chance.sample(places, min(int(most), len(places))) if int(most) else places
 
+    def open_store():
+        if way == "connect":
+            return tenure.connect(address, timeout=HANG_S)
+        config = None if way == "postgresql" else tenure.Config(call_timeout_s=HANG_S, stall_limit_s=HANG_S)
+        return tenure.open(directory, shared=way == "shared", config=config)
+
     logging.getLogger("tenure").setLevel(logging.ERROR)
     sys.unraisablehook = lambda raised: isinstance(raised.exc_value, Disturbed) or sys.__unraisablehook__(raised)
     chance, count = random.Random(seed), 0
     gc.disable()
     for name in [name for name in vars(Calls) if name != "name" and not name.startswith("_")]:
-        with tenure.connect(address) if way == "connect" else tenure.open(directory, shared=way == "shared") as store:
+        with open_store() as store:
             count += try_places(store, name, disturbance, choose)
     print("places:", count)
 

@@ -11,16 +11,16 @@ import pytest
 from tests.harness.postgresql_server import new_store
 from tests.harness.speed import took_less
 from tests.harness.threads import threads_of
-from tests.harness.waiting import SLOWDOWN, wait_until
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until, wait_until_async
 
 import tenure
+from tenure._api.locks import claims
 
 FEW = 24  # the member of `connect` runs in this process, so both ends of a connection count
 
 
-@pytest.fixture(
-    params=["open", "shared", "connect", pytest.param("postgresql", marks=[pytest.mark.long, pytest.mark.no_share])]
-)
+@pytest.fixture(params=["open", "shared", "connect", "postgresql"])
 def store(request, tmp_path):
     if request.param == "postgresql":
         with tenure.open(new_store()) as chosen:
@@ -30,10 +30,10 @@ def store(request, tmp_path):
             yield chosen
         return
     with contextlib.ExitStack() as stack:
-        member = tenure.open(tmp_path / "data", shared=request.param == "shared", redis="127.0.0.1:0")
+        member = tenure.open(tmp_path / "data", shared=request.param == "shared", redis="127.0.0.1:0", config=STABLE)
         stack.enter_context(member)
         if request.param == "connect":
-            stack.enter_context(connected := tenure.connect(member.engine.redis_address))
+            stack.enter_context(connected := tenure.connect(member.engine.redis_address, timeout=HANG_S))
         chosen = connected if request.param == "connect" else member
         chosen.waiting = lambda: member.engine.status().counters["waiting"]
         yield chosen
@@ -43,8 +43,7 @@ def counts():
     return len(threads_of()), len(list(Path("/proc/self/fd").iterdir()))
 
 
-@pytest.mark.long(keep=1)
-def test_watchers_waiters_schedules_and_held_locks_share_a_few_threads_and_descriptors(store):
+def test_watchers_waiters_schedules_and_held_locks_share_a_few_threads_and_descriptors(store, monkeypatch):
     async def first_change(number):
         async with store.aio.watch(f"inbox/{number}/") as changes:
             ready.append(number)
@@ -55,14 +54,15 @@ def test_watchers_waiters_schedules_and_held_locks_share_a_few_threads_and_descr
             pass
 
     async def crowd():
-        held = [await store.aio.lock(f"held/{number}", ttl=6 * SLOWDOWN).acquire() for number in range(300)]
+        held = [await store.aio.lock(f"held/{number}", ttl=HANG_S).acquire() for number in range(300)]
         for number in range(300):
             store.every(timedelta(days=20_000), name=f"job {number}")(lambda: None)
         watchers = [asyncio.create_task(first_change(number)) for number in range(1000)]
         async with store.aio.lock("popular", ttl=600):
             waiters = [asyncio.create_task(take_turn()) for _ in range(1000)]
-            await asyncio.to_thread(wait_until, lambda: store.waiting() == len(ready) == 1000, "all wait", 60)
-            await asyncio.sleep(1)  # the held locks are renewed
+            await asyncio.to_thread(wait_until, lambda: store.waiting() == len(ready) == 1000, "all wait")
+            until = max(lock.lost.claim.until for lock in held)
+            await wait_until_async(lambda: all(lock.lost.claim.until > until for lock in held), "they are renewed")
             during = counts()
         await store.aio.set_many({f"inbox/{number}/mail": b"%d" % number for number in range(1000)})
         assert await asyncio.gather(*watchers) == [b"%d" % number for number in range(1000)]
@@ -70,6 +70,7 @@ def test_watchers_waiters_schedules_and_held_locks_share_a_few_threads_and_descr
         assert not any(lock.lost.is_set() for lock in held)
         return during
 
+    monkeypatch.setattr(claims, "RENEWALS", 30)  # so that the test need not wait long for one
     ready = []
     store["warm"] = b""
     before = counts()
@@ -78,7 +79,6 @@ def test_watchers_waiters_schedules_and_held_locks_share_a_few_threads_and_descr
     assert during[1] - before[1] < FEW
 
 
-@pytest.mark.long
 def test_threads_that_wait_for_a_lock_share_descriptors(store):
     def take_turn():
         with store.lock("popular", ttl=600):

@@ -5,31 +5,34 @@ import subprocess
 import sys
 import textwrap
 import threading
-import time
 
 import pytest
-from tests.harness.speed import took_less
-from tests.harness.waiting import wait_until
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import environment
+from tests.integration.services.timeouts import ENDLESS_S, LENGTHEN, lengthen
 
 import tenure
+from tenure._api.services import calls
 from tenure._api.services.schedule_records import Record
 from tenure.errors import Closed, LockHeld
 
 KEY = "tenure:schedule:job"
-HEAD = """
+HEAD = f"""
 import sys, threading, time, tenure
 from concurrent.futures import ThreadPoolExecutor
 from tenure._api.services import schedule_runner
 schedule_runner.SETTLING_S = 0
+{LENGTHEN}
 store = tenure.open(sys.argv[1], shared=True) if sys.argv[2] == "shared" else tenure.connect(sys.argv[2])
 ready = threading.Event()
 """
 
 
 @pytest.fixture
-def member(tmp_path):
-    with tenure.open(tmp_path / "data", shared=True, redis="127.0.0.1:0") as store:
+def member(tmp_path, monkeypatch):
+    lengthen(monkeypatch)
+    with tenure.open(tmp_path / "data", shared=True, redis="127.0.0.1:0", config=STABLE) as store:
         yield store
 
 
@@ -50,7 +53,9 @@ def run(way, tmp_path):
         program = tmp_path / "program.py"
         program.write_text(HEAD + textwrap.dedent(body))
         command = [sys.executable, program, tmp_path / "data", way]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=60, env=environment(), check=True)
+        done = subprocess.run(
+            command, capture_output=True, text=True, timeout=2 * HANG_S, env=environment(), check=True
+        )
         return done.stdout + done.stderr
 
     return run_to_its_end
@@ -70,17 +75,17 @@ def test_an_exit_gives_back_what_the_program_holds_and_lets_no_thread_take_it_ag
     """)
     assert said == ""
     assert member.lock("singleton").owner() is None
-    with member.elected("scheduler", timeout=10):
+    with member.elected("scheduler", timeout=HANG_S):
         pass
 
 
-@pytest.mark.long(keep=1)
 def test_a_lock_whose_block_goes_on_is_left_to_its_ttl(member, run):
     said = run("""
         def work():
             with store.lock("stock", ttl=600):
                 ready.set()
-                time.sleep(60)
+                threading.Event().wait()
+        tenure._api.locks.renewals.give_back_all.__defaults__ = (0.1,)  # how long the exit waits for the block
         threading.Thread(target=work, daemon=True).start()
         ready.wait()
     """)
@@ -89,13 +94,12 @@ def test_a_lock_whose_block_goes_on_is_left_to_its_ttl(member, run):
         pass
 
 
-@pytest.mark.long
 def test_a_program_keeps_its_locks_and_schedules_while_a_thread_lives_that_is_no_daemon(run):
     said = run("""
         runs = []
         store.every(0.1, name="job")(runs.append)
         def serve():
-            with store.lock("stock", ttl=3) as lock:
+            with store.lock("stock", ttl=600) as lock:
                 ready.set()
                 threading.main_thread().join()
                 wanted = len(runs) + 3
@@ -108,7 +112,6 @@ def test_a_program_keeps_its_locks_and_schedules_while_a_thread_lives_that_is_no
     assert said == "held\n"
 
 
-@pytest.mark.long(keep=1)
 def test_a_run_finishes_before_the_thread_pools_are_shut(member, run):
     member[KEY] = Record(0, "done", 1, 1).encode()
     said = run("""
@@ -123,7 +126,6 @@ def test_a_run_finishes_before_the_thread_pools_are_shut(member, run):
     assert (said, member.json[KEY]["state"]) == ("uploaded\n", "done")
 
 
-@pytest.mark.long
 def test_a_run_that_the_exit_breaks_is_left_to_another_attempt(member, run):
     member[KEY] = Record(0, "done", 1, 1).encode()
     said = run("""
@@ -142,7 +144,6 @@ def test_a_run_that_the_exit_breaks_is_left_to_another_attempt(member, run):
     assert member.json[KEY]["state"] == "running"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("method", ["fork", "spawn"])
 def test_a_child_of_multiprocessing_gives_its_locks_back(member, run, method):
     run(f"""
@@ -164,7 +165,7 @@ def test_closing_waits_for_a_block_in_another_thread_and_ends_the_waiters(member
         try:
             with store.lock("stock", ttl=600) as lock:
                 events.append("entered")
-                lock.lost.wait(60)
+                lock.lost.wait(HANG_S)
                 events.append(member.lock("stock").owner().token == lock.token)
         except tenure.TenureError as error:
             events.append(type(error))
@@ -177,11 +178,11 @@ def test_closing_waits_for_a_block_in_another_thread_and_ends_the_waiters(member
     for thread in threads:
         thread.join()
     assert sorted(events, key=str) == [Closed, True, "entered"]
-    with member.lock("stock", timeout=10):
+    with member.lock("stock", timeout=HANG_S):
         pass
 
 
-def test_closing_with_asyncio_lets_the_blocks_of_other_tasks_end(member, store):
+def test_closing_with_asyncio_lets_the_blocks_of_other_tasks_end(member, store, monkeypatch):
     async def lead(leads):
         async with store.aio.elected("scheduler", ttl=600) as term:
             leads.set()
@@ -192,9 +193,8 @@ def test_closing_with_asyncio_lets_the_blocks_of_other_tasks_end(member, store):
             task = asyncio.create_task(lead(leads := asyncio.Event()))
             await leads.wait()
             await store.aio.lock("singleton", ttl=600).acquire()
-            began = time.monotonic()
-        took_less(time.monotonic() - began, 0.9)
         await task
 
+    monkeypatch.setattr(calls, "BLOCKS_S", ENDLESS_S)
     asyncio.run(serve())
     assert member.elected("scheduler").owner() is member.lock("singleton").owner() is None

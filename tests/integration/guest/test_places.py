@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from tests.harness.postgresql_server import new_store
+from tests.harness.timing import STABLE
 from tests.integration.cli.processes import environment
 
 import tenure
@@ -21,7 +22,7 @@ CASES = [
 
 def check(tmp_path, way, disturbance, places):
     """TENURE_SEED chooses another sample."""
-    with tenure.open(tmp_path / "member", redis="127.0.0.1:0") as member:
+    with tenure.open(tmp_path / "member", redis="127.0.0.1:0", config=STABLE) as member:
         arguments = [
             way,
             disturbance,
@@ -49,15 +50,12 @@ def check(tmp_path, way, disturbance, places):
     return int(last[0].removeprefix("places: "))
 
 
-@pytest.mark.long
-@pytest.mark.every_share
 @pytest.mark.parametrize(("way", "disturbance"), CASES)
 def test_a_sample_of_the_places(tmp_path, way, disturbance):
     assert check(tmp_path, way, disturbance, "5") >= 50
 
 
 @pytest.mark.long
-@pytest.mark.no_share
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize(("way", "disturbance"), CASES)
 def test_every_place(tmp_path, way, disturbance):
