@@ -11,16 +11,15 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests.harness.speed import took_less
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.hosts.servers import Dropped, is_running
+from tests.integration.services.timeouts import ENDLESS_S, LENGTHEN
 from tests.integration.sharing.workers import keepers
 
 CRASH = re.compile(r"Traceback|Exception ignored|Fatal Python error|Segmentation|WORKER TIMEOUT|NO MERCY")
-FIRST_RUN_S = 2.0  # a process takes no run before that
-LONG_TTL_S = 24  # at least two thirds of it are left when a holder ends
-SHORT_TTL_S = 2  # for hosts whose workers end without releasing anything
-FREED_S = 8  # so only a release frees a role in time; an exit on a starved machine may give up on that
+FIRST_RUN_S = 0.5  # a process takes no run before that; `services/test_schedules.py` has the real two seconds
+PREPARATION = f"{LENGTHEN}; tenure._api.services.schedule_runner.SETTLING_S = {FIRST_RUN_S}"
+SHORT_TTL_S = 2  # of the role, for hosts whose workers end without releasing it; otherwise only a release frees it
 
 
 class Judge:
@@ -33,8 +32,9 @@ class Judge:
         self._names = map(str, itertools.count())
         self._published = 0
         self._seen = {}  # by each process's watch
-        ttl_s = LONG_TTL_S if self.host.exits_in_order else SHORT_TTL_S
-        (server.folder / "store.json").write_text(json.dumps(opening | {"ttl": ttl_s}))
+        role_ttl_s = ENDLESS_S if self.host.exits_in_order else SHORT_TTL_S
+        given = opening | {"long_ttl": ENDLESS_S, "role_ttl": role_ttl_s, "preparation": PREPARATION}
+        (server.folder / "store.json").write_text(json.dumps(given))
 
     def ask(self, *call):
         answer = self.server.ask(*call)
@@ -89,7 +89,7 @@ class Judge:
             return len(showing) >= self.host.workers
 
         try:
-            wait_until(have_all)
+            wait_until(have_all, f"every worker shows {colour}")
         except AssertionError as error:
             error.add_note(f"the last answers: {[(one['pid'], one['flags']) for one in self.visits[-6:]]}")
             raise
@@ -106,12 +106,10 @@ class Judge:
     def schedule_goes_on(self):
         """No request helps it."""
         since = time.monotonic()
-        wait_until(lambda: any(run["at"] > since for run in self.diary("runs")))
+        wait_until(lambda: any(run["at"] > since for run in self.diary("runs")), "the schedule goes on")
 
     def role_is_taken(self, former_token):
-        begun = time.monotonic()
-        answer = wait_until(lambda: (found := self.ask("claim"))["token"] and found)
-        took_less(time.monotonic() - begun, FREED_S)
+        answer = wait_until(lambda: (found := self.ask("claim"))["token"] and found, "the role is free")
         assert answer["token"] > former_token
         return answer
 
@@ -131,24 +129,23 @@ class Judge:
 
         # From here on a flag is mistyped. A process keeps its last valid value, and a new one has the default.
         assert self.ask("set_flags", "blue", "many")["flags"] == ["blue", 2]
-        with self.under_load():
+        with self.under_load() if self.host.exits_in_order else contextlib.nullcontext():  # else a job may be lost
             self.server.recycle(chief["pid"])
-            wait_until(lambda: not is_running(chief["pid"]))
+            wait_until(lambda: not is_running(chief["pid"]), "the worker ends")
         workers = self.workers_show("blue", {1, 2})
         chief = self.role_is_taken(chief["token"])
 
         with self.under_load():
             self.server.reload()
-            wait_until(lambda: not any(map(is_running, {*workers, chief["pid"]})))
+            wait_until(lambda: not any(map(is_running, {*workers, chief["pid"]})), "the old workers end")
         self.ask("set_flags", "white", 3)
         workers = self.workers_show("white", {3})
         self.watches_miss_nothing()
         self.role_is_taken(chief["token"])
         self.schedule_goes_on()
-        time.sleep(0.2)  # uWSGI skips Python's exit hooks in a worker that is still closing its last request
 
         self.server.stop()
-        wait_until(lambda: not any(map(is_running, workers)) and not keepers(self.server.folder))
+        wait_until(lambda: not any(map(is_running, workers)) and not keepers(self.server.folder), "all processes end")
 
     def check_what_is_left(self, store):
         """`store` is the application's, opened after the server has stopped."""
@@ -166,8 +163,7 @@ class Judge:
         if not self.host.main_runs_jobs:
             assert not {run["pid"] for run in runs} & {main.pid for main in self.server.mains}
 
-        begun = time.monotonic()
-        with store.lock("ledger", timeout=2 * LONG_TTL_S), store.elected("chief", timeout=2 * LONG_TTL_S):
-            took_less(time.monotonic() - begun, FREED_S)
+        with store.lock("ledger", timeout=HANG_S), store.elected("chief", timeout=HANG_S):
+            pass
         assert not CRASH.search(self.server.log.read_text(errors="replace"))
         assert sum(one["small"] for one in self.visits) == 5

@@ -9,18 +9,18 @@ import json
 import os
 import shlex
 import shutil
-import signal
+import socket
 import subprocess
 import sys
 import sysconfig
 from pathlib import Path
 
 from tests.harness.ports import free_port
-from tests.harness.waiting import wait_until
+from tests.harness.processes import Process
+from tests.harness.timing import STABLE, without_sync
+from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
-
-ANSWER_S = 40
 
 
 class Dropped(Exception):
@@ -42,34 +42,27 @@ class Server(contextlib.ExitStack):
     def __init__(self, host, folder):
         super().__init__()
         self.host, self.folder, self.port = host, folder, free_port()
+        self.stats_port = free_port()
         self.log = folder / "log"
         self.mains = []  # the newest is last
         shutil.copytree(self.programs, folder, dirs_exist_ok=True)
 
     def start(self):
-        facts = {"python": sys.executable, "port": self.port, "folder": self.folder}
+        facts = {"python": sys.executable, "port": self.port, "stats_port": self.stats_port, "folder": self.folder}
         # uWSGI after a reload, and Apache, run outside the virtual environment.
         path = [self.folder, Path(tenure.__file__).parents[1], sysconfig.get_path("platlib")]
         path += filter(None, [os.environ.get("PYTHONPATH")])
         # gunicorn's control socket would otherwise be one for all tests.
         variables = {"PYTHONPATH": os.pathsep.join(map(str, path)), "XDG_RUNTIME_DIR": str(self.folder)}
-        with self.log.open("a") as log:
-            main = subprocess.Popen(
-                [word.format_map(facts) for word in shlex.split(self.host.command)],
-                cwd=self.folder,
-                env=os.environ | variables,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                start_new_session=True,
-            )
-        self.mains.append(main)
-        self.callback(self._kill, main)
-
-    def _kill(self, main):
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(main.pid, signal.SIGKILL)
-        main.wait()
+        main = Process(
+            [word.format_map(facts) for word in shlex.split(self.host.command)],
+            log=self.log,
+            cwd=self.folder,
+            env=os.environ | variables,
+            stdin=subprocess.DEVNULL,
+            start_new_session=True,
+        )
+        self.mains.append(self.enter_context(main))
 
     def recycle(self, worker):
         if self.host.recycle is None:
@@ -89,8 +82,7 @@ class Server(contextlib.ExitStack):
         self._stop(self.mains[-1])
 
     def _stop(self, main):
-        main.send_signal(self.host.stop)
-        assert main.wait(ANSWER_S) == 0
+        assert main.stop(self.host.stop) == 0
 
     def ask(self, *call):
         """Return the application's answer to one of its calls."""
@@ -99,9 +91,9 @@ class Server(contextlib.ExitStack):
 
 class WebServer(Server):
     def ask(self, *call):
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=ANSWER_S)) as connection:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=HANG_S)) as connection:
             try:
-                wait_until(lambda: self._connects(connection))
+                wait_until(lambda: self._connects(connection), "the server listens")
                 connection.request("GET", "/", headers={"Call": json.dumps(call)})
                 response = connection.getresponse()
                 body = response.read()
@@ -117,18 +109,32 @@ class WebServer(Server):
         return connection.sock
 
 
+class UwsgiServer(WebServer):
+    def stop(self):
+        """uWSGI skips Python's exit hooks in a worker that is still closing its last request."""
+        wait_until(self._is_idle, "all workers are idle")
+        super().stop()
+
+    def _is_idle(self):
+        with (
+            socket.create_connection(("127.0.0.1", self.stats_port), HANG_S) as connection,
+            connection.makefile() as file,
+        ):
+            return all(worker["status"] == "idle" for worker in json.load(file)["workers"])
+
+
 class QueueWorker(Server):
     """Its broker is a store of its own, which the application does not use."""
 
     def __init__(self, host, folder):
         super().__init__(host, folder)
-        self.enter_context(tenure.open(folder / "broker", redis=f"127.0.0.1:{self.port}"))
+        self.enter_context(tenure.open(folder / "broker", redis=f"127.0.0.1:{self.port}", config=without_sync(STABLE)))
         self._numbers = itertools.count()
 
     def ask(self, *call):
         reply = self.folder / f"reply-{next(self._numbers)}"
         self.enqueue([reply.name, *call])
-        wait_until(reply.exists)
+        wait_until(reply.exists, f"the answer to {call}")
         return json.loads(reply.read_text())
 
     def enqueue(self, arguments):

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from importlib.util import find_spec
 from pathlib import Path
 
-from tests.integration.hosts.servers import CeleryWorker, RqWorker, Server, WebServer
+from tests.integration.hosts.servers import CeleryWorker, RqWorker, Server, UwsgiServer, WebServer
 
 UWSGI = os.environ.get("TENURE_UWSGI") or str(Path(sys.executable).with_name("uwsgi"))
 MOD_WSGI = os.environ.get("TENURE_MOD_WSGI") or "mod_wsgi-express"
@@ -24,7 +24,7 @@ class Host:
 
     Attributes:
         needs: the module or program without which the row is skipped.
-        command: it may contain {python}, {port} and {folder}.
+        command: it may contain {python}, {port}, {stats_port} and {folder}.
         reload: the signal for the main process. None: a new server starts, and then the old one is stopped.
         recycle: the signal on which one worker ends in order and is replaced. None: as `reload`.
         workers: how many processes answer.
@@ -54,7 +54,8 @@ def gunicorn(options):
 
 def uwsgi(options):
     command = f"{UWSGI} --http-socket 127.0.0.1:{{port}} --module application:wsgi --need-app -M -p 2 {options}"
-    return Host(UWSGI, command, recycle=signal.SIGHUP, stop=signal.SIGINT, main_may_have_threads=False)
+    command += " --stats 127.0.0.1:{stats_port}"
+    return Host(UWSGI, command, UwsgiServer, recycle=signal.SIGHUP, stop=signal.SIGINT, main_may_have_threads=False)
 
 
 def celery(pool, **facts):

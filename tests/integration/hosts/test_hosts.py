@@ -7,15 +7,14 @@ from functools import partial
 
 import pytest
 from tests.harness.postgresql_server import new_store
-from tests.harness.waiting import wait_until
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.hosts.judge import Judge
 from tests.integration.hosts.table import HOSTS, gunicorn
 
 import tenure
 
-pytestmark = [pytest.mark.long, pytest.mark.uninstrumented]
-
-IN_EVERY_SHARE = {(host, "shared") for host in ("uwsgi", "gunicorn-gevent-preload", "uvicorn", "celery-prefork")}
+pytestmark = pytest.mark.uninstrumented
 
 
 @contextlib.contextmanager
@@ -25,8 +24,8 @@ def shared(directory):
 
 @contextlib.contextmanager
 def connect(directory):
-    with tenure.open(directory, redis="127.0.0.1:0") as member:
-        yield {"call": "connect", "arguments": [member.engine.redis_address], "options": {}}
+    with tenure.open(directory, redis="127.0.0.1:0", config=STABLE) as member:
+        yield {"call": "connect", "arguments": [member.engine.redis_address], "options": {"timeout": HANG_S}}
 
 
 @contextlib.contextmanager
@@ -42,16 +41,7 @@ STORES = {
 }
 
 
-def marks_of(name, kind):
-    if (name, kind) in IN_EVERY_SHARE:
-        return [pytest.mark.every_share]
-    return [pytest.mark.no_share] if "postgresql" in kind and (name, "shared") not in IN_EVERY_SHARE else []
-
-
-@pytest.mark.parametrize(
-    ("name", "kind"),
-    [pytest.param(name, kind, marks=marks_of(name, kind)) for name in HOSTS for kind in STORES],
-)
+@pytest.mark.parametrize(("name", "kind"), [(name, kind) for name in HOSTS for kind in STORES])
 def test_the_application_is_a_good_guest(tmp_path, name, kind):
     host = HOSTS[name]
     if not host.is_installed():
@@ -68,7 +58,7 @@ SLOW_BOOT = """
 import pathlib, threading, time
 
 def post_fork(server, worker):
-    time.sleep(2.5)
+    time.sleep(2.5)  # longer than tenure waits for gevent in any case
     pathlib.Path("threads").write_text(" ".join(one.name for one in threading.enumerate()))
 """
 

@@ -20,6 +20,7 @@ from tenure.errors import Timeout
 
 FOLDER = Path(__file__).parent
 GIVEN = json.loads((FOLDER / "store.json").read_text())
+exec(GIVEN["preparation"])
 AGE_S = 10**9  # so that no window of a limit ends during a test
 
 
@@ -36,8 +37,8 @@ def note(diary, **facts):
 
 store = getattr(tenure, GIVEN["call"])(*GIVEN["arguments"], **GIVEN["options"])
 flags = store.settings("flags/", Flags)
-ledger = store.lock("ledger", ttl=GIVEN["ttl"])
-role = store.elected("chief", ttl=GIVEN["ttl"], timeout=0)
+ledger = store.lock("ledger", ttl=GIVEN["long_ttl"])
+role = store.elected("chief", ttl=GIVEN["role_ttl"], timeout=0)
 news = store.watch("news/")
 
 note("imports", colour=flags.colour)
@@ -76,7 +77,7 @@ def visit(name):
 
 async def visit_async(name):
     await store.aio.set(f"echo/{name}", name.encode())
-    async with store.aio.lock("ledger", ttl=GIVEN["ttl"]) as held:
+    async with store.aio.lock("ledger", ttl=GIVEN["long_ttl"]) as held:
         entry = int(await store.aio.get("ledger", b"0")) + 1
         await asyncio.sleep(0.002)
         await store.aio.set("ledger", b"%d" % entry)
@@ -120,7 +121,7 @@ def claim():
             tokens.put(None)
 
     threading.Thread(target=lead, daemon=True).start()
-    return {"token": tokens.get(timeout=30)}
+    return {"token": tokens.get()}
 
 
 def answer(call, *arguments):
