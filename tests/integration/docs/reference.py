@@ -20,6 +20,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 from tests.harness.ports import free_addresses
+from tests.harness.processes import Process
+from tests.harness.waiting import HANG_S
 from tests.integration.services.runs import run_here
 
 import tenure._redis.commands.every
@@ -167,15 +169,10 @@ def full_report() -> dict[str, Any]:
     flags = ["--member", member, "--member", f"2={other}", "--log-level", "error"]
     flags += ["--id", "1", "--cluster", "reference", "--io-threads", "1", "--exercise", "1", "--until-input-ends"]
     with tempfile.TemporaryDirectory() as directory:
-        process = subprocess.Popen(
-            [sys.executable, "-m", "tenure", "serve", "--directory", directory, *flags],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-        )
-        with process:  # its input ends with the block, and so does the member
-            assert process.stdout is not None
-            assert process.stdout.readline(), "the member did not start"
-            report = ask_status(admin)
+        command = [sys.executable, "-m", "tenure", "serve", "--directory", directory, *flags]
+        with Process(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+            process.read_line()
+            report = ask_status(admin, timeout=HANG_S)
     peer = {"id": 2, "address": "host:1", "connected": False, "for_s": 1.0, "trouble": "refused"}
     notice = {"code": "waiting", "members": [2], "message": ""}
     latency = {"lease_read": {"p50_ns": 1, "p99_ns": 1}}

@@ -13,13 +13,14 @@ import json
 import os
 import re
 import shutil
-import signal
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 from tests.harness.postgresql_server import new_name, shared_server, url_of
+from tests.harness.processes import Process
+from tests.harness.waiting import HANG_S
 
 import tenure
 
@@ -59,13 +60,6 @@ FILE_NAME = re.compile(r"# (\S+\.(?:toml|py))\n")
 # This one rests on batches, so it needs the line that `docs/upgrades.md` names for them.
 WITHOUT_BATCHES = re.compile(r"(class Hasty\(Queue\):\n.*\n\n)(?=    def apply)")
 EARLIER = [page for page in released() if not page.endswith(tuple(ELSEWHERE))]
-SLOW_PAGES = {
-    "docs/postgresql.md",
-    "docs/operations.md",
-    "docs/dynamodb.md",
-    "docs/security.md",
-    *EARLIER,
-}  # they start many members
 
 
 @pytest.fixture
@@ -105,25 +99,14 @@ def run(command: list[str], script: str, work: Path, environment: dict[str, str]
     if DATABASE in script:
         shared_server().sql(f"CREATE DATABASE {(name := new_name())} OWNER app")
         script = script.replace(DATABASE, url_of(shared_server().port, database=name))
-    process = subprocess.Popen(
-        command,
-        cwd=work,
-        env=environment,
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-        start_new_session=True,
-    )
-    try:
-        output, _ = process.communicate(script, timeout=240)
-    except subprocess.TimeoutExpired:
-        os.killpg(process.pid, signal.SIGKILL)
-        output, _ = process.communicate(timeout=10)
-    with contextlib.suppress(ProcessLookupError):
-        os.killpg(process.pid, signal.SIGKILL)
-    assert process.returncode == 0, output
-    return output
+    log = work.with_name("output")
+    with (
+        Process(command, log=log, cwd=work, env=environment, stdin=subprocess.PIPE, start_new_session=True) as process,
+        contextlib.suppress(subprocess.TimeoutExpired),
+    ):
+        process.communicate(script.encode(), timeout=4 * HANG_S)
+    assert process.returncode == 0, log.read_text()
+    return log.read_text()
 
 
 @pytest.mark.parametrize("document", [page for page in (*DOCUMENTS, *EARLIER) if statements(parsed(page))])
@@ -138,14 +121,7 @@ def test_python_examples(document, place):
     run([sys.executable, "-W", "error", "-"], script, work, environment)
 
 
-@pytest.mark.parametrize(
-    "document",
-    [
-        pytest.param(page, marks=pytest.mark.long if page in SLOW_PAGES else ())
-        for page in (*DOCUMENTS, *EARLIER)
-        if commands(parsed(page))
-    ],
-)
+@pytest.mark.parametrize("document", [page for page in (*DOCUMENTS, *EARLIER) if commands(parsed(page))])
 def test_console_examples(document, place):
     work, environment = place
     found = blocks(document)

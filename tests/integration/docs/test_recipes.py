@@ -11,12 +11,13 @@ import os
 import re
 import signal
 import subprocess
-import sys
 import threading
-import time
 from pathlib import Path
 
 import pytest
+from tests.harness.processes import Process
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.frameworks.instances import Processes, environment
 from tests.integration.sharing.workers import keepers
 
 import tenure
@@ -36,12 +37,8 @@ class Recipe:
         self.folder = folder
         self.blocks = blocks(document, section)
         self.commands = commands(self.blocks)
-        self.processes: list[subprocess.Popen[str]] = []
-        self.environment = os.environ | {
-            "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
-            "PYTHONPATH": str(Path(tenure.__file__).parent.parent),
-            "PYTHONUNBUFFERED": "1",
-        }
+        self.processes = Processes(folder)
+        self.environment = environment({})
 
     def write_files(self, *, append: bool = False) -> None:
         for block in self.blocks:
@@ -49,22 +46,15 @@ class Recipe:
                 with (self.folder / name[1]).open("a" if append or name[2] else "w") as file:
                     file.write(block.text)
 
-    def start(self, command: str) -> subprocess.Popen[str]:
+    def start(self, command: str) -> Process:
         """Start what a command of the document starts, without the shell's `&`."""
-        with (self.folder / f"log-{len(self.processes)}").open("w") as log:
-            process = subprocess.Popen(
-                ["bash", "-c", f"exec env {command.removesuffix(' &')}"],
-                cwd=self.folder, env=self.environment, stdout=log, stderr=subprocess.STDOUT, text=True,
-                start_new_session=True,
-            )  # fmt: skip
-        self.processes.append(process)
-        return process
+        return self.processes.start(f"env {command.removesuffix(' &')}", self.folder, self.environment)
 
     def run(self, command: str) -> str:
         """Run a command of the document to its end; its output."""
         result = subprocess.run(
             ["bash", "-c", command], cwd=self.folder, env=self.environment, capture_output=True, text=True,
-            check=False, timeout=120,
+            check=False, timeout=3 * HANG_S,
         )  # fmt: skip
         assert result.returncode == 0, result.stdout + result.stderr + self.logs()
         return result.stdout
@@ -76,31 +66,13 @@ class Recipe:
         return int(found[1])
 
     def logs(self) -> str:
-        return "\n".join(path.read_text() for path in sorted(self.folder.glob("log-*")))
-
-    def until(self, done, what: str, timeout_s: float = 60):
-        give_up = time.monotonic() + timeout_s
-        while not (answer := done()):
-            assert time.monotonic() < give_up, f"not in time: {what}\n{self.logs()}"
-            time.sleep(0.05)
-        return answer
-
-    def end(self) -> None:
-        for process in self.processes:
-            process.send_signal(signal.SIGTERM)
-        for process in self.processes:
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                process.wait(20)
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-            process.wait(10)
-        self.until(lambda: not keepers(self.folder), "the end of the keeper")
+        return self.processes.logs()
 
 
 CHANGED = {*released("recipes.md"), *(page.replace("django.md", "recipes.md") for page in released("django.md"))}
-RELEASED = [pytest.param(page, marks=pytest.mark.long) for page in sorted(CHANGED)]
+RELEASED = sorted(CHANGED)
 # Before stores could be shared, one process had the member and the others were its Redis clients.
-UNSHARED = [page for page in RELEASED if "shared=True" not in (ROOT / page.values[0]).read_text()]
+UNSHARED = [page for page in RELEASED if "shared=True" not in (ROOT / page).read_text()]
 unshared = pytest.mark.parametrize("recipe", UNSHARED, indirect=True)
 shared = pytest.mark.parametrize("recipe", [DOCUMENT, *(one for one in RELEASED if one not in UNSHARED)], indirect=True)
 
@@ -108,24 +80,23 @@ shared = pytest.mark.parametrize("recipe", [DOCUMENT, *(one for one in RELEASED 
 @pytest.fixture(params=[DOCUMENT, *RELEASED])
 def recipe(request, tmp_path):
     """Sets up one section of the document."""
-    made = []
 
     def cook(section: str) -> Recipe:
         page = request.param.replace(DOCUMENT, "docs/django.md")
         is_page = section == "Django" and (ROOT / page).exists()
         if not is_page and request.param != DOCUMENT and f"\n## {section}\n" not in (ROOT / request.param).read_text():
             pytest.skip("this release had no such recipe")
-        made.append(Recipe(*((page, None) if is_page else (request.param, section)), tmp_path))
-        return made[-1]
+        cooked = Recipe(*((page, None) if is_page else (request.param, section)), tmp_path)
+        stack.enter_context(cooked.processes)
+        return cooked
 
-    yield cook
-    for one in made:
-        one.end()
+    with contextlib.ExitStack() as stack:
+        yield cook
 
 
 def ask(port: int, path: str, method: str = "GET") -> tuple[int, str]:
     """Status and body of one request."""
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=30)
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=HANG_S)
     try:
         connection.request(method, path)
         answer = connection.getresponse()
@@ -147,26 +118,29 @@ class Visitors(threading.Thread):
         super().__init__()
         self.ports = ports  # shared, and changed meanwhile
         self.stopping = threading.Event()
+        self.requests = 0  # that have ended
         self.answers: list[int] = []
         self.failures: list[object] = []
 
     def run(self) -> None:
-        turn = 0
         while not self.stopping.is_set():
-            turn += 1
             ports = tuple(self.ports)
             try:
-                status, body = ask(ports[turn % len(ports)], "/visits/home", "POST")
+                status, body = ask(ports[self.requests % len(ports)], "/visits/home", "POST")
             except (OSError, http.client.HTTPException) as failure:
-                self.failures.append(failure)
-                continue
+                status, body = None, failure
             if status == 200:
                 self.answers.append(int(body))
             else:
                 self.failures.append((status, body))
+            self.requests += 1
 
 
-@pytest.mark.long
+def wait_for_requests(visitors: list[Visitors], count: int) -> None:
+    wanted = {one: one.requests + count for one in visitors}
+    wait_until(lambda: all(one.requests >= wanted[one] for one in visitors), "more requests")
+
+
 def test_fastapi_restarts_one_by_one_without_a_failed_request(recipe):
     pytest.importorskip("fastapi", reason="no build for this interpreter")
     cooked = recipe("FastAPI")
@@ -174,22 +148,21 @@ def test_fastapi_restarts_one_by_one_without_a_failed_request(recipe):
     ports = [int(re.search(r"--port (\d+)", command)[1]) for command in cooked.commands]
     running = [cooked.start(command) for command in cooked.commands]
     for port in ports:
-        cooked.until(lambda port=port: answers(port, "/visits/home"), f"an answer from {port}")
+        wait_until(lambda port=port: answers(port, "/visits/home"), f"an answer from {port}")
     rotation = list(ports)
     visitors = [Visitors(rotation) for _ in range(4)]
     for one in visitors:
         one.start()
     try:
         for place, command in enumerate(cooked.commands):
-            time.sleep(0.5)
+            wait_for_requests(visitors, 20)
             rotation.remove(ports[place])
-            time.sleep(0.5)  # for a process that has chosen it and not connected yet
-            running[place].terminate()
-            assert running[place].wait(30) in (0, -signal.SIGTERM), cooked.logs()
+            wait_for_requests(visitors, 1)  # a request that has chosen this instance ends
+            assert running[place].stop() in (0, -signal.SIGTERM), cooked.logs()
             cooked.start(command)
-            cooked.until(lambda port=ports[place]: answers(port, "/visits/home"), "an answer after the restart")
+            wait_until(lambda port=ports[place]: answers(port, "/visits/home"), "an answer after the restart")
             rotation.append(ports[place])
-        time.sleep(0.5)
+        wait_for_requests(visitors, 20)
     finally:
         for one in visitors:
             one.stopping.set()
@@ -207,7 +180,7 @@ def test_flask_keeps_the_store_across_a_reload(recipe):
     cooked.write_files()
     cooked.start(cooked.commands[0])
     port = cooked.port("--port")
-    cooked.until(lambda: answers(port, "/visit"), "an answer")
+    wait_until(lambda: answers(port, "/visit"), "an answer")
     assert ask(port, "/visit") == (200, "visit 2")
     # The reloader ends the process that serves and starts another, which finds what there was.
     (cooked.folder / "app.py").write_text((cooked.folder / "app.py").read_text().replace("visit {", "call {"))
@@ -218,7 +191,11 @@ def test_flask_keeps_the_store_across_a_reload(recipe):
         except (ConnectionError, http.client.IncompleteRead):  # the reload came during a request
             return False
 
-    assert cooked.until(has_new_text, "the new text")
+    assert wait_until(has_new_text, "the new text")
+
+
+def children_of(server: Process) -> list[str]:
+    return Path(f"/proc/{server.pid}/task/{server.pid}/children").read_text().split()
 
 
 @unshared
@@ -228,15 +205,16 @@ def test_gunicorn_workers_share_the_store_of_their_master(recipe):
     cooked.write_files()
     master = cooked.start(cooked.commands[0])
     port = cooked.port("bind = .127.0.0.1")
-    cooked.until(lambda: answers(port, "/"), "an answer")
+    wait_until(lambda: answers(port, "/"), "an answer")
     bodies = {ask(port, "/")[1] for _ in range(20)}
     assert bodies == {f"visit {number}\n" for number in range(2, 22)}
-    children = Path(f"/proc/{master.pid}/task/{master.pid}/children").read_text().split()
-    os.kill(int(children[0]), signal.SIGKILL)
+    os.kill(int(killed := children_of(master)[0]), signal.SIGKILL)
+    wait_until(lambda: killed not in children_of(master), "the end of a worker")
     assert ask(port, "/")[1] == "visit 22\n"
+    former = set(children_of(master))
     master.send_signal(signal.SIGHUP)
-    time.sleep(2)
-    assert cooked.until(lambda: answers(port, "/") and ask(port, "/")[1], "an answer") == "visit 24\n"
+    wait_until(lambda: "Hang up" in cooked.logs() and not former & set(children_of(master)), "the reload")
+    assert wait_until(lambda: answers(port, "/") and ask(port, "/")[1], "an answer") == "visit 24\n"
     # Workers that outlive a killed master keep neither the directory nor its ports.
     master.kill()
     master.wait()
@@ -253,7 +231,7 @@ def test_django_and_its_commands_see_the_same(recipe):
     server, command = cooked.commands
     cooked.start(server)
     port = cooked.port("--noreload")
-    cooked.until(lambda: answers(port, "/visit"), "an answer")
+    wait_until(lambda: answers(port, "/visit"), "an answer")
     assert ask(port, "/visit") == (200, "2")
     assert "visits: 2\n" in cooked.run(command)
 
@@ -267,24 +245,25 @@ def holder_of(cooked: Recipe) -> int:
         return store.holder_pid
 
 
-def stop_all(cooked: Recipe, server: subprocess.Popen[str]) -> None:
+def stop_all(cooked: Recipe, server: Process) -> None:
     """As systemd does it: SIGTERM to every process at once."""
     for keeper in keepers(cooked.folder):
         with contextlib.suppress(ProcessLookupError):
             os.kill(keeper, signal.SIGTERM)
-    while server.poll() is None:  # a worker that is still booting misses the signal
-        os.killpg(server.pid, signal.SIGTERM)
+
+    def has_ended() -> bool:
+        os.killpg(server.pid, signal.SIGTERM)  # repeatedly, since a worker that is still booting misses the signal
         with contextlib.suppress(subprocess.TimeoutExpired):
             server.wait(3)
-    cooked.until(lambda: not keepers(cooked.folder), "the end of the keeper")
+        return server.returncode is not None
 
-
-LONG_OPTIONS = ["--threads 4", "--worker-class gevent", "--worker-class gevent --preload"]
+    wait_until(has_ended, "the end of the server")
+    wait_until(lambda: not keepers(cooked.folder), "the end of the keeper")
 
 
 @shared
 @pytest.mark.parametrize(
-    "options", ["", "--preload", *(pytest.param(one, marks=pytest.mark.long) for one in LONG_OPTIONS)]
+    "options", ["", "--preload", "--threads 4", "--worker-class gevent", "--worker-class gevent --preload"]
 )
 def test_gunicorn_recycles_workers_without_losing_a_request(recipe, options):
     pytest.importorskip("gevent" if "gevent" in options else "gunicorn", reason="no build for this interpreter")
@@ -292,16 +271,15 @@ def test_gunicorn_recycles_workers_without_losing_a_request(recipe, options):
     cooked.write_files()
     server = cooked.start(f"{cooked.commands[0]} {options}")
     port = cooked.port("--bind 127.0.0.1")
-    cooked.until(lambda: answers(port, "/"), "an answer")
+    wait_until(lambda: answers(port, "/"), "an answer")
     assert visit(port, 20) == list(range(2, 22))
     with tenure.open(cooked.folder / "data", shared=True) as store:
         first = store.holder_pid
         assert (first == server.pid) == ("--preload" in options)
-        children = Path(f"/proc/{server.pid}/task/{server.pid}/children")
-        cooked.until(lambda: len(children.read_text().split()) == 4, "four workers")
-        recycled = int(children.read_text().split()[0]) if first == server.pid else first
+        wait_until(lambda: len(children_of(server)) == 4, "four workers")
+        recycled = int(children_of(server)[0]) if first == server.pid else first
         os.kill(recycled, signal.SIGKILL if first == server.pid else signal.SIGTERM)
-        cooked.until(lambda: str(recycled) not in children.read_text().split(), "the end of a worker")
+        wait_until(lambda: str(recycled) not in children_of(server), "the end of a worker")
         assert visit(port, 20) == list(range(22, 42))
         assert store["visits"] == b"41"
     assert not re.search("Traceback|no keeper", cooked.logs())
@@ -310,22 +288,20 @@ def test_gunicorn_recycles_workers_without_losing_a_request(recipe, options):
 
 
 @shared
-@pytest.mark.long
 def test_uvicorn_workers_go_on_when_the_holder_is_killed(recipe):
     pytest.importorskip("fastapi", reason="no build for this interpreter")
     cooked = recipe("uvicorn")
     cooked.write_files()
     server = cooked.start(cooked.commands[0])
     port = cooked.port("--port")
-    cooked.until(lambda: cooked.logs().count("startup complete") >= 4 and answers(port, "/docs"), "four workers")
+    wait_until(lambda: cooked.logs().count("startup complete") >= 4 and answers(port, "/docs"), "four workers")
     assert visit(port, 20) == list(range(1, 21))
     os.kill(holder_of(cooked), signal.SIGKILL)
-    cooked.until(lambda: keepers(cooked.folder), "the keeper")
+    wait_until(lambda: keepers(cooked.folder), "the keeper")
     assert visit(port, 20) == list(range(21, 41))
     stop_all(cooked, server)
 
 
-@pytest.mark.long
 @shared
 def test_django_its_reloader_and_its_commands_see_the_same(recipe):
     pytest.importorskip("django", reason="no build for this interpreter")
@@ -335,7 +311,7 @@ def test_django_its_reloader_and_its_commands_see_the_same(recipe):
     server, command, *_ = cooked.commands
     cooked.start(server)
     port = cooked.port("runserver")
-    cooked.until(lambda: answers(port, "/visit"), "an answer")
+    wait_until(lambda: answers(port, "/visit"), "an answer")
     assert ask(port, "/visit") == (200, "visit 2")
     assert "visits: 2\n" in cooked.run(command)
     urls = cooked.folder / "shop" / "urls.py"
@@ -348,7 +324,7 @@ def test_django_its_reloader_and_its_commands_see_the_same(recipe):
             return answers(port, "/call")
         return False
 
-    cooked.until(has_reloaded, "the new path")
+    wait_until(has_reloaded, "the new path")
     assert ask(port, "/call") == (200, "visit 4")
 
 
@@ -359,7 +335,7 @@ def test_django_starts_its_member_before_any_request_and_clears_only_its_cache(r
     cooked.run("django-admin startproject shop .")
     cooked.write_files()
     server = cooked.start(f"gunicorn shop.wsgi --bind 127.0.0.1:{cooked.port('runserver')}")
-    cooked.until((cooked.folder / "data" / "member.sock").exists, "a member without a request")
+    wait_until((cooked.folder / "data" / "member.sock").exists, "a member without a request")
     with tenure.open(cooked.folder / "data", shared=True) as store:
         store["flags/beta"] = b"on"
         program = "from django.core.cache import cache as c; c.set('a', 7); print(c.get('a'), c.clear(), c.get('a'))"
@@ -372,7 +348,7 @@ def test_django_starts_its_member_before_any_request_and_clears_only_its_cache(r
 
 
 @shared
-@pytest.mark.parametrize("method", ["fork", "spawn", pytest.param("forkserver", marks=pytest.mark.long)])
+@pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
 def test_a_pool_of_multiprocessing_shares_the_store(recipe, method):
     cooked = recipe("multiprocessing")
     cooked.write_files()
@@ -381,10 +357,9 @@ def test_a_pool_of_multiprocessing_shares_the_store(recipe, method):
         program.read_text().replace("import Pool", f"import get_context\nPool = get_context({method!r}).Pool")
     )
     assert cooked.run(cooked.commands[0]) == "4950\n"
-    cooked.until(lambda: not (cooked.folder / "data" / "member.sock").exists(), "the end of the member")
+    wait_until(lambda: not (cooked.folder / "data" / "member.sock").exists(), "the end of the member")
 
 
-@pytest.mark.long
 def test_celery_workers_use_one_store(recipe):
     pytest.importorskip("celery", reason="no build for this interpreter")
     cooked = recipe("Celery")
@@ -396,12 +371,12 @@ def test_celery_workers_use_one_store(recipe):
     *services, worker = cooked.commands
     for service in services:
         cooked.start(service)
-        cooked.until(lambda: "ready" in cooked.logs(), "the service")
+        wait_until(lambda: "ready" in cooked.logs(), "the service")
     cooked.start(worker)
     cooked.run("python -c 'import tasks; [tasks.send_invoice.delay(n % 5) for n in range(20)]'")
     read = "python -c 'import tasks; print(tasks.store.get(\"invoices\"))'"
-    cooked.until(lambda: cooked.run(read) == "b'5'\n", "five invoices")
-    cooked.until(lambda: not list((cooked.folder / "data_in").glob("*.msg")), "the end of the queue")
+    wait_until(lambda: cooked.run(read) == "b'5'\n", "five invoices")
+    wait_until(lambda: not list((cooked.folder / "data_in").glob("*.msg")), "the end of the queue")
     assert cooked.run(read) == "b'5'\n"
 
 
@@ -417,7 +392,7 @@ def test_cells_of_a_notebook_call_both_ways(recipe):
 
         def cell(code: str) -> dict:
             said.clear()
-            return client.execute_interactive(code, timeout=60, output_hook=said.append)["content"]
+            return client.execute_interactive(code, timeout=HANG_S, output_hook=said.append)["content"]
 
         assert cell(first)["status"] == "ok"
         assert cell(second)["status"] == "ok"
@@ -452,7 +427,6 @@ def test_every_recipe_is_tested():
     assert set(re.findall(r"^## (.*)$", text, re.MULTILINE)) == tested
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("recipe", [DOCUMENT], indirect=True)
 def test_a_lock_admits_one_export_and_the_shell_switches_a_flag(recipe):
     pytest.importorskip("fastapi", reason="no build for this interpreter")
@@ -461,12 +435,12 @@ def test_a_lock_admits_one_export_and_the_shell_switches_a_flag(recipe):
     serve, switch_off = cooked.commands
     server = cooked.start(serve)
     port = cooked.port("--port")
-    cooked.until(lambda: cooked.logs().count("startup complete") >= 2 and answers(port, "/docs"), "two workers")
+    wait_until(lambda: cooked.logs().count("startup complete") >= 2 and answers(port, "/docs"), "two workers")
     with tenure.open(cooked.folder / "data", shared=True) as store, store.lock("export") as lock:
         assert ask(port, "/export", "POST")[0] == 409
         earlier = lock.token
     status, token = ask(port, "/export", "POST")
     assert (status, int(token) > earlier) == (200, True)
     cooked.run(switch_off)
-    cooked.until(lambda: ask(port, "/export", "POST")[0] == 503, "the flag")
+    wait_until(lambda: ask(port, "/export", "POST")[0] == 503, "the flag")
     stop_all(cooked, server)

@@ -17,7 +17,7 @@ from .documents import ROOT
 
 pytest.importorskip("mkdocs", reason="only the default interpreter has the documentation tools")
 
-pytestmark = [pytest.mark.long, pytest.mark.every_share, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.timeout(600)
 
 IN_PROSE = {"tenure.__version__"}
 

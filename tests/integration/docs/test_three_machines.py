@@ -10,12 +10,13 @@ from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_port
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.frameworks.instances import Processes, ask, three_members
 
 from .documents import blocks, commands
 from .test_recipes import DOCUMENT, FILE
 
-pytestmark = [pytest.mark.long, pytest.mark.uninstrumented]
+pytestmark = pytest.mark.uninstrumented
 
 # Added to the recipe of the websocket.
 COUNT_TASKS = """
@@ -63,7 +64,7 @@ def machines(tmp_path, processes):
             processes.start(command, one.folder, one.variables)
         for one in made:
             if "celery" not in packages:
-                processes.until(lambda one=one: ask(one.port, "/none")[0] == 404)
+                wait_until(lambda one=one: ask(one.port, "/none")[0] == 404, ignoring=ConnectionError)
         return made
 
     return start
@@ -101,9 +102,11 @@ def test_a_websocket_hears_of_other_machines_and_ends_its_watch(machines, proces
         sockets = [stack.enter_context(connect(f"ws://127.0.0.1:{first.port}/prices", proxy=None)) for _ in range(2)]
         for cents, one in enumerate(others, 250):
             ask(one.port, f"/prices/tea?cents={cents}", "PUT")
-            assert [json.loads(socket.recv(30)) for socket in sockets] == [{"key": "prices/tea", "cents": cents}] * 2
+            assert [json.loads(socket.recv(HANG_S)) for socket in sockets] == [
+                {"key": "prices/tea", "cents": cents}
+            ] * 2
         assert ask(first.port, "/tasks")[1] == "2"
-    processes.until(lambda: ask(first.port, "/tasks")[1] == "0")
+    wait_until(lambda: ask(first.port, "/tasks")[1] == "0", ignoring=ConnectionError)
     assert "Traceback" not in processes.logs()
 
 
@@ -113,7 +116,9 @@ def test_a_flag_of_openfeature_reaches_all_machines(machines, processes):
     switch_on = three[0].commands[1]
     for command, shown in ((switch_on, "new"), (switch_on.replace("true", "1"), "old")):
         processes.run(command, three[0].folder, three[0].variables)
-        processes.until(lambda shown=shown: {ask(one.port, "/checkout")[1] for one in three} == {shown})
+        wait_until(
+            lambda shown=shown: {ask(one.port, "/checkout")[1] for one in three} == {shown}, ignoring=ConnectionError
+        )
 
 
 def test_celery_on_three_machines_sends_each_invoice_once(machines, processes):
@@ -121,5 +126,5 @@ def test_celery_on_three_machines_sends_each_invoice_once(machines, processes):
     for one in three:
         send = "python -c 'import tasks; [tasks.send_invoice.delay(n) for n in range(5)]'"
         processes.run(send, one.folder, one.variables)
-    processes.until(lambda: processes.logs().count("has succeeded") == 15)
+    wait_until(lambda: processes.logs().count("has succeeded") == 15)
     assert processes.run("tenure get invoices", three[2].folder, three[2].variables) == "5\n"

@@ -5,14 +5,13 @@ from __future__ import annotations
 import contextlib
 import http.client
 import os
-import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 from tests.harness.ports import free_addresses
-from tests.harness.waiting import wait_until
+from tests.harness.processes import Process
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import keepers
 
 import tenure
@@ -33,12 +32,13 @@ def three_members(*directories):
     """The variables of three machines whose members form one group."""
     members = ",".join(f"{id}={address}" for id, address in free_addresses([1, 2, 3]).items())
     common = {"TENURE_CLUSTER": "shop", "TENURE_MEMBERS": members, "TENURE_SECRET": "s" * 32}
+    common |= {"TENURE_CALL_TIMEOUT_S": str(HANG_S), "TENURE_STALL_LIMIT_S": str(HANG_S)}
     return [common | {"TENURE_URL": str(one), "TENURE_MEMBER_ID": str(id)} for id, one in enumerate(directories, 1)]
 
 
 def ask(port, path, method="GET", headers=None):
     """Return the status, the body and the headers of one request."""
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=30)) as connection:
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=HANG_S)) as connection:
         connection.request(method, path, headers=headers or {})
         answer = connection.getresponse()
         return answer.status, answer.read().decode(), answer.headers
@@ -49,14 +49,13 @@ class Processes(contextlib.AbstractContextManager):
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.started: list[subprocess.Popen] = []
+        self.started: list[Process] = []
 
     def start(self, command, cwd, variables):
-        with (self.folder / f"log-{len(self.started)}").open("w") as log:
-            process = subprocess.Popen(
-                ["bash", "-c", f"exec {command}"], cwd=cwd, env=environment(variables),
-                stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, start_new_session=True,
-            )  # fmt: skip
+        process = Process(
+            ["bash", "-c", f"exec {command}"], log=self.folder / f"log-{len(self.started)}", cwd=cwd,
+            env=environment(variables), stdin=subprocess.DEVNULL, start_new_session=True,
+        )  # fmt: skip
         self.started.append(process)
         return process
 
@@ -64,7 +63,7 @@ class Processes(contextlib.AbstractContextManager):
         """Return the output of a command that must end with `code`."""
         done = subprocess.run(
             ["bash", "-c", command], cwd=cwd, env=environment(variables),
-            capture_output=True, text=True, check=False, timeout=120,
+            capture_output=True, text=True, check=False, timeout=3 * HANG_S,
         )  # fmt: skip
         assert done.returncode == code, done.stdout + done.stderr
         return done.stdout + done.stderr
@@ -72,23 +71,7 @@ class Processes(contextlib.AbstractContextManager):
     def logs(self):
         return "\n".join(path.read_text() for path in sorted(self.folder.glob("log-*")))
 
-    def until(self, condition):
-        """A refused connection counts as false."""
-        deadline = time.monotonic() + 90
-        while time.monotonic() < deadline:
-            with contextlib.suppress(ConnectionError):
-                if found := condition():
-                    return found
-            time.sleep(0.05)
-        raise AssertionError(f"the condition was never met\n{self.logs()}")
-
     def __exit__(self, *exc_info):
         for process in self.started:
-            process.terminate()
-        for process in self.started:
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                process.wait(20)
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-            process.wait(10)
-        wait_until(lambda: not keepers(self.folder))
+            process.end()
+        wait_until(lambda: not keepers(self.folder), "the keepers end")

@@ -6,6 +6,7 @@ import json
 
 import pytest
 from tests.harness.ports import free_port
+from tests.harness.waiting import wait_until
 
 import tenure
 
@@ -66,14 +67,13 @@ def project(tmp_path, monkeypatch):
     return tmp_path
 
 
-def wait_for_runs(processes, project):
-    processes.until((project / "data" / "member.sock").exists)
+def wait_for_runs(project):
+    wait_until((project / "data" / "member.sock").exists)
     with tenure.open(project / "data", shared=True) as store:
-        processes.until(lambda: "blocking" in store and "awaited" in store)
+        wait_until(lambda: "blocking" in store and "awaited" in store)
         assert store.get_many(["blocking", "awaited"]) == [b"closed", b"closed"]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("package", "command"),
     [
@@ -82,23 +82,21 @@ def wait_for_runs(processes, project):
         ("uvicorn", "uvicorn asgi:app --port {}"),
         ("django", "python manage.py runserver {}"),
         ("celery", "celery --app tasks worker --concurrency 1"),
-        ("django", "env TENURE_SCHEDULES=on python manage.py shell -c 'import time; time.sleep(99)'"),
+        ("django", "env TENURE_SCHEDULES=on python manage.py shell -c 'import signal; signal.pause()'"),
     ],
 )
 def test_a_server_starts_the_member_and_its_schedules_without_a_request(project, processes, package, command):
     pytest.importorskip(package)
     processes.start(command.format(free_port()), project, {})
-    wait_for_runs(processes, project)
+    wait_for_runs(project)
 
 
-@pytest.mark.long
 def test_an_unknown_server_takes_runs_from_its_first_request(project, processes):
-    program = "import django; django.setup(); import app.schedules, time, django.test as t; t.Client().get('/')"
-    processes.start(f'python -c "{program}; time.sleep(99)"', project, {})
-    wait_for_runs(processes, project)
+    program = "import django; django.setup(); import app.schedules, signal, django.test as t; t.Client().get('/')"
+    processes.start(f'python -c "{program}; signal.pause()"', project, {})
+    wait_for_runs(project)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     "command", [f"python manage.py shell -c '{LINGER}'", f"python -c 'import django; django.setup(); {LINGER}'"]
 )
@@ -149,7 +147,6 @@ def test_the_checks_name_mistakes_open_nothing_and_error_pages_show_no_password(
     assert set(project.iterdir()) == before
 
 
-@pytest.mark.long
 def test_a_command_that_does_not_use_the_store_does_not_open_it(project, processes):
     processes.run("python manage.py migrate", project, {})
     assert not (project / "data").exists()

@@ -8,18 +8,21 @@ import shutil
 import subprocess
 import sys
 import time
+from dataclasses import replace
 from unittest import mock
 
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_port
-from tests.harness.waiting import wait_until
+from tests.harness.processes import Process
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.store.ways import WAYS
 
 import tenure
 from tenure.errors import InvalidArgument, Timeout
-from tenure.testing import Cluster
 
 pytest.importorskip("django")
 redis = pytest.importorskip("redis")
@@ -42,10 +45,7 @@ def forget_stores():
         yield
 
 
-@pytest.fixture(
-    scope="module",
-    params=[pytest.param(one, marks=() if one == "member" else pytest.mark.long) for one in WAYS if one != "groups"],
-)
+@pytest.fixture(scope="module", params=[one for one in WAYS if one != "groups"])
 def store(request, tmp_path_factory):
     with WAYS[request.param].open(tmp_path_factory.mktemp("way") / "data") as made:
         yield made
@@ -57,14 +57,13 @@ def theirs(tmp_path_factory):
         pytest.skip("no redis-server is installed")
     port, folder = free_port(), tmp_path_factory.mktemp("redis")
     command = ["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", ""]
-    with subprocess.Popen(command, cwd=folder, stdout=subprocess.DEVNULL) as server:
+    with Process(command, log=folder / "log", cwd=folder):
         cache = RedisCache(f"redis://127.0.0.1:{port}/1", {})
         try:
             wait_until(lambda: outcome(cache, "clear") is True)
             yield cache
         finally:
             cache._cache.get_client().connection_pool.disconnect()
-            server.terminate()
 
 
 def outcome(cache, name, *arguments):
@@ -114,7 +113,7 @@ def test_clear_deletes_only_its_own_database_and_ends_no_watch(store):
         store[":1:1"] = b"own"
         assert cache.clear() is True
         store[":1:2"] = b"later"
-        assert [changes.next(30).value for _ in range(2)] == [b"own", b"later"]
+        assert [changes.next(HANG_S).value for _ in range(2)] == [b"own", b"later"]
     assert (cache.get_many(range(2500)), other.get(1), store[":1:1"]) == ({}, "session", b"own")
 
 
@@ -128,21 +127,21 @@ def test_no_read_shows_a_key_after_its_ttl(store, max_age):
 
 
 def test_a_leader_reads_from_memory_and_a_follower_does_with_max_age():
-    with Cluster(3) as cluster:
+    with LocalCluster(3) as cluster:
         leader, follower = cluster.leader, cluster.followers[0]
         cache_over(follower).set("a", [1])
         for reader, options in ((leader, {}), (follower, {"max_age": 3600})):
             cache = cache_over(reader, **options)
             wait_until(lambda cache=cache: cache._data.get_now(b":1:a", cache.max_age_s) == cache._dumps([1]))
         for id in set(cluster.engines) - {follower.engine.member_id}:
-            cluster.stop(id, graceful=False)
+            cluster.kill(id)
         assert (cache.get("a"), cache.get_many(["a"]), asyncio.run(cache.aget("a"))) == ([1], {"a": [1]}, [1])
         with pytest.raises(Timeout):
             cache_over(follower, timeout=0.05).get("a")
 
 
 def test_a_location_names_a_store_and_redis_cache_reads_the_same_values(tmp_path):
-    with tenure.open(tmp_path, redis="127.0.0.1:0") as member:
+    with tenure.open(tmp_path, config=STABLE, redis="127.0.0.1:0") as member:
         url = f"tenure://{member.engine.redis_address}"
         TenureCache(url, {}).set("a", {"b": 1})
         TenureCache(url, {"OPTIONS": {"serializer": json}}).set("text", ["é"])
@@ -151,9 +150,9 @@ def test_a_location_names_a_store_and_redis_cache_reads_the_same_values(tmp_path
             assert json.loads(client.get(":1:text")) == ["é"]
 
 
-@pytest.mark.parametrize("is_connected", [False, pytest.param(True, marks=pytest.mark.long)])
+@pytest.mark.parametrize("is_connected", [False, True])
 def test_with_a_memory_limit_only_an_evictable_cache_loses_keys(tmp_path, is_connected):
-    config = tenure.Config(max_memory_bytes=4 << 20)
+    config = replace(STABLE, max_memory_bytes=4 << 20)
     with (
         tenure.open(tmp_path, config=config, redis="127.0.0.1:0") as member,
         tenure.connect(member.engine.redis_address) as remote,
@@ -192,9 +191,9 @@ for number in range(100):
     ],
 )
 def test_a_deploy_protects_the_only_copy_of_sessions_before_it_writes_pages(tmp_path, engine, options, is_kept):
-    with tenure.open(tmp_path, config=tenure.Config(max_memory_bytes=1 << 20), redis="127.0.0.1:0") as store:
+    with tenure.open(tmp_path, config=replace(STABLE, max_memory_bytes=1 << 20), redis="127.0.0.1:0") as store:
         sessions = cache_over(store, database=2)
         sessions.set("alice", "logged in")
         url = f"tenure://{store.engine.redis_address}"
-        subprocess.run([sys.executable, "-c", DEPLOY, url, engine, json.dumps(options)], check=True, timeout=60)
+        subprocess.run([sys.executable, "-c", DEPLOY, url, engine, json.dumps(options)], check=True, timeout=HANG_S)
         assert sessions.has_key("alice") == is_kept

@@ -10,14 +10,14 @@ import threading
 from dataclasses import dataclass, field
 
 import pytest
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_port, free_ports
 from tests.harness.postgresql_server import new_store
 from tests.harness.tree import ROOT
+from tests.harness.waiting import wait_until
 from tests.integration.frameworks.instances import ask, three_members
 
-from tenure.testing import Cluster
-
-pytestmark = [pytest.mark.long, pytest.mark.uninstrumented]
+pytestmark = pytest.mark.uninstrumented
 
 STOCK = 1_000_000
 
@@ -38,7 +38,6 @@ def command_in_readme(folder, purpose):
     return next(re.search(r"\| `(.*?)`", line)[1] for line in lines if line.startswith(f"| {purpose}"))
 
 
-@pytest.mark.every_share
 @pytest.mark.parametrize(
     ("name", "options", "passed"),
     [("shop", "", "7 passed"), ("site", "", "Ran 6 tests"), ("site", "--parallel 2", "Ran 6 tests")],
@@ -61,26 +60,24 @@ def test_djangos_workers_get_the_sandbox_also_if_they_are_not_forked(example, pr
 def test_the_shop_starts_and_closes_as_its_readme_says(example, processes):
     folder, port = example("shop"), free_port()
     processes.start(f"{command_in_readme(folder, 'start it,')} --port {port}", folder, {})
-    processes.until(lambda: ask(port, "/stock/tea?count=1", "POST")[:2] == (200, "1"))
+    wait_until(lambda: ask(port, "/stock/tea?count=1", "POST")[:2] == (200, "1"), ignoring=ConnectionError)
     assert ask(port, "/orders/tea", "POST")[:2] == (200, "1")
     processes.run(command_in_readme(folder, "close the shop"), folder, {})
-    processes.until(lambda: "closed" in ask(port, "/orders/tea", "POST")[1])
+    wait_until(lambda: "closed" in ask(port, "/orders/tea", "POST")[1], ignoring=ConnectionError)
 
 
 def test_the_site_starts_and_shows_a_banner_as_its_readme_says(example, processes):
     folder, port = example("site"), free_port()
     processes.start(f"{command_in_readme(folder, 'start it,')} {port}", folder, {})
-    processes.until(lambda: ask(port, "/")[1] == "Welcome\nvisit 1 of the site, and 1 of yours\n")
+    wait_until(lambda: ask(port, "/")[1] == "Welcome\nvisit 1 of the site, and 1 of yours\n", ignoring=ConnectionError)
     processes.run(command_in_readme(folder, "show a banner"), folder, {})
-    processes.until(lambda: ask(port, "/")[1].startswith("Closed on Monday\n"))
+    wait_until(lambda: ask(port, "/")[1].startswith("Closed on Monday\n"), ignoring=ConnectionError)
 
 
 # ------------------------------------------------------------------------------------------------- a rolling restart
 
 
-@pytest.fixture(
-    params=["directory", "three members", "PostgreSQL", pytest.param("URL of members", marks=pytest.mark.no_share)]
-)
+@pytest.fixture(params=["directory", "three members", "PostgreSQL", "URL of members"])
 def machines(request, tmp_path):
     """The variables of three instances."""
     if request.param == "directory":
@@ -94,7 +91,7 @@ def machines(request, tmp_path):
             one.mkdir()
         yield [{"TENURE_URL": url, "TMPDIR": str(one)} for one in folders]
     else:
-        with Cluster(3, redis=True) as cluster:
+        with LocalCluster(3, redis=True) as cluster:
             yield [{"TENURE_URL": "tenure://" + ",".join(one.redis_address for one in cluster.engines.values())}] * 3
 
 
@@ -160,14 +157,16 @@ def test_a_rolling_restart_fails_no_request(example, machines, processes, name, 
 
     def wait_for_more_requests(visitors):
         wanted = [len(one.numbers) + 10 for one in visitors]
-        processes.until(lambda: all(v.failures or len(v.numbers) >= n for v, n in zip(visitors, wanted, strict=True)))
+        wait_until(lambda: all(v.failures or len(v.numbers) >= n for v, n in zip(visitors, wanted, strict=True)))
 
     running = [start(place) for place in range(3)]
-    processes.until(lambda: all(ask(port, "/ready")[0] == 200 for port in ports))
+    wait_until(lambda: all(ask(port, "/ready")[0] == 200 for port in ports), ignoring=ConnectionError)
     if name == "shop":
         processes.run(f"tenure set flags/orders_per_minute {STOCK}", folder, machines[0])
         assert ask(ports[0], f"/stock/tea?count={STOCK}", "POST")[0] == 200
-        processes.until(lambda: all(ask(port, "/orders/none", "POST")[0] == 409 for port in ports * 11))
+        wait_until(
+            lambda: all(ask(port, "/orders/none", "POST")[0] == 409 for port in ports * 11), ignoring=ConnectionError
+        )
     rotation = list(ports)
     with load(request_of_visitor, rotation) as visitors:
         for place, port in enumerate(ports):
@@ -176,10 +175,9 @@ def test_a_rolling_restart_fails_no_request(example, machines, processes, name, 
             for one in visitors:
                 with one.busy:  # a request that has chosen this instance has ended
                     pass
-            running[place].terminate()
-            assert running[place].wait(60) in (0, -signal.SIGTERM), processes.logs()
+            assert running[place].stop() in (0, -signal.SIGTERM), processes.logs()
             start(place)
-            processes.until(lambda port=port: ask(port, "/ready")[0] == 200)
+            wait_until(lambda port=port: ask(port, "/ready")[0] == 200, ignoring=ConnectionError)
             rotation.append(port)
         wait_for_more_requests(visitors)
     assert [failure for one in visitors for failure in one.failures] == [], processes.logs()
