@@ -186,6 +186,8 @@ def test_flask_keeps_the_store_across_a_reload(recipe):
     (cooked.folder / "app.py").write_text((cooked.folder / "app.py").read_text().replace("visit {", "call {"))
 
     def has_new_text():
+        if "reloading" not in cooked.logs():
+            (cooked.folder / "app.py").touch()  # the reloader misses a change while it replaces its watches
         try:
             return answers(port, "/visit") and "call" in ask(port, "/visit")[1]
         except (ConnectionError, http.client.IncompleteRead):  # the reload came during a request

@@ -10,16 +10,16 @@ import sys
 from pathlib import Path
 
 from tests.harness.ports import free_addresses
-from tests.harness.processes import Process
+from tests.harness.processes import PACKAGES, Process
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import keepers
 
-import tenure
-
 ENVIRONMENT = {
     "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
-    "PYTHONPATH": str(Path(tenure.__file__).parent.parent),
+    "PYTHONPATH": str(PACKAGES),
     "PYTHONUNBUFFERED": "1",
+    # Flask's reloader would walk through all installed packages, which takes longer than the rest of its test.
+    "FLASK_RUN_EXCLUDE_PATTERNS": os.pathsep.join(f"{one}*" for one in (sys.prefix, sys.base_prefix, PACKAGES)),
 }
 
 

@@ -16,7 +16,10 @@ from tests.integration.hosts.servers import Dropped, is_running
 from tests.integration.services.timeouts import ENDLESS_S, LENGTHEN
 from tests.integration.sharing.workers import keepers
 
-CRASH = re.compile(r"Traceback|Exception ignored|Fatal Python error|Segmentation|WORKER TIMEOUT|NO MERCY")
+CRASH = re.compile(
+    r"Exception ignored|Fatal Python error|Segmentation|WORKER TIMEOUT|NO MERCY|exited prematurely: (?!signal 15)"
+    r"|Traceback(?!.*\n.*mark_as_worker_lost)"  # Celery prints that one if a child is recycled just after its answer
+)
 FIRST_RUN_S = 0.5  # a process takes no run before that; `services/test_schedules.py` has the real two seconds
 PREPARATION = f"{LENGTHEN}; tenure._api.services.schedule_runner.SETTLING_S = {FIRST_RUN_S}"
 SHORT_TTL_S = 2  # of the role, for hosts whose workers end without releasing it; otherwise only a release frees it

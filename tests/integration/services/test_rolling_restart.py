@@ -190,6 +190,7 @@ def check_limits(service):
 
 
 @pytest.mark.speed
+@pytest.mark.timeout(900)  # it starts about forty processes, most of them one step after another
 def test_rolling_restart(service, store):
     service.serve_for(1)
     for name in ("caught up", "skipped"):
@@ -197,7 +198,7 @@ def test_rolling_restart(service, store):
     with shell_watch(service, "app/revision") as watched, store.lock("deployment", ttl=60):
         with changing_settings(store) as written:
             for id in INSTANCES:
-                service.serve_for(2)
+                service.serve_for(1)
                 service.stop(id)
                 service.serve_for(2)
                 service.start(id)

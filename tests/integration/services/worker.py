@@ -20,7 +20,7 @@ from tenure.errors import Closed
 
 HANG_S = float(os.environ["HANG_S"])
 EXACT_LIMIT = 5
-PAUSE_S = 0.005
+PAUSE_S = 0.02
 TICK = timedelta(seconds=1)
 YEARLY = "0 0 1 1 *"
 
