@@ -11,6 +11,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from tests.harness.speed import took_less
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.hosts.servers import Dropped, is_running
 from tests.integration.services.timeouts import ENDLESS_S, LENGTHEN
@@ -23,6 +24,8 @@ CRASH = re.compile(
 FIRST_RUN_S = 0.5  # a process takes no run before that; `services/test_schedules.py` has the real two seconds
 PREPARATION = f"{LENGTHEN}; tenure._api.services.schedule_runner.SETTLING_S = {FIRST_RUN_S}"
 SHORT_TTL_S = 2  # of the role, for hosts whose workers end without releasing it; otherwise only a release frees it
+LONG_TTL_S = 24  # for hosts that may skip the release; at least two thirds of it are left when a holder ends
+FREED_S = 8  # so only a release frees the role in time
 
 
 class Judge:
@@ -36,6 +39,8 @@ class Judge:
         self._published = 0
         self._seen = {}  # by each process's watch
         role_ttl_s = ENDLESS_S if self.host.exits_in_order else SHORT_TTL_S
+        if self.host.may_skip_exit_hooks:
+            role_ttl_s = LONG_TTL_S
         given = opening | {"long_ttl": ENDLESS_S, "role_ttl": role_ttl_s, "preparation": PREPARATION}
         (server.folder / "store.json").write_text(json.dumps(given))
 
@@ -111,8 +116,17 @@ class Judge:
         since = time.monotonic()
         wait_until(lambda: any(run["at"] > since for run in self.diary("runs")), "the schedule goes on")
 
+    @contextlib.contextmanager
+    def freeing(self):
+        """Where the role's TTL may run out, only the time shows whether it was released."""
+        begun = time.monotonic()
+        yield
+        if self.host.may_skip_exit_hooks:
+            took_less(time.monotonic() - begun, FREED_S)
+
     def role_is_taken(self, former_token):
-        answer = wait_until(lambda: (found := self.ask("claim"))["token"] and found, "the role is free")
+        with self.freeing():
+            answer = wait_until(lambda: (found := self.ask("claim"))["token"] and found, "the role is free")
         assert answer["token"] > former_token
         return answer
 
@@ -166,7 +180,7 @@ class Judge:
         if not self.host.main_runs_jobs:
             assert not {run["pid"] for run in runs} & {main.pid for main in self.server.mains}
 
-        with store.lock("ledger", timeout=HANG_S), store.elected("chief", timeout=HANG_S):
+        with self.freeing(), store.lock("ledger", timeout=HANG_S), store.elected("chief", timeout=HANG_S):
             pass
         assert not CRASH.search(self.server.log.read_text(errors="replace"))
         assert sum(one["small"] for one in self.visits) == 5

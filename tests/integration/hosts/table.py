@@ -29,6 +29,7 @@ class Host:
         recycle: the signal on which one worker ends in order and is replaced. None: as `reload`.
         workers: how many processes answer.
         exits_in_order: whether workers run Python's exit hooks. Otherwise only its TTL frees a role.
+        may_skip_exit_hooks: whether a worker's release now and then fails to happen, so that the role needs a TTL.
         main_runs_jobs: whether scheduled jobs may run in the main process.
         main_may_have_threads: false if it forks without the GIL, so that a thread there can make a new worker hang.
     """
@@ -41,6 +42,7 @@ class Host:
     stop: signal.Signals = signal.SIGTERM
     workers: int = 2
     exits_in_order: bool = True
+    may_skip_exit_hooks: bool = False
     main_runs_jobs: bool = False
     main_may_have_threads: bool = True
 
@@ -55,7 +57,15 @@ def gunicorn(options):
 def uwsgi(options):
     command = f"{UWSGI} --http-socket 127.0.0.1:{{port}} --module application:wsgi --need-app -M -p 2 {options}"
     command += " --stats 127.0.0.1:{stats_port}"
-    return Host(UWSGI, command, UwsgiServer, recycle=signal.SIGHUP, stop=signal.SIGINT, main_may_have_threads=False)
+    return Host(
+        UWSGI,
+        command,
+        UwsgiServer,
+        recycle=signal.SIGHUP,
+        stop=signal.SIGINT,
+        may_skip_exit_hooks=True,
+        main_may_have_threads=False,
+    )
 
 
 def celery(pool, **facts):

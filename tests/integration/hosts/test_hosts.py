@@ -41,7 +41,14 @@ STORES = {
 }
 
 
-@pytest.mark.parametrize(("name", "kind"), [(name, kind) for name in HOSTS for kind in STORES])
+CASES = [
+    pytest.param(name, kind, marks=[pytest.mark.speed] if host.may_skip_exit_hooks else [])
+    for name, host in HOSTS.items()
+    for kind in STORES
+]
+
+
+@pytest.mark.parametrize(("name", "kind"), CASES)
 def test_the_application_is_a_good_guest(tmp_path, name, kind):
     host = HOSTS[name]
     if not host.is_installed():
