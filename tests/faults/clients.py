@@ -19,13 +19,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from tests.harness.member_connection import Connection, NoAnswerError
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure.sim.history import HistoryWriter, Operation
 
 if TYPE_CHECKING:
-    from tests.faults.cluster import Cluster
+    from tests.harness.process_cluster import ProcessCluster
 
-ANSWER_S = 8.0
+CALL_S = 5.0  # the timeout of a patient client's calls
 IDLE_S = 0.02
 IMPATIENCE_S = (0.05, 0.9)  # an election takes 1 to 2 s
 
@@ -67,7 +68,7 @@ class Book:
         key: str,
         value: Any = None,
         *,
-        timeout_s: float = ANSWER_S,
+        timeout_s: float = 2 * HANG_S,
         **more: Any,
     ) -> dict[str, Any] | None:
         """Send a request and record it. If there was no answer, raise NoAnswerError after recording it."""
@@ -79,16 +80,36 @@ class Book:
             raise
         return self.note(client, op, key, value, call_ns, answer)
 
+    def insist(
+        self,
+        cluster: ProcessCluster,
+        client: str,
+        op: str,
+        key: str,
+        value: Any = None,
+        *,
+        among: tuple[int, ...] | None = None,
+        **more: Any,
+    ) -> int:
+        """Repeat a request, and record each attempt, until a leader has carried it out. Returns that member."""
+
+        def attempt() -> int | None:
+            with cluster.connect(leader := cluster.leader_id(among=among)) as connection:
+                answer = self.run(connection, client, op, key, value, **more)
+            return leader if answer["status"] == "ok" else None
+
+        return wait_until(attempt, f"{op} {key} succeeds")
+
 
 @dataclass
 class Client:
     """One client. It asks the member that it believes to be the leader, and another one if that is wrong."""
 
     name: str
-    cluster: Cluster
+    cluster: ProcessCluster
     book: Book
     seed: int
-    pause_s: float = 0.002
+    pause_s: float = 0.005
     answer_s: float = 1.5  # then it asks another: a paused member must not hold up all clients
     shared_keys: int = 4
     counters: int = 2
@@ -167,7 +188,7 @@ class Client:
     def how(self, source: random.Random) -> dict[str, Any]:
         """Choose which of the member's calls to use, and the timeout."""
         if not self.impatient:
-            return {}
+            return {"timeout": CALL_S}
         timeout = source.uniform(*IMPATIENCE_S)
         kind = source.random()
         if kind < 0.3:
@@ -213,7 +234,7 @@ class Load:
     """Several clients at once; a context manager, so that none outlives its test."""
 
     def __init__(
-        self, cluster: Cluster, book: Book, *, clients: int, seed: int, impatient: int = 2, **settings: Any
+        self, cluster: ProcessCluster, book: Book, *, clients: int, seed: int, impatient: int = 2, **settings: Any
     ) -> None:
         """`impatient`: 2 makes every second client impatient, 1 all and 0 none; `settings`: of each client."""
         self.book = book
@@ -244,7 +265,7 @@ class Load:
         for client in self.clients:
             client.stop.set()
         for thread in self.threads:
-            thread.join(ANSWER_S + 5)
+            thread.join(2 * HANG_S)
         assert not any(thread.is_alive() for thread in self.threads), "a client never got an answer"
         for client in self.clients:
             if client.trouble is not None:
@@ -256,7 +277,7 @@ class Load:
             client.waiting.clear()
             client.gate.clear()
         for client in self.clients:
-            assert client.waiting.wait(ANSWER_S), "a client never got an answer"
+            assert client.waiting.wait(HANG_S), "a client never got an answer"
 
     def go_on(self) -> None:
         """Resume sending requests."""
@@ -275,10 +296,12 @@ class Load:
                 together[code] = together.get(code, 0) + count
         return together
 
-    def wait_for_writes(self, count: int, timeout_s: float = 20.0) -> None:
-        """Wait for that many more acknowledged writes."""
-        goal = sum(len(client.acknowledged) for client in self.clients) + count
-        end = time.monotonic() + timeout_s
-        while sum(len(client.acknowledged) for client in self.clients) < goal:
-            assert time.monotonic() < end, f"no {count} writes within {timeout_s} s; refusals {self.codes()}"
-            time.sleep(0.01)
+    def wait_for_writes(self, count: int) -> None:
+        """Wait for that many more acknowledged writes. Only a lack of progress counts as a hang."""
+
+        def written() -> int:
+            return sum(len(client.acknowledged) for client in self.clients)
+
+        goal = written() + count
+        while (before := written()) < goal:
+            wait_until(lambda before=before: written() > before, f"a write succeeds; refusals so far: {self.codes()}")

@@ -1,6 +1,6 @@
 """Fixtures for the length, seed and network of the fault tests.
 
-They follow TENURE_FAULTS_LONG=1, TENURE_FAULTS_SEED=N and TENURE_FAULTS_NETWORK=netns or proxy (see CONTRIBUTING).
+They follow TENURE_FAULTS_LONG=1, which adds rounds, and TENURE_FAULTS_SEED=N (see CONTRIBUTING).
 """
 
 from __future__ import annotations
@@ -27,20 +27,12 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.timeout(LONG_TIMEOUT_S), append=False)
 
 
-def networks() -> list[str]:
-    """The network for tests that cut links: namespaces if available, else proxies. The long version uses both."""
-    chosen = os.environ.get("TENURE_FAULTS_NETWORK")
-    if chosen:
-        assert chosen == "proxy" or (chosen == "netns" and netns.available()), f"no network {chosen!r} here"
-        return [chosen]
-    if not netns.available():
-        return ["proxy"]
-    return ["netns", "proxy"] if LONG else ["netns"]
-
-
-def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
-    if "network" in metafunc.fixturenames:
-        metafunc.parametrize("network", networks())
+@pytest.fixture(params=["netns", "proxy"])
+def network(request: pytest.FixtureRequest) -> str:
+    """The kind of network for a test that cuts links."""
+    if request.param == "netns" and not netns.available():
+        pytest.skip("network namespaces need root and `ip`")
+    return request.param
 
 
 @pytest.fixture

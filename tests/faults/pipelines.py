@@ -18,6 +18,7 @@ import threading
 import time
 from typing import TYPE_CHECKING, Any
 
+from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Wire, encode
 
 from tenure.sim.sequential import Asked, explain_history
@@ -99,6 +100,7 @@ class Pipelines:
         self.history: list[Asked] = []
         self.answered = 0
         self.refused = 0
+        self.last_answered_ns = {f"p{i}": 0 for i in range(clients)}  # when each client last had all its replies
         self.too_slow: list[str] = []  # commands that timed out on an open connection
         self.trouble: list[BaseException] = []
         self.over = threading.Event()
@@ -118,10 +120,15 @@ class Pipelines:
     def finish(self) -> None:
         self.over.set()
         for thread in self.threads:
-            thread.join(self.answer_s[1] + 5)
+            thread.join(self.answer_s[1] + HANG_S)
         assert not any(thread.is_alive() for thread in self.threads), "a client never got an answer"
         if self.trouble:
             raise self.trouble[0]
+
+    def wait_for_answers(self, count: int) -> None:
+        """Wait until that many more commands were carried out."""
+        goal = self.answered + count
+        wait_until(lambda: self.answered >= goal, f"{count} commands are answered")
 
     def run(self, name: str, seed: int) -> None:
         try:
@@ -149,7 +156,9 @@ class Pipelines:
                 [command, key, *(argument.format(job=f"{name}.{number}") for argument in arguments)]
                 for command, *arguments in source.choice(SHAPES)
             ]
-            if not self.ask(wire, connection, turn, words):
+            if self.ask(wire, connection, turn, words):
+                self.last_answered_ns[name] = time.monotonic_ns()
+            else:
                 wire.close()
                 wire = None
                 self.over.wait(PAUSE_S)

@@ -7,7 +7,8 @@ import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from tests.faults.clients import Connection, NoAnswerError
+from tests.harness.member_connection import Connection, NoAnswerError
+from tests.harness.waiting import HANG_S
 
 if TYPE_CHECKING:
     from tests.faults.clients import Book
@@ -20,7 +21,7 @@ class Read:
     call_ns: int
     served: bool
     out: str | None
-    state: str | None
+    term: int | None  # of the member, just after it had served the read
 
 
 class LeaseProbe:
@@ -49,9 +50,7 @@ class LeaseProbe:
             call_ns = time.monotonic_ns()
             try:
                 connection = connection or Connection(self.port)
-                answer = self.book.run(
-                    connection, self.name, "get", self.key, mode="lease_only", with_state=True, timeout_s=2.0
-                )
+                answer = self.book.run(connection, self.name, "get", self.key, mode="lease_only", with_term=True)
             except NoAnswerError:
                 if connection is not None:
                     connection.close()
@@ -59,7 +58,7 @@ class LeaseProbe:
                 continue
             assert answer is not None
             served = answer["status"] == "ok"
-            self.reads.append(Read(call_ns, served, answer.get("out"), answer.get("state")))
+            self.reads.append(Read(call_ns, served, answer.get("out"), answer.get("term")))
         if connection is not None:
             connection.close()
 
@@ -67,13 +66,17 @@ class LeaseProbe:
         """The reads that were sent in that interval."""
         return [one for one in list(self.reads) if begin_ns <= one.call_ns < end_ns]
 
+    def served_since(self, begin_ns: int = 0) -> int:
+        """How many of the reads that were sent since then were served."""
+        return sum(one.served for one in self.between(begin_ns, time.monotonic_ns()))
+
     def __enter__(self) -> LeaseProbe:
         self.thread.start()
         return self
 
     def __exit__(self, *_: object) -> None:
         self.over.set()
-        self.thread.join(10.0)
+        self.thread.join(HANG_S)
         assert not self.thread.is_alive(), "the probe never got an answer"
         if self.trouble is not None:
             raise self.trouble

@@ -29,8 +29,8 @@ import tenure
 from tenure.errors import Compacted, Refused, TenureError
 
 PR_SET_PDEATHSIG = 1
-LIFETIME_S = 240
-PATIENCE_S = 30
+LIFETIME_S = 1800
+HANG_S = 60
 
 
 def listed(value: bytes | None) -> list[int]:
@@ -61,7 +61,9 @@ class Service:
             member_id=id,
             members=members,
             # Without snapshots the log tells a member that comes back everything that its watcher has missed.
-            config=tenure.Config(heartbeat_s=0.05, election_timeout_s=0.5, snapshot_every=0, upgrade_trial_s=0.001),
+            config=tenure.Config(
+                heartbeat_s=0.05, election_timeout_s=0.5, call_timeout_s=HANG_S, snapshot_every=0, upgrade_trial_s=0.001
+            ),
         )
 
     def note(self, **event: Any) -> None:
@@ -100,10 +102,14 @@ class Service:
             wanted_ns = time.monotonic_ns()
             try:
                 with self.store.lock("one", ttl=1.0, timeout=5) as lock:
-                    self.note(took=lock.token, wanted_ns=wanted_ns, at_ns=time.monotonic_ns())
+                    at_ns = time.monotonic_ns()  # read before each check, so the lock was held at this time
+                    if lock.lost.is_set():
+                        continue
+                    self.note(took=lock.token, wanted_ns=wanted_ns, at_ns=at_ns)
                     lock.lost.wait(rng.choice([0.001, 0.01, 0.05]))
+                    at_ns = time.monotonic_ns()
                     if not lock.lost.is_set():
-                        self.note(gave=lock.token, at_ns=time.monotonic_ns())
+                        self.note(gave=lock.token, at_ns=at_ns)
             except TenureError:
                 time.sleep(0.01)
 
@@ -144,9 +150,9 @@ class Service:
         while not self.over.wait(0.05):  # short sleeps, so that signal handlers can run
             pass
         for thread in threads[1:]:
-            thread.join(PATIENCE_S)
-        self.store.set(f"n/end-{self.id}", b"", timeout=PATIENCE_S)
-        end = time.monotonic() + PATIENCE_S
+            thread.join(HANG_S)
+        self.store.set(f"n/end-{self.id}", b"", timeout=HANG_S)
+        end = time.monotonic() + HANG_S
         while len(self.ended) < len(self.members) and time.monotonic() < end:
             time.sleep(0.01)
         self.note(final={key.decode(): listed(value) for key, value in self.store.items("t/")})

@@ -20,9 +20,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.faults.cluster import wrong_with
+from tests.faults.judging import wrong_with
 from tests.harness.ports import free_addresses
-from tests.harness.waiting import wait_until
+from tests.harness.processes import Process
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import keepers
 
 from tenure.sim.history import Operation
@@ -34,7 +35,6 @@ if TYPE_CHECKING:
 
 WORKERS = 3
 STOP_S = 1.5  # longer than a lease, and than any max_age of the workers
-LIMIT_S = 60
 
 
 @dataclass(frozen=True)
@@ -64,7 +64,7 @@ def stale_reads(calls: list[Call], allowed_s: Callable[[Call], float]) -> Iterat
                 yield call
 
 
-class Worker(subprocess.Popen):
+class Worker(Process):
     def __init__(self, machine: Machine, history: Path) -> None:
         program = Path(__file__).with_name("attached_process.py")
         command = [sys.executable, "-P", program, machine.directory, machine.arguments, history]
@@ -78,7 +78,7 @@ class Worker(subprocess.Popen):
     def status(self, hand_over_to: int = 0) -> tuple[int, str]:
         """The holder's process id, and the member's role."""
         print(hand_over_to, file=self.stdin, flush=True)
-        holder, role, healthy = json.loads(self.stdout.readline())
+        holder, role, healthy = json.loads(self.read_line())
         assert healthy, "a call has raised an unexpected error"
         return holder, role
 
@@ -106,7 +106,6 @@ class Machine:
     def start_worker(self) -> Worker:
         worker = self.cleanup.enter_context(Worker(self, self.directory.with_suffix(f".{len(self.started)}.jsonl")))
         self.cleanup.callback(worker.lines.close)
-        self.cleanup.callback(worker.kill)
         self.started.append(worker)
         return worker
 
@@ -154,7 +153,6 @@ def machines(tmp_path: Path, reads: str) -> Iterator[list[Machine]]:
     wait_until(lambda: not keepers(tmp_path), "the keepers end")
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("leader", "reads"),
     [(1, "lease"), (2, "lease"), (2, "everywhere")],
@@ -179,7 +177,7 @@ def test_reads_keep_their_promises_while_processes_are_stopped_and_killed(machin
         stop_and_kill(machines, pid, victim, choose_leader)
     for worker in workers_of(machines):
         worker.stdin.close()
-    assert [worker.wait(LIMIT_S) for worker in workers_of(machines)] == [0] * 3 * WORKERS
+    assert [worker.wait(HANG_S) for worker in workers_of(machines)] == [0] * 3 * WORKERS
 
     by_machine = [[call for worker in machine.started for call in worker.history()] for machine in machines]
     calls = [call for some in by_machine for call in some]

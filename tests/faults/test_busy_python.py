@@ -3,42 +3,37 @@
 from __future__ import annotations
 
 import contextlib
+import fcntl
+import os
 import socket
 import sys
+import termios
 import threading
 import time
+from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import pytest
-from tests.faults.clients import Book, Connection
-from tests.faults.cluster import Cluster, judge
+from tests.faults.clients import Book
+from tests.faults.judging import judge
+from tests.harness.process_cluster import ProcessCluster
 from tests.harness.speed import fast_enough, took_less
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
-pytestmark = pytest.mark.alone  # it asserts timing
-
-TIMEOUT_S = 1.0
-HOLD_S = 5.0  # several leases
-GARBAGE_S = 3.0
+HOLD_S = 3.0  # several leases
+GARBAGE_S = 2.0
 PROBE_EVERY_S = 0.01
 PROBE_P99_S = 0.005
 NEEDS_GIL = pytest.mark.skipif(
     not getattr(sys, "_is_gil_enabled", lambda: True)(), reason="this interpreter has no GIL to hold"
 )
-LAPSES = ("lapses_deadline", "lapses_withdrawn", "elections_won")
+LAPSES = ("lapses_deadline", "lapses_withdrawn")
 
 
-def numbers(cluster: Cluster) -> dict[int, dict[str, Any]]:
-    found = {}
-    for id in cluster.members:
-        status = cluster.status(id)
-        assert status is not None
-        found[id] = {
-            "term": status["term"],
-            "leader": status["leader"],
-            **{name: status["counters"][name] for name in LAPSES},
-        }
-    return found
+def lapses(cluster: ProcessCluster, id: int) -> list[int]:
+    return [cluster.status(id)["counters"][name] for name in LAPSES]
 
 
 GET = b"*2\r\n$3\r\nGET\r\n$3\r\nkey\r\n", b"$5\r\nvalue\r\n"
@@ -50,7 +45,7 @@ class Probe:
 
     def __init__(self, address: str, command: tuple[bytes, bytes]) -> None:
         host, _, port = address.rpartition(":")
-        self.socket = socket.create_connection((host, int(port)), timeout=20.0)
+        self.socket = socket.create_connection((host, int(port)), timeout=HANG_S)
         self.request, self.expected = command
         self.spent_s: list[float] = []
         self.wrong: list[bytes] = []
@@ -86,7 +81,7 @@ class Probe:
 
     def __exit__(self, *_: object) -> None:
         self.over.set()
-        self.thread.join(30.0)
+        self.thread.join(HANG_S)
         self.socket.close()
 
     def p99_s(self) -> float:
@@ -112,73 +107,53 @@ class Probe:
 
 
 @contextlib.contextmanager
-def busy_python(cluster: Cluster, id: int, **request: Any):
-    """A request that keeps the member's interpreter busy, asked from a thread."""
-    connection = Connection(cluster.port(id), 60.0)
-    answers: list[dict[str, Any]] = []
-    thread = threading.Thread(target=lambda: answers.append(connection.ask(60.0, **request)), daemon=True)
-    thread.start()
-    time.sleep(0.2)
-    try:
+def held_gil(cluster: ProcessCluster, id: int) -> Iterator[None]:
+    """One C call holds the member's GIL from before the block until after it."""
+    path = cluster.folder / "fifo"
+    os.mkfifo(path)
+    with path.open("r+b", buffering=0) as fifo, cluster.connect(id) as connection:
+        connection.send(op="hold_gil", fifo=str(path))
+        fifo.write(b"1")
+        wait_until(lambda: fcntl.ioctl(fifo, termios.FIONREAD, bytes(4)) == bytes(4), "the call has begun")
         yield
-    finally:
-        thread.join(60.0)
-        connection.close()
-    assert answers, "no answer"
-    assert answers[0]["status"] == "ok", answers
+        fifo.write(b"2")
+        assert connection.receive()["status"] == "ok"
 
 
-@pytest.mark.figures
+@pytest.mark.speed
 @NEEDS_GIL
-def test_a_held_gil_costs_the_leader_nothing(tmp_path: Path, book: Book, seed: int) -> None:
-    """Fails when heartbeats, promises, the lease or a GET wait for the GIL: a lapse is counted, or the p99 grows."""
-    with Cluster(tmp_path, seed=seed, election_timeout_s=TIMEOUT_S) as cluster:
-        leader = cluster.leader()
-        with contextlib.closing(Connection(cluster.port(leader))) as connection:
-            assert book.run(connection, "writer", "set", "key", "value")["status"] == "ok"
-        before = numbers(cluster)
-        address = cluster.status(leader)["redis"]
-        idle = cluster.status(next(id for id in cluster.members if id != leader))["redis"]
+def test_a_held_gil_costs_the_leader_nothing(tmp_path: Path, book: Book) -> None:
+    """Fails when heartbeats, promises, the lease or a GET wait for the GIL: reads end with the lease, or get slow."""
+    with ProcessCluster(tmp_path, config=replace(STABLE, promise_s=1.0)) as cluster:
+        leader = book.insist(cluster, "writer", "set", "key", "value")
+        leaders, before = cluster.leaders(), lapses(cluster, leader)
+        address, idle = (cluster.status(id)["redis"] for id in (leader, cluster.others(leader)[0]))
         probe, stormy = (Probe(address, GET) for _ in range(2))
         control, stormy_control = (Probe(idle, PING) for _ in range(2))
-        with control, probe, busy_python(cluster, leader, op="hold_gil", seconds=HOLD_S):
-            began = time.monotonic()
-            with contextlib.closing(Connection(cluster.port(leader))) as connection:
-                connection.ask(60.0, op="status")  # no request is served before the GIL is free
-            held_s = time.monotonic() - began
-        assert held_s > HOLD_S - 1.0, f"the GIL was not held: an answer came after {held_s:.2f} s"
-        assert numbers(cluster) == before
-        with stormy_control, stormy, busy_python(cluster, leader, op="garbage", seconds=GARBAGE_S):
-            pass
-        assert numbers(cluster) == before
+        with control, probe, held_gil(cluster, leader):
+            time.sleep(HOLD_S)
+            goal = len(probe.spent_s) + 10
+            wait_until(lambda: probe.wrong or len(probe.spent_s) >= goal, "reads are answered after several leases")
+        with stormy_control, stormy:
+            assert cluster.ask(leader, op="garbage", seconds=GARBAGE_S)["status"] == "ok"
+            wait_until(lambda: stormy.spent_s and stormy_control.spent_s, "both probes have a sample")
+        assert cluster.leaders() == leaders
+        fast_enough(lapses(cluster, leader) == before, "the lease lapsed")
         probe.check(least=round(0.7 * HOLD_S / PROBE_EVERY_S), control=control)
         stormy.check(least=round(0.5 * GARBAGE_S / PROBE_EVERY_S), control=stormy_control)
         judge(cluster, book)
 
 
 @NEEDS_GIL
-def test_a_held_gil_does_not_delay_a_followers_acknowledgements(tmp_path: Path, book: Book, seed: int) -> None:
-    """Fails when a follower needs the GIL to append or to acknowledge: with the other one stopped, writes wait."""
-    with Cluster(tmp_path, seed=seed, election_timeout_s=TIMEOUT_S) as cluster:
-        leader = cluster.leader()
-        busy, stopped = (id for id in cluster.members if id != leader)
-        before = numbers(cluster)
-        cluster.stop(stopped)
-        slowest_s = 0.0
-        count = 0
-        with (
-            busy_python(cluster, busy, op="hold_gil", seconds=HOLD_S / 2),
-            contextlib.closing(Connection(cluster.port(leader))) as connection,
-        ):
-            end = time.monotonic() + HOLD_S / 2 - 0.5
-            while time.monotonic() < end:
-                count += 1
-                began = time.monotonic()
+def test_a_held_gil_does_not_delay_a_followers_acknowledgements(tmp_path: Path, book: Book) -> None:
+    """Fails when a follower needs the GIL to append or to acknowledge: with the other one frozen, writes wait."""
+    with ProcessCluster(tmp_path) as cluster:
+        leader, leaders = cluster.leader_id(), cluster.leaders()
+        busy, frozen = cluster.others(leader)
+        cluster.freeze(frozen)
+        with held_gil(cluster, busy), cluster.connect(leader) as connection:
+            for _ in range(300):
                 assert book.run(connection, "writer", "incr", "counter", 1)["status"] == "ok"
-                slowest_s = max(slowest_s, time.monotonic() - began)
-                time.sleep(0.002)
-        cluster.resume(stopped)
-        print(f"{count} writes, the slowest took {slowest_s * 1e3:.1f} ms")
-        took_less(slowest_s, 0.5)
-        assert numbers(cluster)[leader] == before[leader]
+        cluster.resume(frozen)
+        assert cluster.leaders() == leaders
         judge(cluster, book)

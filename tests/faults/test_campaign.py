@@ -1,28 +1,29 @@
-"""Every fault at once, for a few seconds; the long version is `python -m tests.soak.campaign`."""
+"""One round of each campaign in `tests/soak`, whose commands run the long versions."""
 
 from __future__ import annotations
 
-import math
 import subprocess
 from pathlib import Path
 
 import pytest
 from tests.harness.speed import fast_enough
-from tests.soak.campaign.campaign import run
+from tests.soak.campaign.campaign import EveryFault
 from tests.soak.campaign.judges import ExpiringKey, Holding, judge_expiries, judge_holdings, longest_idle_s
-from tests.soak.guests import campaign as guests
-from tests.soak.hosts import campaign as hosts
+from tests.soak.guests.campaign import Guests
+from tests.soak.hosts.campaign import FaultsOfHosts
+from tests.soak.queues.campaign import Queues
+from tests.soak.queues.libraries import WORKERS, lacking
 
 
-@pytest.mark.long
+@pytest.mark.speed
 @pytest.mark.parametrize("reads", ["lease", "everywhere"])
 def test_everything_is_explained(tmp_path: Path, seed: int, long: bool, reads: str) -> None:
     """Fails when a write is lost or applied twice, a refused write happens, or a lock has two holders or stays free."""
-    result = run(tmp_path, operations=100_000, seconds=300.0 if long else 3.0, seed=seed, reads=reads)
-    print(result)
-    fast_enough(result.operations.total() > 1000, "too few operations were done")
-    assert not result.wrong, "\n\n".join(result.wrong)
-    assert result.operations["of forked workers"] > 0
+    report = EveryFault(tmp_path, seed, reads=reads).run(operations=100_000 if long else 1000)
+    print(report)
+    assert not report.wrong, "\n\n".join(report.wrong)
+    assert report.operations["of forked workers"] > 0
+    fast_enough(not report.slow, "; ".join(report.slow))
 
 
 def holding(took: int, held: int, token: int) -> Holding:
@@ -50,26 +51,35 @@ def test_the_judge_finds_keys_that_expire_early_or_late() -> None:
     assert "there again" in str(judge_expiries([expiring((2.1, False), (2.2, True))]))
 
 
-@pytest.mark.long
 @pytest.mark.timeout(900)
 def test_members_come_back_from_the_faults_of_their_hosts(tmp_path: Path, seed: int, long: bool) -> None:
     """Fails when a member stays stopped, or when forks, late copies or a member's return change an answer."""
     if subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode != 0:
         pytest.skip("mounting small disks needs root")
-    result = hosts.run(tmp_path, operations=100_000 if long else 0, rounds=4 if long else 1, seconds=600.0, seed=seed)
-    print(result)
-    assert not result.wrong, "\n\n".join(result.wrong)
-    assert min(result.faults[kind] for kind in ("full disks", "members replaced", "late copies")) > 0
+    report = FaultsOfHosts(tmp_path, seed).run(rounds=4 if long else 1, operations=100_000 if long else 0)
+    print(report)
+    assert not report.wrong, "\n\n".join(report.wrong)
+    assert min(report.faults[kind] for kind in ("full disks", "members replaced", "late copies")) > 0
 
 
-@pytest.mark.long
-@pytest.mark.alone
+@pytest.mark.speed
 def test_workers_outlast_typos_alarms_and_restarts(tmp_path: Path, seed: int) -> None:
     """Fails when a worker hangs or exits, or a flag does not reach a process whose member follows the leader."""
     pytest.importorskip("gunicorn")
-    result = guests.run(tmp_path, seconds=30.0, seed=seed)
-    print(result)
-    assert not result.wrong, "\n\n".join(result.wrong)
-    assert math.inf not in result.delays_s
-    fast_enough(len(result.delays_s) > 100 and result.counts["alarms"] > 20, "too little was done")
-    fast_enough(not result.late, f"{result.late} flags arrived late")
+    report = Guests(tmp_path, seed).run(operations=21)
+    print(report)
+    assert not report.wrong, "\n\n".join(report.wrong)
+    assert report.operations["arrivals of flags"] > 100
+    fast_enough(not report.slow, "; ".join(report.slow))
+
+
+@pytest.mark.uninstrumented
+@pytest.mark.parametrize("library", WORKERS)
+def test_each_job_of_a_queue_runs_once_while_leaders_are_killed(tmp_path: Path, seed: int, library: str) -> None:
+    """Fails when a follower loses or repeats a command that it had passed on to a leader that died."""
+    if package := lacking(library):
+        pytest.skip(f"{package} is not installed; `python -m tests.soak.queues` installs it")
+    report = Queues(tmp_path, seed, names=[library], jobs=200, seconds=4.0, kill_every_s=0.0).run(operations=200)
+    print(report)
+    assert not report.wrong, "\n\n".join(report.wrong)
+    assert report.faults["kills"]

@@ -4,41 +4,37 @@ from __future__ import annotations
 
 import re
 from pathlib import Path
-from typing import Any
 
 import pytest
 from tests.faults import damage
 from tests.faults.clients import Book, Load
-from tests.faults.cluster import Cluster, judge, tail
-from tests.faults.conftest import LONG
-from tests.harness.waiting import wait_until
+from tests.faults.judging import judge
+from tests.faults.timing import SHORT_PROMISE
+from tests.harness.process_cluster import ProcessCluster
+from tests.harness.processes import tail
 
-QUICK: dict[str, Any] = {"election_timeout_s": 0.6, "heartbeat_s": 0.06, "segment_bytes": 4 << 20}
 UNLIKE = {"lock", "identity"}  # the last process that tried to start, and the number of attempts (H28)
 
 
-def caught_up(cluster: Cluster, id: int) -> bool:
-    goal, own = cluster.status(cluster.leader()), cluster.status(id)  # in this order: under load, the goal moves on
-    return own is not None and goal is not None and own["applied"] >= goal["commit"]
-
-
-def lose(cluster: Cluster, load: Load, victim: int) -> Path:
+def lose(cluster: ProcessCluster, load: Load, victim: int) -> Path:
     """Kill the member while its group continues. Returns its newest segment."""
     load.wait_for_writes(100)
+    cluster.catch_up(victim)
     cluster.kill(victim)
+    cluster.elect()
     load.wait_for_writes(50)
     return damage.newest_segment(cluster.directories[victim])
 
 
-@pytest.mark.parametrize("who", ["leader", *(["follower"] if LONG else [])])
+@pytest.mark.parametrize("who", ["leader", "follower"])
 def test_a_member_with_a_damaged_record_is_replaced(tmp_path: Path, book: Book, seed: int, who: str) -> None:
     """Fails when a damaged record is cut off as if it were a torn tail, for the member would take part without what it
     acknowledged; when the refusal does not say where the damage is, or changes anything; or when the documented way,
     remove it and join under a new id, does not make the group whole again.
     """
-    with Cluster(tmp_path, seed=seed, **QUICK) as cluster:
-        leader = cluster.leader()
-        victim = leader if who == "leader" else next(id for id in cluster.members if id != leader)
+    with ProcessCluster(tmp_path, config=SHORT_PROMISE) as cluster:
+        leader = cluster.leader_id()
+        victim = leader if who == "leader" else cluster.others(leader)[0]
         directory = cluster.directories[victim]
         with Load(cluster, book, clients=5, seed=seed) as load:
             path = lose(cluster, load, victim)
@@ -54,11 +50,11 @@ def test_a_member_with_a_damaged_record_is_replaced(tmp_path: Path, book: Book, 
             assert damage.fingerprint(directory, but=UNLIKE) == before, "the refusal has changed something"
             load.wait_for_writes(50)
 
-            cluster.members = tuple(id for id in cluster.members if id != victim)
+            cluster.members = cluster.others(victim)
             cluster.change({"change": "REMOVE", "id": victim})
             cluster.add(4)
             cluster.change({"change": "ADD_LEARNER", "id": 4, "address": cluster.addresses[4][4]})
-            wait_until(lambda: caught_up(cluster, 4), "the new member has caught up")
+            cluster.catch_up(4)
             group = cluster.change({"change": "PROMOTE", "id": 4})
             assert sorted(group["voters"]) == sorted(cluster.members)
             load.wait_for_writes(50)
@@ -68,13 +64,13 @@ def test_a_member_with_a_damaged_record_is_replaced(tmp_path: Path, book: Book, 
 
 def test_a_torn_tail_is_cut_with_a_warning(tmp_path: Path, book: Book, seed: int) -> None:
     """Fails when a torn batch after the synced data keeps a member from starting, or is cut off without a warning."""
-    with Cluster(tmp_path, seed=seed, **QUICK) as cluster:
-        victim = cluster.leader()
+    with ProcessCluster(tmp_path, config=SHORT_PROMISE) as cluster:
+        victim = cluster.leader_id()
         with Load(cluster, book, clients=5, seed=seed) as load:
             path = lose(cluster, load, victim)
             torn = damage.tear(path)
             cluster.start(victim)
-            wait_until(lambda: caught_up(cluster, victim), "the member has caught up")
+            cluster.catch_up(victim)
             load.wait_for_writes(50)
         warnings = [line for line in tail(cluster.log(victim), 1000).splitlines() if "WARNING" in line]
         assert any(str(torn) in line for line in warnings), f"cut at {torn} without a warning: {warnings}"

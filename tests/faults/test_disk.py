@@ -8,19 +8,22 @@ import contextlib
 import os
 import subprocess
 import time
+from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
-from tests.faults.clients import Book, Connection, Load, NoAnswerError
-from tests.faults.cluster import Cluster, judge
+from tests.faults.clients import Book, Load
+from tests.faults.judging import judge
+from tests.harness.member_connection import NoAnswerError
+from tests.harness.process_cluster import ProcessCluster
+from tests.harness.timing import FAILOVER
 from tests.harness.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-QUICK: dict[str, Any] = {"election_timeout_s": 0.4, "heartbeat_s": 0.05}
-SMALL: dict[str, Any] = {"max_message_bytes": 64 << 10, "max_frame_bytes": 1 << 20, "segment_bytes": 256 << 10}
+SMALL = replace(FAILOVER, max_message_bytes=64 << 10, max_frame_bytes=1 << 20, segment_bytes=256 << 10)
 DISK_BYTES = 3 << 20
 FAILED = {"member_failed", "outcome_unknown", "not_leader", "proposal_refused", "timeout", "no_answer", "overloaded"}
 
@@ -42,25 +45,27 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
         subprocess.run(["umount", "--lazy", str(folder)], check=True)
 
 
-def expect_typed_refusal(cluster: Cluster, id: int, cause: str) -> None:
+def expect_typed_refusal(cluster: ProcessCluster, id: int, cause: str) -> None:
     """A client of the broken member learns the cause."""
-    with contextlib.closing(Connection(cluster.port(id))) as connection:
+    with cluster.connect(id) as connection:
         for request in ({"op": "set", "value": "x"}, {"op": "get", "mode": "read_index"}):
-            answer = connection.ask(key="anything", timeout=2.0, **request)
+            answer = connection.ask(key="anything", **request)
             assert (answer["status"], answer["code"], answer.get("cause")) == ("fail", "member_failed", cause), answer
 
 
-def replace_member(cluster: Cluster, id: int, **environment: str) -> None:
+def replace_member(cluster: ProcessCluster, id: int) -> None:
     """The disk is repaired; the member starts again from what it holds."""
     cluster.kill(id)
-    cluster.start(id, **environment)
+    cluster.start(id)
 
 
 def test_a_full_disk_stops_its_member_alone(tmp_path: Path, small_disk: Path, book: Book, seed: int) -> None:
     """Fails when a full disk loses something acknowledged, stops the others, or its clients are left guessing."""
     full = 1 + seed % 3
-    with Cluster(tmp_path, seed=seed, directories={full: small_disk / "data"}, **QUICK, **SMALL) as cluster:
-        lead_with(cluster, full)
+    cluster = ProcessCluster(tmp_path, config=SMALL)
+    cluster.directories[full] = small_disk / "data"
+    with cluster:
+        cluster.lead_with(full)
         with Load(cluster, book, clients=6, seed=seed, value_bytes=4000) as load:
             wait_until(lambda: (cluster.status(full) or {}).get("state") == "failed", "the disk is full")
             assert cluster.status(full)["failure"] == "disk_full", cluster.status(full)
@@ -73,27 +78,15 @@ def test_a_full_disk_stops_its_member_alone(tmp_path: Path, small_disk: Path, bo
         judge(cluster, book)
 
 
-def lead_with(cluster: Cluster, wanted: int) -> int:
-    """Make `wanted` the leader."""
-    for _ in range(20):
-        leader = cluster.leader()
-        if leader == wanted:
-            return leader
-        cluster.ask(leader, op="transfer", target=wanted)
-        time.sleep(0.3)
-    raise AssertionError(f"member {wanted} never led")
-
-
 def test_a_sync_that_fails_stops_the_leader_alone(tmp_path: Path, book: Book, seed: int) -> None:
     """Fails when a failed sync counts as a success, is retried, or stops other members too."""
-    with Cluster(tmp_path, seed=seed, **QUICK) as cluster:
+    with ProcessCluster(tmp_path, config=FAILOVER) as cluster:
         with Load(cluster, book, clients=6, seed=seed) as load:
             load.wait_for_writes(100)
-            leader = cluster.leader()
-            term = cluster.leaders()[leader]
+            leader = cluster.leader_id()
             cluster.ask(leader, op="fault", what="configure", arguments=["fail_sync=EIO"])
             wait_until(lambda: (cluster.status(leader) or {}).get("state") == "failed", "the leader has failed")
-            cluster.leader(among=tuple(id for id in cluster.members if id != leader), above_term=term)
+            cluster.leader_id(among=cluster.others(leader))
             load.wait_for_writes(100)
             expect_typed_refusal(cluster, leader, "storage")
         assert set(load.codes()) <= FAILED, load.codes()
@@ -104,20 +97,19 @@ def test_a_sync_that_fails_stops_the_leader_alone(tmp_path: Path, book: Book, se
 
 def test_a_sync_that_stalls_costs_the_leader_its_leadership(tmp_path: Path, book: Book, seed: int) -> None:
     """Fails when a leader with a hung disk keeps leading by heartbeats (H26), or acknowledges unsynced writes."""
-    with Cluster(tmp_path, seed=seed, **QUICK) as cluster:
+    with ProcessCluster(tmp_path, config=replace(FAILOVER, stall_limit_s=1.0)) as cluster:
         with Load(cluster, book, clients=6, seed=seed) as load:
             load.wait_for_writes(100)
-            leader = cluster.leader()
-            term = cluster.leaders()[leader]
+            leader = cluster.leader_id()
             began = time.monotonic()
             cluster.ask(leader, op="fault", what="configure", arguments=["stall_sync=until_told"])
-            cluster.leader(among=tuple(id for id in cluster.members if id != leader), above_term=term)
+            cluster.leader_id(among=cluster.others(leader))
             took_s = time.monotonic() - began
             load.wait_for_writes(100)
             status = cluster.status(leader)
             assert status is not None, "the stalled member does not answer any more"
             assert status["state"] != "leader", status
-            with contextlib.closing(Connection(cluster.port(leader))) as connection, contextlib.suppress(NoAnswerError):
+            with cluster.connect(leader) as connection, contextlib.suppress(NoAnswerError):
                 answer = connection.ask(op="set", key="anything", value="x", timeout=1.0)
                 assert answer["status"] != "ok", answer
             cluster.ask(leader, op="fault", what="let_syncs_go")
@@ -128,17 +120,16 @@ def test_a_sync_that_stalls_costs_the_leader_its_leadership(tmp_path: Path, book
 
 def test_a_leader_whose_disk_alone_is_slow_hands_over(tmp_path: Path, book: Book, seed: int) -> None:
     """Fails when every client keeps waiting for one slow disk, which answers too soon to count as stalled."""
-    with Cluster(tmp_path, seed=seed, election_timeout_s=3.0, heartbeat_s=0.1) as cluster:
+    with ProcessCluster(tmp_path) as cluster:
         with Load(cluster, book, clients=6, seed=seed) as load:
             load.wait_for_writes(100)
-            leader = cluster.leader()
-            term = cluster.leaders()[leader]
+            leader = cluster.leader_id()
             cluster.ask(leader, op="fault", what="configure", arguments=["stall_sync=1+:350ms"])
-            others = tuple(id for id in cluster.members if id != leader)
+            others = cluster.others(leader)
             began = time.monotonic()
-            cluster.leader(among=others, above_term=term, timeout_s=30.0)
+            cluster.leader_id(among=others)
             print(f"handed over after {time.monotonic() - began:.1f} s")
-            assert "this member's disk, which is slower" in cluster.log(leader).read_text()
+            wait_until(lambda: "this member's disk, which is slower" in cluster.log(leader).read_text(), "it says why")
             assert "the disk does not answer" not in cluster.log(leader).read_text()
             load.wait_for_writes(200)
             status = cluster.status(leader)

@@ -13,49 +13,47 @@ import json
 import os
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
 from tests.faults.clients import Load
-from tests.faults.cluster import PACKAGES, Cluster, judge
 from tests.faults.conftest import LONG
+from tests.faults.judging import judge
 from tests.faults.previous import full_name, previous_packages, releases
+from tests.harness.process_cluster import ProcessCluster
+from tests.harness.processes import PACKAGES
+from tests.harness.timing import settings_of
 from tests.harness.waiting import wait_until
+
+from tenure.config import Config
 
 if TYPE_CHECKING:
     from tests.faults.clients import Book
 
 ROUNDS = int(os.environ.get("TENURE_FAULTS_ROUNDS", "10" if LONG else "0"))
-SETTINGS: dict[str, Any] = {"snapshot_every": 500, "segment_bytes": 4 << 20}
-NEW_SETTINGS = ("upgrade_trial_s",)
-LONGEST_PAUSE_S = 30.0
+CONFIG = Config(snapshot_every=500, segment_bytes=4 << 20)
 
 pytestmark = [
-    pytest.mark.alone,  # it measures how long writes pause
     pytest.mark.skipif(not ROUNDS, reason="compiles the first version: TENURE_FAULTS_ROUNDS=10"),
 ]
 
 
-class Upgraded(Cluster):
+class Upgraded(ProcessCluster):
     """Members of the first version run that version's script, which knows the API of their store."""
 
-    def __init__(self, folder: Path, first: Path, **settings: Any) -> None:
+    def __init__(self, folder: Path, first: Path) -> None:
         """`first`: the packages of the first version."""
-        super().__init__(folder, **settings)
+        super().__init__(folder, config=CONFIG, packages=first)
         self.first = first
-        self.packages = dict.fromkeys(self.members, first)
 
-    def command(self, id: int) -> list[str]:
+    def program(self, id: int) -> Path:
+        is_old = self.packages[id] == self.first
+        return self.first.parent / "tests" / "faults" / "member_process.py" if is_old else super().program(id)
+
+    def options(self, id: int) -> dict[str, object]:
         """Leaves out what the first version did not support."""
-        command = super().command(id)
-        if self.packages[id] != self.first:
-            return command
-        command[2] = str(self.first.parent / "tests" / "faults" / "member_process.py")
-        at = command.index("--redis")
-        del command[at : at + 2]
-        known = {name: value for name, value in self.config.items() if name not in NEW_SETTINGS}
-        command[command.index("--config") + 1] = json.dumps(known)
-        return command
+        old = {"--redis": None, "--config": json.dumps(settings_of(self.config))}
+        return super().options(id) | (old if self.packages[id] == self.first else {})
 
     def prepare(self, id: int) -> None:
         """Do what the manual requires before a member of the first version stops."""
@@ -85,7 +83,7 @@ def writes_pause(load: Load, since_ns: int) -> float:
 
 @pytest.mark.uninstrumented
 @pytest.mark.timeout(900)  # the first round waits for the compiler
-@pytest.mark.parametrize("number", range(1, ROUNDS + 1))
+@pytest.mark.parametrize("number", range(1, max(ROUNDS, 1) + 1))
 def test_members_of_the_first_version_are_upgraded_one_after_the_other(
     tmp_path: Path, book: Book, seed: int, first: Path, number: int
 ) -> None:
@@ -93,10 +91,10 @@ def test_members_of_the_first_version_are_upgraded_one_after_the_other(
 
     In every other round members are killed instead of stopped, and in every third one the group has changed before.
     """
-    with Upgraded(tmp_path, first, seed=seed + number, **SETTINGS) as cluster:
-        stop = cluster.kill if number % 2 == 0 else cluster.terminate
-        leader = cluster.leader()
-        one, two = (id for id in cluster.members if id != leader)
+    with Upgraded(tmp_path, first) as cluster:
+        stop = cluster.kill if number % 2 == 0 else cluster.stop
+        leader = cluster.leader_id()
+        one, two = cluster.others(leader)
         if number % 3 == 0:
             for change in ("DEMOTE", "PROMOTE"):
                 cluster.change({"change": change, "id": one})
@@ -109,12 +107,12 @@ def test_members_of_the_first_version_are_upgraded_one_after_the_other(
             cluster.upgrade(one)
             load.wait_for_writes(200)
             status = cluster.status(one)
-            assert cluster.leader(among=(two, leader)) in (two, leader), "the old ones go on serving"
+            assert cluster.leader_id(among=(two, leader)) in (two, leader), "the old ones go on serving"
             assert status is not None
             assert status["state"] != "leader", "the converted one waits"
             assert status["failure"] is None
 
-            leader = cluster.leader(among=(two, leader))  # the load may have made them change it
+            leader = cluster.leader_id(among=(two, leader))  # the load may have made them change it
             (two,) = {1, 2, 3} - {one, leader}
             cluster.prepare(two)
             before_ns = time.monotonic_ns()
@@ -123,7 +121,7 @@ def test_members_of_the_first_version_are_upgraded_one_after_the_other(
             cluster.upgrade(two)
             started_ns = time.monotonic_ns()
             pause = writes_pause(load, stopped_ns) + (stopped_ns - before_ns) / 1e9
-            assert cluster.leader(among=(one, two)) in (one, two)
+            assert cluster.leader_id(among=(one, two)) in (one, two)
             load.wait_for_writes(200)
 
             cluster.prepare(leader)

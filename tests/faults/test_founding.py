@@ -11,75 +11,74 @@ import contextlib
 import shutil
 import time
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.faults.cluster import Cluster
 from tests.harness.ports import free_ports
+from tests.harness.process_cluster import ProcessCluster
+from tests.harness.timing import FAILOVER, STABLE
 from tests.harness.waiting import wait_until
 
-QUIET_S = 2.5  # more than two election timeouts: a member that founds or votes wrongly has done it by then
+QUIET_S = 3 * FAILOVER.election_timeout_s  # a member that founds or votes wrongly has done it by then
 
 
 @pytest.fixture
-def cluster(tmp_path: Path, seed: int) -> Iterator[Cluster]:
+def cluster(tmp_path: Path) -> Iterator[ProcessCluster]:
     """Three members that are not started yet."""
-    one = Cluster(tmp_path, seed=seed, election_timeout_s=0.6, heartbeat_s=0.05)
+    one = ProcessCluster(tmp_path, config=FAILOVER)
     with contextlib.closing(one):
         yield one
 
 
-def start_all(cluster: Cluster) -> int:
+def start_all(cluster: ProcessCluster) -> int:
     """Start all three, and return the leader."""
-    for id in cluster.members:
-        cluster.spawn(id)
-    for id in cluster.members:
-        cluster.processes[id].wait_ready()
-    return cluster.leader()
+    cluster.start_all()
+    return cluster.leader_id()
 
 
-def write(cluster: Cluster, key: str, value: str, *, among: tuple[int, ...] | None = None) -> None:
+def write(cluster: ProcessCluster, key: str, value: str, *, among: tuple[int, ...] | None = None) -> None:
     """Retry the write until it is acknowledged."""
 
     def acknowledged() -> bool:
-        leader = cluster.leader(among=among)
+        leader = cluster.leader_id(among=among)
         return bool(cluster.ask(leader, op="set", key=key, value=value)["status"] == "ok")
 
     wait_until(acknowledged, f"{key} is written")
 
 
-def read(cluster: Cluster, id: int, key: str) -> Any:
+def read(cluster: ProcessCluster, id: int, key: str) -> Any:
     """A linearizable read through this member."""
     return wait_until(
-        lambda: (found := cluster.ask(id, op="get", key=key))["status"] == "ok" and found, f"member {id} answers"
+        lambda: (found := cluster.ask(id, op="get", key=key, timeout=2.0))["status"] == "ok" and found,
+        f"member {id} answers",
     )["out"]
 
 
-def notices(cluster: Cluster, id: int) -> dict[str, str]:
+def notices(cluster: ProcessCluster, id: int) -> dict[str, str]:
     status = cluster.status(id)
     return {} if status is None else status["notices"]
 
 
-def told(cluster: Cluster, id: int, code: str) -> str:
+def told(cluster: ProcessCluster, id: int, code: str) -> str:
     """Wait until a member reports this notice about itself or another member."""
     return str(wait_until(lambda: notices(cluster, id).get(code), f"member {id} says {code}"))
 
 
-def lose_disk(cluster: Cluster, id: int) -> None:
+def lose_disk(cluster: ProcessCluster, id: int) -> None:
     cluster.kill(id)
     shutil.rmtree(cluster.directories[id])
 
 
-def group_of(cluster: Cluster, id: int) -> tuple[int, ...]:
+def group_of(cluster: ProcessCluster, id: int) -> tuple[int, ...]:
     return tuple(cluster.ask(id, op="group")["voters"])
 
 
 # ------------------------------------------------------------------------------------------------------------- founding
 
 
-@pytest.mark.long
-def test_founders_that_start_one_by_one_name_the_missing_members(cluster: Cluster) -> None:
+def test_founders_that_start_one_by_one_name_the_missing_members(cluster: ProcessCluster) -> None:
     cluster.start(2)
     assert "members 1 and 3 " in told(cluster, 2, "founds")
     cluster.start(1)
@@ -95,36 +94,36 @@ def test_founders_that_start_one_by_one_name_the_missing_members(cluster: Cluste
     wait_until(lambda: not any(notices(cluster, id) for id in cluster.members), "nobody waits any more")
 
 
-@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("restarted", [False, True])
 def test_members_added_to_the_settings_found_no_second_group_while_one_has_data(
-    cluster: Cluster, restarted: bool
+    cluster: ProcessCluster, restarted: bool
 ) -> None:
     everybody = cluster.addresses[1]
     cluster.addresses[1] = {1: everybody[1]}
     cluster.start(1)
     write(cluster, "money", "100", among=(1,))
     if restarted:
-        cluster.terminate(1)
+        cluster.stop(1)
         cluster.addresses[1] = everybody
         cluster.start(1)
-    for id in (2, 3):
-        cluster.start(id)
+    cluster.start_all((2, 3))
     for id in (2, 3):
         assert f'add_voter({id}, "{everybody[id]}")' in told(cluster, id, "outside")
     assert "does not belong to the group" in told(cluster, 1, "refuses")
     time.sleep(QUIET_S)
-    assert cluster.leaders() == {1: cluster.leaders()[1]}
+    assert list(cluster.leaders()) == [1]
     assert read(cluster, 1, "money") == "100"
     # and then they are let in, as they were told
     for id in (2, 3):
         cluster.change({"change": "ADD_VOTER", "id": id, "address": everybody[id]})
     assert [read(cluster, id, "money") for id in cluster.members] == ["100"] * 3
     cluster.kill(1)
-    assert read(cluster, cluster.leader(among=(2, 3)), "money") == "100"
+    assert read(cluster, cluster.leader_id(among=(2, 3)), "money") == "100"
 
 
-def test_a_founder_that_lost_its_disk_rejoins_its_grown_group_instead_of_founding_another(cluster: Cluster) -> None:
+def test_a_founder_that_lost_its_disk_rejoins_its_grown_group_instead_of_founding_another(
+    cluster: ProcessCluster,
+) -> None:
     everybody = cluster.addresses[1]
     cluster.addresses[1] = {1: everybody[1]}
     cluster.start(1)
@@ -133,10 +132,10 @@ def test_a_founder_that_lost_its_disk_rejoins_its_grown_group_instead_of_foundin
         cluster.start(id)
         cluster.change({"change": "ADD_VOTER", "id": id, "address": everybody[id]})
     lose_disk(cluster, 1)
-    cluster.leader(among=(2, 3))
+    cluster.leader_id(among=(2, 3))
     cluster.start(1)  # it knows no other member, so it founds a group at once
     wait_until(lambda: (cluster.status(1) or {}).get("failure") == "begun_anew", "it has stopped")
-    cluster.terminate(1)
+    cluster.stop(1)
     assert "began a new group" in cluster.refused_start(1)
     # it comes back with an empty directory and all members in its settings
     shutil.rmtree(cluster.directories[1])
@@ -149,15 +148,14 @@ def test_a_founder_that_lost_its_disk_rejoins_its_grown_group_instead_of_foundin
 # ----------------------------------------------------------------------------------------------------------- lost disks
 
 
-def test_two_of_three_lost_disks_found_no_group_without_the_survivor(cluster: Cluster) -> None:
+def test_two_of_three_lost_disks_found_no_group_without_the_survivor(cluster: ProcessCluster) -> None:
     keeper = start_all(cluster)
     write(cluster, "k", "v")
-    cluster.settle()
-    lost = [id for id in cluster.members if id != keeper]
+    cluster.converge()
+    lost = cluster.others(keeper)
     for id in lost:
         lose_disk(cluster, id)
-    for id in lost:
-        cluster.start(id)
+    cluster.start_all(lost)
     for id in lost:
         assert "tenure recover" in told(cluster, id, "lost_disk")
     assert "lost its disk" in told(cluster, keeper, "lost_disk")
@@ -171,18 +169,17 @@ def test_two_of_three_lost_disks_found_no_group_without_the_survivor(cluster: Cl
     assert not cluster.leaders()
 
 
-def test_a_voter_that_lost_its_disk_helps_elect_no_leader(cluster: Cluster) -> None:
+def test_a_voter_that_lost_its_disk_helps_elect_no_leader(cluster: ProcessCluster) -> None:
     """The write is on the dead leader's disk alone: any other leader would have lost it."""
     leader = start_all(cluster)
-    emptied, behind = (id for id in cluster.members if id != leader)
+    emptied, behind = cluster.others(leader)
     write(cluster, "k", "old")
-    cluster.settle()
+    cluster.converge()
     cluster.kill(behind)
-    write(cluster, "k", "new", among=(leader,))
+    write(cluster, "k", "new")
     lose_disk(cluster, emptied)
     cluster.kill(leader)
-    for id in (emptied, behind):
-        cluster.start(id)
+    cluster.start_all((emptied, behind))
     told(cluster, emptied, "lost_disk")
     time.sleep(QUIET_S)
     assert not cluster.leaders(), "an empty disk has made a leader that lacks an acknowledged write"
@@ -193,12 +190,12 @@ def test_a_voter_that_lost_its_disk_helps_elect_no_leader(cluster: Cluster) -> N
     assert [read(cluster, id, "k") for id in cluster.members] == ["new"] * 3
 
 
-@pytest.mark.long
-def test_a_lost_disk_comes_back_as_a_new_member_again_and_again(cluster: Cluster) -> None:
+def test_a_lost_disk_comes_back_as_a_new_member_again_and_again(cluster: ProcessCluster) -> None:
     """Its settings keep the old id."""
+    cluster.config = STABLE
     leader = start_all(cluster)
     write(cluster, "k", "v")
-    loser = next(id for id in cluster.members if id != leader)
+    loser = cluster.others(leader)[0]
     others = {id for id in cluster.members if id != loser}
     for new in (4, 5):
         lose_disk(cluster, loser)
@@ -212,24 +209,22 @@ def test_a_lost_disk_comes_back_as_a_new_member_again_and_again(cluster: Cluster
         cluster.start(loser)  # its new id is stored in its directory
         wait_until(lambda new=new: (cluster.status(loser) or {}).get("member") == new, "it remembers")
     write(cluster, "k", "w")
-    cluster.settle()
+    cluster.converge()
     # It is fine that other members answer at the former members' addresses.
     wait_until(lambda: not any(notices(cluster, id) for id in cluster.members), "nobody complains")
 
 
-@pytest.mark.long
-def test_without_automatic_replacement_a_lost_member_waits_for_the_operator(tmp_path: Path, seed: int) -> None:
-    settings = {"election_timeout_s": 0.6, "heartbeat_s": 0.05, "replace_lost_members": False}
-    with Cluster(tmp_path, seed=seed, **settings) as cluster:
-        leader = cluster.leader()
+def test_without_automatic_replacement_a_lost_member_waits_for_the_operator(tmp_path: Path) -> None:
+    with ProcessCluster(tmp_path, config=replace(STABLE, replace_lost_members=False)) as cluster:
+        leader = cluster.leader_id()
         write(cluster, "k", "v")
-        loser = next(id for id in cluster.members if id != leader)
+        loser = cluster.others(leader)[0]
         lose_disk(cluster, loser)
         cluster.start(loser)
         assert f"replace({loser})" in told(cluster, leader, "lost_disk")
         time.sleep(QUIET_S)
         assert group_of(cluster, leader) == cluster.members
-        answer = cluster.ask(leader, op="replace", member=loser, timeout=30.0, timeout_s=40.0)
+        answer = cluster.ask(leader, op="replace", member=loser)
         assert loser not in answer["voters"]
         assert 4 in answer["voters"]
 
@@ -237,14 +232,16 @@ def test_without_automatic_replacement_a_lost_member_waits_for_the_operator(tmp_
 # ----------------------------------------------------------------------------------------------------------- old copies
 
 
-def test_a_directory_that_was_put_back_is_brought_up_to_date_before_it_votes(cluster: Cluster, tmp_path: Path) -> None:
+def test_a_directory_that_was_put_back_is_brought_up_to_date_before_it_votes(
+    cluster: ProcessCluster, tmp_path: Path
+) -> None:
     leader = start_all(cluster)
-    restored, behind = (id for id in cluster.members if id != leader)
+    restored, behind = cluster.others(leader)
     write(cluster, "k", "old")
     copy_directory(cluster, restored, tmp_path / "copy")
     cluster.kill(behind)
-    write(cluster, "k", "new", among=(leader,))
-    cluster.terminate(restored)
+    write(cluster, "k", "new")
+    cluster.stop(restored)
     shutil.rmtree(cluster.directories[restored])
     shutil.copytree(tmp_path / "copy", cluster.directories[restored])
     cluster.start(restored)
@@ -253,19 +250,19 @@ def test_a_directory_that_was_put_back_is_brought_up_to_date_before_it_votes(clu
     assert read(cluster, restored, "k") == "new"
     wait_until(lambda: "behind_word" not in notices(cluster, restored), "it votes again")
     cluster.kill(leader)
-    assert read(cluster, cluster.leader(among=(restored, behind)), "k") == "new"
+    assert read(cluster, cluster.leader_id(among=(restored, behind)), "k") == "new"
 
 
 def test_a_copied_directory_elects_no_leader_that_lacks_what_it_once_acknowledged(
-    cluster: Cluster, tmp_path: Path
+    cluster: ProcessCluster, tmp_path: Path
 ) -> None:
     """Two processes run on copies of one directory. Then all members that have the write stop, and the copy is left."""
     leader = start_all(cluster)
-    copied, behind = (id for id in cluster.members if id != leader)
+    copied, behind = cluster.others(leader)
     write(cluster, "k", "old")
     copy_directory(cluster, copied, tmp_path / "copy")
     cluster.kill(behind)
-    write(cluster, "k", "new", among=(leader,))
+    write(cluster, "k", "new")
     twin = 9
     (port,) = free_ports(1)
     cluster.identities[twin] = copied
@@ -277,8 +274,7 @@ def test_a_copied_directory_elects_no_leader_that_lacks_what_it_once_acknowledge
     for id in (twin, copied, leader):
         cluster.kill(id)
     cluster.addresses[twin] = cluster.addresses[copied]
-    for id in (twin, behind):
-        cluster.start(id)
+    cluster.start_all((twin, behind))
     assert "older copy" in told(cluster, twin, "behind_word")
     time.sleep(QUIET_S)
     assert not cluster.leaders((twin, behind)), "two members that lack an acknowledged write have made a leader"
@@ -287,9 +283,9 @@ def test_a_copied_directory_elects_no_leader_that_lacks_what_it_once_acknowledge
     wait_until(lambda: "behind_word" not in notices(cluster, twin), "it votes again")
 
 
-def test_a_copy_takes_over_when_the_other_process_has_ended(cluster: Cluster, tmp_path: Path) -> None:
+def test_a_copy_takes_over_when_the_other_process_has_ended(cluster: ProcessCluster, tmp_path: Path) -> None:
     leader = start_all(cluster)
-    copied = next(id for id in cluster.members if id != leader)
+    copied = cluster.others(leader)[0]
     copy_directory(cluster, copied, tmp_path / "copy")
     write(cluster, "k", "v")
     cluster.kill(copied)
@@ -300,10 +296,10 @@ def test_a_copy_takes_over_when_the_other_process_has_ended(cluster: Cluster, tm
     assert read(cluster, 9, "k") == "v"
 
 
-def copy_directory(cluster: Cluster, id: int, copy: Path) -> None:
+def copy_directory(cluster: ProcessCluster, id: int, copy: Path) -> None:
     """Copy a member's directory. The member then restarts, so the copy is one start behind."""
-    cluster.settle()
-    cluster.terminate(id)
+    cluster.converge()
+    cluster.stop(id)
     shutil.copytree(cluster.directories[id], copy)
     cluster.start(id)
-    cluster.settle()
+    cluster.converge()

@@ -9,9 +9,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
-from tests.faults.cluster import Cluster, wrong_with
+from tests.faults.judging import wrong_with
+from tests.faults.timing import SHORT_PROMISE
+from tests.harness.process_cluster import ProcessCluster
 from tests.harness.resp_proxy import RespProxy
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure.errors import OutcomeUnknown, Refused, Timeout
@@ -43,7 +45,7 @@ class Client:
             while not over.is_set():
                 self.source.shuffle(relays)
                 # A new session each time: a later write of the same one would refuse the late copies.
-                with tenure.connect([relay.address for relay in relays], timeout=30) as store:
+                with tenure.connect([relay.address for relay in relays], timeout=HANG_S) as store:
                     self.write(store)
                     self.deliver_some(relays)
                     self.ask("get", None, lambda store=store: (store.get(self.name) or b"").decode() or None)
@@ -82,20 +84,22 @@ def test_late_copies_change_no_answer(tmp_path: Path, seed: int, long: bool) -> 
     """Fails when a copy takes effect after its caller was told that nothing changed, or takes effect twice."""
     copies = 1000 if long else 60
     over = threading.Event()
-    with Cluster(tmp_path, seed=seed) as cluster, ThreadPoolExecutor(CLIENTS) as pool:
-        cluster.leader()
+    with ProcessCluster(tmp_path, config=SHORT_PROMISE) as cluster, ThreadPoolExecutor(CLIENTS) as pool:
         ports = list(cluster.redis_ports.values())
         clients = [Client(f"k{number}", ports, f"{seed}.{number}") for number in range(CLIENTS)]
         running = [pool.submit(client.run, over) for client in clients]
 
         def wait_for_copies(count: int) -> None:
             wait_until(
-                lambda: sum(client.delivered for client in clients) >= count, f"{count} late copies", timeout_s=80.0
+                lambda: sum(client.delivered for client in clients) >= count,
+                f"{count} late copies",
+                timeout_s=3 * HANG_S,
             )
 
         try:
             wait_for_copies(copies)
-            cluster.kill(cluster.leader())
+            cluster.kill(cluster.leader_id())
+            cluster.elect()
             wait_for_copies(2 * copies)
         finally:
             over.set()

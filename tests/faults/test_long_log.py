@@ -1,11 +1,18 @@
-"""A short run of `benchmarks/long_log.py`: snapshots leak nothing, and a lagging member catches up during writes."""
+"""Snapshots leak nothing, in a short run of `benchmarks/long_log.py`, and a lagging member catches up during writes."""
 
 from __future__ import annotations
 
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from tests.faults.clients import Book, Load
+from tests.faults.judging import judge
+from tests.harness.process_cluster import ProcessCluster
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S
+from tests.harness.wire import Wire, encode
 
 # Last, since a script there has the name of a package that other tests import.
 sys.path.append(str(Path(__file__).resolve().parents[2] / "benchmarks"))
@@ -13,7 +20,6 @@ sys.path.append(str(Path(__file__).resolve().parents[2] / "benchmarks"))
 import long_log
 
 
-@pytest.mark.long
 @pytest.mark.figures
 def test_hundreds_of_snapshots_leave_nothing_behind(tmp_path: Path) -> None:
     """Fails when segments, snapshot files, entries or descriptors leak."""
@@ -23,11 +29,27 @@ def test_hundreds_of_snapshots_leave_nothing_behind(tmp_path: Path) -> None:
     assert all(one["taken"] >= 800 for one in found["samples"][-1]["members"].values())
 
 
-@pytest.mark.long
-def test_a_member_whose_entries_are_gone_catches_up_while_writes_go_on(tmp_path: Path) -> None:
+def test_a_member_whose_entries_are_gone_catches_up_while_writes_go_on(tmp_path: Path, book: Book, seed: int) -> None:
     """Fails when it does not, does so without a snapshot, or when the leader refuses a request meanwhile."""
-    plan = long_log.Plan(laggard_every=500, laggard_keys=5_000, window_s=1.0, limit_s=40)
-    found = long_log.laggard(plan, tmp_path)
-    assert not found["problems"], found["problems"]
-    assert found["received"] > 5_000 * plan.laggard_value_bytes
-    assert all(row["writes"]["count"] and row["reads"]["count"] for row in found["rows"])
+    keys, value = 5_000, bytes(200)
+    with ProcessCluster(tmp_path, config=replace(STABLE, snapshot_every=200)) as cluster:
+        leader, leaders = cluster.leader_id(), cluster.leaders()
+        late = cluster.others(leader)[0]
+        with Wire(cluster.redis_ports[leader], HANG_S) as wire:
+            wire.send(b"".join(encode("SET", f"key:{number}", value) for number in range(keys)))
+            assert {bytes(wire.reply()) for _ in range(keys)} == {b"OK"}
+        cluster.kill(late)
+        last = cluster.status(leader)["last"]
+        with Load(cluster, book, clients=4, seed=seed, impatient=0, targets=(leader,)) as load:
+            while cluster.status(leader)["first"] <= last + 1:
+                load.wait_for_writes(50)
+                assert cluster.status(leader)["last"] < last + 100_000, "the log is never compacted"
+            cluster.start(late)
+            cluster.catch_up(late)
+            load.wait_for_writes(50)
+        counters = cluster.status(late)["counters"]
+        assert counters["snapshots_installed"]
+        assert counters["snapshot_received_bytes"] > keys * len(value)
+        assert set(load.codes()) <= {"no_answer"}, "only the clients' own timeouts may end a request"
+        assert cluster.leaders() == leaders
+        judge(cluster, book)

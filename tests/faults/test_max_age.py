@@ -7,8 +7,8 @@ import time
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.faults.cluster import Cluster
-from tests.harness.waiting import wait_until
+from tests.harness.process_cluster import ProcessCluster
+from tests.harness.waiting import HANG_S, wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -22,15 +22,15 @@ WAITS = "timeout"
 class CutOffFollower:
     """A follower that knows the value "old", while the group has acknowledged "new"."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: ProcessCluster) -> None:
         assert cluster.network is not None
         self.cluster = cluster
         self.network = cluster.network
-        self.leader = cluster.leader()
-        self.id = next(id for id in cluster.members if id != self.leader)
-        others = [id for id in cluster.members if id != self.id]
+        self.leader = cluster.leader_id()
+        self.id = cluster.others(self.leader)[0]
+        others = cluster.others(self.id)
         self.write("old")
-        assert self.read(0, timeout=6) == "old"
+        assert self.read(0, HANG_S) == "old"
         self.network.cut(*((self.id, other) for other in others), *((other, self.id) for other in others))
         self.write("new")
         self.overwritten = time.monotonic()
@@ -54,19 +54,19 @@ class CutOffFollower:
 
 
 @pytest.fixture
-def follower(tmp_path: Path, seed: int) -> Iterator[CutOffFollower]:
-    with Cluster(tmp_path, seed=seed, proxied=True, wall_clocks=True) as cluster:
+def follower(tmp_path: Path) -> Iterator[CutOffFollower]:
+    with ProcessCluster(tmp_path, network="proxy", wall_clocks=True) as cluster:
         yield CutOffFollower(cluster)
 
 
 def test_the_bound_holds_through_a_partition_a_suspend_and_a_restart(follower: CutOffFollower) -> None:
     cluster, clock = follower.cluster, follower.cluster.clocks[follower.id]
     follower.read_until_too_old()
-    assert follower.read(HOUR_S) == "old"
+    assert follower.read(HOUR_S, HANG_S) == "old"
 
     clock.set_suspended(0.9 * HOUR_S)  # more than an hour, if the clock is an eighth slow
     assert follower.read(HOUR_S) == WAITS
-    assert follower.read(2 * HOUR_S) == "old"
+    assert follower.read(2 * HOUR_S, HANG_S) == "old"
 
     cluster.kill(follower.id)
     cluster.start(follower.id)

@@ -4,41 +4,36 @@ one joint change, and one dies in the middle of a change.
 
 from __future__ import annotations
 
+import dataclasses
 import random
 import time
 from pathlib import Path
-from typing import Any
 
-import pytest
 from tests.faults.clients import Book, Load
-from tests.faults.cluster import POWER_LOSS, Cluster, judge
+from tests.faults.judging import judge
 from tests.faults.probe import LeaseProbe
+from tests.faults.timing import SHORT_PROMISE
+from tests.harness.process_cluster import POWER_LOSS, ProcessCluster
 from tests.harness.waiting import wait_until
 
-SETTINGS: dict[str, Any] = {"election_timeout_s": 0.6, "heartbeat_s": 0.06, "snapshot_every": 500}
+CONFIG = dataclasses.replace(SHORT_PROMISE, snapshot_every=500)
 
 
-def caught_up(cluster: Cluster, id: int) -> bool:
-    goal, own = cluster.status(cluster.leader()), cluster.status(id)  # in this order: under load, the goal moves on
-    return own is not None and goal is not None and own["applied"] >= goal["commit"]
-
-
-def join(cluster: Cluster, id: int) -> None:
+def join(cluster: ProcessCluster, id: int) -> None:
     """A new member follows, and catches up."""
     cluster.add(id)
     found = cluster.change({"change": "ADD_LEARNER", "id": id, "address": cluster.addresses[id][id]})
     assert id in found["learners"]
-    wait_until(lambda: caught_up(cluster, id), f"member {id} has caught up")
+    cluster.catch_up(id)
 
 
-def remove_leader(cluster: Cluster, book: Book, load: Load) -> int:
+def remove_leader(cluster: ProcessCluster, book: Book, load: Load) -> int:
     """Remove the leader while it serves reads from its lease, and let it run for a moment. Returns its id."""
-    leader = cluster.leader()
-    term = cluster.leaders()[leader]
+    leader = cluster.leader_id()
     with LeaseProbe(book, cluster.port(leader), "k0") as probe:
-        wait_until(lambda: sum(one.served for one in probe.reads) > 20, "the leader serves reads from its lease")
+        wait_until(lambda: probe.served_since() > 20, "the leader serves reads from its lease")
         cluster.change({"change": "REMOVE", "id": leader})
-        cluster.leader(among=tuple(id for id in cluster.members if id != leader), above_term=term)
+        cluster.leader_id(among=cluster.others(leader))
         load.wait_for_writes(30)
         since_ns = time.monotonic_ns()
         wait_until(lambda: len(probe.between(since_ns, time.monotonic_ns())) > 50, "reads were tried")
@@ -48,7 +43,7 @@ def remove_leader(cluster: Cluster, book: Book, load: Load) -> int:
     return leader
 
 
-def replace(cluster: Cluster, load: Load, old: int, new: int) -> None:
+def replace(cluster: ProcessCluster, load: Load, old: int, new: int) -> None:
     """`new` votes in the place of `old`, by one change through a joint configuration."""
     join(cluster, new)
     load.wait_for_writes(30)
@@ -58,23 +53,23 @@ def replace(cluster: Cluster, load: Load, old: int, new: int) -> None:
     cluster.drop(old)
 
 
-def die_in_a_change(cluster: Cluster, load: Load, source: random.Random) -> None:
+def die_in_a_change(cluster: ProcessCluster, load: Load, source: random.Random) -> None:
     """A member loses power while its group changes, and comes back: the change is made, whole."""
-    leader = cluster.leader()
+    leader = cluster.leader_id()
     victim, other = source.sample(cluster.members, 2)
     if other == leader:
         victim, other = other, victim
     cluster.ask(leader, op="change", changes=[{"change": "DEMOTE", "id": other}], timeout=source.choice([0.001, 0.01]))
     cluster.kill(victim)
     cluster.start(victim)
-    cluster.leader()
+    cluster.elect()
     load.wait_for_writes(30)
     cluster.change({"change": "DEMOTE", "id": other})
     cluster.change({"change": "PROMOTE", "id": other})
     load.wait_for_writes(30)
 
 
-def check_group(cluster: Cluster) -> None:
+def check_group(cluster: ProcessCluster) -> None:
     """Members that have applied the same know the same group, whether or not they were up during its changes."""
     found = {id: cluster.ask(id, op="group") for id in cluster.members}
     known = {id: {name: one[name] for name in ("voters", "learners", "joint")} for id, one in found.items()}
@@ -82,15 +77,12 @@ def check_group(cluster: Cluster) -> None:
     assert all(one == meant for one in known.values()), known
 
 
-@pytest.mark.long
-@pytest.mark.every_share
 def test_the_group_changes_under_load(tmp_path: Path, book: Book, seed: int, long: bool) -> None:
     """Fails when a change loses what was acknowledged, two majorities decide, a removed leader reads from its lease,
     a new member misses what came before it, or a member that comes back does not know of a change.
     """
     source = random.Random(seed)
-    with Cluster(tmp_path, seed=seed, environment=POWER_LOSS, **SETTINGS) as cluster:
-        cluster.leader()
+    with ProcessCluster(tmp_path, environment=POWER_LOSS, config=CONFIG) as cluster:
         with Load(cluster, book, clients=5, seed=seed) as load:
             fresh = 4
             for _ in range(6 if long else 1):
@@ -101,7 +93,7 @@ def test_the_group_changes_under_load(tmp_path: Path, book: Book, seed: int, lon
                 load.wait_for_writes(30)
                 gone = remove_leader(cluster, book, load)
                 load.wait_for_writes(30)
-                follower = next(id for id in cluster.members if id != cluster.leader())
+                follower = cluster.others(cluster.leader_id())[0]
                 replace(cluster, load, follower, fresh + 1)
                 die_in_a_change(cluster, load, source)
                 fresh += 2

@@ -11,6 +11,8 @@ from unittest import mock
 import pytest
 from tests.faults.conftest import LONG
 from tests.faults.previous import ROOT, full_name, previous_packages
+from tests.harness.processes import Process
+from tests.harness.waiting import HANG_S
 
 import tenure
 from tenure.django._stores import opened
@@ -33,11 +35,14 @@ with tenure.open(sys.argv[1], redis="127.0.0.1:0", config=config) as store:
 def leader(packages, directory, policy):
     command, variables = [sys.executable, "-c", MEMBER, directory, policy], os.environ | {"PYTHONPATH": str(packages)}
     with (
-        subprocess.Popen(command, env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as member,
-        tenure.connect(member.stdout.readline().strip()) as store,
+        Process(command, env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as member,
+        tenure.connect(member.read_line().strip()) as store,
         mock.patch.dict(opened, site=store),
     ):
         yield store
+        store.close()
+        member.stdin.close()
+        assert member.wait(HANG_S) == 0
 
 
 def cache(database, **options):

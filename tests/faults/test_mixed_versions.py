@@ -12,30 +12,32 @@ import os
 import subprocess
 import sys
 import time
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.faults.clients import Book, Connection, Load
-from tests.faults.cluster import ROOT, Cluster, judge
+from tests.faults.clients import Book, Load
 from tests.faults.conftest import LONG
+from tests.faults.judging import judge
 from tests.faults.previous import previous_commit, previous_packages
 from tests.faults.probe import LeaseProbe
-from tests.harness.waiting import wait_until
+from tests.harness.member_connection import Connection
+from tests.harness.process_cluster import ProcessCluster
+from tests.harness.timing import FAILOVER
+from tests.harness.tree import ROOT
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import Worker, keepers
 
-SETTINGS: dict[str, Any] = {
-    "reads": "everywhere",  # for the members whose build knows grants
-    "election_timeout_s": 0.6,
-    "heartbeat_s": 0.06,
-    "snapshot_every": 200,
-    "segment_bytes": 4 << 20,
-    "upgrade_trial_s": 3600.0,  # a downgrade is possible
-}
+CONFIG = replace(
+    FAILOVER,
+    reads="everywhere",  # for the members whose build knows grants
+    snapshot_every=200,
+    upgrade_trial_s=3600.0,  # a downgrade is possible
+)
 HERE = ROOT / "src"
 
 pytestmark = [
-    pytest.mark.alone,  # it asserts timing
     pytest.mark.skipif(
         not (LONG or "TENURE_FAULTS_PREVIOUS" in os.environ), reason="compiles another commit: make mixed"
     ),
@@ -58,60 +60,45 @@ def has_grants(package: Path) -> bool:
     return any((package / "_raft").glob("granting.*"))
 
 
-def caught_up(cluster: Cluster, id: int) -> bool:
-    """Whether it has applied what the leader had committed before: under load there is always more."""
-    goal, own = cluster.status(cluster.leader()), cluster.status(id)
-    return own is not None and goal is not None and own["applied"] >= goal["commit"]
-
-
-def lead(cluster: Cluster, wanted: int) -> None:
-    """Make `wanted` the leader."""
-
-    def leads() -> bool:
-        leader = cluster.leader()
-        if leader != wanted:
-            cluster.ask(leader, op="transfer", target=wanted)
-        return leader == wanted
-
-    wait_until(f"member {wanted} leads", leads, 15.0, 0.1)
-
-
-def exercise(cluster: Cluster, book: Book, load: Load) -> None:
+def exercise(cluster: ProcessCluster, book: Book, load: Load) -> None:
     """Each member leads for a while, and serves reads from its lease."""
     for id in cluster.members:
-        wait_until(f"member {id} has caught up", lambda id=id: caught_up(cluster, id), 20.0)
-        lead(cluster, id)
+        cluster.catch_up(id)
+        cluster.lead_with(id)
         load.wait_for_writes(50)
         with LeaseProbe(book, cluster.port(id), "k0") as probe:
-            wait_until(f"member {id} reads by its lease", lambda p=probe: sum(r.served for r in p.reads) > 20, 10.0)
+            wait_until(
+                lambda id=id, p=probe: cluster.lead_with(id) or p.served_since() > 20, f"{id} reads by its lease"
+            )
         check_grants(cluster, book, id)
 
 
-def check_grants(cluster: Cluster, book: Book, leader: int) -> None:
+def check_grants(cluster: ProcessCluster, book: Book, leader: int) -> None:
     """A follower gets a grant if both builds know them. Otherwise its reads ask the leader."""
     knows = {id: has_grants(Path(cluster.status(id)["build"])) for id in cluster.members}
     for id in set(cluster.members) - {leader}:
-        with contextlib.closing(Connection(cluster.port(id))) as reader:
+        with cluster.connect(id) as reader:
 
             def is_as_expected(id: int = id, reader: Connection = reader) -> bool:
+                cluster.lead_with(leader)
                 is_answered = book.run(reader, f"reader-{id}", "get", "k0")["status"] == "ok"
                 return is_answered and bool(cluster.status(id)["grant_ns"]) == (knows[id] and knows[leader])
 
-            wait_until(f"member {id} has a grant if it can", is_as_expected, 30.0)
+            wait_until(is_as_expected, f"member {id} has a grant if it can")
 
 
-def behind_by_a_snapshot(cluster: Cluster, load: Load, id: int) -> int:
+def behind_by_a_snapshot(cluster: ProcessCluster, load: Load, id: int) -> int:
     """The member was away for so long that only a snapshot of the leader brings it back; how often it has had one."""
     cluster.kill(id)
-    gone = cluster.status(cluster.leader())["last"]
+    gone = cluster.status(cluster.leader_id())["last"]
 
     def compacted() -> bool:
         found = [cluster.status(other) for other in cluster.members if other != id]  # either may lead later
         return all(status is not None and status["first"] > gone + 1 for status in found)
 
-    wait_until("no log has the entry that it needs next", compacted, 40.0)
+    wait_until(compacted, "no log has the entry that it needs next")
     cluster.start(id)
-    wait_until(f"member {id} has caught up", lambda: caught_up(cluster, id), 20.0)
+    cluster.catch_up(id)
     return int(cluster.status(id)["counters"]["snapshots_installed"])
 
 
@@ -122,17 +109,17 @@ def read_log(packages: Path, directory: Path) -> dict[str, Any]:
         env={**os.environ, "PYTHONPATH": str(packages)},
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=HANG_S,
         check=False,
     )
     assert told.returncode == 0, told.stderr
     return json.loads(told.stdout)
 
 
-def start_over(cluster: Cluster, id: int, packages: Path) -> None:
+def start_over(cluster: ProcessCluster, id: int, packages: Path) -> None:
     """The member stops and starts again over the build of `packages`, which finds what the former one left."""
-    former = cluster.packages.get(id, Path(cluster.environment["PYTHONPATH"]))
-    cluster.terminate(id)
+    former = cluster.packages[id]
+    cluster.stop(id)
     left, found = (read_log(build, cluster.directories[id]) for build in (former, packages))
     assert left["groups"].keys() == found["groups"].keys() != set()
     for group, log in left["groups"].items():
@@ -143,7 +130,7 @@ def start_over(cluster: Cluster, id: int, packages: Path) -> None:
     cluster.start(id)
 
 
-def change_build(cluster: Cluster, book: Book, load: Load, packages: Path) -> None:
+def change_build(cluster: ProcessCluster, book: Book, load: Load, packages: Path) -> None:
     """One member after the other starts again over another build; after each, every member leads once."""
     for id in cluster.members:
         load.wait_for_writes(50)
@@ -151,9 +138,9 @@ def change_build(cluster: Cluster, book: Book, load: Load, packages: Path) -> No
         exercise(cluster, book, load)
 
 
-def hands(cluster: Cluster, load: Load, sender: int, receiver: int) -> None:
+def hands(cluster: ProcessCluster, load: Load, sender: int, receiver: int) -> None:
     """A snapshot goes from one build to the other."""
-    lead(cluster, sender)
+    cluster.lead_with(sender)
     assert behind_by_a_snapshot(cluster, load, receiver) >= 1, "no snapshot was sent"
 
 
@@ -166,8 +153,7 @@ def test_a_rolling_change_of_build_under_load(tmp_path: Path, book: Book, seed: 
     that is read wrongly from the log would show in no answer of so short a run, hence both builds read it at a change.
     """
     before, after = (former, HERE) if first == "former" else (HERE, former)
-    with Cluster(tmp_path, seed=seed, packages=before, **SETTINGS) as cluster:
-        cluster.leader()
+    with ProcessCluster(tmp_path, packages=before, config=CONFIG) as cluster:
         began = time.monotonic()
         # Not impatient: former builds say of some writes that they were refused, although they happen.
         with Load(cluster, book, clients=4, seed=seed, answer_s=3.0, impatient=0) as load:
@@ -188,28 +174,22 @@ def test_a_rolling_change_of_build_under_load(tmp_path: Path, book: Book, seed: 
         judge(cluster, book)
 
 
-def same_state(cluster: Cluster) -> bool:
-    found = [cluster.status(id) for id in cluster.members]
-    return None not in found and len({(one["applied"], one["state_hash"]) for one in found}) == 1
-
-
 @pytest.mark.uninstrumented
-def test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member(
-    tmp_path: Path, seed: int, former: Path
-) -> None:
+def test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member(tmp_path: Path, former: Path) -> None:
     """Fails when an upgrade stops members that were not upgraded yet, or going back later does more than stop one."""
-    with Cluster(tmp_path, seed=seed, packages=former, **{**SETTINGS, "upgrade_trial_s": 0.001}) as cluster:
+    with ProcessCluster(tmp_path, packages=former, config=replace(CONFIG, upgrade_trial_s=0.001)) as cluster:
 
         def write(name: str) -> None:
-            for number in range(20):
-                written = cluster.ask(cluster.leader(), op="fields", key=f"{name}-{number}", count=8)
-                assert written["status"] == "ok", written
-            wait_until("all members have the same state", lambda: same_state(cluster), 20.0)
+            for key in (f"{name}-{number}" for number in range(20)):
+                wait_until(
+                    lambda key=key: cluster.ask(cluster.leader_id(), op="fields", key=key, count=8)["status"] == "ok"
+                )
+            cluster.converge()
 
         write("before")
         for id in cluster.members:
             start_over(cluster, id, HERE)
-            lead(cluster, id)
+            cluster.lead_with(id)
             write(f"upgraded-{id}")
         time.sleep(3)  # greetings are repeated every two seconds
         write("after")
@@ -218,11 +198,11 @@ def test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member(
         declarations = (former.parent / "cython" / "tenure" / "_store").glob("*.pxd")
         if any("EFFECT_MORE" in file.read_text() for file in declarations):
             pytest.skip("the former build knows every kind that this test writes")
-        (back,) = set(cluster.members) - {cluster.leader(), 1} or {2}
-        cluster.terminate(back)
+        (back,) = set(cluster.members) - {cluster.leader_id(), 1} or {2}
+        cluster.stop(back)
         cluster.packages[back] = former
         cluster.start(back)
-        wait_until("the former build has stopped", lambda: cluster.status(back)["failure"], 20.0)
+        wait_until(lambda: cluster.status(back)["failure"], "the former build has stopped")
         cluster.kill(back)
         cluster.packages[back] = HERE
         cluster.start(back)
@@ -284,5 +264,5 @@ def test_the_builds_share_a_directory_and_read_each_others_pickles(tmp_path: Pat
         assert guest.do("store.set('short', b'', px=20); time.sleep(0.03); list(store.items())") == [(b"n", b"2")]
         assert guest.do("store.engine.remove(9)").startswith(holder.do("store.engine.remove(9)").partition(":")[0])
         holder.kill()
-        assert guest.do("store.increment('n', timeout=30)") == 3
+        assert guest.do("store.increment('n', timeout=60)") == 3
     wait_until(lambda: not keepers(tmp_path))

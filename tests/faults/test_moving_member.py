@@ -7,26 +7,28 @@ import time
 from pathlib import Path
 
 import pytest
-from tests.faults.cluster import Cluster
+from tests.faults.clients import Book
+from tests.faults.timing import SLOW_FAILOVER
 from tests.harness import names, netns
+from tests.harness.process_cluster import ProcessCluster
 from tests.harness.waiting import wait_until
 
 NEW_HOST = "10.77.0.50"
 
 
-class MovableCluster(Cluster):
+class MovableCluster(ProcessCluster):
     """Members in network namespaces, which listen on all addresses."""
 
-    def __init__(self, folder: Path, seed: int, host: str) -> None:
+    def __init__(self, folder: Path, host: str) -> None:
         libraries = ":".join(filter(None, (os.environ.get("LD_PRELOAD"), names.LIBRARY)))
         environment = {"LD_PRELOAD": libraries, names.HOSTS: str(folder / "hosts")}
-        super().__init__(folder, seed=seed, network="netns", environment=environment)
+        super().__init__(folder, config=SLOW_FAILOVER, network="netns", environment=environment)
         self.names = names.Names(folder / "hosts")
         self.names.set({f"member-{id}.test": netns.Namespaces.host(id) for id in self.members})
         self.addresses = {id: {peer: f"{host.format(peer)}:7101" for peer in self.members} for id in self.members}
 
-    def command(self, id: int) -> list[str]:
-        return [*super().command(id), "--listen", "0.0.0.0:7101"]
+    def options(self, id: int) -> dict[str, object]:
+        return super().options(id) | {"--listen": "0.0.0.0:7101"}
 
     def connected_since(self, id: int, peer: int, instant: float) -> bool:
         """Whether a member has a connection to its peer that was made after `instant`."""
@@ -34,15 +36,14 @@ class MovableCluster(Cluster):
         return self.ask(id, op="peers")["connected_s"].get(str(peer), passed_s) < passed_s
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("host", ["member-{}.test", "10.77.0.{}"], ids=["names", "numeric addresses"])
-def test_followers_find_each_other_after_the_address_of_one_has_changed(tmp_path: Path, seed: int, host: str) -> None:
+def test_followers_find_each_other_after_the_address_of_one_has_changed(tmp_path: Path, book: Book, host: str) -> None:
     """Followers exchange no heartbeats, so they could miss the change until they need each other for an election."""
     if not netns.available() or not names.is_installed():
         pytest.skip("needs network namespaces and libnss-wrapper")
-    with MovableCluster(tmp_path, seed, host) as cluster:
-        leader = cluster.leader()
-        mover, follower = (id for id in cluster.members if id != leader)
+    with MovableCluster(tmp_path, host) as cluster:
+        leader = cluster.leader_id()
+        mover, follower = cluster.others(leader)
         links = [(leader, mover), (mover, leader), (follower, mover), (mover, follower)]
         wait_until(lambda: all(cluster.connected_since(*link, 0) for link in links), "all are connected")
         assert isinstance(cluster.network, netns.Namespaces)
@@ -53,4 +54,4 @@ def test_followers_find_each_other_after_the_address_of_one_has_changed(tmp_path
             wait_until(lambda link=link: cluster.connected_since(*link, moved), f"{link} reconnects")
             print(f"{link} is connected after {time.monotonic() - moved:.1f} s")
         cluster.kill(leader)
-        assert cluster.ask(cluster.leader(), op="set", key="moved", value="yes")["status"] == "ok"
+        book.insist(cluster, "writer", "set", "moved", "yes")

@@ -15,13 +15,13 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
-import pytest
 from tests.harness.ports import free_addresses
-from tests.harness.speed import fast_enough
+from tests.harness.processes import Process
+from tests.harness.waiting import wait_until
 from tests.integration.coordinator.serializability import Transaction, judge
 
 MEMBERS = (1, 2, 3)
-READY_S = 30.0
+WORK = {"done": 10, "took": 2, "change": 30}  # the events of each service between two faults
 
 
 class Services:
@@ -30,32 +30,37 @@ class Services:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.addresses = json.dumps(free_addresses(MEMBERS))
-        self.processes: dict[int, subprocess.Popen[str]] = {}
+        self.processes: dict[int, Process] = {}
         self.pauses: list[tuple[int, int, int]] = []  # member, from, to
 
     def start(self, id: int) -> None:
         program = Path(__file__).with_name("service_process.py")
-        with (self.folder / f"{id}.log").open("a") as log:
-            self.processes[id] = subprocess.Popen(
-                [sys.executable, str(program), str(self.folder), str(id), self.addresses],
-                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True,
-            )  # fmt: skip
+        self.processes[id] = Process(
+            [sys.executable, program, self.folder, id, self.addresses],
+            log=self.folder / f"{id}.log", stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+        )  # fmt: skip
 
     def says(self, id: int, word: str) -> None:
-        output = self.processes[id].stdout
-        assert output is not None
-        said = output.readline().strip()  # it ends by itself, so this does
-        assert said == word, f"member {id}: {said!r}\n{(self.folder / f'{id}.log').read_text()[-3000:]}"
+        assert self.processes[id].read_line().strip() == word, self.processes[id].describe()
 
     def kill(self, id: int) -> None:
-        self.processes[id].kill()
-        self.processes[id].communicate()
+        self.processes[id].end()
+
+    def wait_for_work(self) -> None:
+        """Wait until every service has finished further transactions, held the lock again, and seen changes."""
+
+        def count(id: int, event: str) -> int:
+            return (self.folder / f"diary-{id}.jsonl").read_bytes().count(b'{"%s"' % event.encode())
+
+        goals = {(id, event): count(id, event) + more for id in MEMBERS for event, more in WORK.items()}
+        for (id, event), goal in goals.items():
+            wait_until(lambda id=id, event=event, goal=goal: count(id, event) >= goal, f"{id} notes {goal} of {event}")
 
     def pause(self, id: int, seconds: float) -> None:
         began_ns = time.monotonic_ns()
-        self.processes[id].send_signal(signal.SIGSTOP)
+        self.processes[id].freeze()
         time.sleep(seconds)
-        self.processes[id].send_signal(signal.SIGCONT)
+        self.processes[id].resume()
         self.pauses.append((id, began_ns, time.monotonic_ns()))
 
     def diary(self, id: int) -> list[dict[str, Any]]:
@@ -141,7 +146,6 @@ def judge_transactions(diaries: dict[int, list[dict[str, Any]]]) -> str | None:
     return judge(known, {key: tuple(numbers) for key, numbers in final.items()})
 
 
-@pytest.mark.alone
 def test_every_change_is_seen_once_and_the_lock_has_one_holder(tmp_path: Path, seed: int, long: bool) -> None:
     """Fails when a watcher misses or repeats something, a lock has two holders, or transactions are in no order."""
     rng = random.Random(seed)
@@ -152,7 +156,7 @@ def test_every_change_is_seen_once_and_the_lock_has_one_holder(tmp_path: Path, s
         for id in MEMBERS:
             services.says(id, "ready")
         for _ in range(40 if long else 4):
-            time.sleep(rng.uniform(0.5, 1.5))
+            services.wait_for_work()
             id = rng.choice(MEMBERS)
             if rng.random() < 0.3:
                 services.pause(id, rng.uniform(0.2, 2.0))
@@ -161,7 +165,7 @@ def test_every_change_is_seen_once_and_the_lock_has_one_holder(tmp_path: Path, s
                 time.sleep(rng.uniform(0.0, 1.5))
                 services.start(id)
                 services.says(id, "ready")
-        time.sleep(1.5)
+        services.wait_for_work()
         for process in services.processes.values():
             process.send_signal(signal.SIGTERM)
         for id in MEMBERS:
@@ -173,11 +177,6 @@ def test_every_change_is_seen_once_and_the_lock_has_one_holder(tmp_path: Path, s
     assert judge_watching(diaries) is None
     assert judge_locks(diaries, services.pauses) is None
     assert judge_transactions(diaries) is None
-    fast_enough(
-        sum("done" in event for diary in diaries.values() for event in diary) > 100, "too few transactions were done"
-    )
-    fast_enough(sum("took" in event for event in diaries[1]) > 5, "the lock was taken too rarely")
-    fast_enough(sum("change" in event for event in diaries[1]) > 100, "too few changes were made")
 
 
 def test_the_judges_find_what_was_planted() -> None:

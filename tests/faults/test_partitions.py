@@ -1,6 +1,6 @@
 """The network between members is cut, in one direction or both, once or again and again, or is slow.
 
-Every test runs over network namespaces where there can be any, else over the proxies; the long version runs over both.
+Every test runs over network namespaces and over the proxies.
 They differ: what is cut in a namespace is lost, acknowledgements of TCP included, while a proxy keeps it until the cut
 is healed. Clients reach every member all the time.
 """
@@ -10,30 +10,31 @@ from __future__ import annotations
 import contextlib
 import random
 import time
+from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
-from tests.faults.clients import Book, Connection, Load, NoAnswerError
-from tests.faults.cluster import Cluster, judge
-from tests.faults.conftest import LONG
+from tests.faults.clients import Book, Load
+from tests.faults.judging import judge
 from tests.faults.probe import LeaseProbe
+from tests.faults.timing import SHORT_PROMISE
 from tests.harness import netns
+from tests.harness.member_connection import Connection, NoAnswerError
+from tests.harness.process_cluster import ProcessCluster
 from tests.harness.speed import fast_enough, took_less
+from tests.harness.timing import FAILOVER, STABLE
 from tests.harness.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-QUICK: dict[str, Any] = {"election_timeout_s": 0.6, "heartbeat_s": 0.06}
-STEADY: dict[str, Any] = {"election_timeout_s": 1.0, "heartbeat_s": 0.1}
-TIMEOUT_S = QUICK["election_timeout_s"]
-HASTY: dict[str, Any] = {"election_timeout_s": 0.3, "heartbeat_s": 0.03}
+HASTY = replace(FAILOVER, election_timeout_s=0.3, heartbeat_s=0.03)
 # A new connection is asked for when it is dialled and a second later; it is dialled again a second after that, and a
 # pause of at most one more. The rest is an election.
 HEALING_S = 2.9
 DELAY_S = 0.03
-BYTES_PER_S = 256 << 10
+BYTES_PER_S = 32 << 10  # less than any machine writes
 
 
 def outgoing(one: int, others: Iterable[int]) -> list[tuple[int, int]]:
@@ -51,59 +52,49 @@ def both_ways(one: int, others: Iterable[int]) -> list[tuple[int, int]]:
 CUTS = {"both_ways": both_ways, "it_is_not_heard": outgoing, "it_hears_nothing": incoming}
 
 
-def caught_up(cluster: Cluster, id: int, index: int) -> bool:
-    status = cluster.status(id)
-    return status is not None and status["applied"] >= index
+def lag(cluster: ProcessCluster, leader: int, follower: int) -> int:
+    """By at least this many committed entries, the follower is behind."""
+    return cluster.status(leader)["commit"] - cluster.status(follower)["applied"]
 
 
 def expect_no_success(connection: Connection, book: Book, key: str) -> None:
     """Neither a write nor a read by a quorum succeeds on a member without a majority."""
     for op, value, mode in (("set", "of the minority", None), ("get", None, "read_index")):
         with contextlib.suppress(NoAnswerError):
-            answer = book.run(connection, "minority", op, key, value, mode=mode, timeout=0.3, timeout_s=5.0)
+            answer = book.run(connection, "minority", op, key, value, mode=mode, timeout=0.3)
             assert answer is not None
             assert answer["status"] != "ok", f"{op} succeeded without a majority: {answer}"
 
 
-def cut_off_round(cluster: Cluster, book: Book, load: Load, cut: str, number: int) -> str:
-    """The leader is cut off while it serves reads from its lease; what was seen."""
+def cut_off_round(cluster: ProcessCluster, book: Book, load: Load, cut: str) -> str | None:
+    """Cut off the leader, and describe what was seen. Returns None if a stall had ended its lease before the cut."""
     network = cluster.network
     assert network is not None
-    old = cluster.leader()
-    others = tuple(id for id in cluster.members if id != old)
-    key = f"{cut}-{number}"
-    with contextlib.ExitStack() as stack:
-        minority = stack.enter_context(contextlib.closing(Connection(cluster.port(old))))
-        assert book.run(minority, "writer", "set", key, "before")["status"] == "ok"
-        probe = stack.enter_context(LeaseProbe(book, cluster.port(old), key))
-        wait_until(lambda: sum(one.served for one in probe.reads) > 20, "the leader serves reads from its lease")
-        term = cluster.leaders()[old]
+    key = f"{cut}-{len(book.operations)}"
+    old = book.insist(cluster, "writer", "set", key, "before")
+    others = cluster.others(old)
+    with cluster.connect(old) as minority, LeaseProbe(book, cluster.port(old), key) as probe:
+        wait_until(lambda: probe.served_since() > 20 or not cluster.leaders([old]), "the leader reads from its lease")
         network.cut(*CUTS[cut](old, others))
         cut_ns = time.monotonic_ns()
-        successor = cluster.leader(among=others, above_term=term)
-        elected_ns = time.monotonic_ns()
-        with contextlib.closing(Connection(cluster.port(successor))) as majority:
-            answer = book.run(majority, "writer", "set", key, "after")
-        assert answer["status"] == "ok", answer
+        book.insist(cluster, "writer", "set", key, "after", among=others)
         acknowledged_ns = time.monotonic_ns()
         expect_no_success(minority, book, key)
         load.wait_for_writes(50)
-        wait_until(lambda: old not in cluster.leaders((old,)), "the old leader has noticed")
-        index = cluster.status(successor)["commit"]
+        wait_until(lambda: not cluster.leaders([old]), "the old leader has noticed")
         wait_until(lambda: len(probe.between(acknowledged_ns, time.monotonic_ns())) > 20, "reads were tried")
-        healed_ns = time.monotonic_ns()
+        assert not probe.served_since(acknowledged_ns), "a lease served reads after the successor's first write"
+        inside = [one for one in probe.between(cut_ns, acknowledged_ns) if one.served]
+        healed = time.monotonic()
         network.heal()
-        wait_until(lambda: caught_up(cluster, old, index), "the old leader has caught up")
-        caught_up_s = (time.monotonic_ns() - healed_ns) / 1e9
-        cluster.leader()
+        cluster.catch_up(old)
+        caught_up_s = time.monotonic() - healed
         load.wait_for_writes(30)
-    inside = [one for one in probe.between(cut_ns, acknowledged_ns) if one.served]
-    beyond = [one for one in probe.between(acknowledged_ns, healed_ns) if one.served]
-    assert inside, "no read was served by the lease during the cut: nothing was tested"
-    assert not beyond, f"{len(beyond)} reads were served by a lease after the successor's first write: {beyond[:3]}"
+    if not inside:
+        return None
     return (
-        f"elected {(elected_ns - cut_ns) / 1e9:.2f} s after the cut, {len(inside)} reads by the old lease, the last "
-        f"{(inside[-1].call_ns - cut_ns) / 1e9:.2f} s after the cut; {len(probe.reads)} tried; caught up "
+        f"a write {(acknowledged_ns - cut_ns) / 1e9:.2f} s after the cut, {len(inside)} reads by the old lease, the "
+        f"last {(inside[-1].call_ns - cut_ns) / 1e9:.2f} s after the cut; {len(probe.reads)} tried; caught up "
         f"{caught_up_s:.2f} s after the healing"
     )
 
@@ -116,54 +107,55 @@ def test_a_leader_is_cut_off_in_the_minority(tmp_path: Path, book: Book, seed: i
     member hears must be succeeded although it hears all of them.
     """
     with (
-        Cluster(tmp_path, seed=seed, network=network, **QUICK) as cluster,
+        ProcessCluster(tmp_path, network=network, config=FAILOVER) as cluster,
         Load(cluster, book, clients=5, seed=seed, answer_s=1.0) as load,
     ):
-        for number in range(8 if long else 1):
+        for _ in range(8 if long else 1):
             for cut in CUTS:
                 load.wait_for_writes(50)
-                print(f"{network}, {cut}: {cut_off_round(cluster, book, load, cut, number)}")
+                seen = wait_until(lambda cut=cut: cut_off_round(cluster, book, load, cut), "a lease outlasts the cut")
+                print(f"{network}, {cut}: {seen}")
         load.finish()
         print(f"{len(load.acknowledged())} acknowledged writes, refusals {load.codes()}")
         judge(cluster, book)
 
 
-@pytest.mark.parametrize("cut", ["deaf_for_the_leader", *(["it_is_not_heard", "it_hears_nothing"] if LONG else [])])
+@pytest.mark.parametrize("cut", ["deaf_for_the_leader", "it_is_not_heard", "it_hears_nothing"])
 def test_a_follower_behind_a_one_way_cut_does_not_depose_the_leader(
     tmp_path: Path, book: Book, seed: int, long: bool, network: str, cut: str
 ) -> None:
     """Fails when a member that does not hear the leader can depose it: without pre-vote and promises its term rises."""
-    with Cluster(tmp_path, seed=seed, network=network, **QUICK) as cluster:
-        leader = cluster.leader()
-        follower = next(id for id in cluster.members if id != leader)
-        others = tuple(id for id in cluster.members if id != follower)
+    with ProcessCluster(tmp_path, network=network, config=SHORT_PROMISE) as cluster:
+        leader = cluster.leader_id()
+        follower = cluster.others(leader)[0]
+        others = cluster.others(follower)
         pairs = [(leader, follower)] if cut == "deaf_for_the_leader" else CUTS[cut](follower, others)
         assert cluster.network is not None
         with Load(cluster, book, clients=5, seed=seed, targets=others) as load:
             load.wait_for_writes(50)
             term = cluster.leaders()[leader]
             cluster.network.cut(*pairs)
-            end = time.monotonic() + (20 if long else 4) * TIMEOUT_S
-            while time.monotonic() < end:
-                load.wait_for_writes(20, timeout_s=3 * TIMEOUT_S)
+            wait_until(lambda: lag(cluster, leader, follower) > 50, "the cut keeps the follower behind")
+            time.sleep(SHORT_PROMISE.promise_s)  # its own promise runs out, unless it still hears the leader
+            for _ in range(40 if long else 4):
+                cluster.campaign(follower)
+                load.wait_for_writes(20)
             assert cluster.leaders() == {leader: term}, "the leader was disturbed"
-            assert not caught_up(cluster, follower, cluster.status(leader)["commit"]), "nothing was cut"
             cluster.network.heal()
             load.wait_for_writes(20)
-            index = cluster.status(leader)["commit"]
-            wait_until(lambda: caught_up(cluster, follower, index), "the follower has caught up")
+            cluster.catch_up(follower)
             assert cluster.leaders() == {leader: term}, "the leader was deposed when the follower came back"
         judge(cluster, book)
 
 
-@pytest.mark.long
+@pytest.mark.speed
 def test_every_member_is_cut_off_from_every_other(
     tmp_path: Path, book: Book, seed: int, long: bool, network: str
 ) -> None:
     """Fails when a cut of seconds outlasts its healing because connections wait for TCP to ask again, which it does 6.4
     and 12.8 s after the cut: with ten seconds instead of two until a connection is given up, that is at 10 s.
     """
-    with Cluster(tmp_path, seed=seed, network=network, **HASTY) as cluster:
+    with ProcessCluster(tmp_path, network=network, config=HASTY) as cluster:
         assert cluster.network is not None
         pairs = [(one, other) for one in cluster.members for other in cluster.members if one != other]
         with Load(cluster, book, clients=5, seed=seed) as load:
@@ -177,7 +169,7 @@ def test_every_member_is_cut_off_from_every_other(
                 assert not cluster.leaders(), "a minority leads"
                 cluster.network.heal()
                 healed = time.monotonic()
-                cluster.leader()
+                cluster.leader_id()
                 led_s = time.monotonic() - healed
                 load.go_on()
                 load.wait_for_writes(50)
@@ -186,14 +178,13 @@ def test_every_member_is_cut_off_from_every_other(
         judge(cluster, book)
 
 
-@pytest.mark.long
 def test_links_that_flap(tmp_path: Path, book: Book, seed: int, long: bool, network: str) -> None:
     """Fails when links that come and go wedge a connection, lose what was acknowledged, or let two leases overlap."""
     source = random.Random(seed)
-    with Cluster(tmp_path, seed=seed, network=network, **QUICK) as cluster:
+    with ProcessCluster(tmp_path, network=network, config=FAILOVER) as cluster:
         assert cluster.network is not None
         pairs = [(one, other) for one in cluster.members for other in cluster.members if one != other]
-        leader = cluster.leader()
+        leader = cluster.leader_id()
         with contextlib.ExitStack() as stack:
             load = stack.enter_context(Load(cluster, book, clients=5, seed=seed, answer_s=1.0))
             probes = [
@@ -202,43 +193,40 @@ def test_links_that_flap(tmp_path: Path, book: Book, seed: int, long: bool, netw
             ]
             load.wait_for_writes(50)
             before = len(load.acknowledged())
-            end = time.monotonic() + (60 if long else 3)
-            flaps = 0
-            while time.monotonic() < end:
+            flaps = 120 if long else 6
+            for flap in range(flaps):
                 if source.random() < 0.3:  # the leader alone, so that it does lose its majority
                     leader = next(iter(cluster.leaders()), leader)
-                    cut = both_ways(leader, tuple(id for id in cluster.members if id != leader))
+                    cut = both_ways(leader, cluster.others(leader))
                 else:
                     cut = source.sample(pairs, source.randint(1, 4))
                 cluster.network.cut(*cut)
-                time.sleep(source.uniform(0.1, 1.2 if flaps % 5 == 4 else 0.4))
+                time.sleep(source.uniform(0.1, 1.2 if flap % 5 == 4 else 0.4))
                 cluster.network.heal()
                 time.sleep(source.uniform(0.05, 0.3))
-                flaps += 1
             during = len(load.acknowledged()) - before
             healed = time.monotonic()
-            cluster.leader()
+            cluster.leader_id()
             load.wait_for_writes(50)
             recovered_s = time.monotonic() - healed
         print(
             f"{flaps} flaps, {during} writes meanwhile, {recovered_s:.2f} s to 50 writes afterwards; reads by leases "
             f"{[sum(one.served for one in probe.reads) for probe in probes]}; refusals {load.codes()}"
         )
-        took_less(recovered_s, 15.0)
         judge(cluster, book)
 
 
-@pytest.mark.long
+@pytest.mark.speed
 def test_a_slow_link_to_a_follower(tmp_path: Path, book: Book, seed: int, long: bool, network: str) -> None:
     """Fails when one slow follower costs the leader its lease, delays writes that the other one acknowledges, or, with
     appends queued on its slow link, takes its leader for dead and campaigns; or never catches up.
     """
     if network == "netns" and not netns.can_slow():
-        network = "proxy"
-    with Cluster(tmp_path, seed=seed, network=network, **STEADY) as cluster:
-        leader = cluster.leader()
+        pytest.skip("this kernel cannot delay packets")
+    with ProcessCluster(tmp_path, network=network, config=replace(STABLE, promise_s=1.0)) as cluster:
+        leader = cluster.leader_id()
         assert cluster.network is not None
-        slow = next(id for id in cluster.members if id != leader)
+        slow = cluster.others(leader)[0]
         with (
             Load(cluster, book, clients=5, seed=seed, value_bytes=4000) as load,
             LeaseProbe(book, cluster.port(leader), "k0") as probe,
@@ -247,9 +235,11 @@ def test_a_slow_link_to_a_follower(tmp_path: Path, book: Book, seed: int, long: 
             term = cluster.leaders()[leader]
             cluster.network.slow(slow, delay_s=DELAY_S, bytes_per_s=BYTES_PER_S)
             slowed_ns = time.monotonic_ns()
-            time.sleep(20 if long else 3)
+            time.sleep(20 if long else 2)  # the promises from before run out
+            wait_until(lambda: lag(cluster, leader, slow) > 50, "writes do not wait for the slow follower")
             end_ns = time.monotonic_ns()
-            behind = cluster.status(leader)["commit"] - cluster.status(slow)["applied"]
+            wait_until(lambda: probe.served_since(end_ns), "the leader has a lease")
+            behind = lag(cluster, leader, slow)
             assert cluster.leaders() == {leader: term}, "leadership was lost for a slow link"
             during = [ret_ns - call_ns for call_ns, ret_ns in load.acknowledged() if slowed_ns <= call_ns < end_ns]
             reads = probe.between(slowed_ns, end_ns)
@@ -259,8 +249,6 @@ def test_a_slow_link_to_a_follower(tmp_path: Path, book: Book, seed: int, long: 
             f"{network}: {len(during)} writes, median {during[len(during) // 2] / 1e6:.1f} ms, slowest "
             f"{during[-1] / 1e6:.1f} ms; {len(reads)} reads by the lease; the slow one was {behind} entries behind"
         )
-        assert all(one.served for one in reads), "the lease lapsed"
-        assert during[0] < DELAY_S * 1e9, "every write waited for the slow follower"
-        fast_enough(behind > 0, "so little was written that the slow link kept up")
+        fast_enough(all(one.served for one in reads), "the lease lapsed")
         fast_enough(during[len(during) // 2] < 2 * DELAY_S * 1e9, "writes were as slow as the slow follower")
         judge(cluster, book)

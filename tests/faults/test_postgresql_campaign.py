@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 
 import pytest
-from tests.soak.postgresql.campaign import run
+from tests.soak.postgresql.campaign import FaultsOfPostgresql
 from tests.soak.postgresql.judge import judge
 
 
-@pytest.mark.long
 @pytest.mark.uninstrumented
 @pytest.mark.timeout(400)
 def test_every_answer_is_explained_after_each_kind_of_fault(tmp_path):
-    verdict = run(tmp_path, operations=1000, seed=1, limit_s=300)
-    assert verdict.complaints == []
-    assert verdict.answered >= 1000
-    assert all(verdict.counts[kind] for kind in ("kills", "freezes", "crashes", "promotions", "grants"))
+    report = FaultsOfPostgresql(tmp_path, seed=1).run(operations=1000)
+    assert not report.wrong, str(report)
+    assert report.operations["answered"] >= 1000
+    assert report.operations["grants"]
+    assert all(report.faults[kind] for kind in ("kills", "freezes", "crashes", "promotions", "bad networks"))
 
 
 def test_the_judge_finds_a_write_that_was_done_twice_and_a_second_holder(tmp_path):
@@ -26,6 +27,6 @@ def test_the_judge_finds_a_write_that_was_done_twice_and_a_second_holder(tmp_pat
         *({"token": token, "at_ns": at, "holder": token} for at, token in enumerate((5, 6, 5))),
     ]
     (tmp_path / "one.diary").write_text("".join(json.dumps(note) + "\n" for note in notes))
-    twice, holders = judge(tmp_path, {}).complaints
+    twice, holders = judge(tmp_path, Counter())
     assert "count" in twice
     assert "two holders" in holders

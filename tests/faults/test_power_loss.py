@@ -9,18 +9,17 @@ from __future__ import annotations
 
 import random
 from pathlib import Path
-from typing import Any
 
 import pytest
 from tests.faults.clients import Book, Load
-from tests.faults.cluster import POWER_LOSS, Cluster, judge
+from tests.faults.judging import judge, read_all
+from tests.harness.process_cluster import POWER_LOSS, ProcessCluster
+from tests.harness.timing import FAILOVER, without_sync
 
 from tenure.sim.linearizability import Verdict, check
 
-QUICK: dict[str, Any] = {"election_timeout_s": 0.4, "heartbeat_s": 0.05}
 
-
-def kill_leaders(cluster: Cluster, book: Book, seed: int, rounds: int) -> None:
+def kill_leaders(cluster: ProcessCluster, book: Book, seed: int, rounds: int) -> None:
     """Kill leaders under load, in turn as `lose_leader` and as `lose_only_copies` do."""
     source = random.Random(seed)
     with Load(cluster, book, clients=6, seed=seed) as load:
@@ -33,59 +32,53 @@ def kill_leaders(cluster: Cluster, book: Book, seed: int, rounds: int) -> None:
     print(f"{len(load.acknowledged())} acknowledged writes, refusals {load.codes()}")
 
 
-def lose_leader(cluster: Cluster, load: Load) -> None:
+def lose_leader(cluster: ProcessCluster, load: Load) -> None:
     """A successor takes over, then the killed leader comes back."""
-    leader = cluster.leader()
-    term = cluster.leaders()[leader]
+    leader = cluster.leader_id()
     cluster.kill(leader)
-    cluster.leader(among=tuple(id for id in cluster.members if id != leader), above_term=term)
+    cluster.leader_id(among=cluster.others(leader))
     load.wait_for_writes(50)
     cluster.start(leader)
 
 
-def lose_only_copies(cluster: Cluster, load: Load, source: random.Random) -> int:
+def lose_only_copies(cluster: ProcessCluster, load: Load, source: random.Random) -> int:
     """The killed leader alone can bring back what it acknowledged. Returns a paused member.
 
     One follower is killed first, so that what is acknowledged from then on is with the leader and the other follower;
     then the other is paused, the leader is killed, and both that were killed come back and form a majority.
     """
-    leader = cluster.leader()
-    one, other = source.sample([id for id in cluster.members if id != leader], 2)
+    leader = cluster.leader_id()
+    one, other = source.sample(cluster.others(leader), 2)
     cluster.kill(one)  # not SIGSTOP: a stopped member would still receive what waits in its sockets
     load.wait_for_writes(100)
-    cluster.stop(other)
+    cluster.freeze(other)
     cluster.kill(leader)
-    cluster.start(one)
-    cluster.start(leader)
-    cluster.leader(among=(leader, one))
+    cluster.start_all([one, leader])
+    cluster.leader_id(among=(leader, one))
     load.wait_for_writes(50)
     return other
 
 
-def kill_all(cluster: Cluster, book: Book, seed: int, rounds: int) -> None:
+def kill_all(cluster: ProcessCluster, book: Book, seed: int, rounds: int) -> None:
     """Kill all members at once under load and start them again."""
     with Load(cluster, book, clients=6, seed=seed) as load:
         for _ in range(rounds):
             load.wait_for_writes(200)
             for id in cluster.members:
-                cluster.processes[id].popen.kill()
+                cluster.processes[id].kill()
             for id in cluster.members:
                 cluster.kill(id)
-            for id in cluster.members:
-                cluster.spawn(id)
-            for process in cluster.processes.values():
-                process.wait_ready()
-            cluster.leader()
+            cluster.start_all()
+            cluster.leader_id()
         load.wait_for_writes(100)
     print(f"{len(load.acknowledged())} acknowledged writes, refusals {load.codes()}")
 
 
-@pytest.mark.long
 def test_nothing_acknowledged_is_lost_when_leaders_lose_power(
     tmp_path: Path, book: Book, seed: int, long: bool
 ) -> None:
     """Fails when an acknowledgement leaves before the bytes behind it are synced, or a vote before it is."""
-    with Cluster(tmp_path, seed=seed, environment=POWER_LOSS, **QUICK) as cluster:
+    with ProcessCluster(tmp_path, environment=POWER_LOSS, config=FAILOVER) as cluster:
         kill_leaders(cluster, book, seed, 40 if long else 4)
         judge(cluster, book)
 
@@ -94,20 +87,18 @@ def test_nothing_acknowledged_is_lost_when_all_members_lose_power_at_once(
     tmp_path: Path, book: Book, seed: int, long: bool
 ) -> None:
     """Fails when anything acknowledged was only in memory, or recovery cuts off what was synced."""
-    with Cluster(tmp_path, seed=seed, environment=POWER_LOSS, **QUICK) as cluster:
+    with ProcessCluster(tmp_path, environment=POWER_LOSS, config=FAILOVER) as cluster:
         kill_all(cluster, book, seed, 20 if long else 2)
         judge(cluster, book)
 
 
-@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("everybody", [False, True])
 def test_without_syncs_the_loss_is_found(everybody: bool, tmp_path: Path, book: Book, seed: int) -> None:
     """The control: the same with a log that is synced only at its beginning, without which no member votes."""
-    with Cluster(tmp_path, seed=seed, environment=POWER_LOSS, **QUICK) as cluster:
-        cluster.leader()
-        cluster.config["fsync"] = "never"
+    with ProcessCluster(tmp_path, environment=POWER_LOSS, config=FAILOVER) as cluster:
+        cluster.config = without_sync(cluster.config)
         for id in cluster.members:
-            cluster.terminate(id)
+            cluster.stop(id)
             cluster.start(id)
         if everybody:
             kill_all(cluster, book, seed, 1)
@@ -115,7 +106,7 @@ def test_without_syncs_the_loss_is_found(everybody: bool, tmp_path: Path, book: 
             with Load(cluster, book, clients=6, seed=seed) as load:
                 load.wait_for_writes(150)
                 lose_only_copies(cluster, load, random.Random(seed))
-        cluster.read_all(book)
+        read_all(cluster, book)
     report = check(book.operations)
     assert report.verdict is Verdict.VIOLATION
     assert report.violation is not None

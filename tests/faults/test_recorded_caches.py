@@ -20,6 +20,7 @@ from tests.faults.record_caches import (
 )
 from tests.faults.test_recorded_samples import Sample
 from tests.harness.tree import ROOT
+from tests.harness.waiting import HANG_S
 
 import tenure
 
@@ -95,4 +96,4 @@ def test_an_export(sample: Sample, tmp_path: Path) -> None:
 
 
 def test_djangos_caches(sample: Sample) -> None:
-    subprocess.run([sys.executable, "-c", DJANGO, sample.folder / "site"], cwd=ROOT, check=True, timeout=50)
+    subprocess.run([sys.executable, "-c", DJANGO, sample.folder / "site"], cwd=ROOT, check=True, timeout=HANG_S)

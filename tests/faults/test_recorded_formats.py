@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 from tests.faults import damage, record_formats
+from tests.harness.waiting import HANG_S
 
 from tenure import errors
 from tenure._dev.endpoint import decode_message
@@ -53,7 +54,7 @@ def opened(directory: Path, machine: KeyValueMachine) -> NativeEngine:
         cluster_id=record_formats.CLUSTER,
         member_id=1,
         members={1: f"127.0.0.1:{record_formats.port()}"},
-        config=Config(**record_formats.SETTINGS),
+        config=Config(**record_formats.SETTINGS, stall_limit_s=HANG_S, call_timeout_s=HANG_S),
     )
 
 
@@ -101,8 +102,8 @@ def test_the_directory_of_a_former_build_is_read(folder: Path, tmp_path: Path) -
     directory = unpack(folder, tmp_path / "member")
     machine = KeyValueMachine()
     with opened(directory, machine) as engine:
-        engine.wait_for_leader(timeout=10)
-        engine.linearizable_read(timeout=10)
+        engine.wait_for_leader(timeout=HANG_S)
+        engine.linearizable_read(timeout=HANG_S)
         assert machine.state_hash == meant["state_hash"] or folder == FIRST  # which had another hash
         assert {key: record_formats.digest(machine.get(key.encode())) for key in meant["keys"]} == meant["keys"]
         status = engine.status()

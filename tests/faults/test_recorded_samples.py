@@ -23,6 +23,7 @@ import boto3
 import pytest
 import redis
 from tests.faults.wall_clocks import WallClock
+from tests.harness.waiting import HANG_S
 
 from tenure import Store
 from tenure.adapters import dynamodb
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
 SAMPLES = Path(__file__).with_name("recorded_samples")
-CONFIG = Config(segment_bytes=1 << 17, max_message_bytes=1 << 16)
+CONFIG = Config(segment_bytes=1 << 17, max_message_bytes=1 << 16, stall_limit_s=HANG_S, call_timeout_s=HANG_S)
 SHOWN_BYTES = 1000  # of longer values the contents have the size and the beginning
 
 
@@ -80,7 +81,7 @@ class Sample:
             config=CONFIG,
             **more,
         )
-        engine.wait_for_leader(timeout=20)
+        engine.wait_for_leader(timeout=HANG_S)
         return engine
 
 
@@ -132,7 +133,7 @@ def test_the_log_of_a_state_machine_in_python(request: pytest.FixtureRequest, sa
     found: Sample = request.getfixturevalue(sample)
     machine = Jobs()
     with Coordinator(found.open("python-machine", machine)) as coordinator:
-        coordinator.linearizable_read(timeout=20)
+        coordinator.linearizable_read(timeout=HANG_S)
         assert told(machine.jobs) == found.contents["python-machine"]["jobs"]
 
 

@@ -24,14 +24,14 @@ import pytest
 import redis
 from tests.faults.test_recorded_samples import Sample, client, told
 from tests.harness.ports import free_addresses
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure.coordinator import Coordinator, KeyValueMachine, ShardedCoordinator
 from tenure.engine import NativeEngine
 from tenure.errors import Timeout
 
-CONFIG = tenure.Config(segment_bytes=1 << 17, max_message_bytes=1 << 16)
+CONFIG = tenure.Config(segment_bytes=1 << 17, max_message_bytes=1 << 16, stall_limit_s=HANG_S, call_timeout_s=HANG_S)
 SIXTY_YEARS_S = 60 * 365 * 86400
 RARELY = timedelta(days=36500)  # no new run falls due during a test
 DATES_DIFFER_S = 3600
@@ -66,7 +66,7 @@ def date_in(seconds: float) -> dict[str, Any] | None:
 
 
 def run_tenure(*arguments: object) -> None:
-    subprocess.run([sys.executable, "-m", "tenure", *map(str, arguments)], check=True, timeout=50)
+    subprocess.run([sys.executable, "-m", "tenure", *map(str, arguments)], check=True, timeout=HANG_S)
 
 
 def is_held(store: Any, name: str) -> bool:
@@ -94,7 +94,7 @@ def resumed_runs(store: tenure.Store) -> list[list[Any]]:
 
     schedule = store.every(RARELY, name="interrupted")(job)
     try:
-        first = runs.get(timeout=30)
+        first = runs.get(timeout=HANG_S)
     finally:
         schedule.stop()
     return [[run.due.isoformat(), run.attempt] for run in (first, *runs.queue)]
@@ -142,7 +142,7 @@ def groups_in(directory: Path) -> dict[str, Any]:
         config=CONFIG,
         groups=4,
     ) as engine:
-        engine.wait_for_leader(timeout=20)
+        engine.wait_for_leader(timeout=HANG_S)
         kv = ShardedCoordinator.over(engine).kv
         values = dict(kv.items())
         locks = [f"held/{half}/{number}" for half in (1, 2) for number in range(5)]
@@ -166,7 +166,7 @@ def test_a_shared_store(sample: Sample) -> None:
         "import sys, tenure\nwith tenure.open(sys.argv[1], shared=True) as store: print(store['by a worker'].decode())"
     )
     with tenure.open(folder, shared=True, config=CONFIG) as store:
-        read = subprocess.check_output([sys.executable, "-c", worker, folder], text=True, timeout=50).strip()
+        read = subprocess.check_output([sys.executable, "-c", worker, folder], text=True, timeout=HANG_S).strip()
         found = {"a worker reads": read, **feed_in(store, noted), **service_in(store, noted)}
     assert found == sample.contents["shared"]
 
@@ -245,7 +245,7 @@ def test_three_members_that_were_killed_under_load(sample: Sample) -> None:
 
         found = {
             f"member {id}": {
-                "missing": store.get_many(acknowledged, timeout=20).count(None),
+                "missing": store.get_many(acknowledged, timeout=HANG_S).count(None),
                 "short": told(store.get("short")),
                 "begun": told(store.get("begun")),
                 "end": date_in(store.ttl(acknowledged[-1])),

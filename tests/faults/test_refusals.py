@@ -13,10 +13,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.faults.clients import Book, Load
-from tests.faults.cluster import Cluster, judge, wrong_with
+from tests.faults.judging import judge, wrong_with
 from tests.faults.pipelines import Pipelines, judge_pipelines, told
-from tests.harness.speed import fast_enough
-from tests.harness.waiting import wait_until
+from tests.faults.timing import SLOW_FAILOVER
+from tests.harness.process_cluster import ProcessCluster
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure.sim.history import Operation
 from tenure.sim.linearizability import Verdict, check
@@ -24,23 +25,17 @@ from tenure.sim.linearizability import Verdict, check
 if TYPE_CHECKING:
     from tenure.sim.sequential import Asked
 
-REDIS_LIMIT_S = 5.0  # after this, a member answers a command that no leader has accepted
-
-
-def members_but(cluster: Cluster, *gone: int) -> tuple[int, ...]:
-    return tuple(id for id in cluster.members if id not in gone)
-
 
 def test_a_refused_write_never_happens(tmp_path: Path, book: Book, seed: int, long: bool) -> None:
     """Fails when a follower times out and reports a write as refused although it had sent it to the lost leader."""
-    with Cluster(tmp_path, seed=seed) as cluster:
+    with ProcessCluster(tmp_path, config=SLOW_FAILOVER) as cluster:
         for _ in range(10 if long else 2):
-            leader = cluster.leader()
-            follower = members_but(cluster, leader)[0]
+            leader = cluster.leader_id()
+            follower = cluster.others(leader)[0]
             with Load(cluster, book, clients=24, seed=seed, impatient=1, targets=(follower,), pause_s=0.0) as load:
                 load.wait_for_writes(300)
                 cluster.kill(leader)
-                cluster.leader(among=members_but(cluster, leader))
+                cluster.leader_id(among=cluster.others(leader))
                 load.wait_for_writes(50)
             print(f"refusals {load.codes()}")
             cluster.start(leader)
@@ -50,18 +45,18 @@ def test_a_refused_write_never_happens(tmp_path: Path, book: Book, seed: int, lo
 def test_a_pipeline_keeps_its_order(tmp_path: Path, seed: int, long: bool) -> None:
     """Fails when a read is answered from a state that later commands of its connection have already changed."""
     with (
-        Cluster(tmp_path, seed=seed) as cluster,
+        ProcessCluster(tmp_path, config=SLOW_FAILOVER) as cluster,
         Pipelines(lambda: list(cluster.redis_ports.values()), clients=16, seed=seed) as clients,
     ):
         for _ in range(20 if long else 2):
-            time.sleep(0.5)
-            leader = cluster.leader()
-            cluster.stop(leader)
-            cluster.leader(among=members_but(cluster, leader))
-            time.sleep(0.2)
+            clients.wait_for_answers(250)
+            leader = cluster.leader_id()
+            cluster.freeze(leader)
+            cluster.leader_id(among=cluster.others(leader))
+            clients.wait_for_answers(20)
             cluster.resume(leader)
+        clients.wait_for_answers(100)
         clients.finish()
-    fast_enough(clients.answered > 500, "too few commands were answered")
     wrong = judge_pipelines(clients.history)
     assert wrong is None, wrong
 
@@ -69,23 +64,26 @@ def test_a_pipeline_keeps_its_order(tmp_path: Path, seed: int, long: bool) -> No
 def test_a_refused_command_of_a_redis_client_never_happens(tmp_path: Path, seed: int, long: bool) -> None:
     """Fails when a member that is left alone refuses a command that it had sent to the lost leader, or is silent."""
     history = []
-    with Cluster(tmp_path, seed=seed) as cluster:
+    with ProcessCluster(tmp_path, config=SLOW_FAILOVER) as cluster:
         for number in range(5 if long else 1):
-            leader = cluster.leader()
-            alone, other = members_but(cluster, leader)
+            leader = cluster.leader_id()
+            alone, other = cluster.others(leader)
             port = cluster.redis_ports[alone]
             with Pipelines(
-                lambda port=port: [port], clients=24, seed=seed * 10 + number, answer_s=(8.0, 8.0)
+                lambda port=port: [port], clients=24, seed=seed * 10 + number, answer_s=(HANG_S, HANG_S)
             ) as clients:
-                time.sleep(0.5)
+                clients.wait_for_answers(250)
                 cluster.kill(leader)
                 cluster.kill(other)
-                time.sleep(REDIS_LIMIT_S + 0.2)
+                late_ns = time.monotonic_ns() + 1_000_000_000  # the leader's last replies have arrived by then
+                wait_until(
+                    lambda clients=clients, late_ns=late_ns: min(clients.last_answered_ns.values()) > late_ns,
+                    "the member answers every client without a leader",
+                )
                 # If the leader had a command of every client, only their next commands are refused.
                 wait_until(lambda clients=clients: clients.refused, "a refusal")
                 cluster.start(other)
-                cluster.leader(among=(alone, other))
-                time.sleep(0.2)
+                clients.wait_for_answers(100)
                 clients.finish()
             assert not clients.too_slow, clients.too_slow
             history += clients.history

@@ -9,53 +9,50 @@ from __future__ import annotations
 
 import contextlib
 import time
+from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
-from tests.faults.clients import Book, Connection, NoAnswerError
-from tests.faults.cluster import POWER_LOSS, Cluster, judge
-from tests.harness.speed import fast_enough
+import pytest
+from tests.faults.clients import Book
+from tests.faults.judging import judge
+from tests.harness.process_cluster import POWER_LOSS, ProcessCluster
+from tests.harness.speed import took_less
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
-TIMEOUT_S = 2.5
-PROMISE_S = TIMEOUT_S - 0.01
-SETTINGS: dict[str, Any] = {"election_timeout_s": TIMEOUT_S, "heartbeat_s": 0.1}
+PROMISE_S = 2.5  # longer than a restart takes
 
 
 def both_ways(one: int, *others: int) -> list[tuple[int, int]]:
     return [pair for other in others for pair in ((one, other), (other, one))]
 
 
-def test_a_voter_restarted_inside_the_lease_does_not_vote_early(
-    tmp_path: Path, book: Book, seed: int, long: bool
-) -> None:
+@pytest.mark.speed
+def test_a_voter_restarted_inside_the_lease_does_not_vote_early(tmp_path: Path, book: Book, long: bool) -> None:
     """Fails when a restarted member votes before the longest promise it may have made has passed."""
-    with Cluster(tmp_path, seed=seed, proxied=True, environment=POWER_LOSS, **SETTINGS) as cluster:
-        effective = 0
-        for number in range(20 if long else 3):
-            effective += restarted_voter_round(cluster, book, number)
-            if effective and not long:
-                break
-        fast_enough(effective, "the voter was never back inside the lease: nothing was tested")
+    config = replace(STABLE, promise_s=PROMISE_S)
+    with ProcessCluster(tmp_path, config=config, network="proxy", environment=POWER_LOSS) as cluster:
+        for _ in range(20 if long else 1):
+            wait_until(
+                lambda: restarted_voter_round(cluster, book), "the voter is back inside the lease", timeout_s=3 * HANG_S
+            )
         judge(cluster, book)
 
 
-def restarted_voter_round(cluster: Cluster, book: Book, number: int) -> bool:
+def restarted_voter_round(cluster: ProcessCluster, book: Book) -> bool:
     """Whether the candidate asked for votes while the voter was back and the lease still held."""
     assert cluster.network is not None
-    leader = cluster.leader()
-    voter, candidate = (id for id in cluster.members if id != leader)
-    key = f"round-{number}"
+    leader = cluster.leader_id()
+    voter, candidate = cluster.others(leader)
+    key = f"round-{len(book.operations)}"
     with contextlib.ExitStack() as stack:
-        reader = stack.enter_context(contextlib.closing(Connection(cluster.port(leader))))
+        reader = stack.enter_context(cluster.connect(leader))
         assert book.run(reader, "writer", "set", key, "before")["status"] == "ok"
-        cluster.settle()  # no member votes for a candidate whose log is shorter than its own
+        cluster.converge()  # no member votes for a candidate whose log is shorter than its own
         cluster.network.cut(*both_ways(leader, candidate))
         time.sleep(PROMISE_S + 0.2)
-        status = cluster.status(leader)
-        assert status is not None
-        assert status["state"] == "leader", "the leader kept its lease by the voter alone"
-        assert status["lease_ns"] > 0
-        term = status["term"]
+        assert cluster.leader_id() == leader, "the leader keeps its lease by the voter alone"
+        term = cluster.leaders()[leader]
 
         cluster.network.cut(*both_ways(leader, voter))
         held_ns = time.monotonic_ns()
@@ -64,26 +61,23 @@ def restarted_voter_round(cluster: Cluster, book: Book, number: int) -> bool:
         up_ns = time.monotonic_ns()
 
         campaigns_in_lease = 0
-        elected_ns = 0
         last_lease_read_ns = 0
-        end = time.monotonic() + 4 * TIMEOUT_S + 5
-        while not elected_ns:
-            assert time.monotonic() < end, "nobody was elected at all"
-            with contextlib.suppress(NoAnswerError):
-                cluster.ask(candidate, op="campaign")
-            answer = book.run(reader, "reader", "get", key, mode="lease_only")
-            if answer["status"] == "ok":
+
+        def campaign() -> dict[int, int]:
+            nonlocal campaigns_in_lease, last_lease_read_ns
+            if cluster.status(candidate)["state"] != "candidate":  # a new campaign would end the running one
+                cluster.campaign(candidate)
+            if book.run(reader, "reader", "get", key, mode="lease_only")["status"] == "ok":
                 campaigns_in_lease += 1
                 last_lease_read_ns = time.monotonic_ns()
-            status = cluster.status(candidate)
-            if status is not None and status["state"] == "leader":
-                elected_ns = time.monotonic_ns()
-                assert status["term"] > term
-            time.sleep(0.005)
+            return cluster.leaders((voter, candidate))
+
+        elected = wait_until(campaign, "a successor is elected")
+        elected_ns = time.monotonic_ns()
+        assert min(elected.values()) > term
         early_s = PROMISE_S - (elected_ns - spawned_ns) / 1e9
         assert early_s <= 0, f"the restarted voter voted {early_s:.3f} s early"
-        connection = stack.enter_context(contextlib.closing(Connection(cluster.port(candidate))))
-        assert book.run(connection, "writer", "set", key, "after")["status"] == "ok"
+        book.insist(cluster, "writer", "set", key, "after", among=(voter, candidate))
         answer = book.run(reader, "reader", "get", key, mode="lease_only")
         assert answer["status"] == "fail", answer
     print(
@@ -91,6 +85,6 @@ def restarted_voter_round(cluster: Cluster, book: Book, number: int) -> bool:
         f"{(last_lease_read_ns - held_ns) / 1e9:.2f} s after the cut; elected {(elected_ns - spawned_ns) / 1e9:.3f} s "
         f"after the voter's start, promise {PROMISE_S:.2f} s"
     )
-    assert elected_ns - spawned_ns <= (PROMISE_S + 2 * TIMEOUT_S) * 1e9, "the restarted voter waited for too long"
+    took_less((elected_ns - spawned_ns) / 1e9, 3 * PROMISE_S)
     cluster.network.heal()
-    return campaigns_in_lease > 0
+    return campaigns_in_lease > 0 and candidate in elected

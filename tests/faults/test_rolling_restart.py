@@ -10,43 +10,35 @@ from pathlib import Path
 
 import pytest
 from tests.faults.clients import Book, Load
-from tests.faults.cluster import Cluster, judge
+from tests.faults.judging import judge
+from tests.faults.timing import NO_TIMEOUTS, SLOW_FAILOVER
+from tests.harness.process_cluster import ProcessCluster
 from tests.harness.speed import took_less
-from tests.harness.waiting import wait_until
 
-pytestmark = [pytest.mark.alone, pytest.mark.every_share]  # alone: it asserts timing
-
-TIMEOUT_S = 1.0
+TIMEOUT_S = SLOW_FAILOVER.election_timeout_s
 ELECTION_S = 2 * TIMEOUT_S + 0.3  # of a leader that hands nothing over: silence, randomised up to twice the timeout
 
 
-def caught_up(cluster: Cluster, id: int) -> bool:
-    """Whether a member that was restarted has applied what the leader had committed when it was asked."""
-    leader = cluster.leader()
-    goal, own = cluster.status(leader), cluster.status(id)
-    return goal is not None and own is not None and own["applied"] >= goal["commit"]
-
-
+@pytest.mark.speed
 @pytest.mark.parametrize("how", ["graceful", "killed"])
 def test_a_rolling_restart_under_load(tmp_path: Path, book: Book, seed: int, long: bool, how: str) -> None:
     """Fails when a member comes back without what it acknowledged, or when leadership is lost for longer than it must.
 
     A graceful stop hands over, so no client waits for an election; a killed leader costs one election and no more.
     """
-    with Cluster(tmp_path, seed=seed, election_timeout_s=TIMEOUT_S) as cluster:
-        cluster.leader()
+    with ProcessCluster(tmp_path, config=NO_TIMEOUTS if how == "graceful" else SLOW_FAILOVER) as cluster:
         began_ns = time.monotonic_ns()
         with Load(cluster, book, clients=6, seed=seed) as load:
             for _ in range(3 if long else 1):
                 for id in cluster.members:
                     load.wait_for_writes(100)
                     if how == "graceful":
-                        cluster.terminate(id)
+                        cluster.stop(id)
                     else:
                         cluster.kill(id)
                     load.wait_for_writes(50)
                     cluster.start(id)
-                    wait_until(lambda id=id: caught_up(cluster, id), f"member {id} has caught up")
+                    cluster.catch_up(id)
             load.wait_for_writes(100)
         reads = sorted(one.ret_ns for one in book.operations if one.op == "get" and one.status == "ok" and one.ret_ns)
         writes = [ret_ns for _, ret_ns in load.acknowledged()]

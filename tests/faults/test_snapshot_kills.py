@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import random
-import signal
 import subprocess
 import sys
 import time
@@ -12,8 +11,7 @@ from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_port
-
-pytestmark = pytest.mark.alone  # it asserts timing
+from tests.harness.processes import Process
 
 PROGRAM = """
 import asyncio, os, sys
@@ -29,10 +27,11 @@ folder, port, first = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
 machine = KeyValueMachine()
 engine = NativeEngine(
     machine, directory=folder, cluster_id=bytes(16), member_id=1, members={1: f"127.0.0.1:{port}"},
-    config=Config(heartbeat_s=0.05, election_timeout_s=0.2, segment_bytes=4 << 20, snapshot_every=200),
+    config=Config(heartbeat_s=0.05, election_timeout_s=0.2, segment_bytes=4 << 20, snapshot_every=200,
+                  stall_limit_s=60, call_timeout_s=60),
 )
 engine.wait_for_leader()
-engine.linearizable_read(timeout=10)
+engine.linearizable_read(timeout=60)
 held = 0
 while machine.get(b"%08d" % (held + 1)) is not None:
     held += 1
@@ -44,7 +43,7 @@ async def run():
     while True:
         batch = range(number + 1, number + 51)
         await asyncio.gather(*[
-            engine.aio.propose(encode((b"SET", b"%08d" % n, bytes(500))), timeout=20) for n in batch])
+            engine.aio.propose(encode((b"SET", b"%08d" % n, bytes(500))), timeout=60) for n in batch])
         number += 50
         print("acked", number, flush=True)
 
@@ -52,22 +51,20 @@ asyncio.run(run())
 """
 
 
-def live_and_die(folder: Path, seconds: float, faults: str):
+def live_and_die(folder: Path, source: random.Random, faults: str):
     """(held at the start, snapshot it began with, entries applied since, last acknowledged write)."""
-    process = subprocess.Popen(
-        [sys.executable, "-c", PROGRAM, str(folder), str(free_port()), "0"],
+    with Process(
+        [sys.executable, "-c", PROGRAM, folder, free_port(), 0],
+        log=folder.with_suffix(".log"),
         stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
         env={**os.environ, "TENURE_STORAGE_FAULTS": faults},
         text=True,
-    )
-    try:
-        line = process.stdout.readline().split()
-        assert line[:1] == ["held"], process.stderr.read()
-        time.sleep(seconds)
-    finally:
-        process.send_signal(signal.SIGKILL)
-        out, _ = process.communicate()
+    ) as process:
+        line = process.read_line().split()
+        out = "".join(process.read_line() for _ in range(source.randrange(10, 60)))
+        time.sleep(source.uniform(0, 0.02))  # so that the kill does not always follow an acknowledgement
+        process.kill()
+        out += process.stdout.read()
     held, size, began_with, applied = map(int, line[1:])
     assert held == size, f"{size} keys are there, but only the first {held} have no gap"
     acked = max([held] + [int(word.split()[1]) for word in out.splitlines() if word.startswith("acked ") and word[6:]])
@@ -79,7 +76,7 @@ def test_at_whatever_moment_it_ends_nothing_acknowledged_is_lost(tmp_path, fault
     source = random.Random(7)
     acked = began_with = 0
     for incarnation in range(8):
-        held, began_with, applied, now_acked = live_and_die(tmp_path / "host", source.uniform(0.1, 0.8), faults)
+        held, began_with, applied, now_acked = live_and_die(tmp_path / "host", source, faults)
         assert held >= acked, f"incarnation {incarnation}: {acked} were acknowledged, {held} are there"
         assert applied <= 3000, f"incarnation {incarnation}: {applied} entries were applied again"
         acked = now_acked

@@ -11,29 +11,28 @@ from __future__ import annotations
 import contextlib
 import time
 from collections import Counter
+from dataclasses import replace
 
 import pytest
-from tests.faults.clients import Connection
-from tests.faults.cluster import Cluster, judge
+from tests.faults.judging import judge
 from tests.faults.test_stopped_leader import redis_client, redis_reads, replies, request
 from tests.faults.unguarded import unguarded_packages
+from tests.harness.process_cluster import ProcessCluster
 from tests.harness.speed import took_less
+from tests.harness.timing import STABLE
 from tests.harness.waiting import wait_until
 
-SETTINGS = {"reads": "everywhere", "io_threads": 2, "proxied": True}
+SETTINGS = {"config": replace(STABLE, reads="everywhere", promise_s=1.0), "io_threads": 2, "network": "proxy"}
 READERS = 4
 PAUSE_S = 0.4  # the longest for which a stopped holder may delay a write
 
 
 def stopped_holder_round(cluster, book, number):
     """Returns what the reads said, by kind of reader, and how long the write took."""
-    leader, key = cluster.leader(), f"round-{number}"
-    holder = [id for id in cluster.members if id != leader][number % 2]
+    leader, key = cluster.leader_id(), f"round-{number}"
+    holder = cluster.others(leader)[number % 2]
     with contextlib.ExitStack() as stack:
-        writer, *readers = (
-            stack.enter_context(contextlib.closing(Connection(cluster.port(id))))
-            for id in (leader, *[holder] * READERS)
-        )
+        writer, *readers = (stack.enter_context(cluster.connect(id)) for id in (leader, *[holder] * READERS))
         client = stack.enter_context(redis_client(cluster, holder))
         assert book.run(writer, "writer", "set", key, "before")["status"] == "ok"
         assert redis_reads(client, key, 1) == [b"before"]
@@ -44,7 +43,7 @@ def stopped_holder_round(cluster, book, number):
             )
 
         cluster.network.cut((leader, holder))
-        cluster.stop(holder)
+        cluster.freeze(holder)
         begun = time.monotonic()
         assert book.run(writer, "writer", "set", key, "after")["status"] == "ok"
         took_s, call_ns = time.monotonic() - begun, time.monotonic_ns()
@@ -61,9 +60,10 @@ def stopped_holder_round(cluster, book, number):
     return said, took_s
 
 
-def test_a_holder_that_was_paused_serves_no_stale_read(tmp_path, book, seed, long):
+@pytest.mark.speed
+def test_a_holder_that_was_paused_serves_no_stale_read(tmp_path, book, long):
     rounds, said = 6 if long else 2, Counter()
-    with Cluster(tmp_path, seed=seed, **SETTINGS) as cluster:
+    with ProcessCluster(tmp_path, **SETTINGS) as cluster:
         for number in range(rounds):
             more, took_s = stopped_holder_round(cluster, book, number)
             said += more
@@ -73,13 +73,14 @@ def test_a_holder_that_was_paused_serves_no_stale_read(tmp_path, book, seed, lon
         judge(cluster, book)
 
 
-@pytest.mark.long
 @pytest.mark.uninstrumented
 @pytest.mark.timeout(600)
-def test_without_the_expiry_check_a_holder_serves_stale_reads(tmp_path, book, seed):
+def test_without_the_expiry_check_a_holder_serves_stale_reads(tmp_path, book):
     said = Counter()
-    with Cluster(tmp_path, seed=seed, packages=unguarded_packages(), **SETTINGS) as cluster:
-        for number in range(4):
+    with ProcessCluster(tmp_path, packages=unguarded_packages(), **SETTINGS) as cluster:
+        for number in range(30):
             said += stopped_holder_round(cluster, book, number)[0]
+            if said["python", "before"] and said["redis", "before"]:
+                break
     assert said["python", "before"], said
     assert said["redis", "before"], said

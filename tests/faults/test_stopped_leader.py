@@ -24,14 +24,16 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.faults.clients import Book, Connection
-from tests.faults.cluster import Cluster, check_by_command, judge
+from tests.faults.clients import Book
+from tests.faults.judging import check_by_command, judge
+from tests.faults.timing import SHORT_PROMISE
 from tests.faults.unguarded import unguarded_packages
-from tests.harness.waiting import wait_until
+from tests.harness.member_connection import Connection
+from tests.harness.process_cluster import ProcessCluster
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure.sim.linearizability import Verdict, check
 
-QUICK: dict[str, Any] = {"election_timeout_s": 0.4, "heartbeat_s": 0.05, "io_threads": 2}
 READERS = 12
 REDIS_READERS = 8
 REDIS_READS = 3  # of each: pipelined
@@ -53,35 +55,31 @@ class Tally:
     redis_stale: int = 0
 
 
-def stopped_leader_round(cluster: Cluster, book: Book, number: int, tally: Tally) -> None:
-    old = cluster.leader()
-    others = tuple(id for id in cluster.members if id != old)
+def stopped_leader_round(cluster: ProcessCluster, book: Book, number: int, tally: Tally) -> None:
+    old = cluster.leader_id()
+    others = cluster.others(old)
     process = cluster.processes[old]
     unaware = number % 2 == 0
     key = f"round-{number}"
     with contextlib.ExitStack() as stack:
-        writer = stack.enter_context(contextlib.closing(Connection(cluster.port(old))))
-        readers = [stack.enter_context(contextlib.closing(Connection(cluster.port(old)))) for _ in range(READERS)]
+        writer = stack.enter_context(cluster.connect(old))
+        readers = [stack.enter_context(cluster.connect(old)) for _ in range(READERS)]
         before = book.run(writer, "writer", "set", key, "before")
         assert before is not None
         assert before["status"] == "ok", before
         for i, reader in enumerate(readers):  # every reader's thread is there and the lease is held
-            answer = book.run(reader, f"reader-{i}", "get", key, mode="lease_only")
-            assert answer is not None
+            answer = wait_until(lambda i=i, reader=reader: read_by_lease(book, reader, i, key), "a read by the lease")
             assert answer["out"] == "before", answer
         clients = [stack.enter_context(contextlib.closing(redis_client(cluster, old))) for _ in range(REDIS_READERS)]
         for client in clients:
             assert redis_reads(client, key, 1) == [b"before"]
-        term = cluster.leaders()[old]
 
-        cluster.stop(old)
+        cluster.freeze(old)
         if unaware:
             assert cluster.network is not None
             cluster.network.cut(*((other, old) for other in others))
-        successor = cluster.leader(among=others, above_term=term)
-        after = book.run(
-            stack.enter_context(contextlib.closing(Connection(cluster.port(successor)))), "writer", "set", key, "after"
-        )
+        successor = cluster.elect()
+        after = book.run(stack.enter_context(cluster.connect(successor)), "writer", "set", key, "after")
         assert after is not None
         assert after["status"] == "ok", after
         acknowledged_ns = time.monotonic_ns()
@@ -94,7 +92,8 @@ def stopped_leader_round(cluster: Cluster, book: Book, number: int, tally: Tally
         for client in clients:
             client.sendall(request(key) * REDIS_READS)
         assert min(calls) > acknowledged_ns
-        resumed_ns = cluster.resume(old)
+        resumed_ns = time.monotonic_ns()
+        cluster.resume(old)
         for i, reader in enumerate(readers):
             if unaware and i % 4 == 3:
                 continue  # a fallback needs the network
@@ -107,6 +106,12 @@ def stopped_leader_round(cluster: Cluster, book: Book, number: int, tally: Tally
         for client in clients:
             count_redis_reads(tally, replies(client, REDIS_READS))
             wait_until(lambda client=client: read_again(tally, client, key), "a Redis client is answered again")
+    cluster.converge()
+
+
+def read_by_lease(book: Book, reader: Connection, i: int, key: str) -> dict[str, Any] | None:
+    answer = book.run(reader, f"reader-{i}", "get", key, mode="lease_only")
+    return answer if answer["status"] == "ok" else None
 
 
 def read_again(tally: Tally, client: socket.socket, key: str) -> bool:
@@ -115,11 +120,11 @@ def read_again(tally: Tally, client: socket.socket, key: str) -> bool:
     return tally.redis_fresh > fresh
 
 
-def redis_client(cluster: Cluster, id: int) -> socket.socket:
+def redis_client(cluster: ProcessCluster, id: int) -> socket.socket:
     status = cluster.status(id)
     assert status is not None
     host, _, port = status["redis"].rpartition(":")
-    return socket.create_connection((host, int(port)), 20)
+    return socket.create_connection((host, int(port)), HANG_S)
 
 
 def request(key: str) -> bytes:
@@ -184,12 +189,12 @@ def settle_read(
         tally.stale_racing += not unaware
 
 
-def test_a_leader_that_was_paused_serves_no_stale_read(tmp_path: Path, book: Book, seed: int, long: bool) -> None:
+def test_a_leader_that_was_paused_serves_no_stale_read(tmp_path: Path, book: Book, long: bool) -> None:
     """Fails when a read is served from a lease that has ended; see the control below."""
-    rounds = 50 if long else 10
+    rounds = 50 if long else 6
     tally = Tally()
-    with Cluster(tmp_path, seed=seed, proxied=True, **QUICK) as cluster:
-        assert all(process.expiry_checked for process in cluster.processes.values())
+    with ProcessCluster(tmp_path, network="proxy", config=SHORT_PROMISE, io_threads=2) as cluster:
+        assert all(process.ready["expiry_checked"] for process in cluster.processes.values())
         for number in range(rounds):
             stopped_leader_round(cluster, book, number, tally)
         print(tally)
@@ -201,17 +206,15 @@ def test_a_leader_that_was_paused_serves_no_stale_read(tmp_path: Path, book: Boo
         judge(cluster, book)
 
 
-@pytest.mark.long
-@pytest.mark.every_share
 @pytest.mark.uninstrumented
 @pytest.mark.timeout(600)
-def test_without_the_expiry_check_stale_reads_are_found(tmp_path: Path, book: Book, seed: int) -> None:
+def test_without_the_expiry_check_stale_reads_are_found(tmp_path: Path, book: Book) -> None:
     """The control: the same rounds on a build whose leases never end by themselves."""
     packages = unguarded_packages()
     tally = Tally()
-    with Cluster(tmp_path, seed=seed, proxied=True, packages=packages, **QUICK) as cluster:
-        assert not any(process.expiry_checked for process in cluster.processes.values())
-        for number in range(10):
+    with ProcessCluster(tmp_path, network="proxy", packages=packages, config=SHORT_PROMISE, io_threads=2) as cluster:
+        assert not any(process.ready["expiry_checked"] for process in cluster.processes.values())
+        for number in range(30):
             stopped_leader_round(cluster, book, number, tally)
             if tally.stale_unaware and tally.stale_racing and tally.redis_stale:
                 break

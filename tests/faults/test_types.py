@@ -10,21 +10,22 @@ import json
 import random
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
-from tests.harness.speed import fast_enough
+from tests.harness.process_cluster import ProcessCluster
+from tests.harness.timing import FAILOVER
+from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Wire
 
-from tenure.cli.demo_cluster import DemoCluster, Watch
 from tenure.sim.sequential import Asked, explain_history
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from pathlib import Path
 
 PARTS = 4
 CLIENTS = 6
-ANSWER_S = 10.0
+ANSWER_S = 3.0  # then a client leaves a frozen member
 # Takes the first of the list into the sorted set, and counts; nothing if the list is empty.
 MOVE = """
 local value = redis.call('LPOP', KEYS[1])
@@ -138,44 +139,30 @@ def work(number: int, ports: list[int], over: threading.Event, history: list[Ask
         client.close()
 
 
-def wait_for_leader(cluster: DemoCluster) -> Any:
-    deadline = time.monotonic() + 20
-    while time.monotonic() < deadline:
-        for member in cluster.members.values():
-            if member.leads and member.lease_left_ns:
-                return member
-        time.sleep(0.02)
-    raise AssertionError("no leader")
-
-
 def test_collections_and_scripts_are_linearizable_while_leaders_are_gone(tmp_path: Path) -> None:
     history: list[Asked] = []
     over = threading.Event()
-    with DemoCluster(tmp_path, rate=None) as cluster:
-        cluster.start()
-        ports = [int(member.redis.rpartition(":")[2]) for member in cluster.members.values()]
-        with Watch(cluster):
-            wait_for_leader(cluster)
-            threads = [threading.Thread(target=work, args=(i, ports, over, history)) for i in range(CLIENTS)]
-            for thread in threads:
-                thread.start()
-            steps: list[Callable[[Any], object]] = [cluster.kill, cluster.pause]
-            for step in steps:
-                time.sleep(1.0)
-                gone = wait_for_leader(cluster)
-                step(gone)
-                wait_for_leader(cluster)
-                time.sleep(1.0)
-                if gone.paused:
-                    cluster.resume(gone)
-                else:
-                    cluster.start([gone.id])
-            time.sleep(1.0)
+
+    def wait_for_answers(count: int = 200) -> None:
+        goal = len(history) + count
+        wait_until(lambda: len(history) >= goal, f"{count} operations")
+
+    with ProcessCluster(tmp_path, config=FAILOVER) as cluster, ThreadPoolExecutor(CLIENTS) as pool:
+        clients = [pool.submit(work, i, list(cluster.redis_ports.values()), over, history) for i in range(CLIENTS)]
+        try:
+            for remove, bring_back in ((cluster.kill, cluster.start), (cluster.freeze, cluster.resume)):
+                wait_for_answers()
+                remove(gone := cluster.leader_id())
+                cluster.leader_id()
+                wait_for_answers()
+                bring_back(gone)
+            wait_for_answers()
+        finally:
             over.set()
-            for thread in threads:
-                thread.join(60)
+            for client in clients:
+                client.result()
     told = [one for one in history if one.ret_ns is not None]
-    fast_enough(len(told) > 500, "too few operations were answered")
+    assert len(told) > 500
     assert {json.loads(one.data)[1] for one in told} == {"push", "pop", "all", "score", "least", "count", "move"}
     assert explain_history(history, ThreeKeys()) is None
 

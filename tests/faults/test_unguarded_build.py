@@ -12,7 +12,6 @@ from tests.faults.unguarded import ROOT
 from tests.harness.compiled_sources import same_version
 
 
-@pytest.mark.long(keep=1)
 @pytest.mark.uninstrumented
 @pytest.mark.parametrize(
     "command",

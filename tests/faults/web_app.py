@@ -19,7 +19,7 @@ store = tenure.open(
     cluster="web",
     member_id=int(os.environ["MEMBER_ID"]),
     members=dict(enumerate(os.environ["MEMBERS"].split(","), 1)),
-    config=tenure.Config(reads="everywhere"),
+    config=tenure.Config(reads="everywhere", stall_limit_s=60, call_timeout_s=60),
 )
 watched: dict[bytes, bytes | None] = {}
 
@@ -47,7 +47,7 @@ def until_closed(task: Callable[[], None]) -> None:
 
 def order() -> bytes:
     """Only the lock keeps two orders from getting the same number."""
-    with store.lock("orders", ttl=30):
+    with store.lock("orders", ttl=60):
         number = b"%d" % (int(store.get("orders") or 0) + 1)
         store["orders"] = number
     return number

@@ -4,22 +4,19 @@ from __future__ import annotations
 
 import contextlib
 import http.client
-import os
-import signal
-import subprocess
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tests.harness.ports import free_addresses
-from tests.harness.waiting import wait_until
+from tests.harness.processes import Process
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import keepers
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
 WORKERS = 4
-LIMIT_S = 60
 
 
 class Instance:
@@ -29,7 +26,14 @@ class Instance:
         self.log = self.folder / "log"
         self.address = address
         self.command = [
-            *(sys.executable, "-m", "gunicorn", "tests.faults.web_app:app", f"--bind={address}"),
+            *(
+                sys.executable,
+                "-m",
+                "gunicorn",
+                "tests.faults.web_app:app",
+                f"--bind={address}",
+                f"--timeout={HANG_S:.0f}",
+            ),
             *(f"--workers={WORKERS}", f"--max-requests={max_requests}", f"--max-requests-jitter={max_requests // 2}"),
             *(
                 f"--pythonpath={Path(__file__).parents[2]}",
@@ -40,11 +44,10 @@ class Instance:
         self.start()
 
     def start(self) -> None:
-        with self.log.open("a") as log:
-            self.process = subprocess.Popen(self.command, cwd=self.folder, stdout=log, stderr=log, process_group=0)
+        self.process = Process(self.command, log=self.log, cwd=self.folder, start_new_session=True)
 
     def ask(self, path: str) -> int:
-        with contextlib.closing(http.client.HTTPConnection(self.address, timeout=LIMIT_S)) as connection:
+        with contextlib.closing(http.client.HTTPConnection(self.address, timeout=HANG_S)) as connection:
             connection.request("GET", path)
             response = connection.getresponse()
             assert response.status == 200, f"{path}: {response.status}\n{self.log.read_text()[-4000:]}"
@@ -59,14 +62,12 @@ class Instance:
         wait_until(lambda: answers("/exact"), f"{self.folder} can read from the store")
 
     def stop(self) -> None:
-        self.process.terminate()
-        assert self.process.wait(LIMIT_S) == 0
+        assert self.process.stop() == 0
         wait_until(lambda: not keepers(self.folder), "the keeper ends")
+        self.kill()
 
     def kill(self) -> None:
-        if self.process.poll() is None:
-            os.killpg(self.process.pid, signal.SIGKILL)
-            self.process.wait()
+        self.process.end()
 
 
 @contextlib.contextmanager
@@ -74,7 +75,7 @@ def web_service(folder: Path, *, max_requests: int = 0) -> Iterator[list[Instanc
     """The running instances. gunicorn replaces each worker after about `max_requests` requests; 0: never."""
     addresses = list(free_addresses(range(6)).values())
     with contextlib.ExitStack() as cleanup:
-        cleanup.callback(wait_until, "the keepers end", lambda: not keepers(folder), LIMIT_S, 0.1)
+        cleanup.callback(wait_until, lambda: not keepers(folder), "the keepers end")
         instances = []
         for id, address in enumerate(addresses[:3], 1):
             instances.append(Instance(folder, id, address, addresses[3:], max_requests))

@@ -17,14 +17,16 @@ import random
 import sys
 import tempfile
 import time
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import redis
+from tests.harness.served_cluster import ServedCluster
+from tests.harness.timing import STABLE
 from tests.integration.migration.servers import redis_server
 
 import tenure
-from tenure.cli.demo_cluster import DemoCluster, Watch
 
 from .site import Site, configure
 
@@ -76,29 +78,19 @@ def judge_memory(memory: list[list[int]], options: argparse.Namespace) -> Iterat
         yield "memory grows"
 
 
-def are_equal(cluster: DemoCluster) -> bool:
-    for _ in range(100):
-        if len({member.report["state_hash"] for member in cluster.members.values()}) == 1:
-            return True
-        time.sleep(0.1)
-    return False
-
-
 def failures(directory: Path, options: argparse.Namespace) -> Iterator[str]:
     limit, entries = options.mib << 20, 2 * (options.mib << 20) // 4096
-    config = {"max_memory_bytes": limit, "eviction_policy": options.policy}
+    config = replace(STABLE, max_memory_bytes=limit, eviction_policy=options.policy)
     with contextlib.ExitStack() as stack:
         theirs = stack.enter_context(redis_server("redis-server", directory / "redis"))
         # Its limit also covers what an empty server takes.
         empty = theirs("INFO memory")["used_memory"]
         theirs(f"CONFIG SET maxmemory-policy {options.policy} maxmemory {limit + empty}")
-        cluster = stack.enter_context(DemoCluster(directory, rate=None, config=config))
-        cluster.start()
-        stack.enter_context(Watch(cluster))
-        addresses = [member.redis for member in cluster.members.values()]
+        cluster = stack.enter_context(ServedCluster(directory, config=config))
+        addresses = [cluster.address(id, "redis") for id in cluster.members]
         members = [stack.enter_context(redis.Redis.from_url(f"redis://{one}")) for one in addresses]
         members[0].config_set("evictable-databases", "1")
-        follower = next(one for one, member in zip(addresses, members, strict=True) if member.role()[0] != b"master")
+        follower = cluster.address(cluster.follower_ids()[0], "redis")
         store = stack.enter_context(tenure.connect(addresses))
         store.set_many(FLAGS)
         configure({"tenure": follower, "redis-server": f"127.0.0.1:{theirs.port}"})
@@ -116,8 +108,7 @@ def failures(directory: Path, options: argparse.Namespace) -> Iterator[str]:
             yield "the hit rate is too low"
         if store.get_many(list(FLAGS)) != list(FLAGS.values()):
             yield "flags were lost"
-        if not are_equal(cluster):
-            yield "the members differ"
+        cluster.converge()
 
 
 def main() -> int:

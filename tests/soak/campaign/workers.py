@@ -196,7 +196,7 @@ def main() -> int:
     folder, addresses, seed, count, lifetime_s = Path(sys.argv[1]), sys.argv[2], *map(int, sys.argv[3:])
     die_with_the_parent(lifetime_s)
     store = tenure.connect(addresses)
-    store.increment("workers/began")  # so that there is a connection that the children must not share
+    store.increment("workers/began", timeout=60)  # so that there is a connection that the children must not share
     children = []
     for number in range(count):
         child = os.fork()

@@ -1,26 +1,23 @@
 """Three machines with four gunicorn workers each, under mistyped flags, alarms, stopped members, reloads and restarts.
 
 No process may hang or exit by itself. A flag must arrive within `ARRIVAL_S` of its acknowledged write, in every process
-whose member follows the leader. A member counts as following if it was up to date before the write, and has the same
+whose member follows the leader; on a slow machine, it must still arrive before the next fault.
+A member counts as following if it was up to date before the write, and has the same
 process, term and leader after it. All processes share one monotonic clock.
 """
 
 from __future__ import annotations
 
 import collections
-import contextlib
 import itertools
 import math
 import os
-import random
 import re
 import signal
-import threading
 import time
-import traceback
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
 
+from tests.harness.campaign import Campaign
 from tests.harness.ports import free_addresses
 from tests.harness.waiting import wait_until
 from tests.integration.hosts.servers import Dropped
@@ -28,6 +25,7 @@ from tests.integration.sharing.workers import keepers
 from tests.soak.guests.machine import WORKERS, Machine
 
 ARRIVAL_S = 0.1
+FLAGS_BETWEEN_FAULTS = 5
 SETTLED_S = 1.0  # after which a new member's processes have attached to it
 # The first is how the stacks of a hung worker begin.
 CRASH = re.compile(
@@ -35,38 +33,11 @@ CRASH = re.compile(
 )
 
 
-@dataclass
-class Result:
-    """`wrong` has the hangs, exits and errors. A delay is infinite if its flag never arrived."""
-
-    seconds: float = 0.0
-    counts: collections.Counter = field(default_factory=collections.Counter)
-    delays_s: list[float] = field(default_factory=list)
-    longest_request_s: float = 0.0
-    wrong: list[str] = field(default_factory=list)
-
-    @property
-    def late(self):
-        return sum(delay_s > ARRIVAL_S for delay_s in self.delays_s)
-
-    def __str__(self):
-        ordered = sorted(self.delays_s) or [math.nan]
-        median, high, longest = (ordered[int(share * (len(ordered) - 1))] * 1000 for share in (0.5, 0.99, 1))
-        return "\n".join(
-            [
-                f"{self.seconds:.0f} s: " + ", ".join(f"{count} {name}" for name, count in sorted(self.counts.items())),
-                f"{len(self.delays_s)} arrivals of flags, {self.late} of them later than {ARRIVAL_S} s",
-                f"their delay: median {median:.0f} ms, 99% {high:.0f} ms, longest {longest:.0f} ms",
-                f"the longest request took {self.longest_request_s:.1f} s",
-                *(self.wrong or ["no process hung or exited"]),
-            ]
-        )
-
-
-class Campaign:
-    def __init__(self, machines, seed):
-        self.machines, self.random, self.result = machines, random.Random(seed), Result()
-        self.is_over = threading.Event()
+class Guests(Campaign):
+    def __init__(self, folder, seed):
+        super().__init__(folder, seed)
+        self.machines = []
+        self.longest_request_s = 0.0
         self.writes = []  # the serial, when it was acknowledged, and the machines that followed the leader
         self.committed = 0  # by the leader, before the previous write
         self.answers = collections.Counter()  # that no call was refused in, by process
@@ -80,21 +51,19 @@ class Campaign:
             if workers and machine.workers is workers:
                 raise
             return None
-        self.result.longest_request_s = max(self.result.longest_request_s, time.monotonic() - begun)
+        self.longest_request_s = max(self.longest_request_s, time.monotonic() - begun)
         assert answer is None or "error" not in answer, answer["error"]
         return answer
 
-    def until_over(self, step):
-        try:
-            while not self.is_over.wait(0.05):
-                step()
-        except Exception:  # noqa: BLE001 - the result has it
-            self.result.wrong.append(traceback.format_exc(limit=3))
-            self.is_over.set()
+    def until_over(self, step, *arguments):
+        while not self.over.wait(0.05):
+            step(*arguments)
 
     def work(self, machine):
         if answer := self.ask(machine, "work"):
-            self.result.counts.update({"requests": 1, "alarms": answer["alarms"], "refusals": bool(answer["refused"])})
+            self.report.operations.update(
+                {"requests": 1, "alarms": answer["alarms"], "refusals": bool(answer["refused"])}
+            )
             self.answers[answer["pid"]] += not answer["refused"]
 
     def write_flag(self, serials):
@@ -143,36 +112,41 @@ class Campaign:
             machine.check_workers()
             machine.workers = set()
             machine.stop()
-        self.start()
+        self.start_one_by_one()
 
-    def start(self):
+    def start_one_by_one(self):
         for machine in self.random.sample(self.machines, len(self.machines)):
             machine.renew(machine.start)
             assert isinstance(self.ask(machine, "read")["size"], int)
             time.sleep(self.random.uniform(0, 1))
 
-    def run(self, seconds):
-        """Each fault comes at least once."""
-        self.start()
-        begun, serials = time.monotonic(), itertools.count(1)
-        steps = [lambda: self.write_flag(serials), *(lambda one=one: self.work(one) for one in self.machines)]
-        with ThreadPoolExecutor(len(steps)) as pool:
-            try:
-                for step in steps:
-                    pool.submit(self.until_over, step)
-                faults = [self.mistyped_flags, self.stopped_members, self.reloads, self.staggered_starts]
-                for number, fault in enumerate(itertools.cycle(faults)):
-                    if self.is_over.is_set() or (number >= len(faults) and time.monotonic() > begun + seconds):
-                        break
-                    fault()
-                    self.result.counts[fault.__name__.replace("_", " ")] += 1
-                    self.is_over.wait(self.random.uniform(2, 4))
-                    for machine in self.machines:
-                        machine.check_workers()
-            finally:
-                self.is_over.set()
-        self.result.seconds = time.monotonic() - begun
-        self.finish()
+    def faults(self):
+        return [self.mistyped_flags, self.stopped_members, self.reloads, self.staggered_starts]
+
+    # ------------------------------------------------------------------------------------------------------- the whole
+
+    def start(self):
+        members, admins = free_addresses([1, 2, 3]), free_addresses([1, 2, 3])
+        self.stack.callback(wait_until, lambda: not keepers(self.folder), "the keepers end")
+        self.stack.callback(self.search_logs)
+        self.machines += (
+            self.stack.enter_context(Machine(self.folder / str(id), id, members, admins[id])) for id in members
+        )
+        self.start_one_by_one()
+        self.in_background(self.until_over, self.write_flag, itertools.count(1))
+        for machine in self.machines:
+            self.in_background(self.until_over, self.work, machine)
+
+    def recover(self):
+        goal = len(self.writes) + FLAGS_BETWEEN_FAULTS
+        wait_until(lambda: len(self.writes) >= goal or self.over.is_set(), "flags are written")
+        serial = self.writes[-1][0] if self.writes else 0
+        for machine in self.machines:
+            machine.check_workers()
+            wait_until(lambda one=machine: one.workers <= one.have_seen(serial), f"flag {serial} reaches every worker")
+
+    def count(self):
+        return self.report.operations["alarms"]
 
     def finish(self):
         """Whatever the alarms have interrupted, every call must work again in every worker."""
@@ -187,8 +161,28 @@ class Campaign:
         for machine in self.machines:
             machine.check_workers()
             machine.stop()
-            self.result.delays_s += delays_s(machine, self.writes)
-            self.result.counts["scheduled runs"] += sum(one["event"] == "run" for one in machine.diary())
+
+    def check(self):
+        """Hangs, exits and lost flags were found on the way. This adds the delays."""
+        delays = sorted(delay_s for machine in self.machines for delay_s in delays_s(machine, self.writes))
+        events = [one["event"] for machine in self.machines for one in machine.diary()]
+        self.report.operations.update({"arrivals of flags": len(delays), "scheduled runs": events.count("run")})
+        if not delays:
+            return ["no flag has arrived"]
+        median, high, longest = (delays[int(share * (len(delays) - 1))] * 1000 for share in (0.5, 0.99, 1))
+        self.report.notes += [
+            f"the delay of flags: median {median:.0f} ms, 99% {high:.0f} ms, longest {longest:.0f} ms",
+            f"the longest request took {self.longest_request_s:.1f} s",
+        ]
+        if late := sum(delay_s > ARRIVAL_S for delay_s in delays):
+            self.report.slow.append(f"{late} flags arrived later than {ARRIVAL_S} s")
+        return []
+
+    def search_logs(self):
+        """Also after a failure, which the stacks of a hung worker may explain."""
+        for machine in self.machines:
+            if machine.mains and (found := CRASH.search(log := machine.log.read_text(errors="replace"))):
+                self.report.wrong.append(f"the log of machine {machine.id} says: {log[found.start() :][:6000]}")
 
 
 def delays_s(machine, writes):
@@ -203,19 +197,3 @@ def delays_s(machine, writes):
             if machine in following and flags[0]["at"] < written < ended - ARRIVAL_S:
                 arrived = next((one["at"] for one in flags if one["serial"] >= serial), math.inf)
                 yield max(0.0, arrived - written)
-
-
-def run(folder, *, seconds, seed):
-    members, admins = free_addresses([1, 2, 3]), free_addresses([1, 2, 3])
-    with contextlib.ExitStack() as stack:
-        machines = [stack.enter_context(Machine(folder / str(id), id, members, admins[id])) for id in members]
-        campaign = Campaign(machines, seed)
-        try:
-            campaign.run(seconds)
-        except Exception:  # noqa: BLE001 - the result has it
-            campaign.result.wrong.append(traceback.format_exc())
-    for machine in machines:
-        if machine.mains and (found := CRASH.search(log := machine.log.read_text(errors="replace"))):
-            campaign.result.wrong.append(f"the log of machine {machine.id} says: {log[found.start() :][:6000]}")
-    wait_until(lambda: not keepers(folder))
-    return campaign.result

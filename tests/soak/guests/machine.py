@@ -39,6 +39,10 @@ class Machine(WebServer):
     def begun(self):
         return {one["pid"] for one in self.diary() if one["event"] == "begin"}
 
+    def have_seen(self, serial):
+        """The processes that have seen this flag, or a later one."""
+        return {one["pid"] for one in self.diary() if one["event"] == "flag" and one["serial"] >= serial}
+
     def renew(self, how):
         """Start or reload it, and wait until the new workers have begun and the old ones have gone."""
         before, old, self.workers = self.begun(), self.workers, set()

@@ -12,8 +12,9 @@ import sys
 import urllib.request
 from typing import TYPE_CHECKING, Any
 
-from tests.faults.cluster import PACKAGES, ROOT
-from tests.harness.waiting import wait_until
+from tests.harness.processes import PACKAGES, Process
+from tests.harness.tree import ROOT
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import keepers
 
 if TYPE_CHECKING:
@@ -23,24 +24,23 @@ DISK_BYTES = 32 << 20
 DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
-def launch(folder: Path, **given: Any) -> subprocess.Popen[bytes]:
+def launch(folder: Path, **given: Any) -> Process:
     """Start a process of `service.py`."""
-    with (folder / f"{given['name']}.log").open("a") as log:
-        return subprocess.Popen(
-            [sys.executable, "-m", "tests.soak.hosts.service", json.dumps(given | {"folder": str(folder)})],
-            cwd=ROOT,
-            env=os.environ | {"PYTHONPATH": f"{PACKAGES}:{ROOT}"},
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=log,
-        )
+    return Process(
+        [sys.executable, "-m", "tests.soak.hosts.service", json.dumps(given | {"folder": str(folder)})],
+        log=folder / f"{given['name']}.log",
+        cwd=ROOT,
+        env=os.environ | {"PYTHONPATH": f"{PACKAGES}:{ROOT}"},
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+    )
 
 
-def finish(folder: Path, name: str, service: subprocess.Popen[bytes]) -> None:
+def finish(folder: Path, name: str, service: Process) -> None:
     """End a service in good order, so that its histories are complete."""
     (folder / f"over-{name}").touch()
-    service.communicate(timeout=60)
-    assert service.returncode == 0, f"the service {name} ended with {service.returncode}; see its log"
+    service.communicate(timeout=HANG_S)
+    assert service.returncode == 0, f"the service {name} has failed\n{service.describe()}"
 
 
 class Machine:
@@ -51,7 +51,7 @@ class Machine:
         self.disk = folder / f"disk-{given['id']}"
         self.directory = self.disk / "data"
         self.starts = 0
-        self.processes: list[subprocess.Popen[bytes]] = []
+        self.processes: list[Process] = []
         self.disk.mkdir()
         subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", self.disk], check=True)
 
@@ -59,7 +59,7 @@ class Machine:
     def name(self) -> str:
         return f"m{self.given['id']}-{self.starts}"
 
-    def launch(self, role: str) -> subprocess.Popen[bytes]:
+    def launch(self, role: str) -> Process:
         process = launch(self.folder, **self.given, role=role, name=self.name, directory=str(self.directory))
         self.processes.append(process)
         return process
@@ -68,13 +68,13 @@ class Machine:
         """With the same arguments every time."""
         self.starts += 1
         self.holder = self.launch("holder")
-        assert self.holder.stdout.readline(), f"the member of {self.name} did not start; see its log"
+        self.holder.read_line()
         self.service = self.launch("attached")
 
     def stop(self) -> None:
         finish(self.folder, self.name, self.service)
         if self.holder.poll() is None:
-            self.holder.communicate(timeout=60)
+            self.holder.communicate(timeout=HANG_S)
         wait_until(lambda: not keepers(self.directory))
 
     def reload(self) -> None:
@@ -88,8 +88,7 @@ class Machine:
     def kill_holder(self) -> None:
         wait_until(lambda: list(self.folder.glob(f"workers-{self.name}.*")))  # they start the next one
         if self.holder.poll() is None:
-            self.holder.kill()
-            self.holder.communicate()
+            self.holder.end()
         else:
             os.kill(wait_until(lambda: keepers(self.directory))[0], signal.SIGKILL)
 
@@ -116,9 +115,7 @@ class Machine:
 
     def close(self) -> None:
         for process in self.processes:
-            if process.poll() is None:
-                process.kill()
-                process.communicate()
+            process.end()
         for pid in keepers(self.directory):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)

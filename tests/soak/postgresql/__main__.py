@@ -8,24 +8,21 @@ from __future__ import annotations
 
 import argparse
 import sys
-import tempfile
 from pathlib import Path
 
-from tests.soak.postgresql.campaign import run
+from tests.harness.campaign import Report, main, parser_for
+from tests.soak.postgresql.campaign import FaultsOfPostgresql
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m tests.soak.postgresql", description=__doc__)
-    parser.add_argument("--operations", type=int, default=100_000, help="that were answered")
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--minutes", type=float, default=30, help="at most")
-    arguments = parser.parse_args()
-    folder = Path(tempfile.mkdtemp(prefix="tenure-campaign-"))
-    print(f"the diaries are in {folder}", flush=True)
-    verdict = run(folder, arguments.operations, arguments.seed, arguments.minutes * 60)
-    print(verdict)
-    return int(bool(verdict.complaints) or verdict.answered < arguments.operations)
+def run(folder: Path, options: argparse.Namespace) -> Report:
+    report = FaultsOfPostgresql(folder, options.seed).run(operations=options.operations, limit_s=60 * options.minutes)
+    if report.operations["answered"] < options.operations:
+        report.slow.append("too few operations were answered in time")
+    return report
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    parser = parser_for(__package__, __doc__)
+    parser.add_argument("--operations", type=int, default=100_000, help="that were answered")
+    parser.add_argument("--minutes", type=float, default=30, help="at most")
+    sys.exit(main(parser, run))

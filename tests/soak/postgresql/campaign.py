@@ -2,33 +2,29 @@
 
 from __future__ import annotations
 
-import collections
-import contextlib
 import itertools
-import random
-import signal
-import subprocess
 import sys
 import time
 
+from tests.harness.campaign import Campaign
 from tests.harness.postgresql_proxy import PostgresqlProxy
 from tests.harness.postgresql_server import Server
+from tests.harness.processes import Process
 from tests.harness.tree import ROOT
-from tests.harness.waiting import wait_until
-from tests.soak.postgresql.judge import Verdict, judge
+from tests.harness.waiting import HANG_S, wait_until
+from tests.soak.postgresql.judge import judge
 
 INSTANCES = 8
+ANSWERS_BETWEEN_FAULTS = 200
 IN_STEP = "SELECT FROM pg_stat_replication WHERE sync_state = 'sync' AND flush_lsn >= %s"
 
 
-class World:
-    def __init__(self, folder, seed, stack):
-        self.folder, self.chance, self.stack = folder, random.Random(seed), stack
-        self.faults = collections.Counter()
+class FaultsOfPostgresql(Campaign):
+    def start(self):
         self.numbers = itertools.count()
-        self.primary = stack.enter_context(Server(fsync="off"))
+        self.primary = self.stack.enter_context(Server(fsync="off"))
         self.add_standby()
-        self.network = stack.enter_context(PostgresqlProxy(self.primary.port))
+        self.network = self.stack.enter_context(PostgresqlProxy(self.primary.port))
         self.instances = [self.new_instance() for _ in range(INSTANCES)]
 
     def add_standby(self):
@@ -47,23 +43,20 @@ class World:
         name = f"i{next(self.numbers)}"
         url = self.network.url
         command = [sys.executable, "-m", "tests.soak.postgresql.instance", url, self.folder / f"{name}.diary", name]
-        with (self.folder / f"{name}.log").open("wb") as log:
-            process = self.stack.enter_context(subprocess.Popen(command, cwd=ROOT, stderr=log))
-        self.stack.callback(process.kill)
-        return process
+        return self.stack.enter_context(Process(command, log=self.folder / f"{name}.log", cwd=ROOT))
 
     def kills(self):
-        number = self.chance.randrange(INSTANCES)
-        self.instances[number].kill()
+        number = self.random.randrange(INSTANCES)
+        self.instances[number].end()
         self.instances[number] = self.new_instance()
 
     def freezes(self):
-        frozen = self.chance.sample(self.instances, self.chance.choice((1, 3)))
+        frozen = self.random.sample(self.instances, self.random.choice((1, 3)))
         for one in frozen:
-            one.send_signal(signal.SIGSTOP)
-        time.sleep(self.chance.choice((0.3, 1.2, 2.5, 6)))
+            one.freeze()
+        time.sleep(self.random.choice((0.3, 1.2, 2.5, 6)))
         for one in frozen:
-            one.send_signal(signal.SIGCONT)
+            one.resume()
 
     def crashes(self):
         self.primary.crash()
@@ -81,30 +74,31 @@ class World:
 
     def bad_networks(self):
         def fault(_):
-            if self.chance.random() > 0.03:
+            if self.random.random() > 0.03:
                 return None
-            self.faults["lost or late messages"] += 1
-            return self.chance.choice(("lose", "unheard", "unheard", 0.05, 0.2, 1.0, 2.5))
+            self.report.faults["lost or late messages"] += 1
+            return self.random.choice(("lose", "unheard", "unheard", 0.05, 0.2, 1.0, 2.5))
 
         self.network.fault = fault
         time.sleep(3)
         self.network.fault = lambda _: None
 
-    def answered(self):
+    def faults(self):
+        """After the first round, instances suffer twice as often as servers."""
+        of_instances = [self.kills, self.freezes] * (2 if self.report.faults else 1)
+        return [*of_instances, self.crashes, self.promotions, self.bad_networks]
+
+    def recover(self):
+        goal = self.count() + self.random.randint(ANSWERS_BETWEEN_FAULTS, 5 * ANSWERS_BETWEEN_FAULTS)
+        wait_until(lambda: self.count() >= goal, "the instances get answers", timeout_s=2 * HANG_S)
+
+    def count(self):
         return sum(diary.read_bytes().count(b'"ok"') for diary in self.folder.glob("*.diary"))
 
+    def finish(self):
+        wait_until(lambda: any(b'"token"' in one.read_bytes() for one in self.folder.glob("*.diary")), "a lock is held")
+        for instance in self.instances:
+            instance.end()
 
-def run(folder, operations, seed, limit_s) -> Verdict:
-    """Each kind of fault happens at least once."""
-    deadline = time.monotonic() + limit_s
-    with contextlib.ExitStack() as stack:
-        world = World(folder, seed, stack)
-        kinds = [world.kills, world.freezes, world.crashes, world.promotions, world.bad_networks]
-        wait_until(world.answered)
-        while kinds and time.monotonic() < deadline:
-            time.sleep(world.chance.uniform(0.5, 3))
-            (fault := kinds.pop(world.chance.randrange(len(kinds))))()
-            world.faults[fault.__name__.replace("_", " ")] += 1
-            if not kinds and world.answered() < operations:
-                kinds = [*[world.kills, world.freezes] * 2, world.crashes, world.promotions, world.bad_networks]
-    return judge(folder, world.faults)
+    def check(self):
+        return judge(self.folder, self.report.operations)

@@ -5,27 +5,14 @@ from __future__ import annotations
 import collections
 import itertools
 import json
-from dataclasses import dataclass, field
 
 from tenure.sim import linearizability
 from tenure.sim.history import Operation
 
 
-@dataclass
-class Verdict:
-    answered: int = 0
-    counts: collections.Counter = field(default_factory=collections.Counter)
-    complaints: list[str] = field(default_factory=list)
-
-    def __str__(self):
-        counts = ", ".join(f"{count:,} {name}" for name, count in sorted(self.counts.items()))
-        return "\n".join(
-            [f"{self.answered:,} answered operations; {counts}", *(self.complaints or ["all is explained"])]
-        )
-
-
-def judge(folder, faults) -> Verdict:
-    verdict, calls, holds = Verdict(counts=collections.Counter(faults)), {}, []
+def judge(folder, counts: collections.Counter) -> list[str]:
+    """Return what is wrong, and add the operations to `counts`."""
+    complaints, calls, holds = [], {}, []
     for diary in folder.glob("*.diary"):
         for note in map(json.loads, diary.read_bytes().split(b"\n")[:-1]):
             if "id" in note:
@@ -33,27 +20,25 @@ def judge(folder, faults) -> Verdict:
             elif "token" in note:
                 holds.append((note["at_ns"], note["token"], note["holder"]))
             else:
-                verdict.counts["flag reads under a lease"] += note["is_leased"]
+                counts["flag reads under a lease"] += note["is_leased"]
     history = [
         Operation(name, **call | {"value": tuple(call["value"]) if call["op"] == "cas" else call["value"]})
         for name, call in calls.items()
     ]
     statuses = collections.Counter(one.status for one in history)
-    verdict.answered = statuses["ok"]
-    verdict.counts |= {
+    counts |= {
+        "answered": statuses["ok"],
         "refused": statuses["fail"],
         "unknown": statuses["unknown"],
         "grants": len({one[1] for one in holds}),
     }
     report = linearizability.check(history)
     if report.verdict is not linearizability.Verdict.LINEARIZABLE:
-        verdict.complaints.append(
-            report.violation.render() if report.violation else f"undecided: {report.undecided_keys}"
-        )
+        complaints.append(report.violation.render() if report.violation else f"undecided: {report.undecided_keys}")
     for before, after in itertools.pairwise(sorted(holds)):
         if after[1] < before[1] or (after[1] == before[1] and after[2] != before[2]):
-            verdict.complaints.append(f"the lock had two holders: {before} and {after}")
+            complaints.append(f"the lock had two holders: {before} and {after}")
     for log in folder.glob("*.log"):
         text = log.read_text()
-        verdict.complaints += [f"{log.name}: {text[-2000:]}" for word in ("Traceback", "has gone back") if word in text]
-    return verdict
+        complaints += [f"{log.name}: {text[-2000:]}" for word in ("Traceback", "has gone back") if word in text]
+    return complaints

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import contextlib
+import importlib.util
 import os
-import signal
 import subprocess
 import sys
 import threading
-import time
 from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
+
+from tests.harness.processes import Process
 
 PROGRAMS = Path(__file__).parent / "programs"
 HOME = Path(__file__).parents[3] / "build" / "queues"
@@ -37,6 +37,14 @@ def install() -> None:
         (HOME / "ready").touch()
 
 
+def lacking(name: str) -> str | None:
+    """The package that a library needs, unless `install` has run or this interpreter has it."""
+    if (HOME / "ready").exists():
+        return None
+    package = {"taskiq": "taskiq_redis"}.get(name, name)
+    return package if name == "bullmq" or importlib.util.find_spec(package) is None else None
+
+
 @dataclass
 class Library:
     """A running library. Its worker is restarted when it exits, as by a supervisor."""
@@ -45,43 +53,40 @@ class Library:
     directory: Path
     url: str
     workers: int = 0
-    over: bool = False
-    process: subprocess.Popen[bytes] | None = None
 
     def __post_init__(self) -> None:
         self.directory.mkdir()
         for name in ("added", "ran"):
             (self.directory / name).touch()
+        self.over = threading.Event()
+        self.start_worker()
         self.supervisor = threading.Thread(target=self.supervise, daemon=True)
         self.supervisor.start()
 
-    def start(self, command: list[str]) -> subprocess.Popen[bytes]:
+    def start(self, command: list[str]) -> Process:
+        commands = COMMANDS if (HOME / "ready").exists() else Path(sys.executable).parent
         environment = {
             **os.environ,
-            "PATH": os.pathsep.join([str(COMMANDS), os.environ["PATH"]]),
+            "PATH": os.pathsep.join([str(commands), os.environ["PATH"]]),
             "PYTHONPATH": str(PROGRAMS),
             "NODE_PATH": str(HOME / "node_modules"),
             "REDIS_URL": self.url,
             "JOBS": str(self.directory),
         }
-        with (self.directory / "log").open("ab") as log:
-            return subprocess.Popen(
-                [part.format(url=self.url) for part in command],
-                env=environment,
-                cwd=PROGRAMS,
-                stdout=log,
-                stderr=log,
-                start_new_session=True,
-            )
+        command = [part.format(url=self.url) for part in command]
+        return Process(command, log=self.directory / "log", env=environment, cwd=PROGRAMS, start_new_session=True)
+
+    def start_worker(self) -> None:
+        self.workers += 1
+        self.process = self.start(WORKERS[self.name])
 
     def supervise(self) -> None:
-        while not self.over:
-            self.workers += 1
-            self.process = self.start(WORKERS[self.name])
-            self.process.wait()
-            time.sleep(0.5)
+        while not self.over.wait(0.5):
+            if self.process.poll() is not None:
+                self.process.end()
+                self.start_worker()
 
-    def add(self, jobs: int, seconds: float) -> subprocess.Popen[bytes]:
+    def add(self, jobs: int, seconds: float) -> Process:
         program = ["node", "bullmq_jobs.mjs"] if self.name == "bullmq" else ["python", f"{self.name}_jobs.py"]
         return self.start([*program, "add", str(jobs), str(seconds)])
 
@@ -93,9 +98,7 @@ class Library:
         """Jobs that were acknowledged and did not run."""
         return set(self.numbers("added")) - set(self.numbers("ran"))
 
-    def end(self) -> None:
-        self.over = True
-        if self.process is not None:
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(self.process.pid, signal.SIGKILL)
-        self.supervisor.join(10)
+    def close(self) -> None:
+        self.over.set()
+        self.supervisor.join()
+        self.process.end()

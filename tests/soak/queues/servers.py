@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import contextlib
-import subprocess
 import time
 from typing import TYPE_CHECKING, Protocol
 
+from tests.faults.timing import SLOW_FAILOVER
 from tests.harness.ports import free_ports
+from tests.harness.process_cluster import ProcessCluster
+from tests.harness.processes import Process
 from tests.harness.proxy import Proxy, port_of
-
-from tenure.admin.client import exchange
-from tenure.cli.demo_cluster import DemoCluster, Watch
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -28,21 +27,18 @@ class Server(Protocol):
 
 
 class Group:
-    def __init__(self, cluster: DemoCluster, address: str) -> None:
+    def __init__(self, cluster: ProcessCluster, address: str) -> None:
         self.cluster = cluster
         self.address = address
 
     def kill(self) -> None:
-        while True:
-            leader = next((one for one in self.cluster.members.values() if one.leads), None)
-            if leader is not None and leader.redis != self.address:
-                break
-            if leader is not None:
-                exchange(leader.admin, "POST", "/v1/transfer-leader", {}, timeout=10)
-            time.sleep(0.2)
+        leader = self.cluster.leader_id()
+        if self.cluster.redis_ports[leader] == port_of(self.address):
+            self.cluster.lead_with(leader := self.cluster.others(leader)[0])
         self.cluster.kill(leader)
         time.sleep(DOWN_S)
-        self.cluster.start([leader.id])
+        self.cluster.start(leader)
+        self.cluster.catch_up(leader)
 
 
 class RedisServer:
@@ -55,7 +51,7 @@ class RedisServer:
     def start(self) -> None:
         command = ["redis-server", "--port", str(self.port), "--dir", str(self.directory)]
         command += ["--appendonly", "yes", "--appendfsync", "always", "--save", ""]
-        self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL)
+        self.process = Process(command, log=self.directory / "redis-server.log")
 
     def kill(self) -> None:
         self.end()
@@ -63,8 +59,7 @@ class RedisServer:
         self.start()
 
     def end(self) -> None:
-        self.process.kill()
-        self.process.wait()
+        self.process.end()
 
 
 @contextlib.contextmanager
@@ -77,10 +72,8 @@ def server(at: str, directory: Path) -> Iterator[Server]:
             single.end()
         return
     with contextlib.ExitStack() as stack:
-        cluster = stack.enter_context(DemoCluster(directory, rate=None))
-        cluster.start()
-        stack.enter_context(Watch(cluster))
-        members = [one.redis for one in cluster.members.values()]
+        cluster = stack.enter_context(ProcessCluster(directory, config=SLOW_FAILOVER))
+        ports = list(cluster.redis_ports.values())
         yield Group(
-            cluster, members[-1] if at == "follower" else stack.enter_context(Proxy(*map(port_of, members))).address
+            cluster, f"127.0.0.1:{ports[-1]}" if at == "follower" else stack.enter_context(Proxy(*ports)).address
         )

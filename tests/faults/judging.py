@@ -1,0 +1,79 @@
+"""Checks the history that a cluster's clients have recorded."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from tests.harness.processes import PACKAGES, TENURE
+from tests.harness.waiting import HANG_S
+
+from tenure.sim.linearizability import Verdict, check
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from tests.faults.clients import Book
+    from tests.harness.process_cluster import ProcessCluster
+
+    from tenure.sim.history import Operation
+
+
+def read_all(cluster: ProcessCluster, book: Book) -> None:
+    """Read every key of the history through the leader: the first by a quorum, the others under its lease."""
+    mode = "read_index"
+    with cluster.connect(cluster.leader_id()) as connection:
+        for key in sorted({operation.key for operation in book.operations}):
+            if book.run(connection, "judge", "get", key, mode=mode)["status"] != "ok":
+                book.insist(cluster, "judge", "get", key, mode=mode)
+            mode = "lease"
+
+
+def judge(cluster: ProcessCluster, book: Book) -> int:
+    """Check that no acknowledged write is lost, the history is linearizable and the members are equal.
+
+    Returns the length of the history.
+    """
+    assert cluster.running() == sorted(cluster.members)
+    read_all(cluster, book)
+    cluster.converge()
+    book.close()
+    wrong = wrong_with(book.operations)
+    assert wrong is None, f"{book.path}\n{wrong}"
+    told = check_by_command(book.path)
+    assert told.returncode == 0, told.stdout + told.stderr
+    return len(book.operations)
+
+
+def wrong_with(operations: list[Operation]) -> str | None:
+    """Explain why the history is not linearizable. Returns None if it is.
+
+    If it would be linearizable had some refused writes happened, these are named: a refused write must never happen.
+    """
+    report = check(operations)
+    if report.verdict is Verdict.UNDECIDED:
+        return f"undecided, for the keys {report.undecided_keys}"
+    if report.violation is None:
+        return None
+    here = [one for one in operations if one.key == report.violation.key]
+    refused = [one for one in here if one.status == "fail" and one.op != "get"]
+    for suspects in [*([one] for one in refused), refused]:
+        allowed = [replace(one, status="unknown") if one in suspects else one for one in here]
+        if suspects and check(allowed).verdict is Verdict.LINEARIZABLE:
+            names = "\n".join(map(str, suspects))
+            return f"refused, which means never, and carried out all the same:\n{names}\n{report.violation.render()}"
+    return report.violation.render()
+
+
+def check_by_command(path: Path) -> subprocess.CompletedProcess[str]:
+    """`tenure check-history FILE`."""
+    return subprocess.run(
+        [*TENURE, "check-history", str(path)],
+        env={**os.environ, "PYTHONPATH": str(PACKAGES)},
+        capture_output=True,
+        text=True,
+        timeout=2 * HANG_S,
+        check=False,
+    )

@@ -1,0 +1,28 @@
+"""The state machine of `test_python_machines.py`."""
+
+from __future__ import annotations
+
+from tenure.errors import Refused
+
+
+class Names:
+    """A set of names. `-NAME` is refused; `!NAME` is added, and then the machine raises."""
+
+    def __init__(self) -> None:
+        self.names: list[str] = []
+
+    def apply(self, batch):
+        return [self.one(command.data.decode()) for command in batch]
+
+    def one(self, name: str) -> None:
+        if name.startswith("-"):
+            raise Refused(name)
+        self.names.append(name)
+        if name.startswith("!"):
+            raise ZeroDivisionError(name)
+
+    def snapshot(self):
+        return (name.encode() for name in self.names)
+
+    def restore(self, pieces):
+        self.names = [piece.decode() for piece in pieces]

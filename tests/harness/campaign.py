@@ -1,0 +1,174 @@
+"""The runner of all campaigns: a workload runs while faults come one after the other, and a checker judges its history.
+
+The first round has each fault in the given order, so a short run has all kinds. Later rounds are shuffled. A seed
+decides the faults and the clients' choices, but not how they interleave.
+"""
+
+from __future__ import annotations
+
+import abc
+import argparse
+import contextlib
+import itertools
+import math
+import random
+import shutil
+import tempfile
+import threading
+import time
+import traceback
+from collections import Counter
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from tests.harness.waiting import HANG_S
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator
+
+
+@dataclass
+class Report:
+    """What happened in a run.
+
+    Attributes:
+        faults: how often each came, by the name of its method.
+        notes: further lines for the reader.
+        wrong: errors, whatever the machine's speed.
+        slow: bounds on time that were missed. The command fails for them, and a test only under `--speed`.
+    """
+
+    seed: int
+    seconds: float = 0.0
+    operations: Counter[str] = field(default_factory=Counter)
+    faults: Counter[str] = field(default_factory=Counter)
+    notes: list[str] = field(default_factory=list)
+    wrong: list[str] = field(default_factory=list)
+    slow: list[str] = field(default_factory=list)
+
+    def __str__(self) -> str:
+        def listed(counts: Counter[str]) -> str:
+            return ", ".join(f"{count:,} {name}" for name, count in sorted(counts.items())) or "none"
+
+        result = f"{len(self.wrong)} WRONG" if self.wrong else "nothing is wrong"
+        head = [f"seed {self.seed}, {self.seconds:.0f} s: {result}", f"operations: {listed(self.operations)}"]
+        return "\n".join([*head, f"faults: {listed(self.faults)}", *self.notes, *self.slow, *self.wrong])
+
+
+class Campaign(abc.ABC):
+    """One run. A subclass supplies the workload, the faults and the checker.
+
+    Attributes:
+        folder: for histories and logs.
+        stack: ends the servers and processes, after the checker.
+        over: set when the last fault has ended, or a background thread has failed.
+    """
+
+    def __init__(self, folder: Path, seed: int) -> None:
+        self.folder, self.seed = folder, seed
+        self.random = random.Random(seed)
+        self.report = Report(seed)
+        self.stack = contextlib.ExitStack()
+        self.over = threading.Event()
+        self._threads: list[threading.Thread] = []
+
+    @abc.abstractmethod
+    def start(self) -> None:
+        """Start the servers and the workload."""
+
+    @abc.abstractmethod
+    def faults(self) -> list[Callable[[], object]]:
+        """The methods of one round. Each causes a fault and undoes it; it returns False if it had to do nothing."""
+
+    @abc.abstractmethod
+    def recover(self) -> None:
+        """Wait until the workload makes progress. Called before each fault, and after the last."""
+
+    @abc.abstractmethod
+    def count(self) -> int:
+        """How many operations the workload has done."""
+
+    @abc.abstractmethod
+    def finish(self) -> None:
+        """End the workload, so that its histories are complete."""
+
+    @abc.abstractmethod
+    def check(self) -> Iterable[str | None]:
+        """Judge the histories, and count their operations in the report. Each text is an error."""
+
+    def in_background(self, work: Callable[..., object], *arguments: object) -> None:
+        """Run `work` in a thread. It must return once `over` is set. An exception ends the run."""
+
+        def run() -> None:
+            with self._reporting_errors():
+                work(*arguments)
+
+        self._threads.append(threading.Thread(target=run, daemon=True))
+        self._threads[-1].start()
+
+    def run(self, *, rounds: int = 1, operations: int = 0, seconds: float = 0.0, limit_s: float = math.inf) -> Report:
+        """Run for at least this many rounds, operations and seconds. No fault begins after `limit_s`."""
+        began = time.monotonic()
+
+        def has_enough(rounds_done: int) -> bool:
+            passed_s = time.monotonic() - began
+            is_complete = rounds_done >= rounds and passed_s >= seconds and self.count() >= operations
+            return is_complete or passed_s > limit_s or self.over.is_set()
+
+        with self.stack, self._reporting_errors():
+            self.start()
+            try:
+                self.recover()
+                for _, fault in itertools.takewhile(lambda step: not has_enough(step[0]), self._schedule()):
+                    if fault() is not False:
+                        self.report.faults[fault.__name__.replace("_", " ")] += 1
+                    self.recover()
+            finally:
+                self.over.set()
+                for thread in self._threads:
+                    thread.join(2 * HANG_S)
+            assert not any(thread.is_alive() for thread in self._threads), "a client never got an answer"
+            self.finish()
+            self.report.wrong += filter(None, self.check())
+        self.report.seconds = time.monotonic() - began
+        return self.report
+
+    def _schedule(self) -> Iterator[tuple[int, Callable[[], object]]]:
+        """Yield each fault with the number of the rounds before it."""
+        for number in itertools.count():
+            faults = self.faults()
+            if number:
+                self.random.shuffle(faults)
+            yield from ((number, fault) for fault in faults)
+
+    @contextlib.contextmanager
+    def _reporting_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except Exception:  # noqa: BLE001 - the report has it
+            self.report.wrong.append(traceback.format_exc())
+            self.over.set()
+
+
+def parser_for(package: str, description: str) -> argparse.ArgumentParser:
+    """A command line with the options of all campaigns."""
+    parser = argparse.ArgumentParser(prog=f"python -m {package}", description=description)
+    parser.add_argument("--seed", type=int, default=1, help="what the clients' choices and the faults are drawn from")
+    parser.add_argument("--keep", type=Path, help="copy histories and logs there")
+    return parser
+
+
+def main(parser: argparse.ArgumentParser, run: Callable[[Path, argparse.Namespace], Report]) -> int:
+    """Run a campaign in a temporary folder, and print its report. Returns the exit status."""
+    options = parser.parse_args()
+    with tempfile.TemporaryDirectory(prefix="tenure-campaign-") as folder:
+        report = run(Path(folder), options)
+        keep = options.keep or (tempfile.mkdtemp(prefix="tenure-campaign-") if report.wrong else None)
+        if keep is not None:
+            shutil.copytree(
+                folder, keep, dirs_exist_ok=True, ignore=shutil.ignore_patterns("member-?", "data", "*.ctl")
+            )
+            report.notes.append(f"histories and logs are in {keep}")
+    print(report)
+    return int(bool(report.wrong or report.slow))
