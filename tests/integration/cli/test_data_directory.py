@@ -11,7 +11,8 @@ import subprocess
 import pytest
 from click.testing import CliRunner
 from tests.harness.ports import free_addresses
-from tests.harness.waiting import wait_until
+from tests.harness.processes import Process
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli import processes
 from tests.integration.sharing.workers import keepers
 
@@ -69,23 +70,19 @@ def test_a_command_attaches_to_a_shared_store_and_leaves_it_alone(directory, nam
         assert (store["a"], store.holder_pid, store.engine.status().term) == (b"1", os.getpid(), term)
 
 
-@pytest.mark.long
 def test_a_service_starts_with_its_own_settings_while_a_command_holds_the_member(directory, named):
     tenure.open(directory, **named).close()
     command = [*processes.TENURE, "watch", "--count", "1", "--json", "--directory", str(directory)]
-    with subprocess.Popen(
+    with Process(
         command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=processes.environment()
     ) as watcher:
-        try:
-            assert "watching" in watcher.stderr.readline()
-            with tenure.open(directory, shared=True, redis="127.0.0.1:0", **named) as store:
-                wait_until(lambda: store.engine.redis_address)
-                store["a"] = b"1"
-                assert json.loads(watcher.stdout.readline())["key"] == "a"
-                assert watcher.wait(30) == 0
-                assert store["a"] == b"1"
-        finally:
-            watcher.kill()
+        assert "watching" in watcher.stderr.readline()
+        with tenure.open(directory, shared=True, redis="127.0.0.1:0", **named) as store:
+            wait_until(lambda: store.engine.redis_address)
+            store["a"] = b"1"
+            assert json.loads(watcher.stdout.readline())["key"] == "a"
+            assert watcher.wait(HANG_S) == 0
+            assert store["a"] == b"1"
 
 
 def test_a_mistyped_directory_gets_no_store(directory, run):
@@ -109,13 +106,12 @@ def test_a_store_that_is_not_shared_is_explained(directory, run):
         assert store.get("a") is None
 
 
-@pytest.mark.long
 def test_a_stopped_member_needs_a_majority(tmp_path, directory, run):
     group = {"cluster": "shop", "members": free_addresses([1, 2])}
     with tenure.open(tmp_path / "other", member_id=2, **group):
         with tenure.open(directory, member_id=1, **group) as store:
-            store.set("a", b"1", timeout=40)
-        assert run("set", "a", "2", "--timeout", "40").exit_code == 0
+            store.set("a", b"1", timeout=HANG_S)
+        assert run("set", "a", "2", "--timeout", "60").exit_code == 0
     for command in (["get", "a"], ["watch"]):
         done = run(*command, "--timeout", "0.1")
         assert (done.exit_code, "Start a majority" in done.output) == (1, True)

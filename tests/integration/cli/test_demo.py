@@ -13,10 +13,10 @@ import struct
 import subprocess
 import termios
 import threading
-import time
 
 import pytest
-from tests.harness.speed import fast_enough
+from tests.harness.processes import Process
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._core.clock import now_ns
 from tenure.cli.demo_cluster import Member, read_ready_line
@@ -29,49 +29,68 @@ def facts(line: str) -> dict[str, str]:
     return dict(word.split("=", 1) for word in line.split())
 
 
+def with_more_time(attempt, seconds: int):
+    """The result of the first run that got far enough. A demo ends by the clock, however slow the machine is."""
+    for factor in (1, 2, 4, 8):
+        if result := attempt(str(factor * seconds)):
+            return result
+    raise AssertionError(f"the demo did not get far enough in {factor * seconds} s")
+
+
 def test_plain_lines_for_scripts(tmp_path):
-    done = tenure("demo", "--plain", "--seconds", "6", "--dir", str(tmp_path / "kept"), timeout=120)
-    assert done.returncode == 0, done.stdout + done.stderr
-    samples = [facts(line) for line in done.stdout.splitlines() if line.startswith("t=")]
-    last = samples[-1]
-    fast_enough(len(samples) >= 4, "too few samples were printed")
-    assert last["leader"] in "123"
-    fast_enough(int(last["hits"]) > 100, "too few reads were done")
-    assert last["stale"] == "0"
-    assert int(last["redis_gets"]) > 0
+    def attempt(seconds):
+        kept = tmp_path / f"kept-{seconds}"
+        done = tenure("demo", "--plain", "--seconds", seconds, "--dir", str(kept))
+        samples = [facts(line) for line in done.stdout.splitlines() if line.startswith("t=")]
+        assert {sample["stale"] for sample in samples} == {"0"}, done.stdout + done.stderr
+        led = [one for one in samples if one["leader"] in "123" and one["lease_ms"] != "0" and int(one["hits"]) > 100]
+        led = [one for one in led if sorted(one["roles"].split("/")) == ["follower", "follower", "leader"]]
+        print(done.stdout, done.stderr)
+        return len(samples) >= 4 and led and int(led[-1]["redis_gets"]) and (done, led[-1], kept)
+
+    done, last, kept = with_more_time(attempt, 5)
+    assert done.returncode == 0
     assert 0 < float(last["lease_read_p50_us"]) < float(last["linearizable_read_p50_us"])
     assert 0 < float(last["lease_ms"]) <= 770
-    assert sorted(last["roles"].split("/")) == ["follower", "follower", "leader"]
     assert not [line for line in done.stdout.splitlines() if line.startswith("FAIL")]
-    assert (tmp_path / "kept" / "cluster.toml").exists()
-    assert (tmp_path / "kept" / "member-1.log").read_text()
+    assert (kept / "cluster.toml").exists()
+    assert (kept / "member-1.log").read_text()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("how", ["pause", "kill"])
 def test_the_fail_over_of_a_leader(how):
-    done = tenure("demo", "--plain", "--seconds", "18", "--fail-leader", "--how", how, timeout=150)
-    assert done.returncode == 0, done.stdout + done.stderr
-    story = [line for line in done.stdout.splitlines() if line.startswith("failover ")]
+    with start_demo("--fail-leader", "--how", how) as demo:
+        output = read_until(demo, "follows member")
+        demo.send_signal(signal.SIGINT)
+        output += demo.stdout.read()
+        assert demo.wait(HANG_S) == 0, output
+    story = [line for line in output.splitlines() if line.startswith("failover ")]
     instants = [int(re.match(r"failover \+(\d+)ms ", line)[1]) for line in story]
     assert instants == sorted(instants)
     said = "\n".join(story)
     order = ["leader of term", "the lease of member", "is elected in term", "acknowledges a write", "follows member"]
     assert [said.index(part) for part in order] == sorted(said.index(part) for part in order)
-    assert re.search(r"ok .* the old lease was over at least \d+ ms before member", done.stdout)
+    assert re.search(r"ok .* the old lease was over at least \d+ ms before member", output)
 
 
-def in_a_terminal(columns, lines, *arguments):
-    """Return all that the demo draws, and the lines of each frame but the last, which the summary follows."""
+def in_a_terminal(columns, lines, *arguments, until=None):
+    """Return all that the demo draws, and the lines of each frame but the last, which the summary follows.
+
+    It gets Ctrl-C once it has drawn the text `until` in two frames.
+    """
     master, slave = pty.openpty()
     fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", lines, columns, 0, 0))
     variables = environment() | {"TERM": "xterm", "COLUMNS": str(columns), "LINES": str(lines)}
-    with subprocess.Popen([*TENURE, "demo", *arguments], stdout=slave, stderr=slave, env=variables) as demo:
+    with Process([*TENURE, "demo", *arguments], stdout=slave, stderr=slave, env=variables) as demo:
         os.close(slave)
         drawn = b""
         with contextlib.suppress(OSError):  # the other end is closed
             while part := os.read(master, 65536):
                 drawn += part
+                if until is not None and drawn.count(until) >= 2:
+                    demo.send_signal(signal.SIGINT)
+                    until = None
+        demo.wait(HANG_S)
     os.close(master)
     assert demo.returncode == 0, drawn[-2000:].decode()
     text = re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]", "", drawn.decode())
@@ -83,16 +102,19 @@ def assert_whole(frames, columns, lines):
     assert all(len(line) <= columns and "…" not in line and "..." not in line for frame in frames for line in frame)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("size", [(80, 24), (80, 42)])
 def test_a_fail_over_fits_the_terminal(size):
-    _, frames = in_a_terminal(*size, "--seconds", "18", "--fail-leader")
+    _, frames = in_a_terminal(*size, "--fail-leader", until=b"follows member")
     assert_whole(frames, *size)
     assert all(part in "".join(frames[-1]) for part in ("leader of term", "follows member", "stale reads", "http://"))
 
 
 def test_in_a_terminal_of_80_by_24_it_draws_a_picture():
-    text, frames = in_a_terminal(80, 24, "--seconds", "4")
+    def attempt(seconds):
+        text, frames = in_a_terminal(80, 24, "--seconds", seconds)
+        return "quorum read" in text and (text, frames)
+
+    text, frames = with_more_time(attempt, 4)
     assert_whole(frames, 80, 24)
     for part in (
         "how to read this",
@@ -106,28 +128,21 @@ def test_in_a_terminal_of_80_by_24_it_draws_a_picture():
         assert part in text
 
 
-@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
 def test_a_signal_leaves_nothing_behind(tmp_path, number):
     """A closed terminal, or `timeout`."""
     log = tmp_path / "log"
-    with log.open("w") as output, subprocess.Popen(
-        [*TENURE, "demo"], stdout=output, stderr=output, env=environment() | {"TMPDIR": str(tmp_path)}
-    ) as demo:  # fmt: skip
-        end = time.monotonic() + 60
-        while "Redis" not in log.read_text():  # without a terminal, too, it says what it does
-            assert time.monotonic() < end, log.read_text()
-            time.sleep(0.05)
-        demo.send_signal(number)
-        demo.wait(60)
+    with Process([*TENURE, "demo"], log=log, env=environment() | {"TMPDIR": str(tmp_path)}) as demo:
+        wait_until(lambda: "Redis" in log.read_text(), "it says what it does, without a terminal too")
+        demo.stop(number)
     assert list(tmp_path.iterdir()) == [log]
 
 
 def test_a_member_that_dies_by_itself_fails_the_demo(tmp_path):
-    with start_demo("--seconds", "30", "--dir", str(tmp_path)) as demo:
+    with start_demo("--seconds", "300", "--dir", str(tmp_path)) as demo:
         victim = wait_for_member(demo, tmp_path)
         os.kill(victim, signal.SIGKILL)
-        output, _ = demo.communicate(timeout=60)
+        output, _ = demo.communicate(timeout=HANG_S)
     assert demo.returncode == 1
     assert "exited unexpectedly" in output
     assert not members_of(tmp_path)
@@ -135,9 +150,10 @@ def test_a_member_that_dies_by_itself_fails_the_demo(tmp_path):
 
 def test_ctrl_c_ends_an_endless_demo_with_its_summary(tmp_path):
     with start_demo("--dir", str(tmp_path)) as demo:
-        wait_for_line(demo, "leader=1", "leader=2", "leader=3", ahead=2)
+        for _ in range(2):
+            read_until(demo, "leader=[123]")
         demo.send_signal(signal.SIGINT)
-        output, _ = demo.communicate(timeout=60)
+        output, _ = demo.communicate(timeout=HANG_S)
     assert demo.returncode == 0, output
     assert "stale reads" in output
     assert not members_of(tmp_path)
@@ -147,10 +163,7 @@ def test_members_do_not_outlive_a_demo_that_is_killed(tmp_path):
     with start_demo("--dir", str(tmp_path)) as demo:
         wait_for_member(demo, tmp_path)
         demo.kill()
-    deadline = time.monotonic() + 20
-    while members_of(tmp_path) and time.monotonic() < deadline:
-        time.sleep(0.05)
-    assert not members_of(tmp_path)
+    wait_until(lambda: not members_of(tmp_path), "the members end")
 
 
 def test_a_fail_over_needs_time():
@@ -159,8 +172,8 @@ def test_a_fail_over_needs_time():
     assert "needs 12 s" in done.stderr
 
 
-def start_demo(*arguments: str) -> subprocess.Popen[str]:
-    return subprocess.Popen(
+def start_demo(*arguments: str) -> Process:
+    return Process(
         [*TENURE, "demo", "--plain", *arguments],
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
@@ -171,7 +184,7 @@ def start_demo(*arguments: str) -> subprocess.Popen[str]:
 
 def members_of(directory) -> list[int]:
     found = subprocess.run(
-        ["ps", "-ww", "-eo", "pid,args"], capture_output=True, text=True, timeout=10, check=True, env=plain()
+        ["ps", "-ww", "-eo", "pid,args"], capture_output=True, text=True, timeout=HANG_S, check=True, env=plain()
     ).stdout
     marker = f"serve {directory}/cluster.toml"
     return [int(line.split()[0]) for line in found.splitlines() if marker in line]
@@ -179,24 +192,29 @@ def members_of(directory) -> list[int]:
 
 def wait_for_member(demo, directory) -> int:
     """The process of a member, once all three write their logs."""
-    deadline = time.monotonic() + 40
-    logs = []
-    while time.monotonic() < deadline and demo.poll() is None:
+
+    def have_started() -> bool:
+        assert demo.poll() is None, demo.stdout.read()
         logs = [path.read_text() for path in directory.glob("member-*.log")]
-        if len(logs) == 3 and all("follower" in log or "leader" in log for log in logs) and members_of(directory):
-            return members_of(directory)[0]
-        time.sleep(0.05)
-    demo.kill()
-    raise AssertionError("\n".join(["the members did not start:", demo.communicate()[0], *logs]))
+        return len(logs) == 3 and all("follower" in log or "leader" in log for log in logs)
+
+    wait_until(have_started, "the members start")
+    return members_of(directory)[0]
 
 
-def wait_for_line(demo, *parts: str, ahead: int = 1) -> None:
-    deadline = time.monotonic() + 40
-    while ahead and time.monotonic() < deadline:
-        line = demo.stdout.readline()
-        assert line, "the demo ended"
-        ahead -= any(part in line for part in parts)
-    assert not ahead
+def read_until(demo, pattern: str) -> str:
+    """The output up to the end of the next line that matches."""
+    lines = []
+
+    def has_matched() -> bool:
+        lines.append(demo.read_line())
+        return bool(re.search(pattern, lines[-1]))
+
+    try:
+        wait_until(has_matched, f"a line has {pattern}")
+    finally:
+        print(*lines, sep="")
+    return "".join(lines)
 
 
 # ------------------------------------------------------------------------------------------------- the picture itself

@@ -5,13 +5,14 @@ from __future__ import annotations
 import json
 import subprocess
 
-import pytest
 from tests.harness.names import Names, own_names
 from tests.harness.ports import free_ports
-from tests.harness.waiting import wait_until
+from tests.harness.served_cluster import toml
+from tests.harness.timing import STABLE, settings_of
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import NO_ANSWER
 
-from .processes import FAST, Served, tenure
+from .processes import Served, tenure
 
 PODS = (1, 2, 3)
 
@@ -29,7 +30,7 @@ class Pods:
             'cluster = "pods"',
             "[config]",
             "insecure = true",
-            *(f"{name} = {value}" for name, value in FAST.items()),
+            *toml(settings_of(STABLE)),
         ]
         for id in PODS:
             lines += [f"[members.{id}]", f'peer = "pod-{id}.test:{self.port}"', f'redis = "pod-{id}.test:{self.redis}"']
@@ -53,20 +54,19 @@ class Pods:
         self.names.set({f"pod-{id}.test": None})
 
     def whole(self) -> None:
-        found = tenure("status", "--wait", "30", *(f"127.0.0.1:{self.admins[id]}" for id in self.running), timeout=60)
+        found = tenure("status", "--wait", "60", *(f"127.0.0.1:{self.admins[id]}" for id in self.running))
         assert found.returncode == 0, found.stdout + found.stderr
 
     def count(self) -> list[int]:
         """Increment a counter through each member."""
         asked = (["redis-cli", "-h", one.address, "-p", str(self.redis), "incr", "n"] for one in self.running.values())
-        return [int(subprocess.run(one, capture_output=True, timeout=20, check=True).stdout) for one in asked]
+        return [int(subprocess.run(one, capture_output=True, timeout=HANG_S, check=True).stdout) for one in asked]
 
     def end(self) -> None:
         for one in self.running.values():
             one.clean_up()
 
 
-@pytest.mark.long
 @own_names
 def test_a_first_start_in_order_and_a_rolling_restart_with_new_addresses(names: Names) -> None:
     pods = Pods(names)

@@ -10,13 +10,15 @@ import pytest
 import redis
 from tests.harness.certificates import Authority, openssl
 from tests.harness.ports import free_ports
-from tests.harness.waiting import wait_until
+from tests.harness.served_cluster import toml
+from tests.harness.timing import STABLE, settings_of
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import NO_ANSWER
 
 from tenure.admin import ask_status, client_tls
 from tenure.engine._network.credentials import read_secrets
 
-from .processes import FAST, Served, tenure
+from .processes import Served, tenure
 
 TOKEN, PASSWORD = "a-token-of-some-length", "a-password"
 
@@ -45,7 +47,7 @@ def cluster_file(folder):
     own = authority.issue()
     assert tenure("secret", str(folder / "cluster.secret")).returncode == 0
     ports = free_ports(9)
-    config = "\n".join(f"{name} = {value}" for name, value in FAST.items())
+    config = "\n".join(toml(settings_of(STABLE)))
     lines = [
         'cluster = "shop"',
         f'secret_file = "{folder}/cluster.secret"',
@@ -71,14 +73,15 @@ def local(address: str) -> str:
     return address.replace("0.0.0.0", "127.0.0.1")
 
 
-@pytest.mark.long
 def test_a_cluster_for_other_machines(serve, tmp_path):
     file, authority = cluster_file(tmp_path)
     members = [serve(str(file), "--id", str(id), name=str(id)) for id in (1, 2, 3)]
     admins = [local(member.admin) for member in members]
     tls = client_tls(authority.certificate)
     wait_until(
-        lambda: any(ask_status(admin, tls=tls)["state"] == "leader" for admin in admins), "a leader", ignoring=NO_ANSWER
+        lambda: any(ask_status(admin, tls=tls, timeout=HANG_S)["state"] == "leader" for admin in admins),
+        "a leader",
+        ignoring=NO_ANSWER,
     )
     told = tenure("members", "list", "--json", "--admin", admins[0], "--ca", authority.certificate,
                   "--token-file", str(tmp_path / "token"))  # fmt: skip
@@ -87,10 +90,11 @@ def test_a_cluster_for_other_machines(serve, tmp_path):
     assert "token" in refused.stderr
     plain = tenure("members", "list", "--admin", admins[0])
     assert "--ca" in plain.stderr
-    shown = tenure("status", *admins, "--json", "--ca", authority.certificate)
+    shown = tenure("status", *admins, "--json", "--timeout", "60", "--ca", authority.certificate)
     assert [json.loads(line)["cluster"] for line in shown.stdout.splitlines()][:3] == ["shop"] * 3
     with redis.Redis.from_url(
-        f"rediss://:{PASSWORD}@{local(members[0].ready['redis'])}?ssl_ca_certs={authority.certificate}"
+        f"rediss://:{PASSWORD}@{local(members[0].ready['redis'])}?ssl_ca_certs={authority.certificate}",
+        socket_timeout=HANG_S,
     ) as client:
         assert wait_until(lambda: client.set("colour", "green"), "a write", ignoring=NO_ANSWER)
         assert client.get("colour") == b"green"
@@ -115,7 +119,7 @@ def test_a_newcomer_is_invited_by_https_and_needs_the_secret(serve, tmp_path):
     peer, admin = free_ports(2)
     own = ["--id", "4", "--peer", f"127.0.0.1:{peer}", "--admin", f"127.0.0.1:{admin}", "--directory"]
     credentials = ["--authority-file", authority.certificate, "--admin-token-file", str(tmp_path / "token")]
-    join = ["--join", local(members[0].admin), "--join-timeout", "20"]
+    join = ["--join", local(members[0].admin), "--join-timeout", "60"]
     stranger = tenure("serve", *own, str(tmp_path / "stranger"), *join, "--authority-file", authority.certificate)
     assert stranger.returncode == 2
     assert "token" in stranger.stderr

@@ -12,14 +12,16 @@ import subprocess
 import threading
 import time
 import urllib.request
+from dataclasses import replace
 
 import pytest
 from tests.harness.ports import free_ports
-from tests.harness.speed import took_less
-from tests.harness.waiting import wait_until
+from tests.harness.served_cluster import ServedCluster
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import NO_ANSWER
 
-from .processes import FAST, Served, tenure
+from .processes import STABLE_FLAGS, Served, tenure
 
 
 @pytest.fixture
@@ -42,27 +44,15 @@ def alone(tmp_path, *more: str) -> list[str]:
     return [
         "--id", "1", "--cluster", "alone", "--directory", str(tmp_path / "alone"),
         "--member", f"1=127.0.0.1:{peer}", "--admin", f"127.0.0.1:{admin}", "--redis", f"127.0.0.1:{redis}",
-        *(f"--set={name}={value}" for name, value in FAST.items()), *more,
+        *STABLE_FLAGS, *more,
     ]  # fmt: skip
 
 
-def cluster_file(tmp_path) -> str:
-    ports = iter(free_ports(9))
-    lines = ['cluster = "three"', "", "[config]", *(f"{name} = {value}" for name, value in FAST.items())]
-    for id in (1, 2, 3):
-        lines += ["", f"[members.{id}]", f'directory = "{tmp_path}/{id}"']
-        lines += [f'{name} = "127.0.0.1:{next(ports)}"' for name in ("peer", "admin", "redis")]
-    path = tmp_path / "cluster.toml"
-    path.write_text("\n".join(lines) + "\n")
-    return str(path)
-
-
-def leader_of(members: list[Served]) -> Served:
-    def found():
-        leading = [one for one in members if one.status()["state"] == "leader"]
-        return leading[0] if len(leading) == 1 else None
-
-    return wait_until(found, "a leader", ignoring=NO_ANSWER)
+@pytest.fixture
+def unstarted(tmp_path):
+    """Three members of one file."""
+    with contextlib.closing(ServedCluster(tmp_path)) as cluster:
+        yield cluster
 
 
 def test_one_member_from_flags_serves_leads_and_stops(serve, tmp_path):
@@ -89,13 +79,13 @@ def test_redis_clients_are_served(serve, tmp_path):
     member = serve(*alone(tmp_path))
     host, port = member.ready["redis"].split(":")
     wait_until(lambda: member.status()["state"] == "leader", "a leader", ignoring=NO_ANSWER)
-    with socket.create_connection((host, int(port)), timeout=10) as client:
+    with socket.create_connection((host, int(port)), timeout=HANG_S) as client:
         client.sendall(b"SET k v\r\nGET k\r\n")
         replies = b""
         while replies.count(b"\r\n") < 3:
             replies += client.recv(100)
     assert replies == b"+OK\r\n$1\r\nv\r\n"
-    assert member.status()["redis"]["commands"] >= 2
+    wait_until(lambda: member.status()["redis"]["commands"] >= 2, "the commands are counted")
 
 
 def test_redis_clients_are_served_by_threads(serve, tmp_path):
@@ -103,15 +93,17 @@ def test_redis_clients_are_served_by_threads(serve, tmp_path):
     host, port = member.ready["redis"].split(":")
     wait_until(lambda: member.status()["state"] == "leader", "a leader", ignoring=NO_ANSWER)
     with (
-        socket.create_connection((host, int(port)), timeout=10) as first,
-        socket.create_connection((host, int(port)), timeout=10) as second,
+        socket.create_connection((host, int(port)), timeout=HANG_S) as first,
+        socket.create_connection((host, int(port)), timeout=HANG_S) as second,
     ):
         for client in (first, second):
             client.sendall(b"SET k v\r\n")
             assert client.recv(100) == b"+OK\r\n"
-        report = member.status()
-        assert [(one["clients"], one["commands"]) for one in report["redis_threads"]] == [(1, 1), (1, 1)]
-        with urllib.request.urlopen(f"http://{member.ready['admin']}/metrics", timeout=10) as answer:
+        wait_until(
+            lambda: [(one["clients"], one["commands"]) for one in member.status()["redis_threads"]] == [(1, 1), (1, 1)],
+            "each thread has counted its client and its command",
+        )
+        with urllib.request.urlopen(f"http://{member.ready['admin']}/metrics", timeout=HANG_S) as answer:
             metrics = answer.read().decode()
         assert 'tenure_redis_thread_clients{thread="2"} 1\n' in metrics
         assert 'tenure_redis_thread_commands_total{thread="1"} 1\n' in metrics
@@ -151,45 +143,36 @@ def test_the_load_ends_on_sigusr1(serve, tmp_path):
     assert member.end() == 0
 
 
-def test_three_members_from_one_file_and_their_status(serve, tmp_path):
-    file = cluster_file(tmp_path)
-    members = [serve(file, "--id", str(id)) for id in (1, 2, 3)]
-    leader = leader_of(members)
-    wait_until(
-        lambda: all(one.status()["leader"] == leader.ready["member"] for one in members),
-        "all follow",
-        ignoring=NO_ANSWER,
-    )
-    shown = tenure("status", members[0].admin)
-    assert shown.returncode == 0, shown.stderr
-    for one in members:
-        assert one.admin in shown.stdout
-    assert shown.stdout.count("leader") == 2  # the heading and one member
-    assert shown.stdout.count("follower") == 2
-    reports = [json.loads(line) for line in tenure("status", "--json", members[2].admin).stdout.splitlines()]
-    assert [report["member_id"] for report in reports] == [1, 2, 3]
-    assert len({report["state_hash"] for report in reports}) == 1
+def test_three_members_from_one_file_and_their_status(tmp_path):
+    with ServedCluster(tmp_path) as cluster:
+        admins = {id: cluster.address(id, "admin") for id in cluster.members}
+        cluster.converge()
+        shown = tenure("status", admins[1], "--timeout", "60")
+        assert shown.returncode == 0, shown.stderr
+        for admin in admins.values():
+            assert admin in shown.stdout
+        assert shown.stdout.count("leader") == 2  # the heading and one member
+        assert shown.stdout.count("follower") == 2
+        lines = tenure("status", "--json", admins[3], "--timeout", "60").stdout.splitlines()
+        reports = [json.loads(line) for line in lines]
+        assert [report["member_id"] for report in reports] == [1, 2, 3]
+        assert len({report["state_hash"] for report in reports}) == 1
 
-    # A graceful end hands leadership over: no election timeout passes without a leader.
-    assert leader.end() == 0
-    rest = [one for one in members if one is not leader]
-    successor = leader_of(rest)
-    assert successor.status()["term"] > reports[0]["term"]
-    shown = tenure("status", successor.admin)
-    assert shown.returncode == 1
-    assert "no answer" in shown.stdout
+        cluster.stop(cluster.leader_id())
+        successor = cluster.leader_id(above_term=reports[0]["term"])
+        shown = tenure("status", admins[successor], "--timeout", "60")
+        assert shown.returncode == 1
+        assert "no answer" in shown.stdout
 
 
-@pytest.mark.long
-def test_status_waits_until_the_cluster_is_whole(serve, tmp_path):
-    file = cluster_file(tmp_path)
-    first = serve(file, "--id", "1")
+def test_status_waits_until_the_cluster_is_whole(unstarted):
+    first = unstarted.start(1).ready["admin"]
     begin = time.monotonic()
-    assert tenure("status", "--wait", "1", "--timeout", "0.5", first.admin).returncode == 1
+    assert tenure("status", "--wait", "1", "--timeout", "0.5", first).returncode == 1
     assert time.monotonic() - begin >= 1
     for id in (2, 3):
-        serve(file, "--id", str(id))
-    shown = tenure("status", "--wait", "30", first.admin, timeout=60)
+        unstarted.spawn(id)
+    shown = tenure("status", "--wait", "60", first)
     assert shown.returncode == 0, shown.stdout
     assert "no answer" not in shown.stdout
 
@@ -204,10 +187,10 @@ def test_a_public_admin_address_needs_the_insecure_setting(serve, tmp_path):
     serve(*flags, "--set", "insecure=true")
 
 
-def test_a_member_without_its_peers_is_not_healthy(serve, tmp_path):
-    member = serve(cluster_file(tmp_path), "--id", "2")
+def test_a_member_without_its_peers_is_not_healthy(serve, unstarted):
+    member = serve(*unstarted.arguments[2])
     host, port = member.admin.split(":")
-    connection = http.client.HTTPConnection(host, int(port), timeout=10)
+    connection = http.client.HTTPConnection(host, int(port), timeout=HANG_S)
     connection.request("GET", "/health")
     assert connection.getresponse().status == 503
     connection.close()
@@ -215,43 +198,38 @@ def test_a_member_without_its_peers_is_not_healthy(serve, tmp_path):
     assert member.end(signal.SIGINT) == 0
 
 
-def test_a_second_signal_ends_it_at_once(serve, tmp_path):
+def test_a_second_signal_ends_it_at_once(tmp_path):
     """The first one waits for a write that no quorum can acknowledge; the second does not."""
-    file = cluster_file(tmp_path)
-    patient = ("--set", "election_timeout_s=3", "--exercise", "1000")
-    members = [serve(file, "--id", str(id), *patient) for id in (1, 2, 3)]
-    leader = leader_of(members)
-    wait_until(lambda: leader.status()["fences"]["writes"] > 0, "load", ignoring=NO_ANSWER)
-    for one in members:
-        if one is not leader:
-            one.process.send_signal(signal.SIGSTOP)
-    written = -1
-    while written != (written := leader.status()["fences"]["writes"]):
-        time.sleep(0.2)  # acknowledgements that were on their way
-    leader.process.send_signal(signal.SIGTERM)
-    with pytest.raises(subprocess.TimeoutExpired):
-        leader.process.wait(0.5)
-    begin = time.monotonic()
-    assert leader.end(signal.SIGTERM) == 128 + signal.SIGTERM
-    took_less(time.monotonic() - begin, 3)
+    with ServedCluster(tmp_path, config=replace(STABLE, election_timeout_s=3600, shutdown_timeout_s=3600)) as cluster:
+        leader = cluster.leader_id()
+        for id in cluster.others(leader):
+            cluster.freeze(id)
+        last_index = cluster.status(leader)["last_index"]
+        with socket.create_connection(("127.0.0.1", cluster.port(leader, "redis"))) as client:
+            client.sendall(b"SET k v\r\n")
+            wait_until(lambda: cluster.status(leader)["last_index"] > last_index, "the write is in the log")
+            cluster.processes[leader].terminate()
+            wait_until(lambda: "send it again" in cluster.log(leader).read_text(), "the member begins to stop")
+            with pytest.raises(subprocess.TimeoutExpired):
+                cluster.processes[leader].wait(0.5)
+            assert cluster.processes[leader].stop() == 128 + signal.SIGTERM
 
 
 def test_it_stops_with_the_process_that_holds_its_input(serve, tmp_path):
     member = serve(*alone(tmp_path, "--until-input-ends"))
     member.process.stdin.close()
-    assert member.process.wait(10) == 0
+    assert member.process.wait(HANG_S) == 0
 
 
 def test_a_directory_in_use_is_refused(serve, tmp_path):
     member = serve(*alone(tmp_path))
     wait_until(lambda: member.status()["state"] == "leader", "a leader", ignoring=NO_ANSWER)
-    second = tenure("serve", *alone(tmp_path), timeout=20)  # the same directory, other ports
+    second = tenure("serve", *alone(tmp_path), timeout=HANG_S)  # the same directory, other ports
     assert second.returncode == 2
     assert f"process {member.process.pid} " in second.stderr
     assert second.stdout == ""
 
 
-@pytest.mark.long(keep=3)
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
@@ -259,7 +237,7 @@ def test_a_directory_in_use_is_refused(serve, tmp_path):
         (["--id", "1"], "members: none are given"),
         (["--id", "1", "--member", "1=127.0.0.1:1"], "cluster"),
         (["--id", "1", "--member", "1=127.0.0.1:1", "--cluster", "c"], "directory"),
-        (["--id", "1", "--member", "1=8.8.8.8:1", "--cluster", "c", "--directory", "d"], "loopback"),
+        (["--id", "1", "--member", "1=192.0.2.1:1", "--cluster", "c", "--directory", "d"], "loopback"),
         (["--id", "1", "--member", "1=nowhere", "--cluster", "c", "--directory", "d"], "host:port"),
         (["--set", "x"], "NAME=VALUE"),
     ],
@@ -295,7 +273,7 @@ def test_help_imports_no_simulator_and_no_host():
     code = "import sys; from tenure.cli.app import app; app(['--help'], standalone_mode=False); "
     code += "assert not [m for m in sys.modules if m.startswith(('tenure._dev.proof', 'tenure._host', 'tenure.sim'))]"
     done = subprocess.run(
-        [__import__("sys").executable, "-c", code], capture_output=True, text=True, timeout=30, check=False
+        [__import__("sys").executable, "-c", code], capture_output=True, text=True, timeout=HANG_S, check=False
     )
     assert done.returncode == 0, done.stderr
     for name in ("demo", "serve", "status", "check-history"):
@@ -308,15 +286,18 @@ def test_idle_clients_cost_nothing_but_refusals(serve, tmp_path):
     address = ("127.0.0.1", int(member.ready["redis"].rpartition(":")[2]))
     resource.prlimit(member.process.pid, resource.RLIMIT_NOFILE, (256, 512))
     with contextlib.ExitStack() as stack:
-        early = stack.enter_context(socket.create_connection(address, timeout=10))
-        idle = [stack.enter_context(socket.create_connection(address, timeout=10)) for _ in range(700)]
+        early = stack.enter_context(socket.create_connection(address, timeout=HANG_S))
+        idle = [stack.enter_context(socket.create_connection(address, timeout=HANG_S)) for _ in range(700)]
         early.sendall(b"SET a 1\r\n" * 2000)
         answers = b""
         while len(answers) < 5 * 2000:
             answers += early.recv(65536)
         assert answers == b"+OK\r\n" * 2000
         wait_until(lambda: member.status()["counters"]["snapshots"] > 0, "a snapshot", ignoring=NO_ANSWER)
+        wait_until(
+            lambda: (counts := member.status()["redis"])["refused"] + counts["clients"] == len(idle) + 1,
+            "every connection was accepted or refused",
+        )
         status = member.status()
         assert status["counters"]["snapshots_failed"] == 0
         assert 256 < status["redis"]["clients"] < 512  # the soft limit was raised, and some are kept for the rest
-        assert status["redis"]["refused"] == len(idle) + 1 - status["redis"]["clients"]

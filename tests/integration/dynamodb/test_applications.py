@@ -13,6 +13,7 @@ from celery.contrib.testing.worker import start_worker
 from flask import Flask, session
 from flask_session import Session
 from python_dynamodb_lock.python_dynamodb_lock import DynamoDBLockClient, DynamoDBLockError
+from tests.harness.waiting import HANG_S
 
 from .small_s3 import small_s3
 
@@ -31,7 +32,6 @@ def program(name):
     return path
 
 
-@pytest.mark.long
 def test_the_aws_command_line(server):
     aws = program("aws")
 
@@ -41,7 +41,7 @@ def test_the_aws_command_line(server):
             env={**os.environ, **ENVIRONMENT},
             capture_output=True,
             text=True,
-            timeout=50,
+            timeout=HANG_S,
             check=False,
         )
         assert (done.returncode != 0) is refused, done.stderr
@@ -92,7 +92,7 @@ def test_the_lock_of_terraforms_state(resource, server, tmp_path):
                 env={**os.environ, **ENVIRONMENT, "CHECKPOINT_DISABLE": "1"},
                 capture_output=True,
                 text=True,
-                timeout=50,
+                timeout=HANG_S,
                 check=False,
             )
 
@@ -127,9 +127,9 @@ def test_celerys_results(server, resource):
     def total(numbers):
         return sum(numbers)
 
-    with start_worker(application, perform_ping_check=False, shutdown_timeout=30):
+    with start_worker(application, perform_ping_check=False, shutdown_timeout=HANG_S):
         # The chord counts its finished members in an item.
-        assert celery.chord([double.s(number) for number in range(5)])(total.s()).get(timeout=30) == 20
+        assert celery.chord([double.s(number) for number in range(5)])(total.s()).get(timeout=HANG_S) == 20
     assert resource.Table("results").scan()["Count"] >= 6
     expiry = resource.meta.client.describe_time_to_live(TableName="results")["TimeToLiveDescription"]
     assert expiry == {"TimeToLiveStatus": "ENABLED", "AttributeName": "ttl"}
@@ -166,8 +166,10 @@ def test_flask_session(resource):
 
 def test_a_lock_client(resource):
     DynamoDBLockClient.create_dynamodb_table(resource.meta.client)
-    seconds = {"heartbeat_period": timedelta(seconds=1), "safe_period": timedelta(seconds=3)}
-    one, other = (DynamoDBLockClient(resource, lease_duration=timedelta(seconds=10), **seconds) for _ in range(2))
+    seconds = {"heartbeat_period": timedelta(seconds=1), "safe_period": timedelta(seconds=HANG_S)}
+    one, other = (
+        DynamoDBLockClient(resource, lease_duration=timedelta(seconds=2 * HANG_S), **seconds) for _ in range(2)
+    )
     lock = one.acquire_lock("stock")
     with pytest.raises(DynamoDBLockError, match="ACQUIRE_TIMEOUT"):
         other.acquire_lock("stock", retry_period=timedelta(milliseconds=50), retry_timeout=timedelta(milliseconds=200))

@@ -14,6 +14,7 @@ from starlette.responses import PlainTextResponse
 from starlette.routing import Mount, Route
 from tests.harness.dynamo import CREDENTIALS, THINGS
 from tests.harness.memory_space import MemorySpace
+from tests.harness.waiting import wait_until
 
 from tenure.adapters.dynamodb import Application
 
@@ -25,8 +26,7 @@ def served(application):
     server = uvicorn.Server(uvicorn.Config(application, port=0, log_level="warning"))
     thread = threading.Thread(target=server.run)
     thread.start()
-    while not server.started:
-        time.sleep(0.01)
+    wait_until(lambda: server.started, "the server starts")
     yield f"http://127.0.0.1:{server.servers[0].sockets[0].getsockname()[1]}"
     server.should_exit = True
     thread.join()
@@ -54,10 +54,7 @@ def test_a_server_that_keeps_nothing_else_also_removes_what_has_expired():
             TableName="things", TimeToLiveSpecification={"Enabled": True, "AttributeName": "ends"}
         )
         table.put_item(Item={"p": "a", "s": 1, "ends": int(time.time()) - 5})
-        deadline = time.monotonic() + 20
-        while table.scan()["Items"]:
-            assert time.monotonic() < deadline
-            time.sleep(0.05)
+        wait_until(lambda: not table.scan()["Items"], "the item is removed")
 
 
 def test_a_body_over_the_limit_is_refused():

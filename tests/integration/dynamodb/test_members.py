@@ -9,15 +9,18 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
+import boto3
 import pytest
+from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 from tests.faults.clients import Book
+from tests.harness.dynamo import CREDENTIALS
 from tests.harness.proxy import Proxy
-from tests.harness.speed import fast_enough
+from tests.harness.served_cluster import ServedCluster
+from tests.harness.timing import FAILOVER
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure.sim.linearizability import Verdict, check
-
-from .members import IDS, Members, client
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -29,27 +32,35 @@ TABLE = {
     "AttributeDefinitions": [{"AttributeName": "p", "AttributeType": "S"}],
     "BillingMode": "PAY_PER_REQUEST",
 }
+IDS = (1, 2, 3)
 KILLS = 3
+CALLS_BETWEEN_KILLS = 100
 CLIENTS = 6
 ACCOUNTS = 5
 MONEY = 100
 
 
+def client(port: int):
+    """A boto3 client with the default retries."""
+    config = Config(read_timeout=HANG_S)
+    return boto3.client("dynamodb", endpoint_url=f"http://127.0.0.1:{port}", config=config, **CREDENTIALS)
+
+
 @pytest.fixture
-def members(tmp_path) -> Iterator[Members]:
-    with Members(tmp_path) as started:
-        client(started.ports[1]).create_table(**TABLE)
+def members(tmp_path) -> Iterator[ServedCluster]:
+    with ServedCluster(tmp_path, config=FAILOVER, front_ends=["dynamodb"]) as started:
+        client(started.port(1, "dynamodb")).create_table(**TABLE)
         yield started
 
 
 @pytest.fixture
 def balancer(members) -> Iterator[Proxy]:
-    with Proxy(*members.ports.values()) as started:
+    with Proxy(*(members.port(id, "dynamodb") for id in IDS)) as started:
         yield started
 
 
 def test_every_member_takes_every_request(members):
-    clients = [client(members.ports[id]) for id in IDS]
+    clients = [client(members.port(id, "dynamodb")) for id in IDS]
     for turn in range(30):
         writer, reader = clients[turn % 3], clients[(turn + 1 + turn // 3 % 2) % 3]
         writer.put_item(TableName="things", Item={"p": {"S": "turn"}, "n": {"N": str(turn)}})
@@ -60,13 +71,13 @@ def test_every_member_takes_every_request(members):
         items = [{"p": {"S": f"large {number} {i}"}, "v": {"S": "x" * 390_000}} for i in range(10)]
         one.transact_write_items(TransactItems=[{"Put": {"TableName": "things", "Item": item}} for item in items])
         assert one.get_item(TableName="things", Key={"p": items[-1]["p"]}, ConsistentRead=True)["Item"] == items[-1]
-    assert len(members.hashes()) == 1
+    members.converge()
 
 
 def test_requests_wait_for_the_next_leader(members):
     """An SDK by itself gives up after a fifth of a second."""
-    leader = members.leader()
-    one, other = (client(members.ports[id]) for id in IDS if id != leader)
+    leader = members.leader_id()
+    one, other = (client(members.port(id, "dynamodb")) for id in IDS if id != leader)
     one.put_item(TableName="things", Item={"p": {"S": "a"}})
     members.kill(leader)
     with ThreadPoolExecutor(3) as pool:  # one of the two will lead, and has never been asked to write anything
@@ -79,15 +90,20 @@ def test_requests_wait_for_the_next_leader(members):
     assert other.scan(TableName="things", ConsistentRead=True)["Count"] == 3
 
 
-def kill_leaders(members: Members) -> None:
-    """Kill one leader after another, with a pause between kills."""
+def kill_leaders(members: ServedCluster, clients: list[Client]) -> None:
+    """Kill one leader after another, each while the clients are at work."""
+
+    def wait_for_calls() -> None:
+        goal = sum(one.calls for one in clients) + CALLS_BETWEEN_KILLS
+        wait_until(lambda: sum(one.calls for one in clients) >= goal or any(one.trouble for one in clients))
+
     for _ in range(KILLS):
-        time.sleep(1.0)
-        leader = members.leader()
+        wait_for_calls()
+        leader = members.leader_id()
         members.kill(leader)
-        members.leader()
+        members.leader_id()
         members.start(leader)
-    time.sleep(0.5)
+    wait_for_calls()
 
 
 class Client(threading.Thread):
@@ -98,6 +114,7 @@ class Client(threading.Thread):
         self.source = random.Random(number)
         self.dynamodb = client(port)
         self.stop = stop
+        self.calls = 0
         self.trouble: BaseException | None = None
         self.name = f"c{number}"
 
@@ -105,6 +122,7 @@ class Client(threading.Thread):
         try:
             while not self.stop.is_set():
                 self.ask()
+                self.calls += 1
         except BaseException as error:  # noqa: BLE001 - told by `run_together`
             self.trouble = error
 
@@ -112,15 +130,15 @@ class Client(threading.Thread):
         raise NotImplementedError
 
 
-def run_together(members: Members, clients: list[Any], stop: threading.Event) -> None:
+def run_together(members: ServedCluster, clients: list[Any], stop: threading.Event) -> None:
     for one in clients:
         one.start()
     try:
-        kill_leaders(members)
+        kill_leaders(members, clients)
     finally:
         stop.set()
     for one in clients:
-        one.join(60)
+        one.join(2 * HANG_S)
         assert not one.is_alive(), "a client never got an answer"
         if one.trouble is not None:
             raise one.trouble
@@ -191,7 +209,6 @@ class Registers(Client):
         return True
 
 
-@pytest.mark.long
 def test_histories_are_linearizable_while_leaders_are_killed(members, balancer, tmp_path):
     """No counter counts twice, though the SDK repeats what was under way at a member that was killed."""
     stop = threading.Event()
@@ -204,9 +221,9 @@ def test_histories_are_linearizable_while_leaders_are_killed(members, balancer, 
     book.close()
     report = check(book.operations)
     assert report.verdict is Verdict.LINEARIZABLE, report.violation and report.violation.render()
-    fast_enough(outcomes["ok"] > 200, "too few requests were answered")
+    assert outcomes["ok"] > 200
     assert outcomes["ok"] > 0.95 * sum(outcomes.values()), outcomes
-    assert len(members.hashes()) == 1
+    members.converge()
 
 
 class Teller(Client):
@@ -260,7 +277,6 @@ class Teller(Client):
         return [MONEY] * ACCOUNTS
 
 
-@pytest.mark.long
 def test_a_bank_keeps_its_money_while_leaders_are_killed(members, balancer):
     bank = client(balancer.port)
     for number in range(ACCOUNTS):
@@ -275,5 +291,5 @@ def test_a_bank_keeps_its_money_while_leaders_are_killed(members, balancer):
     pages = bank.get_paginator("scan").paginate(TableName="things", ConsistentRead=True)
     receipts = {item["p"]["S"] for page in pages for item in page["Items"] if item["p"]["S"].startswith("c")}
     assert set(moved) <= receipts
-    fast_enough(len(moved) > 100, "too few transfers were made")
-    assert len(members.hashes()) == 1
+    assert len(moved) > 100
+    members.converge()

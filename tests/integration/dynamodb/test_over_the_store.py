@@ -1,9 +1,12 @@
 """The DynamoDB unit tests again, over the replicated store instead of the in-memory space."""
 
 from contextlib import closing
+from dataclasses import replace
 
 import pytest
 from tests.harness.dynamo import Database
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.timing import STABLE, without_sync
 from tests.harness.waiting import wait_until
 from tests.integration.cli.processes import NO_ANSWER
 from tests.unit.dynamodb.test_batches import *  # noqa: F403
@@ -16,15 +19,11 @@ from tests.unit.dynamodb.test_updates import *  # noqa: F403
 import tenure
 from tenure.adapters.dynamodb import deduplication
 from tenure.adapters.space import StoreSpace
-from tenure.config import Config
-from tenure.testing import Cluster
 
 
 @pytest.fixture(scope="module")
 def store(tmp_path_factory):
-    with pytest.warns(UserWarning, match="power cut"):
-        unsafe = Config(fsync="never")
-    with tenure.open(tmp_path_factory.mktemp("store"), config=unsafe) as opened:
+    with tenure.open(tmp_path_factory.mktemp("store"), config=without_sync(STABLE)) as opened:
         yield opened
 
 
@@ -55,8 +54,8 @@ def test_the_store_forgets_a_token_by_itself(table, monkeypatch):
 
 
 def test_a_follower_with_a_grant_answers_consistent_reads_without_asking():
-    with Cluster(3, config=Config(reads="everywhere")) as cluster:
-        id = min(cluster.engines.keys() - {cluster.wait_for_leader()})
+    with LocalCluster(config=replace(STABLE, reads="everywhere")) as cluster:
+        id = cluster.follower_ids()[0]
         leader, follower = (Database(StoreSpace(store.coordinator)) for store in (cluster.leader, cluster.stores[id]))
         with closing(leader), closing(follower):
             leader.table()

@@ -12,9 +12,7 @@ from tests.harness.certificates import Authority
 from tests.harness.dynamo import CREDENTIALS, THINGS
 from tests.harness.ports import free_ports
 from tests.harness.waiting import wait_until
-from tests.integration.cli.processes import NO_ANSWER, Served, tenure
-
-from tenure.admin import ask_status
+from tests.integration.cli.processes import NO_ANSWER, STABLE_FLAGS, Served, tenure
 
 
 def served(folder, *arguments):
@@ -22,6 +20,7 @@ def served(folder, *arguments):
     return Served(
         *("--id", "1", "--cluster", "one", "--directory", str(folder / "member")),
         *("--member", f"1=127.0.0.1:{peer},admin=127.0.0.1:{admin}", "--dynamodb", f"127.0.0.1:{port}", *arguments),
+        *STABLE_FLAGS,
         log=folder / "log",
     )
 
@@ -37,7 +36,7 @@ def keys(tmp_path):
 def test_the_status_says_where_clients_are_served(tmp_path):
     member = served(tmp_path)
     try:
-        assert ask_status(member.ready["admin"])["dynamodb_address"] == member.ready["dynamodb"]
+        assert member.status()["dynamodb_address"] == member.ready["dynamodb"]
     finally:
         member.clean_up()
 

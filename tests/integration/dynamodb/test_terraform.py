@@ -15,7 +15,6 @@ TERRAFORM = shutil.which("terraform")
 PLUGINS = Path(os.environ.get("TERRAFORM_PLUGINS") or Path(TERRAFORM or "/bin/none").parent.parent / "plugins")
 
 pytestmark = [
-    pytest.mark.long,
     pytest.mark.timeout(900),
     pytest.mark.skipif(TERRAFORM is None, reason="needs terraform"),
     pytest.mark.skipif(not PLUGINS.is_dir(), reason="needs terraform-provider-aws, in TERRAFORM_PLUGINS"),

@@ -7,11 +7,13 @@ import contextlib
 import hashlib
 import re
 import threading
-import time
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_port
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until, wait_until_async
 
 from tenure.config import Config, check_listen_address
 from tenure.coordinator import Coordinator, KeyValueMachine
@@ -26,7 +28,6 @@ RESTORING = (
     'threading.Thread(target=engine.add_voter, args=(2, address), kwargs={"timeout": 600}).start()',
     "data = bytes(data)",
 )
-FAST = {"heartbeat_s": 0.05, "election_timeout_s": 0.4}
 
 
 def test_the_upgrade_page_names_each_line():
@@ -42,7 +43,10 @@ def address() -> str:
 
 @pytest.fixture
 def member(tmp_path):
-    """Opens members of one cluster, each in a directory of its own; they end with the test."""
+    """Opens members of one cluster, each in a directory of its own; they end with the test.
+
+    It calls the constructor as programs of earlier releases do, which is part of what is tested.
+    """
     with contextlib.ExitStack() as stack:
 
         def start(machine, *, id=1, members=None, config=None, **more):
@@ -52,7 +56,7 @@ def member(tmp_path):
                 cluster_id=bytes(16),
                 member_id=id,
                 members=members or {id: "127.0.0.1:0"},
-                config=config or Config(**FAST),
+                config=config or STABLE,
                 **more,
             )
             stack.callback(engine.close, graceful=False)
@@ -62,7 +66,7 @@ def member(tmp_path):
 
 
 def leading(engine):
-    engine.wait_for_leader(timeout=20)
+    engine.wait_for_leader(timeout=HANG_S)
     return engine
 
 
@@ -89,8 +93,8 @@ class Journal:
 def test_a_machine_whose_restore_expects_bytes_opens_again_and_again(member):
     for turn in range(3):
         journal = Journal()
-        with leading(member(journal, config=Config(snapshot_every=20, **FAST))) as engine:
-            engine.linearizable_read(timeout=20)
+        with leading(member(journal, config=replace(STABLE, snapshot_every=20))) as engine:
+            engine.linearizable_read(timeout=HANG_S)
             assert len(journal.lines) == 50 * turn
             for number in range(50):
                 engine.propose(b"%d" % number)
@@ -130,7 +134,7 @@ class Batches(Counter):
         self.may_apply = threading.Event()
 
     def apply(self, batch):
-        self.may_apply.wait(60)
+        self.may_apply.wait(HANG_S)
         self.batches += 1
         return super().apply(batch)
 
@@ -143,9 +147,8 @@ def test_commands_that_come_together_are_applied_together_where_a_machine_says_s
     async def propose(engine, machine, count):
         """The machine is held up until all commands are committed, so that the scheduler decides nothing."""
         last = engine.status().last_index + count
-        proposed = asyncio.gather(*(engine.aio.propose(b"x", timeout=60) for _ in range(count)))
-        while engine.status().commit_index < last and not proposed.done():  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+        proposed = asyncio.gather(*(engine.aio.propose(b"x", timeout=HANG_S) for _ in range(count)))
+        await wait_until_async(lambda: engine.status().commit_index >= last or proposed.done())
         machine.may_apply.set()
         await proposed
 
@@ -204,12 +207,13 @@ def test_a_batch_that_raises_stops_a_member_without_snapshots_at_each_start(memb
             self.gate = threading.Event()
 
         def apply(self, batch):
-            self.gate.wait(20)
+            self.gate.wait(HANG_S)
             return super().apply(batch)
 
     async def both(engine, machine):
+        last = engine.status().last_index + 4
         calls = [asyncio.create_task(engine.aio.propose(data)) for data in (b"first", b"good", b"bad", b"good")]
-        await asyncio.sleep(0.2)
+        await wait_until_async(lambda: engine.status().commit_index >= last, "all four are committed")
         machine.gate.set()
         return await asyncio.gather(*calls, return_exceptions=True)
 
@@ -223,10 +227,7 @@ def test_a_batch_that_raises_stops_a_member_without_snapshots_at_each_start(memb
     again = Together()
     again.gate.set()
     engine = member(again)
-    give_up = time.monotonic() + 20
-    while engine.state is not State.FAILED:
-        assert time.monotonic() < give_up
-        time.sleep(0.01)
+    wait_until(lambda: engine.state is State.FAILED, "the member stops again")
 
 
 # --------------------------------------------------------------------------------------------------------- coordinators
@@ -236,7 +237,8 @@ def test_a_coordinator_that_passes_nothing_on_tells_who_leads(member):
     where = {id: address() for id in (1, 2, 3)}
     engines = [member(KeyValueMachine(), id=id, members=where) for id in where]
     leader = leading(engines[0]).leader
-    engines[0].linearizable_read(timeout=20)
+    engines[0].linearizable_read(timeout=HANG_S)
+    wait_until(lambda: {engine.leader for engine in engines} == {leader}, "all members know the leader")
     did, told = [], []
     for engine in engines:
         kv = Coordinator(engine, close_engine=False, forward=False).kv  # the line of the upgrade page
@@ -285,16 +287,17 @@ def test_an_engine_of_ones_own_runs_under_a_coordinator_that_is_told_the_machine
 def test_a_fence_and_a_look_tell_a_value_or_none(member):
     machine = KeyValueMachine()
     coordinator = Coordinator(leading(member(machine)), machine=machine, close_engine=False)
-    seen = set()
-    for ttl_ms in (20, 20, 20, 20, 1000):  # on a slow machine, the short ones end before the first look
-        coordinator.kv.set(b"session", b"v", px=ttl_ms)
-        give_up = time.monotonic() + 5
-        while time.monotonic() < give_up:
-            coordinator.lease_read()
-            seen.add(value := machine.get(b"session"))
-            if value is None:
-                break
-    assert seen == {b"v", None}
+
+    def look():
+        coordinator.lease_read()
+        return machine.get(b"session")
+
+    coordinator.kv.set(b"session", b"v", px=3_600_000)
+    assert look() == b"v"
+    for _ in range(4):
+        coordinator.kv.set(b"session", b"v", px=20)
+        while (value := look()) is not None:  # without a pause, so that a look may meet the moment of expiry
+            assert value == b"v"
 
 
 # -------------------------------------------------------------------------------------------------------------- members
@@ -304,25 +307,24 @@ def test_a_member_is_added_before_it_is_started(member):
     where = {1: address(), 2: address()}
     first = leading(member(KeyValueMachine(), members={1: where[1]}))
     # the line of the upgrade page
-    threading.Thread(target=first.add_voter, args=(2, where[2]), kwargs={"timeout": 60}).start()
+    threading.Thread(target=first.add_voter, args=(2, where[2]), kwargs={"timeout": HANG_S}).start()
     second = member(KeyValueMachine(), id=2, members=where, bootstrap=[1])
-    give_up = time.monotonic() + 30
-    while first.configuration().voters != (1, 2):
-        assert time.monotonic() < give_up, first.configuration()
-        time.sleep(0.02)
-    assert second.linearizable_read(timeout=20) > 0
+    wait_until(lambda: first.configuration().voters == (1, 2), "the second member votes")
+    assert second.linearizable_read(timeout=HANG_S) > 0
 
 
 def test_a_member_that_is_known_as_everywhere(member):
     everywhere = {1: "0.0.0.0:7101"}
     with pytest.raises(InvalidArgument, match="pass it as `listen`"):
         member(KeyValueMachine(), members=everywhere, listen="127.0.0.1:0")
-    engine = leading(member(KeyValueMachine(), members=everywhere, listen="127.0.0.1:0", config=Config(insecure=True)))
+    engine = leading(
+        member(KeyValueMachine(), members=everywhere, listen="127.0.0.1:0", config=replace(STABLE, insecure=True))
+    )
     assert engine.configuration().member(1).address == "0.0.0.0:7101"
 
 
 def test_the_engine_has_what_its_calls_for_asyncio_used(member):
-    engine = leading(member(Counter()))
+    engine = leading(member(Counter(), config=Config(election_timeout_s=0.4)))
     engine.check()
     assert engine.command(bytearray(b"x")) == b"x"
     assert (engine.limit_s(None), engine.limit_s(3)) == (10.0, 3)
@@ -332,7 +334,7 @@ def test_the_engine_has_what_its_calls_for_asyncio_used(member):
     engine.verify((0, 1, 1, 1, None))
     with pytest.raises(NotLeader):
         engine.verify((0, 1, 1, 2, None))
-    asyncio.run(engine.end(graceful=True, timeout_s=5))
+    asyncio.run(engine.end(graceful=True, timeout_s=HANG_S))
     assert engine.state is State.CLOSED
 
 
