@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import subprocess
+import time
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -20,15 +21,22 @@ if TYPE_CHECKING:
 
     from tenure.sim.history import Operation
 
+READS_AT_ONCE = 200
+
 
 def read_all(cluster: ProcessCluster, book: Book) -> None:
     """Read every key of the history through the leader: the first by a quorum, the others under its lease."""
-    mode = "read_index"
+    keys = sorted({operation.key for operation in book.operations})
+    for key in keys[:1]:
+        book.insist(cluster, "judge", "get", key, mode="read_index")
     with cluster.connect(cluster.leader_id()) as connection:
-        for key in sorted({operation.key for operation in book.operations}):
-            if book.run(connection, "judge", "get", key, mode=mode)["status"] != "ok":
-                book.insist(cluster, "judge", "get", key, mode=mode)
-            mode = "lease"
+        for begin in range(1, len(keys), READS_AT_ONCE):
+            some, call_ns = keys[begin : begin + READS_AT_ONCE], time.monotonic_ns()
+            for key in some:
+                connection.send(op="get", key=key)
+            for key in some:
+                if book.note("judge", "get", key, None, call_ns, connection.receive())["status"] != "ok":
+                    book.insist(cluster, "judge", "get", key)
 
 
 def judge(cluster: ProcessCluster, book: Book) -> int:

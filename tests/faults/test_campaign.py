@@ -14,6 +14,8 @@ from tests.soak.hosts.campaign import FaultsOfHosts
 from tests.soak.queues.campaign import Queues
 from tests.soak.queues.libraries import WORKERS, lacking
 
+pytestmark = pytest.mark.timeout(900)  # a campaign waits for many events, one after the other
+
 
 @pytest.mark.speed
 @pytest.mark.parametrize("reads", ["lease", "everywhere"])
@@ -51,7 +53,6 @@ def test_the_judge_finds_keys_that_expire_early_or_late() -> None:
     assert "there again" in str(judge_expiries([expiring((2.1, False), (2.2, True))]))
 
 
-@pytest.mark.timeout(900)
 def test_members_come_back_from_the_faults_of_their_hosts(tmp_path: Path, seed: int, long: bool) -> None:
     """Fails when a member stays stopped, or when forks, late copies or a member's return change an answer."""
     if subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode != 0:

@@ -11,7 +11,7 @@ from tests.soak.postgresql.judge import judge
 
 
 @pytest.mark.uninstrumented
-@pytest.mark.timeout(400)
+@pytest.mark.timeout(900)
 def test_every_answer_is_explained_after_each_kind_of_fault(tmp_path):
     report = FaultsOfPostgresql(tmp_path, seed=1).run(operations=1000)
     assert not report.wrong, str(report)

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import os
-import signal
 import subprocess
 import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
-from tests.unit.net.network import CLUSTER, append, endpoint, heartbeat, pump_for, pump_until
+from tests.harness.processes import PACKAGES, Process
+from tests.unit.net.network import CLUSTER, append, endpoint, heartbeat, pump_until
 
-import tenure
 from tenure._dev.endpoint import Endpoint
 
 # Answers every message with its term, as the member `id`; dials member 1.
@@ -44,23 +42,13 @@ class EchoProcess:
     def restart(self) -> None:
         self.start_counter += 1
         arguments = [str(n) for n in (self.id, self.start_counter, self.port, self.one.port)]
-        self.process = subprocess.Popen(
+        self.process = Process(
             [sys.executable, "-c", ECHO, *arguments, CLUSTER.hex()],
             stdout=subprocess.PIPE,
             text=True,
-            env={**os.environ, "PYTHONPATH": str(Path(tenure.__file__).parent.parent)},
+            env={**os.environ, "PYTHONPATH": str(PACKAGES)},
         )
-        assert self.process.stdout is not None
-        self.port = int(self.process.stdout.readline())
-
-    def signal(self, number: int) -> None:
-        self.process.send_signal(number)
-
-    def end(self) -> None:
-        self.process.kill()
-        self.process.wait()
-        assert self.process.stdout is not None
-        self.process.stdout.close()
+        self.port = int(self.process.read_line())
 
 
 @pytest.fixture
@@ -74,8 +62,8 @@ def echoes(one: Endpoint) -> Iterator[list[EchoProcess]]:
     for process in processes:
         one.add_peer(process.id, "127.0.0.1", process.port)
     yield processes
-    for process in processes:
-        process.end()
+    for echo in processes:
+        echo.process.end()
 
 
 def answered(one: Endpoint, id: int, term: int) -> None:
@@ -102,7 +90,7 @@ def test_a_killed_process_is_reported_and_its_next_start_is_found(one: Endpoint,
         answered(one, echo.id, 1)
     one.unreachable()
     for restart in (1, 2, 3):
-        victim.end()
+        victim.process.end()
         pump_until(lambda: not one.statistics(2)["connected"], one)
         assert one.unreachable() == [2]
         answered(one, 3, 10 + restart)  # the other peers do not notice
@@ -119,7 +107,7 @@ def test_a_stopped_process_fills_its_queue_only_and_goes_on_where_it_was(
     for echo in echoes:
         answered(one, echo.id, 1)
     one.unreachable()
-    stopped.signal(signal.SIGSTOP)
+    stopped.process.freeze()
     sent = 0
     while one.send(append(1, 2, bytes(60_000))):
         sent += 1
@@ -128,7 +116,7 @@ def test_a_stopped_process_fills_its_queue_only_and_goes_on_where_it_was(
     one.flush()
     assert one.unreachable() == [2]
     answered(one, 3, 2)
-    stopped.signal(signal.SIGCONT)
+    stopped.process.resume()
     echoed = 0
 
     def all_echoed() -> bool:
@@ -139,5 +127,5 @@ def test_a_stopped_process_fills_its_queue_only_and_goes_on_where_it_was(
     pump_until(all_echoed, one)
     answered(one, 2, 3)
     assert one.statistics(2)["reconnects"] == 0
-    pump_for(0.05, one)
+    answered(one, 3, 4)
     assert one.unreachable() == []

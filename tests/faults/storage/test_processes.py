@@ -11,6 +11,7 @@ import time
 from pathlib import Path
 
 import pytest
+from tests.harness.processes import Process
 
 from tenure import errors
 from tenure._storage.wal import WriteAheadLog
@@ -20,7 +21,7 @@ WRITER = Path(__file__).with_name("writer.py")
 
 
 def start(folder, flushes, faults):
-    return subprocess.Popen(
+    return Process(
         [sys.executable, str(WRITER), str(folder), str(flushes)],
         env={**os.environ, "TENURE_STORAGE_FAULTS": faults},
         stdin=subprocess.PIPE,
@@ -33,6 +34,12 @@ def kill(child):
     child.send_signal(signal.SIGKILL)
     with child:  # not `communicate`, which skips the lines that `readline` has buffered
         return [int(line) for line in child.stdout.read().splitlines() if line.isdigit()]
+
+
+def kill_in_the_stalled_sync(folder, faults):
+    """Returns the last acknowledged index."""
+    with start(folder, 500, faults) as child:
+        return max(map(int, iter(child.read_line, "stalled\n")))
 
 
 def recovered(folder, *, may_be_torn=False):
@@ -49,14 +56,7 @@ def recovered(folder, *, may_be_torn=False):
 def test_acknowledged_batches_survive_and_unsynced_ones_do_not(tmp_path):
     """The last sync but one is stalled for ever: its batch was written, and is lost with the process."""
     folder = tmp_path / "host"
-    child = start(folder, 500, "hold_unsynced,stall_sync=100:until_told")
-    acknowledged = 0
-    for line in child.stdout:
-        acknowledged = int(line)
-        if acknowledged >= 80:
-            break
-    time.sleep(1)  # it is in the stalled sync by now
-    acknowledged = max([acknowledged, *kill(child)])
+    acknowledged = kill_in_the_stalled_sync(folder, "hold_unsynced,stall_sync=100:until_told")
     assert 80 <= acknowledged < 100
     assert recovered(folder) == acknowledged
 
@@ -64,14 +64,7 @@ def test_acknowledged_batches_survive_and_unsynced_ones_do_not(tmp_path):
 def test_without_the_seam_the_kernel_keeps_what_a_killed_process_wrote(tmp_path):
     """The control for the test above: the fault injection loses the batch, not the signal."""
     folder = tmp_path / "host"
-    child = start(folder, 500, "stall_sync=100:until_told")
-    seen = 0
-    for line in child.stdout:
-        seen = int(line)
-        if seen >= 80:
-            break
-    time.sleep(1)
-    seen = max([seen, *kill(child)])
+    seen = kill_in_the_stalled_sync(folder, "stall_sync=100:until_told")
     assert recovered(folder) == seen + 1
 
 

@@ -1,15 +1,30 @@
-"""A child process: appends entries for ever and prints each index once it is durable, then one batch that never is."""
+"""A child process: appends entries for ever and prints each index once it is durable, then one batch that never is.
+
+It prints "stalled" when the sync that the faults stall has begun.
+"""
 
 from __future__ import annotations
 
 import os
+import re
 import sys
+import threading
+import time
 
 from tenure._dev import file_faults
 from tenure._storage.wal import WriteAheadLog
 
+
+def report_stall(call: int) -> None:
+    while file_faults.calls()["sync"] < call:
+        time.sleep(0.005)
+    print("stalled", flush=True)
+
+
 if faults := os.environ["TENURE_STORAGE_FAULTS"]:
     file_faults.configure(faults)
+if stall := re.search(r"stall_sync=(\d+)", faults):
+    threading.Thread(target=report_stall, args=(int(stall[1]),), daemon=True).start()
 path, flushes = sys.argv[1], int(sys.argv[2])
 log = WriteAheadLog(path, bytes(range(16)), 7, segment_bytes=1 << 16)
 found = log.recovered().get(1)
