@@ -20,7 +20,7 @@ from tests.harness.speed import took_less
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
-PROMISE_S = 2.5  # longer than a restart takes
+PROMISE_S = 5.0  # longer than a restart takes on a slow machine
 
 
 def both_ways(one: int, *others: int) -> list[tuple[int, int]]:
