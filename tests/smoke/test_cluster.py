@@ -5,12 +5,12 @@ import pytest
 import redis
 from tests.harness.dynamo import CREDENTIALS, THINGS
 from tests.harness.local_cluster import LocalCluster
+from tests.harness.product_timeouts import long_grace_for_locks  # noqa: F401 - a fixture
 from tests.harness.timing import FAILOVER
 from tests.harness.waiting import HANG_S
 
 import tenure
 import tenure.admin
-from tenure._api.locks import claims
 from tenure.adapters import dynamodb
 
 
@@ -41,8 +41,7 @@ def test_writes_survive_the_loss_of_the_leader_and_reach_it_when_it_returns():
         cluster.converge()
 
 
-def test_a_python_client_holds_a_lock_that_excludes_the_members(cluster, monkeypatch):
-    monkeypatch.setattr(claims, "GRACE_S", HANG_S)  # how long the group may take to answer a lock with `timeout=0`
+def test_a_python_client_holds_a_lock_that_excludes_the_members(cluster):
     addresses = ",".join(engine.redis_address for engine in cluster.engines.values())
     with tenure.connect(addresses, timeout=HANG_S) as client, client.lock("nightly", ttl=3600):
         assert client.increment("visits") == 1

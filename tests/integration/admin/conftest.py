@@ -7,18 +7,11 @@ import contextlib
 import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
-from tests.harness.waiting import HANG_S
+from tests.harness.product_timeouts import long_grace_for_locks  # noqa: F401 - a fixture
 
 import tenure.admin
-from tenure._api.locks import claims
 
 from .endpoints import TOKEN
-
-
-@pytest.fixture(autouse=True)
-def _long_grace_for_locks(monkeypatch):
-    """A lock with a short timeout gives the group one second to answer, and a stalled disk may take longer."""
-    monkeypatch.setattr(claims, "GRACE_S", HANG_S)
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ import urllib.request
 
 from click.testing import CliRunner
 from tests.harness.ports import free_addresses
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 
 import tenure.admin
 from tenure._api import problems

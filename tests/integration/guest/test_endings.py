@@ -7,10 +7,10 @@ import textwrap
 import threading
 
 import pytest
+from tests.harness.product_timeouts import ENDLESS_S, LENGTHEN, lengthen
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import environment
-from tests.integration.services.timeouts import ENDLESS_S, LENGTHEN, lengthen
 
 import tenure
 from tenure._api.services import calls

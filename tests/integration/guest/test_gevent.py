@@ -5,10 +5,10 @@ import sys
 import textwrap
 
 import pytest
+from tests.harness.product_timeouts import LENGTHEN
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S
 from tests.integration.cli.processes import environment
-from tests.integration.services.timeouts import LENGTHEN
 
 import tenure
 

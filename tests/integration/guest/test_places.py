@@ -55,7 +55,7 @@ def test_a_sample_of_the_places(tmp_path, way, disturbance):
     assert check(tmp_path, way, disturbance, "5") >= 50
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize(("way", "disturbance"), CASES)
 def test_every_place(tmp_path, way, disturbance):

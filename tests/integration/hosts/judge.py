@@ -11,10 +11,10 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from tests.harness.product_timeouts import ENDLESS_S, LENGTHEN
 from tests.harness.speed import took_less
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.hosts.servers import Dropped, is_running
-from tests.integration.services.timeouts import ENDLESS_S, LENGTHEN
 from tests.integration.sharing.workers import keepers
 
 CRASH = re.compile(

@@ -4,9 +4,9 @@ import contextlib
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
+from tests.harness.product_timeouts import lengthen
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S
-from tests.integration.services.timeouts import lengthen
 
 import tenure
 

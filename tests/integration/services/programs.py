@@ -5,9 +5,9 @@ import textwrap
 from subprocess import PIPE
 
 from tests.harness.processes import Process
+from tests.harness.product_timeouts import LENGTHEN
 from tests.harness.waiting import HANG_S
 from tests.integration.cli.processes import environment
-from tests.integration.services.timeouts import LENGTHEN
 
 
 def run_program(addresses, body, *, exit_code=0):

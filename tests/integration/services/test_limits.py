@@ -10,9 +10,9 @@ from datetime import timedelta
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
+from tests.harness.product_timeouts import ENDLESS_S, OUTAGE
 from tests.harness.speed import took_less
 from tests.harness.waiting import HANG_S, wait_until, wait_until_async
-from tests.integration.services.timeouts import ENDLESS_S, OUTAGE
 
 import tenure
 from tenure._api import codec, codec_python, commands, problems

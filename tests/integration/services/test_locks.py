@@ -12,10 +12,10 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from tests.harness.ports import free_addresses
+from tests.harness.product_timeouts import OUTAGE
 from tests.harness.speed import took_less
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
-from tests.integration.services.timeouts import OUTAGE
 
 import tenure
 from tenure._api import problems

@@ -12,9 +12,9 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from tests.harness.product_timeouts import ENDLESS_S
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
-from tests.integration.services.timeouts import ENDLESS_S
 
 import tenure
 from tenure._api import problems

@@ -14,10 +14,10 @@ import pytest
 import redis
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
+from tests.harness.product_timeouts import OUTAGE
 from tests.harness.speed import fast_enough, took_less
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
-from tests.integration.services.timeouts import OUTAGE
 
 import tenure
 from tenure._api import problems

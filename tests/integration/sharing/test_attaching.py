@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_addresses
+from tests.harness.product_timeouts import LENGTHEN
 from tests.harness.waiting import HANG_S, wait_until
-from tests.integration.services.timeouts import LENGTHEN
 from tests.integration.sharing.workers import OPEN
 
 import tenure

@@ -16,9 +16,9 @@ from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_addresses
+from tests.harness.product_timeouts import ENDLESS_S
 from tests.harness.timing import STABLE, settings_of
 from tests.harness.waiting import HANG_S, wait_until
-from tests.integration.services.timeouts import ENDLESS_S
 from tests.integration.sharing.workers import OPEN, keepers, mapped_stores
 
 import tenure

@@ -6,6 +6,7 @@ A slow machine looks like such an outage. So tests of what happens when the grou
 from dataclasses import replace
 from pkgutil import resolve_name
 
+import pytest
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S
 
@@ -33,3 +34,9 @@ LENGTHEN = (
 def lengthen(monkeypatch):
     for owner, name, value in LONG_TIMEOUTS:
         monkeypatch.setattr(resolve_name(owner), name, value)
+
+
+@pytest.fixture(autouse=True)
+def long_grace_for_locks(monkeypatch):
+    """Applies where it is imported. A lock with `timeout=0` gives the group only one second to answer."""
+    monkeypatch.setattr("tenure._api.locks.claims.GRACE_S", HANG_S)
