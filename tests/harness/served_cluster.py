@@ -62,7 +62,8 @@ class ServedCluster(MemberProcesses):
 
     def launch(self, id: int) -> MemberProcess:
         environment = os.environ | {"PYTHONPATH": str(PACKAGES)}
-        return MemberProcess([*TENURE, "serve", *self.arguments[id]], log=self.log(id), env=environment)
+        command = [*TENURE, "serve", *self.arguments[id], "--until-input-ends"]  # so it ends with this process
+        return MemberProcess(command, log=self.log(id), env=environment)
 
     def status(self, id: int) -> dict[str, Any] | None:
         try:
