@@ -22,8 +22,8 @@ from typing import TYPE_CHECKING, Any
 import boto3
 import pytest
 import redis
-from tests.faults.wall_clocks import WallClock
 from tests.harness.waiting import HANG_S
+from tests.harness.wall_clocks import WallClock
 
 from tenure import Store
 from tenure.adapters import dynamodb

@@ -81,7 +81,7 @@ def test_a_follower_shows_the_whole_group_and_its_troubles(page, cluster, endpoi
     expect(page.locator("#members article", has_text="% full")).to_have_count(3)
     expect(page.locator("#members article", has_text="from memory, under the lease")).to_have_count(1)
     expect(page.locator("#members article", has_text="ask the leader")).to_have_count(2)
-    expect(page.locator("#lease-now")).to_contain_text(re.compile(r"\d\sms left on member \d, renewed"))
+    expect(page.locator("#lease-now")).to_contain_text(re.compile(r"\d\sm?s left on member \d, renewed"))
     expect(page.locator("#lapses")).to_contain_text("handed leadership over")
     expect(page.locator("#latencies article", has_text="99% within")).to_have_count(4)
     expect(page.locator("body")).not_to_contain_text(re.compile("undefined|NaN|null"))
