@@ -11,7 +11,7 @@ from tests.faults.clients import Book, Load
 from tests.faults.judging import judge
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.timing import STABLE
-from tests.harness.waiting import HANG_S
+from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Wire, encode
 
 # Last, since a script there has the name of a package that other tests import.
@@ -27,6 +27,26 @@ def test_hundreds_of_snapshots_leave_nothing_behind(tmp_path: Path) -> None:
     found = long_log.long_log(plan, tmp_path)
     assert not found["problems"], found["problems"]
     assert all(one["taken"] >= 800 for one in found["samples"][-1]["members"].values())
+
+
+def test_files_and_descriptors_do_not_grow_with_the_number_of_snapshots(tmp_path: Path) -> None:
+    config = replace(STABLE, segment_bytes=2 << 20)
+    with ProcessCluster(tmp_path, 1, config=config) as cluster, Wire(cluster.redis_ports[1]) as wire:
+
+        def fill_segments(count: int) -> None:
+            for _ in range(count):
+                wire.call("SET", "key", bytes(1 << 20))
+                wire.call("SET", "key", bytes(1 << 20))
+                assert cluster.ask(1, op="snapshot")["status"] == "ok"
+
+        def counts() -> tuple[int, int]:
+            descriptors = Path(f"/proc/{cluster.processes[1].pid}/fd")
+            return len(list(cluster.directories[1].rglob("*"))), len(list(descriptors.iterdir()))
+
+        fill_segments(5)
+        before = counts()
+        fill_segments(15)
+        wait_until(lambda: all(now <= then + 4 for now, then in zip(counts(), before, strict=True)), f"about {before}")
 
 
 def test_a_member_whose_entries_are_gone_catches_up_while_writes_go_on(tmp_path: Path, book: Book, seed: int) -> None:

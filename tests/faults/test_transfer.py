@@ -132,11 +132,13 @@ def order_lost(cluster: ProcessCluster, load: Load, book: Book) -> None:
 
             wait_until(has_given_up_its_lease, "the order has left")
             left_ns = time.monotonic_ns()
+            is_still_leading = cluster.leaders([leader]) == {leader: term}  # the end of a term withdraws a lease too
             load.go_on()
             cluster.leader_id(above_term=term)
             elected_ns = time.monotonic_ns()
             mute = probe.between(left_ns, elected_ns)
             assert not any(one.term == term for one in mute), "a lease was relied on that had been given up"
+            expect(is_still_leading, "the leader kept its lease until its term ended")
             expect(any(not one.served for one in mute), "no read was tried meanwhile")
             expect((leaders := cluster.leaders()) == {leader: term + 1}, leaders)
             expect((answer := asked.receive())["status"] != "ok", answer)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import shlex
 import sys
 from dataclasses import dataclass, field
 
@@ -34,10 +35,13 @@ def long() -> list[Step]:
     seed = random.randrange(10**9)
     at_length = ("env", f"TENURE_FAULTS_SEED={seed}", f"TENURE_SIZES_SEED={seed}", "TENURE_FAULTS_LONG=1", *PYTEST)
     elsewhere = ("--ignore-glob", "tests/faults/test_mixed_*", "--ignore", "tests/faults/test_first_version.py")
+    campaign = (sys.executable, "-m", "tests.soak.queues", "--seed", str(seed))  # it installs the libraries
+    queues = f"{shlex.join(campaign)} && {shlex.join(PYTEST)} tests/faults/test_campaign.py -k queue"
     in_apache = (*PYTEST, "tests/integration/hosts", "-k", "mod_wsgi")
     return [
         Step("tests of minutes", (*at_length, "-n", "3", *elsewhere, "--tier", "release")),
         Step("faults at full length", (*at_length, "-n", "3", *elsewhere, "--tier", "system", "tests/faults")),
+        Step("job queues", ("sh", "-c", queues)),
         Step("properties with a fresh seed", (*PYTEST, "-n", "2", "-m", "hypothesis", f"--hypothesis-seed={seed}")),
         Step("in Apache", in_apache, program=MOD_WSGI, variables={"TENURE_MOD_WSGI": PROGRAM}),
     ]

@@ -33,7 +33,7 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def browser():
-    expect.set_options(timeout=30_000)
+    expect.set_options(timeout=1000 * HANG_S)
     only_loopback = "--host-resolver-rules=MAP rebound.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
     with playwright.sync_playwright() as driver:
         yield driver.chromium.launch(executable_path=CHROMIUM, args=[only_loopback, "--no-proxy-server"], env=plain())
@@ -89,6 +89,7 @@ def test_a_follower_shows_the_whole_group_and_its_troubles(page, cluster, endpoi
 
     for id in set(endpoints) - {old}:
         cluster.stop(id, graceful=False)
+    cluster.campaign(old)  # as its election timeout would
     expect(page.locator("#summary")).to_contain_text("knows no leader")
     expect(page.locator("#summary")).to_contain_text(f"member {old} cannot reach member")
     expect(page.locator("#lease-now")).to_contain_text("No lease")

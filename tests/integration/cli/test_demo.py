@@ -41,6 +41,7 @@ def test_plain_lines_for_scripts(tmp_path):
     def attempt(seconds):
         kept = tmp_path / f"kept-{seconds}"
         done = tenure("demo", "--plain", "--seconds", seconds, "--dir", str(kept))
+        assert "exited unexpectedly" not in done.stdout + done.stderr  # more time must not hide a crash
         samples = [facts(line) for line in done.stdout.splitlines() if line.startswith("t=")]
         assert {sample["stale"] for sample in samples} == {"0"}, done.stdout + done.stderr
         led = [one for one in samples if one["leader"] in "123" and one["lease_ms"] != "0" and int(one["hits"]) > 100]

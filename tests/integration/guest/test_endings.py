@@ -165,8 +165,8 @@ def test_closing_waits_for_a_block_in_another_thread_and_ends_the_waiters(member
         try:
             with store.lock("stock", ttl=600) as lock:
                 events.append("entered")
-                lock.lost.wait(HANG_S)
-                events.append(member.lock("stock").owner().token == lock.token)
+                is_told = lock.lost.wait(HANG_S)
+                events.append(is_told and member.lock("stock").owner().token == lock.token)
         except tenure.TenureError as error:
             events.append(type(error))
 

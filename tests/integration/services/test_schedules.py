@@ -232,7 +232,7 @@ def test_a_coroutine_runs_on_its_loop_and_closing_waits_for_it(store):
             @store.aio.every(OFTEN, name="job")
             async def job(run):
                 started.put_nowait(asyncio.get_running_loop())
-                await asyncio.to_thread(run.stopping.wait, HANG_S)
+                assert await asyncio.to_thread(run.stopping.wait, HANG_S)
                 counts.append(await store.aio.increment("runs"))
 
             assert await started.get() is asyncio.get_running_loop()
