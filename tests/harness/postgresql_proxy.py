@@ -5,6 +5,8 @@ Run as `python -m tests.harness.postgresql_proxy PORT TARGET DELAY_S`, it delays
 
 from __future__ import annotations
 
+import select
+import socket
 import sys
 import threading
 from typing import TYPE_CHECKING, Literal
@@ -16,6 +18,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 Fault = Literal["lose", "unheard", "deaf"] | float
+LARGE_BYTES = 4096  # more parts may follow such a chunk
+GAP_MS = 2  # between the parts of one message
 EXECUTED_S = 0.5  # a late statement's connection ends with its reply, or after this time
 
 
@@ -41,6 +45,16 @@ class PostgresqlProxy(Proxy):
         happened = threading.Event()
         self.fault = lambda query: fault if word in query and not happened.is_set() and not happened.set() else None
         return happened
+
+    def chunks(self, source: socket.socket) -> Iterator[bytes]:
+        """With a delay, a large message is one chunk. Each part would wait by itself, which limits the bandwidth."""
+        readable = select.poll()
+        readable.register(source, select.POLLIN)
+        for chunk in super().chunks(source):
+            parts = [chunk]
+            while self.replies.delay_s and len(chunk) > LARGE_BYTES and parts[-1] and readable.poll(GAP_MS):
+                parts.append(source.recv(1 << 20))
+            yield b"".join(parts)
 
     def read_requests(self, connection: Connection) -> Iterator[bytes]:
         for chunk in self.chunks(connection.client):
