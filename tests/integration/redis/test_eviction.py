@@ -238,6 +238,16 @@ def test_get_and_set_cost_at_most_a_third_more_at_the_limit():
         fast_enough(ratio <= 1.3, f"{name} costs {ratio:.2f} times as much at the limit")
 
 
+def resident_bytes(other_inodes):
+    """Of the one store that is not among the others. Its descriptors come and go while processes attach."""
+
+    def look():
+        ((inode, path),) = (pair for pair in memory_files().items() if pair[0] not in other_inodes)
+        return (found := path.stat()).st_ino == inode and found.st_blocks * 512
+
+    return wait_until(look, ignoring=(FileNotFoundError, ValueError))
+
+
 def test_an_attached_reader_and_a_watch_notice_nothing_while_values_are_moved(tmp_path):
     port, config = free_port(), dataclasses.replace(STABLE, snapshot_every=0)
     pages = {b"page%05d" % n: b"%05d" % n * 100 for n in range(16_000)}
@@ -248,17 +258,16 @@ def test_an_attached_reader_and_a_watch_notice_nothing_while_values_are_moved(tm
         tenure.open(tmp_path / "store", shared=True) as attached,
         Wire(port) as wire,
     ):
-        (file,) = (path for inode, path in memory_files().items() if inode not in others)
         store.set_many(pages)
         store.delete(*(pages.keys() - kept))
-        before = file.stat().st_blocks
+        before = resident_bytes(others)
         assert wire.call("WATCH", *kept) == wire.call("CONFIG", "SET", "maxmemory", "6mb") == OK
 
         def has_shrunk() -> bool:
             for _ in range(20):
                 store["other"] = b"1"
                 assert attached.get_many(list(kept)) == list(kept.values())
-            return (before - file.stat().st_blocks) * 512 > 5 << 20
+            return before - resident_bytes(others) > 5 << 20
 
         assert any(has_shrunk() for _ in range(500))  # writes move the values, not time
         assert wire.run("MULTI; SET other 2; EXEC")[2] == [OK]
