@@ -12,6 +12,7 @@ import os
 import time
 
 import pytest
+from machine_read import count_of, leading_counter
 
 from tenure._bench.bare import BareMember
 from tenure._bench.live import KEY_SPACE, LiveMember
@@ -152,6 +153,12 @@ def test_get_of_lmdb(benchmark, tmp_path):
 @READS
 def test_get_with_max_age_on_a_follower(benchmark, follower):
     assert benchmark(follower.coordinator.kv.get, KEY, max_age=0.5) == VALUE
+
+
+@READS
+def test_read_of_a_python_machine(benchmark, tmp_path):
+    with leading_counter(tmp_path) as coordinator:
+        assert benchmark(coordinator.read, count_of) == 0
 
 
 @READS

@@ -10,6 +10,7 @@ import pytest
 sys.path.insert(0, str(Path(__file__).parent))
 
 import fence as bench
+import machine_read
 
 ATTEMPTS = 5
 
@@ -31,3 +32,7 @@ def test_the_fence_from_python_costs_less_than_reading_the_clock_from_python() -
 
 def test_the_compiled_fence_costs_little_more_than_the_clock_reading_in_it() -> None:
     assert best("compiled ratio") <= bench.COMPILED_GOAL
+
+
+def test_a_read_of_a_python_machine_costs_at_most_twice_the_fence_and_the_call() -> None:
+    assert machine_read.measure()["ratio"] <= machine_read.GOAL

@@ -12,6 +12,7 @@ constexpr int64_t NO_WAITERS = INT64_MAX;
 struct AppliedWord {
     alignas(64) std::atomic<int64_t> index;           // a cache line of its own: every fence reads it
     std::atomic<int64_t> received;                    // the end of the log, while the member holds a grant
+    alignas(64) std::atomic<int64_t> fresh_ns;        // `index` covers all that was committed before; 0 = unknown
     alignas(64) std::atomic<int64_t> lowest_wanted;   // the smallest index that a waiter may be asleep for
     std::atomic<uint32_t> round;                      // the futex word; incremented by every wake-up
     std::atomic<int32_t> failure;                     // 0 while the member is running
@@ -21,7 +22,7 @@ struct AppliedWord {
 inline AppliedWord* applied_new() noexcept {
     void* memory = ::operator new(sizeof(AppliedWord), std::align_val_t{alignof(AppliedWord)}, std::nothrow);
     if (memory == nullptr) return nullptr;
-    return new (memory) AppliedWord{{0}, {0}, {NO_WAITERS}, {0}, {0}, {1}};
+    return new (memory) AppliedWord{{0}, {0}, {0}, {NO_WAITERS}, {0}, {0}, {1}};
 }
 
 inline AppliedWord* applied_retain(AppliedWord* applied) noexcept {

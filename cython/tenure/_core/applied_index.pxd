@@ -14,6 +14,7 @@ cdef extern from "tenure/_core/applied_index.hpp" namespace "tenure" nogil:
     cdef cppclass AppliedWord:
         atomic[int64_t] index
         atomic[int64_t] received
+        atomic[int64_t] fresh_ns
         atomic[int64_t] lowest_wanted
         atomic[uint32_t] round
         atomic[int32_t] failure

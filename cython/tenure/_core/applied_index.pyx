@@ -113,6 +113,14 @@ cdef class AppliedIndex:
         return applied_load(self.applied)
 
     @property
+    def fresh_ns(self) -> int:
+        """An instant of the lease clock: `index` covers all that was committed before. 0 if none is known.
+
+        Only members whose state machine is written in Python publish it.
+        """
+        return self.applied.fresh_ns.load(memory_order_acquire)     # acquire: that index was published before
+
+    @property
     def failure(self) -> int:
         """The code given to `fail`; 0 while none was."""
         return applied_failure(self.applied)

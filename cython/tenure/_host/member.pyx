@@ -14,12 +14,13 @@ term. Proposals that are open when the member stops get an unknown outcome.
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int32_t, int64_t, uint16_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memset
+from libcpp.atomic cimport memory_order_release
 
-from tenure._core.applied_index cimport applied_fail, applied_publish, applied_release
+from tenure._core.applied_index cimport applied_fail, applied_load, applied_publish, applied_release
 from tenure._core.blob cimport Blob, blob_copy, blob_release
 from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_monotonic_ns, clock_now_ns
 from tenure._core.evaluation cimport MAX_TOGETHER, Committed
-from tenure._core.lease cimport lease_close, lease_release
+from tenure._core.lease cimport lease_close, lease_invalidate, lease_release
 from tenure._core.queue cimport PUSHED, queue_push
 from tenure._core.wakeup cimport wakeup_notify
 from tenure._host.disk_lag cimport disk_lag_successor
@@ -93,6 +94,8 @@ cdef void publish_freshness(Member* m, int64_t fresh_ns) noexcept nogil:
     if m.machine.evaluation != NULL:
         m.machine.evaluation.fresh(
             m.machine.self, fresh_ns, 1 - <double>m.raft.config.rate_numerator / m.raft.config.rate_denominator)
+    elif fresh_ns == 0 or <uint64_t>applied_load(m.applied) >= m.raft.log.applied:  # not while a snapshot is being restored
+        m.applied.fresh_ns.store(fresh_ns, memory_order_release)    # release: a reader that sees it sees that index
 
 
 cdef void publish_grants(Member* m) noexcept nogil:
@@ -416,6 +419,10 @@ cdef void take_reads(Member* m, Ready* ready) noexcept nogil:
     cdef PendingRead* read
     cdef bint refused = False
     cdef size_t i
+    # A leader that is handing over still confirms reads. Their callers must not make leases of them (H03).
+    if ready.reads.size and m.raft.role == LEADER and m.raft.lease_cleared:
+        for i in range(m.raft.dependents.size):
+            lease_invalidate(m.raft.dependents.data[i])
     for i in range(ready.reads.size):
         if ready.reads.data[i].read_id == m.python.asked_id and ready.reads.data[i].code == OK:
             m.python.asked_index = ready.reads.data[i].index

@@ -16,10 +16,12 @@ if TYPE_CHECKING:
     from tenure._api.snapshots import Snapshot
     from tenure._api.transactions import Transaction
     from tenure._store.machine import KeyValueMachine
+    from tenure.coordinator.aio import AsyncCoordinator
     from tenure.coordinator.coordinator import Coordinator
     from tenure.coordinator.sharded import ShardedCoordinator, ShardedKeyValue
 
 __all__ = [
+    "AsyncCoordinator",
     "AsyncKeyValue",
     "AsyncLock",
     "Change",
@@ -38,6 +40,7 @@ __all__ = [
 ]
 
 _MODULE_OF = {
+    "AsyncCoordinator": "tenure.coordinator.aio",
     "Coordinator": "tenure.coordinator.coordinator",
     "KeyValueMachine": "tenure._store.machine",
     "ShardedCoordinator": "tenure.coordinator.sharded",

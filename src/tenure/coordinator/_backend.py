@@ -39,6 +39,10 @@ class Dispatcher(Protocol):
     def dispatch(self, command: bytes, *, timeout: float | None = None) -> ProposalResult: ...
     def dispatch_once(self, request: bytes, *, timeout: float | None = None) -> ProposalResult: ...
     async def dispatch_once_for_asyncio(self, request: bytes, timeout_s: float | None) -> ProposalResult: ...
+    async def _propose_async(
+        self, command: bytes, timeout_s: float | None, how: Mapping[str, Any]
+    ) -> ProposalResult: ...
+    async def _confirm_async(self, timeout_s: float | None) -> int: ...
 
 
 def awaited(engine: Engine) -> AsyncEngine:
@@ -120,7 +124,7 @@ class MemberBackend(Backend):
         coordinator = self._coordinator
         coordinator.check()
         with as_a_read():
-            result = await awaited(coordinator.engine).propose(encode(command), timeout=timeout_s, **coordinator.how)
+            result = await coordinator._propose_async(encode(command), timeout_s, coordinator.how)
         return outcome(result.value or b"")
 
     def fence(self, deadline: float | None) -> View:
@@ -137,7 +141,7 @@ class MemberBackend(Backend):
             if not self._has_aio():
                 return await background().aside(self.fence, deadline)
             coordinator.check()
-            await awaited(coordinator.engine).linearizable_read(timeout=left_of(deadline))
+            await coordinator._confirm_async(left_of(deadline))
         return machine.view
 
     def view(self, *, leased: bool = False) -> View | None:

@@ -3,29 +3,35 @@
 It is thin. Over an engine that keeps the lease itself (a `LeaseReader` whose duration is not zero), `lease_read` and
 `try_lease_read` are the engine's own methods, bound once: this module adds no Python frame to the hot path. Over an
 engine that only reports how long a lease a quorum confirmation grants (a `LeaseProvider`), the coordinator keeps a
-lease word of its own, which commits extend. Over any other engine, and where the duration is zero, every lease read
-asks a quorum. Any thread may call anything.
+lease word of its own, which commits and quorum reads extend. Over any other engine, and where the duration is zero,
+every lease read asks a quorum. Any thread may call anything.
 
 Nothing here remembers that a lease is held: each read loads the word and the clock again, and the applied index after
-them. The instant from which an extension counts, and the generation it belongs to, are taken before the command is
-handed to the engine; an engine that lost leadership in between has invalidated that generation.
+them.
 """
 
 from __future__ import annotations
 
 import inspect
+import logging
 from datetime import timedelta
+from functools import cached_property
+from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from tenure._core.applied_index import AppliedIndex
-from tenure._core.clock import granularity_ns, now_ns
 from tenure._core.fence import ClosableFence, Fence
 from tenure._core.lease import Lease
 from tenure._core.read_source import ReadHandle, ReadSource
+from tenure._core.state_lock import LeasedRead
+from tenure._core.state_machine import NativeMachine
 from tenure.config import timeout_seconds
 from tenure.coordinator._backend import MemberBackend, awaited
-from tenure.engine.protocol import LeaseProvider, LeaseReader, State
-from tenure.errors import Closed, InvalidArgument, MemberFailed, NotLeader
+from tenure.coordinator._machine_reads import MachineReads
+from tenure.coordinator._own_lease import OwnLease
+from tenure.coordinator.aio import AsyncCoordinator
+from tenure.engine.protocol import LeaseProvider, LeaseReader
+from tenure.errors import Closed, InvalidArgument
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -37,7 +43,12 @@ if TYPE_CHECKING:
 
 __all__ = ["Coordinator"]
 
+logger = logging.getLogger("tenure.coordinator")
+
 T = TypeVar("T")
+
+ONCE: Mapping[str, Any] = MappingProxyType({"once": True})
+LEASE_PROVIDER_NAMES = ("lease_duration_ns", "applied_index", "register_leader_loss_callback")
 
 
 class Coordinator:
@@ -46,7 +57,8 @@ class Coordinator:
     Attributes:
         engine: the engine below.
         lease_read: `lease_read(timeout=None)`: fences a read by the lease or a grant, else by a quorum; returns the
-            applied index. What the calling thread then reads from this member's state machine is linearizable.
+            applied index. The member's state machine is then recent enough for a linearizable read. Commands are still
+            applied meanwhile, so a caller may see half of one, even of one that fails. `read` excludes that.
         try_lease_read: the applied index if a lease covers this instant, else None. Never blocks. The result does not
             cover requests that begin after the call.
         try_local_read: the same, but a follower's grant will do, too. So it does not show that this member leads.
@@ -81,7 +93,7 @@ class Coordinator:
         self._closed = False
         self._own: OwnLease | None = None
         self.fence: ClosableFence | None = None
-        duration_ns = engine.lease_duration_ns if isinstance(engine, LeaseProvider) else 0
+        duration_ns = lease_duration_ns_of(engine)
         compiled = getattr(engine.try_lease_read, "__self__", None) if isinstance(engine, LeaseReader) else None
         self._handle = read_handle_of(engine, compiled)
         if duration_ns > 0 and isinstance(engine, LeaseReader):
@@ -100,6 +112,11 @@ class Coordinator:
                 self.fence = ClosableFence(Fence(Lease(), AppliedIndex()), self._handle)
         has_grants = duration_ns > 0 and isinstance(compiled, Fence)
         self.try_local_read = compiled.try_local_read if has_grants and compiled else self.try_lease_read
+        self._reads: MachineReads | None = None
+        if (guarded := getattr(engine, "_guarded_machine", None)) is not None:
+            self._reads = MachineReads(engine, guarded, self.try_local_read)
+            if self.fence is not None and type(self).read is Coordinator.read:  # a subclass keeps its own method
+                vars(self).setdefault("read", LeasedRead(self.fence, guarded.lock, self._reads.read).read)
 
     # ------------------------------------------------------------------------------------------------------ writes
 
@@ -115,14 +132,12 @@ class Coordinator:
             Timeout: no leader took it in time; it never takes effect.
             OutcomeUnknown: submitted, but no outcome was learnt.
             Refused: the command never takes effect.
+            InvalidArgument: it was called inside a function given to `read`.
         """
-        self.check()
+        self._check_may_wait("dispatch")
         if isinstance(timeout, timedelta):  # an engine of the application's own takes only seconds
             timeout = timeout.total_seconds()
-        own = self._own
-        if own is None:
-            return self.engine.propose(command, timeout=timeout, **self.how)
-        return own.dispatch(command, timeout, self.how)
+        return self._propose(command, timeout, self.how)
 
     def dispatch_once(self, request: bytes, *, timeout: Duration | None = None) -> ProposalResult:
         """As `dispatch`, for a request to the native store: after a lost answer it is sent again, and carried out once.
@@ -131,7 +146,9 @@ class Coordinator:
         """
         if not self._repeats:
             return self.dispatch(request, timeout=timeout)
-        self.check()
+        self._check_may_wait("dispatch_once")
+        if self._own is not None:
+            return self._propose(request, timeout_seconds(timeout), ONCE)
         engine: Any = self.engine
         result: ProposalResult = engine.propose(request, timeout=timeout, once=True)
         return result
@@ -139,12 +156,59 @@ class Coordinator:
     async def dispatch_once_for_asyncio(self, request: bytes, timeout_s: Duration | None) -> ProposalResult:
         """Like `dispatch_once`, for asyncio."""
         self.check()
+        return await self._propose_async(request, timeout_s, ONCE if self._repeats else self.how)
+
+    def _propose(self, command: bytes, timeout_s: float | None, how: Mapping[str, Any]) -> ProposalResult:
+        if self._own is None:
+            return self.engine.propose(command, timeout=timeout_s, **how)
+        with self._own.committing() as committed:
+            committed(result := self.engine.propose(command, timeout=timeout_s, **how))
+        return result
+
+    async def _propose_async(
+        self, command: bytes, timeout_s: Duration | None, how: Mapping[str, Any]
+    ) -> ProposalResult:
         engine = awaited(self.engine)
-        if not self._repeats:
-            return await engine.propose(request, timeout=timeout_s, **self.how)
-        return await engine.propose(request, timeout=timeout_s, once=True)
+        if self._own is None:
+            return await engine.propose(command, timeout=timeout_s, **how)
+        with self._own.committing() as committed:
+            committed(result := await engine.propose(command, timeout=timeout_s, **how))
+        return result
 
     # ------------------------------------------------------------------------------------------------------- reads
+
+    def read(
+        self, function: Callable[[Any], T], *, timeout: Duration | None = None, max_age: Duration | None = None
+    ) -> T:
+        """Fence, and return `function(machine)` for a state between two commands. The result is linearizable.
+
+        Under a lease or a grant, no message is sent. Readers run beside each other, but no command is applied until
+        the function returns. So keep it short, and let it return a copy of anything that commands change. A `read`
+        inside the function sees the same state.
+
+        Args:
+            function: a plain function that takes the state machine and does not change it. It is called once.
+            timeout: seconds to wait before the function is called; None: the engine's own limit.
+            max_age: seconds by which the state may be behind the group, so that a follower need not ask the leader.
+
+        Raises:
+            Timeout: no quorum confirmed, or the machine was not free, in time. The function was not called.
+            InvalidArgument: the function is a coroutine or a generator, or the engine is not a `NativeEngine` with a
+                state machine written in Python.
+        """
+        return self._machine_reads().read(function, timeout, max_age)
+
+    def _machine_reads(self) -> MachineReads:
+        if self._reads is not None:
+            return self._reads
+        self.check()
+        if isinstance(self._machine, NativeMachine):
+            raise InvalidArgument("read is for state machines written in Python; use kv.snapshot()", field="engine")
+        raise InvalidArgument(
+            "read needs a NativeEngine, since a coordinator cannot keep another engine from applying commands; "
+            "call lease_read, and then read under the lock that the engine applies under",
+            field="engine",
+        )
 
     def lease_read_for_key(self, key: bytes, timeout: Duration | None = None) -> int:
         """A `lease_read` on the group that owns `key`, which is this one."""
@@ -156,10 +220,20 @@ class Coordinator:
         Raises:
             Timeout: no quorum confirmed in time.
         """
-        self.check()
+        self._check_may_wait("linearizable_read")
         if isinstance(timeout, timedelta):
             timeout = timeout.total_seconds()
-        return self.engine.linearizable_read(timeout=timeout)
+        if self._own is None:
+            return self.engine.linearizable_read(timeout=timeout)
+        with self._own.confirming():
+            return self.engine.linearizable_read(timeout=timeout)
+
+    async def _confirm_async(self, timeout_s: float | None) -> int:
+        engine = awaited(self.engine)
+        if self._own is None:
+            return await engine.linearizable_read(timeout=timeout_s)
+        with self._own.confirming():
+            return await engine.linearizable_read(timeout=timeout_s)
 
     def _read_handle(self) -> ReadHandle:
         """The handle for `tenure_fence_from_object`. It is closed with the fence."""
@@ -178,6 +252,11 @@ class Coordinator:
         if self._own is not None:
             return self._own.lease.remaining_ns
         return 0 if self._closed else self.engine.status().lease_remaining_ns
+
+    @cached_property
+    def aio(self) -> AsyncCoordinator:
+        """`dispatch`, `read` and the fences for asyncio."""
+        return AsyncCoordinator(self)
 
     @property
     def kv(self) -> KeyValue:
@@ -218,6 +297,8 @@ class Coordinator:
             self.fence.close()
         if self._own is not None:
             self._own.close()
+        if self._reads is not None:
+            self._reads.close()
         if self._close_engine:
             self.engine.close(graceful=graceful, timeout=timeout_seconds(timeout))
 
@@ -225,6 +306,12 @@ class Coordinator:
         """Raise `Closed` if the coordinator was closed."""
         if self._closed:
             raise Closed("the coordinator is closed")
+
+    def _check_may_wait(self, call: str) -> None:
+        """Like `check`, for a call that waits until commands are applied."""
+        self.check()
+        if self._reads is not None:
+            self._reads.check_outside(call)
 
     def __enter__(self) -> Self:
         self.check()
@@ -235,6 +322,18 @@ class Coordinator:
 
     def __repr__(self) -> str:
         return f"<Coordinator over {self.engine!r}>"
+
+
+def lease_duration_ns_of(engine: Engine) -> int:
+    """Return the lease that a quorum grants, or 0. Warns about an engine that offers only a part of `LeaseProvider`."""
+    if isinstance(engine, LeaseProvider):
+        return engine.lease_duration_ns
+    if getattr(engine, "lease_duration_ns", 0):
+        lacking = [name for name in LEASE_PROVIDER_NAMES if inspect.getattr_static(engine, name, None) is None]
+        logger.warning(
+            "every read asks a quorum: for a lease, %s must define %s", type(engine).__name__, " and ".join(lacking)
+        )
+    return 0
 
 
 def takes_deduplicated(engine: Engine) -> bool:
@@ -255,47 +354,3 @@ def read_handle_of(engine: Engine, fence: object) -> ReadHandle:
 def no_lease() -> None:
     """The `try_lease_read` of an engine without leases."""
     return
-
-
-class OwnLease:
-    """The lease that a coordinator keeps over an engine which reports a duration and nothing else.
-
-    Commits extend it, and a loss of leadership ends it; a conflict, a bad command or a deadline does neither. It is
-    never extended beyond the engine's lease duration, counted from before the engine saw the command.
-    """
-
-    def __init__(self, engine: Engine, provider: LeaseProvider) -> None:
-        self.lease = Lease()
-        self._engine = engine
-        self._provider = provider
-        self._granularity_ns = max(1, granularity_ns())
-        self._deregister = provider.register_leader_loss_callback(self.lease)
-
-    def try_read(self) -> int | None:
-        """The applied index, loaded after the word and the clock; None without a lease."""
-        return self._provider.applied_index if self.lease.valid() else None
-
-    def dispatch(self, command: bytes, timeout: float | None, how: Mapping[str, Any]) -> ProposalResult:
-        """Propose a command, and extend the lease by the quorum that it reached."""
-        generation = self.lease.generation
-        base_ns = now_ns()
-        try:
-            result = self._engine.propose(command, timeout=timeout, **how)
-        except (NotLeader, MemberFailed, Closed):
-            self.lease.invalidate()
-            raise
-        if base_ns > 0 and result.index > 0 and self._leads(result.term):
-            self.lease.extend(base_ns + self._provider.lease_duration_ns - self._granularity_ns, generation)
-        return result
-
-    def _leads(self, term: int) -> bool:
-        """Whether this member leads in the very term in which the command was committed."""
-        if self._engine.state is not State.LEADER:
-            return False
-        status = self._engine.status()
-        return status.state is State.LEADER and status.term == term
-
-    def close(self) -> None:
-        """End the lease permanently."""
-        self.lease.close()
-        self._deregister()

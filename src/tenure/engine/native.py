@@ -248,6 +248,10 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
 
     def _begin(self, edge: MachineEdge, machine: CheckedMachine) -> ApplyPump:
         """Give a Python state machine its initial state. The host is already running."""
+        from tenure.engine._runtime.guarded_machine import (
+            GuardedMachine,
+        )  # imports asyncio, which a keeper does without
+
         found = edge.start_with()
         first: list[bytes] = []
         try:
@@ -265,7 +269,16 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
             )
             raise refuse("state_machine", f"{what} {type(error).__name__}: {error}") from error
         applied = 0 if found is None else found[0]
-        return ApplyPump(edge, self._lifecycle, machine, member=self.member_id, applied=applied, first=first)
+        member, lifecycle = self.member_id, self._lifecycle
+        self._guarded_machine = guard = GuardedMachine(
+            machine.machine,
+            applied,
+            applied=self._core.applied,
+            lifecycle=lifecycle,
+            config=self._config,
+            member=member,
+        )
+        return ApplyPump(edge, lifecycle, machine, guard, member=member, applied=applied, first=first)
 
     def _run(self, events: EventPump, applying: ApplyPump | None) -> None:
         self._lifecycle.pump("tenure-events", events.run)

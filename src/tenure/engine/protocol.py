@@ -365,7 +365,11 @@ class Members(Protocol):
 
 @runtime_checkable
 class LeaseProvider(Protocol):
-    """An engine that exposes enough for a coordinator to keep a lease. Reading the properties never raises."""
+    """An engine that exposes enough for a coordinator to keep a lease. Reading the properties never raises.
+
+    The coordinator extends the lease by commits and by quorum reads. docs/engine.md lists what the engine must
+    guarantee for that.
+    """
 
     @property
     def lease_duration_ns(self) -> int:
@@ -377,13 +381,8 @@ class LeaseProvider(Protocol):
         """The last index whose effects local reads see."""
         ...
 
-    @property
-    def last_quorum_ack_ns(self) -> int:
-        """A lower bound on when the message last acknowledged by a quorum was sent (lease clock); 0 if none."""
-        ...
-
     def register_leader_loss_callback(self, fn: Callable[[], None]) -> Callable[[], None]:
-        """Call `fn` after each loss of leadership. Returns a function that unregisters it.
+        """Call `fn` at each loss of leadership, and before a transfer begins. Returns a function that unregisters it.
 
         `fn` may be a `Lease`, which is callable. A compiled engine withdraws it directly, in the step that loses
         leadership.

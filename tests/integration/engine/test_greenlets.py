@@ -126,3 +126,42 @@ with NativeEngine(gate, directory="data", cluster_id="x", member_id=1, members=m
 def test_eventlet_is_refused_in_a_sentence(tmp_path):
     result = run("import eventlet\neventlet.monkey_patch()\nimport tenure\ntenure.open('data')", tmp_path)
     assert "tenure.errors.InvalidArgument: eventlet has replaced the threads" in result.stderr
+
+
+def test_a_greenlet_is_not_inside_the_read_of_another(tmp_path):
+    result = run(
+        START
+        + """
+from gevent.event import Event
+from tenure.coordinator import Coordinator
+from tenure.engine import NativeEngine
+
+class Counter:
+    count = 0
+    def apply(self, batch):
+        self.count += 1
+        return [None]
+
+def stay(counter):
+    entered.set()
+    leave.wait()
+    return shop.read(lambda same: same.count)
+
+members = {1: "127.0.0.1:0"}
+engine = NativeEngine(Counter(), directory="data", cluster_id="c", member_id=1, members=members, config=config)
+with Coordinator(engine) as shop:
+    entered, leave = Event(), Event()
+    first = gevent.spawn(shop.read, stay)
+    entered.wait()
+    writer = gevent.spawn(shop.dispatch, b"count")
+    while engine._guarded_machine.lock.admits(0):
+        gevent.sleep(0.001)
+    second = gevent.spawn(shop.read, lambda counter: counter.count)
+    gevent.sleep(0)
+    leave.set()
+    writer.get()
+    print(first.get(), second.get())
+""",
+        tmp_path,
+    )
+    assert result.stdout == "0 1\n", result.stderr

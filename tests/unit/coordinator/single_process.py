@@ -24,6 +24,7 @@ class SingleProcessEngine:
         self.state = State.LEADER
         self.quorum_reads = 0
         self.quorum_reachable = True
+        self.during_read: Callable[[], object] = lambda: None
         self.before_commit: Callable[[], None] = lambda: None
         self.after_commit: Callable[[], None] = lambda: None
         self.closed_with: list[bool] = []
@@ -48,6 +49,7 @@ class SingleProcessEngine:
         self.quorum_reads += 1
         if not self.quorum_reachable:
             raise Timeout("no quorum")
+        self.during_read()
         return len(self.log)
 
     def verify_leader(self, *, timeout: float | None = None) -> None:
@@ -105,10 +107,6 @@ class DurationEngine(SingleProcessEngine):
     def applied_index(self) -> int:
         return len(self.log)
 
-    @property
-    def last_quorum_ack_ns(self) -> int:
-        return 0
-
     def register_leader_loss_callback(self, fn: Callable[[], None]) -> Callable[[], None]:
         self.callbacks.append(fn)
 
@@ -120,6 +118,9 @@ class DurationEngine(SingleProcessEngine):
 
     def lose_leadership(self) -> None:
         super().lose_leadership()
+        self.report_loss()
+
+    def report_loss(self) -> None:
         for fn in list(self.callbacks):
             fn()
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import threading
+import types
 
 import pytest
 from tests.harness.waiting import HANG_S, wait_until
@@ -89,12 +91,122 @@ def test_a_linearizable_read_asks_a_quorum_although_a_lease_holds():
 # --------------------------------------------------------------------------------- the lease that a coordinator keeps
 
 
-def test_no_lease_before_the_first_commit():
+def test_no_lease_before_the_first_quorum():
     engine = DurationEngine()
     coordinator = Coordinator(engine)
     assert coordinator.try_lease_read() is None
-    assert coordinator.lease_read() == 0
+    assert [coordinator.lease_read() for _ in range(100)] == [0] * 100
     assert engine.quorum_reads == 1
+
+
+def test_a_quorum_read_extends_the_lease_from_the_instant_before_it_began():
+    engine, asking = DurationEngine(lease_duration_ns=HOUR), []
+    engine.during_read = lambda: (asking.append(now_ns()), let_pass(10 * GRAIN_NS))
+    coordinator = Coordinator(engine)
+    before = now_ns()
+    coordinator.linearizable_read()
+    earliest, latest = end_of_lease(coordinator)
+    assert earliest <= asking[0] + HOUR
+    assert before + HOUR - GRAIN_NS < latest
+
+
+@pytest.mark.parametrize(
+    ("before", "during"),
+    [
+        ("lose_leadership", ""),
+        ("lose_leadership", "win_leadership"),
+        ("", "lose_leadership"),
+        ("", "lose_leadership win_leadership"),
+    ],
+)
+def test_a_quorum_read_gives_no_lease_unless_the_member_led_in_one_term_although_callbacks_are_late(before, during):
+    engine = DurationEngine()
+    coordinator = Coordinator(engine)
+    engine.callbacks.clear()
+    for step in before.split():
+        getattr(engine, step)()
+    engine.during_read = lambda: [getattr(engine, step)() for step in during.split()]
+    coordinator.lease_read()
+    assert coordinator.try_lease_read() is None
+
+
+def test_h20_the_generation_of_a_quorum_read_is_taken_before_its_round():
+    """A compiled engine withdraws only the word at once."""
+    engine = DurationEngine()
+    coordinator = Coordinator(engine)
+    engine.during_read = engine.callbacks[-1]
+    coordinator.lease_read()
+    assert coordinator.try_lease_read() is None
+
+
+@pytest.mark.parametrize("earlier_terms", [0, 1, 2])
+def test_h03_a_quorum_read_during_a_transfer_gives_no_lease(earlier_terms):
+    engine = DurationEngine()
+    coordinator = Coordinator(engine)
+    for _ in range(earlier_terms):
+        engine.lose_leadership()
+        engine.win_leadership()
+    engine.report_loss()
+    for asked in (1, 2):
+        coordinator.lease_read()
+        assert (engine.quorum_reads, coordinator.try_lease_read()) == (asked, None)
+    coordinator.dispatch(b"the transfer was given up")
+    coordinator._own.lease.invalidate()
+    coordinator.lease_read()
+    assert coordinator.try_lease_read() == 1
+
+
+@pytest.mark.parametrize("transfers", [False, True])
+def test_quorum_reads_give_a_lease_again_in_a_later_term(transfers):
+    engine = DurationEngine()
+    coordinator = Coordinator(engine)
+    for _ in range(3):
+        if transfers:
+            engine.report_loss()
+        engine.lose_leadership()
+        if transfers:
+            coordinator.lease_read()
+        engine.win_leadership()
+        coordinator.lease_read()
+        assert coordinator.try_lease_read() == 0
+
+
+def test_an_engine_with_a_part_of_a_lease_provider_is_told_what_it_lacks(caplog):
+    engine = SingleProcessEngine()
+    engine.lease_duration_ns, engine.applied_index = HOUR, 0
+    Coordinator(engine).lease_read()
+    assert caplog.messages == [
+        "every read asks a quorum: for a lease, SingleProcessEngine must define register_leader_loss_callback"
+    ]
+
+
+@pytest.mark.parametrize("has_aio", [False, True])
+@pytest.mark.parametrize("first", ["lease_read", "dispatch"])
+def test_asyncio_calls_extend_the_lease_too(first, has_aio):
+    engine, threads = DurationEngine(), []
+    engine.during_read = engine.before_commit = lambda: threads.append(threading.current_thread())
+    if has_aio:
+
+        async def propose(data, *, timeout):  # noqa: ASYNC109
+            return engine.propose(data)
+
+        async def linearizable_read(*, timeout):  # noqa: ASYNC109
+            return engine.linearizable_read()
+
+        engine.aio = types.SimpleNamespace(propose=propose, linearizable_read=linearizable_read)
+    aio = Coordinator(engine).aio
+
+    async def calls():
+        await (aio.dispatch(b"a") if first == "dispatch" else aio.lease_read())
+        return [await aio.lease_read() for _ in range(100)]
+
+    assert asyncio.run(calls()) == [len(engine.log)] * 100
+    assert [thread is threading.current_thread() for thread in threads] == [has_aio]
+
+
+def test_read_over_another_engine_is_refused_with_the_remedy():
+    with pytest.raises(InvalidArgument, match="call lease_read, and then read under the lock"):
+        Coordinator(DurationEngine(), machine={}).read(len)
 
 
 def test_a_commit_extends_the_lease_from_the_instant_before_its_dispatch():
@@ -213,7 +325,7 @@ def test_no_lease_for_a_command_that_another_member_committed():
 
 
 def test_no_lease_from_a_clock_that_cannot_be_read(monkeypatch):
-    monkeypatch.setattr("tenure.coordinator.coordinator.now_ns", lambda: 0)
+    monkeypatch.setattr("tenure.coordinator._own_lease.now_ns", lambda: 0)
     engine = DurationEngine(lease_duration_ns=10**18)
     coordinator = Coordinator(engine)
     coordinator.dispatch(b"a")

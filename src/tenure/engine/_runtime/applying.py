@@ -2,7 +2,7 @@
 
 The host never calls into Python, so this thread pulls its work: apply committed commands, take a snapshot, or restore
 one. It makes no decisions. When the machine raises, it reports that to the host, which either sends a snapshot to roll
-back to or stops sending work.
+back to or stops sending work. It changes the machine only under the lock that keeps `Coordinator.read` out.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from tenure._host.python.machine_edge import MachineEdge
+    from tenure.engine._runtime.guarded_machine import GuardedMachine
     from tenure.engine._runtime.lifecycle import Lifecycle
     from tenure.machine import Answer, CheckedMachine
 
@@ -33,7 +34,7 @@ logger = logging.getLogger("tenure.engine")
 
 ENTRY_NORMAL = 0  # of `_raft/types.pxd`
 HASH_EVERY = 4096  # entries; the same on all members, so that they have something to compare
-# The delay between stopping reads and rolling back, so that readers that already passed the fence can finish.
+# The delay between stopping reads and rolling back, so that readers without the lock can finish.
 GRACE_S = 0.1
 
 
@@ -45,6 +46,7 @@ class ApplyPump:
         edge: MachineEdge,
         lifecycle: Lifecycle,
         machine: CheckedMachine,
+        guard: GuardedMachine,
         *,
         member: int,
         applied: int,
@@ -54,6 +56,7 @@ class ApplyPump:
         self._edge = edge
         self._lifecycle = lifecycle
         self._machine = machine
+        self._guard = guard
         self._member = member
         self._applied = self._hashed = applied
         self._first = first
@@ -61,6 +64,7 @@ class ApplyPump:
 
     def run(self) -> None:
         """The body of the thread."""
+        self._guard.begin_applying()
         while not self._lifecycle.stopped:
             try:
                 work = self._edge.next_work(slice_end_ns(self._lifecycle), min(self._machine.max_batch, sys.maxsize))
@@ -75,8 +79,8 @@ class ApplyPump:
 
     def _do(self, kind: int, what: object) -> bool:
         if kind == ENTRIES:
-            self._apply(what)  # type: ignore[arg-type]
-        elif kind == DUMP:
+            return self._apply(what)  # type: ignore[arg-type]
+        if kind == DUMP:
             self._dump()
         elif kind == RESTORE:
             return self._restore(*what)  # type: ignore[misc]
@@ -98,23 +102,28 @@ class ApplyPump:
         if group:
             yield group
 
-    def _apply(self, entries: Sequence[Entry]) -> None:
+    def _apply(self, entries: Sequence[Entry]) -> bool:
+        """Returns False if the engine stopped while a reader held the machine."""
         first, last = entries[0][0], entries[-1][0]
         results: list[bytes | tuple[bytes] | None] = [None] * len(entries)
         for group in self._groups(entries):
             begin = group[0].index
             self._hash((begin - 1) // HASH_EVERY * HASH_EVERY)
+            if not self._guard.lock_for_commands(begin - 1):
+                return False
             try:
                 answers = self._machine.apply(group)
             except BaseException as error:  # noqa: BLE001 - a command that makes it exit would end all members
                 if begin > first:
                     self._edge.applied(begin - 1, results[: begin - first])
                 self._raised(group, error)
-                return
+                return True
             for command, answer in zip(group, answers, strict=True):
                 results[command.index - first] = told(answer)
         self._applied = last
+        self._guard.unlock(last)  # first, so that a caller that has its answer does not wait to read
         self._edge.applied(last, results)
+        return True
 
     def _raised(self, group: list[Command], error: BaseException) -> None:
         index = group[0].index
@@ -181,6 +190,8 @@ class ApplyPump:
     def _restore(self, index: int, term: int, back: bool) -> bool:
         if back:
             time.sleep(GRACE_S)
+        if not self._guard.lock_for_restore():
+            return False
         try:
             self._machine.restore(self._edge.pieces(index, term) if index else iter(self._first))
         except BaseException:
@@ -188,6 +199,7 @@ class ApplyPump:
             self._fail(Code.STATE_MACHINE_RESTORE)
             return False
         self._applied = self._hashed = index
+        self._guard.unlock(index)
         self._edge.applied(index, [])
         return True
 

@@ -1,0 +1,221 @@
+"""`StateLock`: keeps the readers of a Python state machine apart from the thread that changes it.
+
+    word = WRITER bit | number of readers inside
+
+A reader enters only while the bit is clear. The apply thread sets the bit first and then waits for the count to fall to
+zero, so readers cannot starve it. A reader never waits here: it gets `BUSY`, and waits in its own way, as a thread, a
+greenlet or a task.
+
+One compiled call enters, runs the reader's function and leaves. No signal handler can run between those steps, so
+nothing leaves the lock held. A caller that is inside already enters again without counting, even if the bit is set.
+"""
+
+cimport cython
+from libc.stdint cimport int64_t, uint32_t
+from libcpp.atomic cimport atomic, memory_order_acq_rel, memory_order_acquire, memory_order_relaxed, memory_order_release
+
+from tenure._core.clock cimport clock_monotonic_ns
+from tenure._core.fence cimport ClosableFence, Cover, cover_unless_closed, is_whole
+from tenure._core.posix cimport futex_wait, futex_wake
+
+import types
+
+from tenure.errors import InvalidArgument
+
+cdef extern from * nogil:
+    """
+    struct HeldLocks { int count; void* locks[64]; };
+    static thread_local HeldLocks held_locks;
+    """
+    cdef struct HeldLocks:
+        int count
+        void* locks[64]
+    HeldLocks held_locks        # the locks that this thread is reading under
+
+cdef enum:
+    MAX_HELD = 64
+    WRITER = 1 << 30
+
+BUSY = object()
+cdef object busy = BUSY
+cdef object coroutine_type = types.CoroutineType
+cdef object generator_type = types.GeneratorType
+cdef object async_generator_type = types.AsyncGeneratorType
+
+
+cdef inline int position_of(const HeldLocks* held, const void* lock) noexcept nogil:
+    cdef int i = held.count - 1
+    while i >= 0 and held.locks[i] != lock:
+        i -= 1
+    return i
+
+
+cdef object finished(object result):
+    """Return `result`, unless its code has yet to run: that would happen outside the lock."""
+    cdef object kind = type(result)
+    if kind is coroutine_type:
+        result.close()
+    elif kind is not generator_type and kind is not async_generator_type:
+        return result
+    raise InvalidArgument(
+        f"function: it returned a {kind.__name__}, which would read the machine after the call has ended; "
+        "use a plain function that returns its result, such as a list",
+        field="function",
+    )
+
+
+@cython.final
+cdef class StateLock:
+    """A readers-writer lock around one machine, with the log index that the machine's state has reached."""
+
+    cdef atomic[uint32_t] word
+    cdef atomic[int64_t] reached
+    cdef atomic[bint] is_overdue    # the apply thread has complained about the readers that are inside
+    cdef object machine
+    cdef object report_slow
+    cdef object current_greenlet
+    cdef set greenlets              # that are inside
+
+    def __cinit__(self, machine, int64_t index, report_slow not None, current_greenlet=None):
+        """
+        Args:
+            report_slow: called with a reader's function, when that ends after `drain` has failed.
+            current_greenlet: under gevent, returns the caller's greenlet. Greenlets of one thread are different readers.
+        """
+        self.word.store(0, memory_order_relaxed)            # relaxed, all three: not shared yet
+        self.reached.store(index, memory_order_relaxed)
+        self.is_overdue.store(False, memory_order_relaxed)
+        self.machine = machine
+        self.report_slow = report_slow
+        self.current_greenlet = current_greenlet
+        self.greenlets = set()
+
+    # ---- readers
+
+    cdef inline bint enter(self, int64_t index) noexcept:
+        cdef uint32_t word = self.word.load(memory_order_relaxed)       # relaxed: the exchange checks it
+        while not word & WRITER:
+            # acquire: the reader sees what was applied before `unlock`
+            if self.word.compare_exchange_weak(word, word + 1, memory_order_acquire, memory_order_relaxed):
+                if self.reached.load(memory_order_acquire) >= index:    # acquire: as above
+                    return True
+                self.leave()
+                break
+        return False
+
+    cdef inline bint leave(self) noexcept:
+        """Returns whether this reader kept the apply thread waiting for too long."""
+        cdef bint was_overdue = self.is_overdue.load(memory_order_relaxed)  # relaxed: it only decides about a message
+        # release: the reader's loads come before the next command's stores
+        if self.word.fetch_sub(1, memory_order_release) == WRITER + 1:
+            futex_wake(&self.word, 1)
+        return was_overdue
+
+    cdef object call(self, object function, int64_t index):
+        """A negative `index` admits only a caller that is inside already."""
+        cdef HeldLocks* held = &held_locks
+        cdef int position
+        if self.current_greenlet is not None:
+            return self.call_from_greenlet(function, index)
+        if position_of(held, <void*>self) >= 0:
+            return finished(function(self.machine))
+        if held.count == MAX_HELD:
+            raise InvalidArgument(f"function: reads of more than {MAX_HELD} machines are nested", field="function")
+        if index < 0 or not self.enter(index):
+            return busy
+        held.locks[held.count] = <void*>self
+        held.count += 1
+        try:
+            return finished(function(self.machine))
+        finally:
+            position = position_of(held, <void*>self)       # not the last one if the function has switched greenlets
+            held.count -= 1
+            held.locks[position] = held.locks[held.count]
+            if self.leave():
+                self.report_slow(function)
+
+    cdef object call_from_greenlet(self, object function, int64_t index):
+        cdef object greenlet = self.current_greenlet()
+        if greenlet in self.greenlets:
+            return finished(function(self.machine))
+        if index < 0 or not self.enter(index):
+            return busy
+        try:
+            self.greenlets.add(greenlet)
+            return finished(function(self.machine))
+        finally:
+            self.greenlets.discard(greenlet)
+            if self.leave():
+                self.report_slow(function)
+
+    def try_call(self, function, int64_t index):
+        """Return `function(machine)` on a whole state that has reached `index`, or `BUSY` without calling it.
+
+        With a negative `index`, only a nested call succeeds.
+        """
+        return self.call(function, index)
+
+    def admits(self, int64_t index) -> bool:
+        """Whether `try_call` would succeed now."""
+        # relaxed, both: `try_call` decides
+        return not self.word.load(memory_order_relaxed) & WRITER and self.reached.load(memory_order_relaxed) >= index
+
+    def is_reading(self) -> bool:
+        """Whether the caller is inside a function that `try_call` has called."""
+        if self.current_greenlet is not None:
+            return self.current_greenlet() in self.greenlets
+        return position_of(&held_locks, <void*>self) >= 0
+
+    # ---- the apply thread
+
+    def lock(self) -> bool:
+        """Admit no more readers. Returns whether none is inside; otherwise `drain` must succeed before any change."""
+        # acquire: see `leave`; release: a reader that finds the bit never enters
+        return self.word.fetch_or(WRITER, memory_order_acq_rel) & ~WRITER == 0
+
+    def drain(self, int64_t limit_ns) -> bool:
+        """Wait for the last reader to leave. Returns False after `limit_ns`."""
+        cdef int64_t deadline_ns = clock_monotonic_ns() + limit_ns
+        cdef uint32_t word
+        with nogil:
+            while True:
+                word = self.word.load(memory_order_acquire)             # acquire: see `leave`
+                if word == WRITER or clock_monotonic_ns() >= deadline_ns:
+                    break
+                futex_wait(&self.word, word, deadline_ns)
+        self.is_overdue.store(word != WRITER, memory_order_relaxed)     # relaxed: see `leave`
+        return word == WRITER
+
+    def unlock(self, int64_t index) -> None:
+        """Admit readers to the state, which is whole and has reached `index`. The lock need not be held."""
+        self.reached.store(index, memory_order_release)                 # release, both: see `enter`
+        self.word.fetch_and(~<uint32_t>WRITER, memory_order_release)
+
+
+cdef inline bint is_plain_number(object given) noexcept:
+    return type(given) is float or type(given) is int
+
+
+@cython.final
+cdef class LeasedRead:
+    """`Coordinator.read` as one compiled call, for as long as a lease or a grant holds and nothing is being applied."""
+
+    cdef ClosableFence fence
+    cdef StateLock lock
+    cdef object fall_back
+
+    def __cinit__(self, ClosableFence fence not None, StateLock lock not None, fall_back not None):
+        self.fence = fence
+        self.lock = lock
+        self.fall_back = fall_back
+
+    def read(self, function, *, timeout=None, max_age=None):
+        """Fence, and return `function(machine)` for a state between two commands. See `Coordinator.read`."""
+        cdef Cover cover
+        if (timeout is None or is_plain_number(timeout)) and (max_age is None or (is_plain_number(max_age) and max_age >= 0)):
+            cover = cover_unless_closed(self.fence)
+            if is_whole(cover):
+                result = self.lock.call(function, cover.applied)
+                if result is not busy:
+                    return result
+        return self.fall_back(function, timeout, max_age)

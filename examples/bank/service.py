@@ -1,0 +1,105 @@
+"""One member of the bank, and its HTTP server. `python service.py --help` lists the arguments."""
+
+import argparse
+import contextlib
+import json
+import signal
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
+from urllib.parse import unquote
+
+from bank import Bank
+
+from tenure.coordinator import Coordinator
+from tenure.engine import NativeEngine
+from tenure.errors import OutcomeUnknown, Refused, TenureError
+
+MAX_BODY_BYTES = 4096
+MAX_CENTS = 10**12
+
+Reply = tuple[HTTPStatus, dict[str, Any]]
+
+
+def get(bank: Coordinator, path: str) -> Reply:
+    """Answer from this member's memory. `read` makes that safe, and returns the function's result."""
+    if path == "/accounts":
+        return HTTPStatus.OK, bank.read(lambda state: dict(state.balances))
+    name = unquote(path.removeprefix("/accounts/"))
+    cents = bank.read(lambda state: state.balances.get(name)) if path.startswith("/accounts/") else None
+    return (HTTPStatus.NOT_FOUND, {"error": "no such account"}) if cents is None else (HTTPStatus.OK, {"cents": cents})
+
+
+def post(bank: Coordinator, path: str, body: bytes) -> Reply:
+    """Check the request, since a command that raises in the machine costs a rollback. Then replicate it."""
+    fields = {"/deposits": ["payee"], "/transfers": ["payer", "payee"]}.get(path)
+    if fields is None:
+        return HTTPStatus.NOT_FOUND, {"error": "post to /deposits or /transfers"}
+    try:
+        request = json.loads(body)
+        names, cents = {field: request[field] for field in fields}, request["cents"]
+    except (ValueError, KeyError, TypeError, RecursionError):
+        return HTTPStatus.BAD_REQUEST, {"error": f"send a JSON object with {', '.join(fields)} and cents"}
+    if type(cents) is not int or not 0 < cents <= MAX_CENTS or not all(type(name) is str for name in names.values()):
+        return HTTPStatus.BAD_REQUEST, {"error": f"names are texts, and cents a whole number from 1 to {MAX_CENTS}"}
+    result = bank.dispatch(json.dumps([names.get("payer"), names["payee"], cents]).encode())
+    return HTTPStatus.OK, {"cents": int(result.value or 0)}
+
+
+class Handler(BaseHTTPRequestHandler):
+    """Turns requests into calls, and tenure's errors into statuses."""
+
+    bank: Coordinator
+    timeout = 10
+
+    def do_GET(self) -> None:
+        """Serve a read."""
+        try:
+            self._reply(*get(self.bank, self.path))
+        except TenureError as error:
+            self._reply(HTTPStatus.SERVICE_UNAVAILABLE, {"error": str(error)})
+
+    def do_POST(self) -> None:
+        """Serve a deposit or a transfer."""
+        size = self.headers.get("Content-Length", "0")
+        if not size.isdecimal() or int(size) > MAX_BODY_BYTES:
+            self._reply(HTTPStatus.BAD_REQUEST, {"error": f"send at most {MAX_BODY_BYTES} bytes"})
+            return
+        try:
+            self._reply(*post(self.bank, self.path, self.rfile.read(int(size))))
+        except Refused as error:  # the machine's own refusals are of this very class; tenure's are subclasses
+            status = HTTPStatus.CONFLICT if type(error) is Refused else HTTPStatus.SERVICE_UNAVAILABLE
+            self._reply(status, {"error": str(error)})
+        except OutcomeUnknown as error:
+            self._reply(HTTPStatus.GATEWAY_TIMEOUT, {"error": str(error)})
+
+    def _reply(self, status: HTTPStatus, content: dict[str, Any]) -> None:
+        body = json.dumps(content).encode() + b"\n"
+        self.send_response(status)
+        self.send_header("Content-Type", "application/json")
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+
+def main() -> None:
+    """Serve until SIGTERM or Ctrl-C."""
+    parser = argparse.ArgumentParser(description="One member of the bank.")
+    parser.add_argument("--id", type=int, required=True, help="this member's position in --members, from 1")
+    parser.add_argument("--members", nargs="+", required=True, metavar="HOST:PORT", help="where members meet")
+    parser.add_argument("--http", type=int, required=True, metavar="PORT")
+    parser.add_argument("--directory", required=True)
+    given = parser.parse_args()
+    members = dict(enumerate(given.members, 1))
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    engine = NativeEngine(Bank(), directory=given.directory, cluster_id="bank", member_id=given.id, members=members)
+    with (
+        contextlib.suppress(KeyboardInterrupt),
+        Coordinator(engine) as Handler.bank,
+        ThreadingHTTPServer(("127.0.0.1", given.http), Handler) as server,
+    ):
+        server.serve_forever()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,110 @@
+"""`MachineReads`: the steps of `Coordinator.read` that may wait, for threads and for asyncio.
+
+    fence -> index;  enter a whole state that has reached the index;  call the function
+
+Any state after the fence is as good as the fenced one. So a reader that has to wait for a command or a rollback does
+not fence again. This object does not refer to its coordinator, so that an unreferenced engine gets closed.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from tenure._api.commands import max_age_s
+from tenure._core.state_lock import BUSY
+from tenure._process.clock import now_s
+from tenure.config import as_seconds
+from tenure.coordinator._backend import awaited
+from tenure.errors import Closed, InvalidArgument, Timeout
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure.config import Duration
+    from tenure.engine._runtime.guarded_machine import GuardedMachine
+    from tenure.engine.protocol import Engine
+
+__all__ = ["MachineReads"]
+
+T = TypeVar("T")
+
+ONLY_NESTED = -1
+
+
+class MachineReads:
+    """Reads of one coordinator's state machine. Any thread."""
+
+    def __init__(self, engine: Engine, machine: GuardedMachine, try_local_read: Callable[[], int | None]) -> None:
+        self._engine = engine
+        self._machine = machine
+        self._try_local_read = try_local_read
+        self._try_call = machine.lock.try_call
+        self._is_closed = False
+
+    def read(self, function: Callable[[Any], T], timeout: Duration | None, max_age: Duration | None) -> T:
+        """See `Coordinator.read`."""
+        began_s = now_s()
+        deadline_s, index = began_s + self._limit_s(timeout), self._local_index(max_age)
+        result: T = self._try_call(function, ONLY_NESTED if index is None else index)
+        if result is BUSY and index is None:
+            index = self._engine.linearizable_read(timeout=deadline_s - now_s())
+            result = self._try_call(function, index)
+        while result is BUSY:
+            assert index is not None
+            if self._machine.has_stopped():  # the engine's error names the cause
+                self._engine.linearizable_read(timeout=self._left_s(deadline_s))
+            self._machine.wait(index, began_s, self._left_s(deadline_s))
+            result = self._try_call(function, index)
+        return result
+
+    async def read_async(self, function: Callable[[Any], T], timeout_s: Duration | None, max_age: Duration | None) -> T:
+        """See `AsyncCoordinator.read`."""
+        began_s = now_s()
+        deadline_s, index = began_s + self._limit_s(timeout_s), self._local_index(max_age)
+        result: T = self._try_call(function, ONLY_NESTED if index is None else index)
+        if result is BUSY and index is None:
+            index = await awaited(self._engine).linearizable_read(timeout=deadline_s - now_s())
+            result = self._try_call(function, index)
+        while result is BUSY:
+            assert index is not None
+            if self._machine.has_stopped():
+                await awaited(self._engine).linearizable_read(timeout=self._left_s(deadline_s))
+            await self._machine.wait_async(index, began_s, self._left_s(deadline_s))
+            result = self._try_call(function, index)
+        return result
+
+    def check_outside(self, call: str) -> None:
+        """Refuse a call that waits for commands to be applied, if the caller keeps them from being applied."""
+        if self._machine.lock.is_reading():
+            raise InvalidArgument(
+                f"{call} cannot be called inside a function given to read, since no command is applied until that "
+                "function returns; call it afterwards"
+            )
+
+    def close(self) -> None:
+        """Make later reads raise `Closed`."""
+        self._is_closed = True
+
+    def _limit_s(self, timeout: Duration | None) -> float:
+        return self._machine.call_timeout_s if timeout is None else as_seconds("timeout", timeout)
+
+    def _local_index(self, max_age: Duration | None) -> int | None:
+        """Return an index that satisfies the read without a quorum, or None."""
+        if self._is_closed:
+            raise Closed("the coordinator is closed")
+        limit_s = 0.0 if max_age is None else max_age_s(max_age)
+        index = self._try_local_read()
+        if index is None and limit_s > 0:
+            index = self._machine.recent_index(limit_s)
+        return index
+
+    def _left_s(self, deadline_s: float) -> float:
+        """Return how long the caller may still wait for the machine. Raises if it may not."""
+        if self._machine.is_apply_thread():
+            raise InvalidArgument("read cannot be called by the state machine itself; look at its attributes instead")
+        if (left_s := deadline_s - now_s()) <= 0:
+            raise Timeout(
+                "the state machine was not free in time: a command, a restore or a rollback is running, "
+                "or a command waits for another reader's function"
+            )
+        return left_s

@@ -1,0 +1,77 @@
+"""`AsyncCoordinator`: a coordinator's commands, reads and fences for asyncio."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+
+from tenure.config import timeout_seconds
+from tenure.coordinator._backend import Dispatcher
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure.config import Duration
+    from tenure.coordinator._machine_reads import MachineReads
+    from tenure.engine.protocol import ProposalResult
+
+__all__ = ["AsyncCoordinator"]
+
+T = TypeVar("T")
+
+
+class BlockingCoordinator(Dispatcher, Protocol):
+    """What this module needs from `Coordinator`, which documents the calls."""
+
+    def _check_may_wait(self, call: str) -> None: ...
+    def _machine_reads(self) -> MachineReads: ...
+
+
+class AsyncCoordinator:
+    """The awaitable calls of a `Coordinator`; get it as `coordinator.aio`.
+
+    No call blocks the event loop. Over an engine that has no `aio`, calls wait in the loop's default executor. Each
+    call takes the same arguments and raises the same errors as its blocking counterpart.
+    """
+
+    def __init__(self, coordinator: BlockingCoordinator) -> None:
+        self._coordinator = coordinator
+        self._needs_threads = getattr(coordinator.engine, "aio", None) is None
+
+    async def dispatch(self, command: bytes, *, timeout: Duration | None = None) -> ProposalResult:  # noqa: ASYNC109
+        """Replicate a command, and return the state machine's answer once the command was applied here.
+
+        If the task is cancelled, the command may still take effect.
+        """
+        coordinator = self._coordinator
+        coordinator._check_may_wait("dispatch")
+        if self._needs_threads:
+            return await asyncio.to_thread(coordinator.dispatch, command, timeout=timeout_seconds(timeout))
+        return await coordinator._propose_async(command, timeout_seconds(timeout), coordinator.how)
+
+    async def read(
+        self,
+        function: Callable[[Any], T],
+        *,
+        timeout: Duration | None = None,  # noqa: ASYNC109
+        max_age: Duration | None = None,
+    ) -> T:
+        """Fence, and return `function(machine)` for a state between two commands.
+
+        The function is a plain one, and runs in the event loop. Under a lease or a grant, the call suspends only
+        while a command is being applied.
+        """
+        return await self._coordinator._machine_reads().read_async(function, timeout, max_age)
+
+    async def lease_read(self, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
+        """Fence a read by the lease or a grant, without suspending, or else by a quorum. Returns the applied index."""
+        index = self._coordinator.try_local_read()
+        return await self.linearizable_read(timeout) if index is None else index
+
+    async def linearizable_read(self, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
+        """Confirm with a quorum, whatever leases say. Returns the applied index."""
+        coordinator = self._coordinator
+        coordinator._check_may_wait("linearizable_read")
+        if self._needs_threads:
+            return await asyncio.to_thread(coordinator.linearizable_read, timeout_seconds(timeout))
+        return await coordinator._confirm_async(timeout_seconds(timeout))

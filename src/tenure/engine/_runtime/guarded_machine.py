@@ -1,0 +1,157 @@
+"""`GuardedMachine`: decides when readers may look at a state machine that is written in Python.
+
+The apply thread holds the lock while it changes the machine. It admits readers only to a state that is whole, and at
+least as new as every state before. So the lock stays held from a failed command until the rollback has caught up.
+
+Taking the lock for each command would cost a thread switch each. The apply thread therefore keeps it for a batch, and
+pauses between two commands once a reader has waited for `TURN_S`.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import sys
+from typing import TYPE_CHECKING
+
+from tenure._core.clock import now_ns
+from tenure._core.state_lock import StateLock
+from tenure._process.clock import now_s
+from tenure._process.greenlets import gevent_monkey, unpatched
+from tenure._process.waiting import Bell, thread_id
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure._core.applied_index import AppliedIndex
+    from tenure.config import Config
+    from tenure.engine._runtime.lifecycle import Lifecycle
+
+__all__ = ["GuardedMachine"]
+
+logger = logging.getLogger("tenure.engine")
+
+TURN_S = 0.002
+MAX_PAUSE_S = 0.01  # for a reader whose thread or event loop is busy; it gets another turn
+POLL_S = 0.0001
+SLOW_READER_S = 1.0
+REMINDER_STEPS = 30  # of `SLOW_READER_S`
+FAILURE_CHECK_S = 0.1  # nothing wakes readers when the member fails
+
+
+class GuardedMachine:
+    """A machine's lock, and the waits on both of its sides.
+
+    Attributes:
+        lock: readers call their functions through it.
+        call_timeout_s: the engine's default time limit.
+    """
+
+    def __init__(
+        self, machine: object, index: int, *, applied: AppliedIndex, lifecycle: Lifecycle, config: Config, member: int
+    ) -> None:
+        """The machine has applied everything up to `index`."""
+        current_greenlet = None if gevent_monkey() is None else sys.modules["gevent"].getcurrent
+        self.lock = StateLock(machine, index, report_slow, current_greenlet)
+        self.call_timeout_s = config.call_timeout_s
+        self._applied = applied
+        self._lifecycle = lifecycle
+        self._member = member
+        self._slowest_rate = float(1 - config.clock_rate_bound)
+        self._sleep: Callable[[float], None] = unpatched("time", "sleep")
+        self._unlocked = Bell()
+        self._waiting_since_s = math.inf  # of a reader that has not entered since
+        # Only the apply thread changes these:
+        self._newest_index = index  # of all states so far
+        self._is_locked = False
+        self._paused_s = 0.0
+        self._apply_thread = 0
+
+    # -------------------------------------------------------------------------------------------- the apply thread
+
+    def begin_applying(self) -> None:
+        """Note that the caller is the apply thread."""
+        self._apply_thread = thread_id()
+
+    def lock_for_commands(self, index: int) -> bool:
+        """Keep readers out of the state, which is whole at `index`. Returns False if the engine stopped meanwhile."""
+        if index >= self._newest_index:
+            self._newest_index = index
+            if self._waiting_since_s != math.inf and now_s() - max(self._waiting_since_s, self._paused_s) >= TURN_S:
+                self._pause(index)
+        return self._is_locked or self.lock_for_restore()
+
+    def lock_for_restore(self) -> bool:
+        """Keep readers out of the state, which may be half changed. Returns False if the engine stopped meanwhile."""
+        self._is_locked = True
+        if self.lock.lock():
+            return True
+        steps = 0
+        while not self.lock.drain(round(SLOW_READER_S * 1e9)):
+            if self._lifecycle.stopped:
+                return False
+            if steps % REMINDER_STEPS == 0:
+                logger.warning(
+                    "member %d has applied no command for %g s, since a function given to Coordinator.read has not "
+                    "returned; let such a function copy what it needs, and do the slow work afterwards",
+                    self._member,
+                    (steps + 1) * SLOW_READER_S,
+                    extra={"event": "slow_read", "member": self._member},
+                )
+            steps += 1
+        return True
+
+    def unlock(self, index: int) -> None:
+        """The state is whole at `index`. Admit readers, unless a rollback has yet to catch up."""
+        if index >= self._newest_index:
+            self._newest_index = index
+            self._is_locked = False
+            self.lock.unlock(index)
+            self._unlocked.ring()
+
+    def _pause(self, index: int) -> None:
+        self.unlock(index)
+        until_s = now_s() + MAX_PAUSE_S
+        while self._waiting_since_s != math.inf and now_s() < until_s:
+            self._sleep(POLL_S)
+        self._waiting_since_s = math.inf
+        self._paused_s = now_s()
+
+    # ----------------------------------------------------------------------------------------------------- readers
+
+    def is_apply_thread(self) -> bool:
+        """Whether the caller is one of the machine's own methods."""
+        return thread_id() == self._apply_thread and not self._lifecycle.stopped
+
+    def has_stopped(self) -> bool:
+        """Whether the member has failed or is closed, so that the lock may never be released."""
+        return self._applied.failure != 0 or self._lifecycle.closing.is_set() or self._lifecycle.forked
+
+    def recent_index(self, max_age_s: float) -> int | None:
+        """Return an index whose state is less than `max_age_s` behind the group; None if none is known (rule 12)."""
+        fresh_ns = self._applied.fresh_ns  # before the clock and the index
+        if fresh_ns <= 0 or not 0 <= now_ns() - fresh_ns < max_age_s * self._slowest_rate * 1e9 or self.has_stopped():
+            return None
+        return self._applied.index
+
+    def wait(self, index: int, since_s: float, limit_s: float) -> None:
+        """Wait until a reader of `index` should try again, for at most `limit_s`. It has waited from `since_s` on."""
+        self._unlocked.wait_for(lambda: self._admits(index, since_s), min(limit_s, FAILURE_CHECK_S))
+        self._waiting_since_s = math.inf
+
+    async def wait_async(self, index: int, since_s: float, limit_s: float) -> None:
+        """Like `wait`, for asyncio."""
+        await self._unlocked.wait_for_async(lambda: self._admits(index, since_s), min(limit_s, FAILURE_CHECK_S))
+        self._waiting_since_s = math.inf
+
+    def _admits(self, index: int, since_s: float) -> bool:
+        """A reader that is not admitted asks for a turn. If two ask at once, either instant will do."""
+        if self.lock.admits(index):
+            return True
+        self._waiting_since_s = min(self._waiting_since_s, since_s)
+        return False
+
+
+def report_slow(function: object) -> None:
+    """Name a function that the apply thread has complained about."""
+    logger.warning("the function that kept commands from being applied was %r", function, extra={"event": "slow_read"})

@@ -1,0 +1,88 @@
+"""A coordinator keeps the lease for an engine that offers only a `LeaseProvider`, here over real members."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.network import Network
+from tests.harness.timing import NO_ELECTIONS
+from tests.harness.waiting import wait_until
+
+from tenure.coordinator import Coordinator
+
+
+class OtherEngine:
+    """Hides a member's own lease, and counts its quorum reads."""
+
+    def __init__(self, inner):
+        self.inner, self.rounds = inner, 0
+        self.lease_duration_ns = inner.lease_duration_ns
+        for name in ("state_machine", "propose", "status", "close", "register_leader_loss_callback"):
+            setattr(self, name, getattr(inner, name))
+        self.aio = OtherAsyncEngine(self)
+
+    state = property(lambda self: self.inner.state)
+    applied_index = property(lambda self: self.inner.applied_index)
+
+    def linearizable_read(self, *, timeout=None):
+        self.rounds += 1
+        return self.inner.linearizable_read(timeout=timeout)
+
+
+class OtherAsyncEngine:
+    def __init__(self, outer):
+        self.outer, self.propose = outer, outer.inner.aio.propose
+
+    async def linearizable_read(self, *, timeout=None):  # noqa: ASYNC109
+        self.outer.rounds += 1
+        return await self.outer.inner.aio.linearizable_read(timeout=timeout)
+
+
+@pytest.fixture
+def cluster():
+    with Network() as network, LocalCluster(3, config=NO_ELECTIONS, network=network) as members:
+        yield members
+
+
+READS = {
+    "lease_read": lambda coordinator: coordinator.lease_read(),
+    "aio.lease_read": lambda coordinator: asyncio.run(coordinator.aio.lease_read()),
+    "kv.get": lambda coordinator: coordinator.kv.get("key"),
+    "kv.aio.get": lambda coordinator: asyncio.run(coordinator.kv.aio.get("key")),
+}
+
+
+def test_a_hundred_reads_take_one_round_on_the_leader_and_a_hundred_on_a_follower(cluster):
+    for name, read in READS.items():
+        for id, rounds in ((1, 1), (2, 100)):
+            coordinator = Coordinator(engine := OtherEngine(cluster.engines[id]), close_engine=False)
+            for _ in range(100):
+                read(coordinator)
+            assert engine.rounds == rounds, name
+
+
+def test_a_write_to_the_store_starts_the_lease(cluster):
+    for write in (lambda kv: kv.set("key", b"1"), lambda kv: asyncio.run(kv.aio.set("key", b"1"))):
+        coordinator = Coordinator(engine := OtherEngine(cluster.engines[1]), close_engine=False)
+        write(coordinator.kv)
+        assert (coordinator.kv.get("key"), engine.rounds) == (b"1", 0)
+
+
+def test_h03_a_read_that_is_confirmed_during_a_transfer_starts_no_lease(cluster):
+    leader = cluster.engines[1]
+    coordinator = Coordinator(OtherEngine(leader))
+    coordinator.lease_read()
+    assert coordinator.try_lease_read() is not None
+    cluster.converge()
+    cluster.network.cut((1, 3), (3, 1))  # the order to take over may still arrive at any time
+    with ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as ending:
+        ending.callback(cluster.kill, 1)
+        pool.submit(leader.transfer_leadership, 3)
+        wait_until(lambda: leader.try_lease_read() is None, "the transfer has withdrawn the lease")
+        for _ in range(2):
+            coordinator.lease_read()
+            assert coordinator.try_lease_read() is None

@@ -1,0 +1,352 @@
+"""`Coordinator.read`: a function sees a fenced state between two commands, whatever the apply thread does."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import gc
+import signal
+import threading
+import weakref
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+
+import pytest
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
+
+from tenure._store.machine import KeyValueMachine
+from tenure.coordinator import Coordinator
+from tenure.engine._runtime import guarded_machine
+from tenure.errors import Closed, CommandFailed, InvalidArgument, MemberFailed, TenureError, Timeout
+
+from .ledger import GatedLedger, Ledger, PlainLedger
+
+SHORT_S = 0.05
+
+
+class PausingLedger(GatedLedger):
+    """`pause NAME` leaves an account half changed until the test opens the gate."""
+
+    def on_pause(self, name):
+        self.accounts[name] = "half"
+        self.waiting.set()
+        assert self.gate.wait(HANG_S)
+        self.accounts[name] = 1
+
+
+def accounts(ledger):
+    return dict(ledger.accounts)
+
+
+@pytest.fixture
+def pool():
+    with ThreadPoolExecutor(8) as threads:
+        yield threads
+
+
+@pytest.fixture
+def shop(pool, clusters):
+    return Coordinator(clusters(1, machine=PausingLedger).engines[1])
+
+
+@pytest.fixture(params=["blocking", "asyncio"])
+def read(request):
+    """Calls either face."""
+    if request.param == "blocking":
+        return lambda coordinator, function, **how: coordinator.read(function, **how)
+    return lambda coordinator, function, **how: asyncio.run(coordinator.aio.read(function, **how))
+
+
+@contextlib.contextmanager
+def stalled(shop, pool, command):
+    """Send a command, and keep the machine in `on_pause` or `restore`."""
+    ledger = shop.engine.state_machine
+    ledger.gate.clear()
+    answer = pool.submit(shop.dispatch, command)
+    assert ledger.waiting.wait(HANG_S)
+    try:
+        yield answer
+    finally:
+        ledger.gate.set()
+
+
+@contextlib.contextmanager
+def reading(shop, pool, then=accounts):
+    """Keep another thread inside a read."""
+    entered, leave = threading.Event(), threading.Event()
+
+    def stay(ledger):
+        entered.set()
+        assert leave.wait(HANG_S)
+        return then(ledger)
+
+    result = pool.submit(shop.read, stay)
+    assert entered.wait(HANG_S)
+    try:
+        yield result
+    finally:
+        leave.set()
+
+
+def wait_for_writer(shop):
+    wait_until(lambda: not shop.engine._guarded_machine.lock.admits(0), "the apply thread bars new readers")
+
+
+def quorum_reads(engine):
+    return engine.status().counters["reads"]
+
+
+def test_a_read_waits_for_the_end_of_a_command(shop, pool, read):
+    with stalled(shop, pool, b"pause a"):
+        with pytest.raises(Timeout, match="was not free in time"):
+            read(shop, accounts, timeout=timedelta(seconds=SHORT_S))
+        seen = pool.submit(read, shop, accounts)
+    assert seen.result(HANG_S) == {"a": 1}
+
+
+def test_a_read_sees_neither_a_failed_command_nor_the_rollback(shop, pool, read):
+    shop.dispatch(b"add a 5")
+    with stalled(shop, pool, b"break a") as answer:
+        for max_age in (None, 3600):
+            with pytest.raises(Timeout):
+                read(shop, accounts, timeout=SHORT_S, max_age=max_age)
+        seen = pool.submit(read, shop, accounts, max_age=3600)
+    assert seen.result(HANG_S) == {"a": 5}
+    assert isinstance(answer.exception(HANG_S), CommandFailed)
+
+
+def test_a_replay_shows_no_state_older_than_one_that_was_visible(shop, pool):
+    """This is a reader whose fence came before the rollback, or even before the commands."""
+    ledger, lock = shop.engine.state_machine, shop.engine._guarded_machine.lock
+    admitted = []
+    for _ in range(3000):  # more than one batch of the replay
+        last = pool.submit(shop.dispatch, b"add a 1")
+    last.result(HANG_S)
+    wait_until(lambda: shop.read(accounts) == {"a": 3000})
+    on_add = ledger.on_add
+    ledger.on_add = lambda *arguments: (admitted.append(lock.admits(0)), on_add(*arguments))[1]
+    unlock, opened_at = shop.engine._guarded_machine._unlocked, []
+    unlock._wakers.add(lambda: opened_at.append(accounts(ledger)))
+    with pytest.raises(CommandFailed):
+        shop.dispatch(b"break a")
+    assert shop.read(accounts) == {"a": 3000}
+    assert admitted == [False] * 3000
+    assert opened_at
+    assert all(state == {"a": 3000} for state in opened_at)
+
+
+def test_readers_run_beside_each_other_and_a_command_waits_for_them(shop, pool):
+    with reading(shop, pool) as first, reading(shop, pool) as second:
+        answer = pool.submit(shop.dispatch, b"add a 1")
+        wait_for_writer(shop)
+        with pytest.raises(Timeout):  # so readers cannot starve the command
+            shop.read(accounts, timeout=SHORT_S)
+    assert first.result(HANG_S) == second.result(HANG_S) == {}
+    assert answer.result(HANG_S).value == b"1"
+
+
+def test_a_nested_read_sees_the_same_state_although_a_command_waits(shop, pool):
+    other = Coordinator(shop.engine)
+    with reading(shop, pool, then=lambda _: (shop.read(accounts), asyncio.run(other.aio.read(accounts)))) as nested:
+        answer = pool.submit(shop.dispatch, b"add a 1")
+        wait_for_writer(shop)
+    assert nested.result(HANG_S) == ({}, {})
+    assert answer.result(HANG_S).value == b"1"
+
+
+def test_a_read_of_another_machine_inside_a_read_is_fenced_and_may_write(shop, clusters):
+    other = Coordinator(clusters(1, machine=Ledger).engines[1])
+    assert shop.read(lambda _: (other.dispatch(b"add b 2").value, other.read(accounts))) == (b"2", {"b": 2})
+
+
+def test_a_reader_gets_a_turn_between_the_commands_of_a_long_batch(shop, pool):
+    ledger, has_read = shop.engine.state_machine, threading.Event()
+    ledger.on_slow = lambda: (has_read.wait(0.1), ledger.on_add("a", 1))[1]
+
+    async def send_all():
+        await asyncio.gather(*(shop.aio.dispatch(b"slow") for _ in range(500)))
+
+    with stalled(shop, pool, b"pause b"):
+        sent = pool.submit(asyncio.run, send_all())
+        wait_until(lambda: shop.engine.status().commit_index >= shop.engine.applied_index + 501)
+    wait_until(lambda: "a" in ledger.accounts)
+    applied = shop.read(accounts)["a"]
+    has_read.set()
+    sent.result(HANG_S)
+    assert applied < 500
+
+
+@pytest.mark.parametrize("call", ["dispatch", "dispatch_once", "linearizable_read", "aio.dispatch"])
+def test_calls_that_wait_for_commands_raise_inside_a_read(shop, call):
+    calls = {
+        "dispatch": lambda _: shop.dispatch(b"add a 1"),
+        "dispatch_once": lambda _: shop.dispatch_once(b"add a 1"),
+        "linearizable_read": lambda _: shop.linearizable_read(),
+        "aio.dispatch": lambda _: asyncio.run(shop.aio.dispatch(b"add a 1")),
+    }
+    with pytest.raises(InvalidArgument, match="inside a function given to read"):
+        shop.read(calls[call])
+    assert shop.dispatch(b"add a 1").value == b"1"
+
+
+async def coroutine_function(ledger):
+    return ledger.accounts
+
+
+async def asynchronous_generator(ledger):
+    yield ledger.accounts
+
+
+@pytest.mark.parametrize(
+    "function",
+    [coroutine_function, asynchronous_generator, lambda ledger: (name for name in ledger.accounts)],
+    ids=["coroutine", "asynchronous generator", "generator"],
+)
+def test_a_function_that_would_run_later_is_refused(shop, read, function):
+    with pytest.raises(InvalidArgument, match="after the call has ended"):
+        read(shop, function)
+    assert shop.dispatch(b"add a 1").value == b"1"
+
+
+@pytest.mark.parametrize("how", [{"max_age": -1}, {"max_age": float("nan")}, {"max_age": "1"}, {"timeout": "1"}])
+def test_wrong_arguments_are_refused_also_under_a_lease(shop, read, how):
+    with pytest.raises(InvalidArgument, match=next(iter(how))):
+        read(shop, accounts, **how)
+
+
+def test_an_exception_or_a_signal_in_the_function_leaves_nothing_locked(shop, read):
+    with pytest.raises(KeyError):
+        read(shop, lambda ledger: ledger.accounts["missing"])
+    before = signal.signal(signal.SIGUSR1, lambda *_: 1 / 0)
+    try:
+        with pytest.raises(ZeroDivisionError):
+            read(shop, lambda _: signal.raise_signal(signal.SIGUSR1))
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+    assert shop.dispatch(b"add a 1").value == b"1"
+
+
+def test_a_function_that_delays_commands_is_logged_with_its_name(shop, pool, caplog, monkeypatch):
+    monkeypatch.setattr(guarded_machine, "SLOW_READER_S", SHORT_S)
+    with reading(shop, pool) as result:
+        answer = pool.submit(shop.dispatch, b"add a 1")
+        wait_until(lambda: "given to Coordinator.read has not returned" in caplog.text)
+    result.result(HANG_S)
+    answer.result(HANG_S)
+    assert "reading.<locals>.stay" in caplog.text
+    caplog.clear()
+    shop.read(accounts)
+    assert not [record for record in caplog.records if getattr(record, "event", "") == "slow_read"]
+
+
+def test_a_hanging_reader_does_not_keep_the_engine_from_closing(shop, pool):
+    with reading(shop, pool):
+        answer = pool.submit(shop.dispatch, b"add a 1")
+        wait_for_writer(shop)
+        waiting = pool.submit(Coordinator(shop.engine).read, accounts, timeout=float("inf"))
+        shop.close(graceful=False, timeout=HANG_S)
+        assert isinstance(waiting.exception(HANG_S), Closed)
+        assert isinstance(answer.exception(HANG_S), TenureError)
+
+
+def test_a_machine_that_cannot_roll_back_is_never_read_again(clusters, read):
+    shop = Coordinator(clusters(1, machine=PlainLedger).engines[1])
+    with pytest.raises(TenureError):
+        shop.dispatch(b"break a")
+    with pytest.raises(MemberFailed):
+        read(shop, accounts, max_age=3600)
+
+
+def test_a_machine_that_reads_itself_gets_an_error_instead_of_a_deadlock(shop):
+    def on_read():
+        with pytest.raises(InvalidArgument, match="by the state machine itself"):
+            shop.read(accounts)
+        return b"refused"
+
+    shop.engine.state_machine.on_read = on_read
+    assert shop.dispatch(b"read").value == b"refused"
+
+
+def test_asyncio_does_not_suspend_under_a_lease_and_does_not_block_without_one(shop, pool):
+    shop.dispatch(b"add a 1")
+    wait_until(shop.try_lease_read)
+    with pytest.raises(StopIteration) as finished:
+        shop.aio.read(accounts).send(None)
+    assert finished.value.value == {"a": 1}
+
+    async def read_while_paused():
+        task = asyncio.ensure_future(shop.aio.read(accounts))
+        await asyncio.sleep(0)
+        assert not task.done()
+        shop.engine.state_machine.gate.set()
+        return await task
+
+    with stalled(shop, pool, b"pause b"):
+        assert asyncio.run(read_while_paused()) == {"a": 1, "b": 1}
+
+
+@pytest.mark.parametrize(
+    ("reads", "max_age", "asks"), [("lease", None, True), ("lease", 3600, False), ("everywhere", None, False)]
+)
+def test_a_follower_asks_the_leader_unless_it_has_a_grant_or_a_recent_state(clusters, read, reads, max_age, asks):
+    cluster = clusters(3, machine=Ledger, config=dataclasses.replace(STABLE, reads=reads))
+    follower = Coordinator(cluster.following_engines()[0])
+    follower.dispatch(b"add a 1")
+
+    def is_local():
+        before = quorum_reads(follower.engine)
+        assert read(follower, accounts, max_age=max_age) == {"a": 1}
+        return quorum_reads(follower.engine) == before
+
+    assert not is_local() if asks else wait_until(is_local)
+
+
+def test_a_state_older_than_max_age_is_not_read(clusters, read):
+    cluster = clusters(3, machine=Ledger)
+    follower = Coordinator(cluster.engines[2])
+    follower.dispatch(b"add a 1")
+    follower.linearizable_read()
+    wait_until(lambda: cluster.engines[2]._core.applied.fresh_ns)
+    cluster.kill(3)
+    cluster.kill(1)
+    threading.Event().wait(2 * SHORT_S)
+    assert read(follower, accounts, max_age=timedelta(hours=1)) == {"a": 1}
+    with pytest.raises(Timeout, match="no quorum"):
+        read(follower, accounts, max_age=SHORT_S, timeout=SHORT_S)
+
+
+def test_without_leases_every_read_asks(clusters, read):
+    engine = clusters(1, machine=Ledger, config=dataclasses.replace(STABLE, reads="read_index")).engines[1]
+    before = quorum_reads(engine)
+    assert [read(Coordinator(engine), accounts) for _ in range(3)] == [{}] * 3
+    assert quorum_reads(engine) == before + 3
+
+
+def test_a_closed_coordinator_reads_nothing_and_leaves_the_others_alone(shop, read):
+    other = Coordinator(shop.engine, close_engine=False)
+    other.close()
+    for max_age in (None, 3600):
+        with pytest.raises(Closed):
+            read(other, accounts, max_age=max_age)
+    assert read(shop, accounts) == {}
+
+
+def test_a_subclass_keeps_its_own_read_and_a_coordinator_needs_no_collector(shop):
+    class Own(Coordinator):
+        def read(self, name):
+            return super().read(lambda ledger: ledger.accounts.get(name, "none"))
+
+    assert Own(shop.engine).read("a") == "none"
+    gc.disable()
+    try:
+        dropped = weakref.ref(Coordinator(shop.engine))
+        assert dropped() is None
+    finally:
+        gc.enable()
+
+
+def test_the_key_value_store_is_read_through_kv(clusters):
+    with pytest.raises(InvalidArgument, match=r"kv\.snapshot"):
+        Coordinator(clusters(1, machine=KeyValueMachine).engines[1]).read(len)
