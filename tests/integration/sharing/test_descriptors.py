@@ -7,13 +7,11 @@ import resource
 import signal
 import socket
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.harness.speed import took_less
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import OPEN
 
@@ -41,6 +39,15 @@ def limit(process):
 
 def descriptors(process):
     return {int(one.name) for one in Path(f"/proc/{process.pid}/fd").iterdir()}
+
+
+def sockets(process):
+    found = set()
+    for number in descriptors(process):
+        with contextlib.suppress(FileNotFoundError):
+            if str(Path(f"/proc/{process.pid}/fd/{number}").readlink()).startswith("socket:"):
+                found.add(number)
+    return found
 
 
 def is_closed(connection):
@@ -160,7 +167,6 @@ def test_a_holder_without_descriptors_says_so_and_admits_the_process_later(holde
         assert store.increment("n") == 1
 
 
-@pytest.mark.speed
 @pytest.mark.parametrize("listener", ["peers", "redis", "admin", "dynamodb"])
 def test_no_listener_takes_the_last_descriptors(worker, listener):
     address = dict(zip(["peers", "redis", "admin", "dynamodb"], free_addresses(range(4)).values(), strict=True))
@@ -175,9 +181,13 @@ server = dynamodb.serve(store, address["dynamodb"])
     limit(member)
     member.do(TAKE_ALL + "for _ in range(2): os.close(taken.pop())")
     host, port = address[listener].split(":")
+    before = sockets(member)
+
+    def are_refused():
+        assert len(sockets(member) - before) <= 1, "silent clients were admitted, and hold the last descriptors"
+        return all(map(is_closed, clients))
+
     with contextlib.ExitStack() as stack:
         clients = [stack.enter_context(socket.create_connection((host, int(port)))) for _ in range(3)]
-        begun = time.monotonic()
-        wait_until(lambda: all(map(is_closed, clients)))
-        took_less(time.monotonic() - begun, 1.0)  # a silent client is closed later in any case
+        wait_until(are_refused)
         assert member.do("store.engine.take_snapshot(timeout=HANG_S) and None") is None
