@@ -10,6 +10,8 @@ beginning at another member, and a reader at each member. The leader is, in turn
 
 With `--reads everywhere`, a read under a follower's grant counts too.
 
+The last rows are about a service whose workers share a member; `worker_pauses.py` explains them.
+
 Before each turn the cluster is whole: all members follow, none is behind, and a member that was started again has
 waited out the promise that it may have made before its restart. The instants of kills do not follow the heartbeats.
 
@@ -30,6 +32,7 @@ from pathlib import Path
 from typing import Any
 
 import options
+import worker_pauses
 from observers import MEMBER_DOWN_S, LeaseReader, Panel, Writer, spread
 
 from tenure._core.clock import now_ns
@@ -41,6 +44,7 @@ GOALS = {  # milliseconds
     "kill": {"p50": 1600.0, "p99": 2300.0},
     "stop": {"p99": 50.0},
     "transfer": {"p99": 50.0},
+    **worker_pauses.GOALS,
 }
 WRITERS = 3
 LIMIT_S = 20.0
@@ -219,11 +223,11 @@ def judge(found: dict[str, list[dict[str, Any]]]) -> list[dict[str, Any]]:
     """One row for each quantity, with its goals and whether they are met."""
     rows = []
     for kind, turns in found.items():
-        for name in ("elected_ms", "write_ms", "lease_read_ms", "slowest_client_ms"):
+        for name in ("elected_ms", "write_ms", "lease_read_ms", "slowest_client_ms", "pause_ms"):
             values = [turn[name] for turn in turns if name in turn]
             if not values:
                 continue
-            goals = GOALS[kind] if name in ("write_ms", "lease_read_ms") else {}
+            goals = GOALS[kind] if name in ("write_ms", "lease_read_ms", "pause_ms") else {}
             row = {"kind": kind, "what": name, **spread(values), "goals": goals}
             row["met"] = all(row[point] <= goal for point, goal in goals.items())
             rows.append(row)
@@ -235,11 +239,12 @@ def main() -> int:
     parser.add_argument("--kills", type=int, default=50)
     parser.add_argument("--stops", type=int, default=None, help="as many as kills if not given")
     parser.add_argument("--transfers", type=int, default=None, help="as many as kills if not given")
+    parser.add_argument("--workers", type=int, default=9, help="turns of the rows about worker processes")
     parser.add_argument("--seed", type=int, default=1, help="for the moments and the targets")
     parser.add_argument("--reads", choices=["lease", "everywhere"], default="lease", help="the members' setting")
     parser.add_argument("--json", type=Path, help="write every turn and the rows here")
     parser.add_argument("--directory", type=Path, help="where the members live; a temporary folder if not given")
-    arguments = options.parse(parser, kills=1)
+    arguments = options.parse(parser, kills=1, workers=1)
     turns = {"kill": arguments.kills}
     turns["stop"] = arguments.kills if arguments.stops is None else arguments.stops
     turns["transfer"] = arguments.kills if arguments.transfers is None else arguments.transfers
@@ -249,13 +254,14 @@ def main() -> int:
             directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-failover-")))
         directory.mkdir(parents=True, exist_ok=True)
         found = measure(turns, seed=arguments.seed, directory=directory, reads=arguments.reads)
+        found |= worker_pauses.measure(arguments.workers, directory / "workers")
     rows = judge(found)
-    print(f"{'':9} {'milliseconds':18} {'turns':>5} {'p50':>8} {'p99':>8} {'max':>8}  goals")
+    print(f"{'':24} {'milliseconds':18} {'turns':>5} {'p50':>8} {'p99':>8} {'max':>8}  goals")
     for row in rows:
         goals = ", ".join(f"{point} <= {goal:g}" for point, goal in row["goals"].items())
         verdict = "" if not goals else f"{goals}: {'met' if row['met'] else 'MISSED'}"
         print(
-            f"{row['kind']:9} {row['what'][:-3]:18} {row['count']:>5} {row['p50']:>8.1f} {row['p99']:>8.1f} "
+            f"{row['kind']:24} {row['what'][:-3]:18} {row['count']:>5} {row['p50']:>8.1f} {row['p99']:>8.1f} "
             f"{row['max']:>8.1f}  {verdict}"
         )
     if arguments.json is not None:

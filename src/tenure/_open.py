@@ -44,6 +44,7 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
     admin_token: str | None = None,
     config: Config | None = None,
     shared: bool = False,
+    keeper: bool | None = None,
     name: str | None = None,
     read_mostly: Iterable[str | bytes] | None = None,
     failover_pause_s: Duration | None = None,
@@ -71,10 +72,13 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
             them all. An address that other machines reach needs `admin_token` and a certificate in `config`.
         admin_token: the token that operators need to change the group, and to see keys on the page.
         config: the settings of this member.
-        shared: whether other processes of this machine may open the directory, too. The first one holds the member,
+        shared: whether other processes of this machine may open the directory, too. One process holds the member,
             and the others attach to it. They take the arguments that they leave out from it. Changed arguments apply
             once no process with the old ones is left. See docs/workers.md. A URL of members needs no sharing, and
             accepts it. Over PostgreSQL, the processes share one copy and one connection.
+        keeper: with `shared`, whether a process of its own holds the member from the start, so that the end of a worker
+            pauses no other. It stays for 30 s after the last one has left, while this process's parent lives. False:
+            the first process holds the member. None: True in a worker of gunicorn or uvicorn.
         name: which of the stores in a PostgreSQL database; None: "default". Other kinds of stores ignore this argument
             and the next two, so that one program runs with all. See docs/postgresql.md.
         read_mostly: prefixes of keys whose plain reads come from memory. A write there may wait 1.1 s.
@@ -103,6 +107,8 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
         admin_token=admin_token,
         config=config,
     )
+    if keeper is not None and not isinstance(keeper, bool):
+        raise refuse("keeper", f"expected True, False or None, not {keeper!r}")
     location = location_of(directory)
     if isinstance(location, MembersUrl):
         return open_members_url(location, arguments)
@@ -114,10 +120,12 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
 
     path, arguments = member_of(location, arguments)
     if not shared:
+        if keeper:
+            raise refuse("keeper", "only a shared store can have one: pass shared=True as well")
         return open_member(path, arguments)
     from tenure._shared.store import SharedStore
 
-    return SharedStore(path, arguments)
+    return SharedStore(path, arguments, keeper=keeper)
 
 
 def open_members_url(url: MembersUrl, given: MemberArguments) -> Store:

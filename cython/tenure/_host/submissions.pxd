@@ -29,6 +29,7 @@ cdef enum SubmissionKind:
     SUBMIT_DELIVER = 13         # as SUBMIT_PROPOSE, wherever the leader is; answered once it is applied here
     SUBMIT_PEERS = 21           # answered with `links_peers`
     SUBMIT_CREDENTIALS = 20     # members_tls, clients_tls
+    SUBMIT_RELEASE_GRANT = 22   # and ask for none until the next quorum read
     SUBMIT_RAISED = 31          # argument: index; the state machine in Python raised there; 0: at one of several commands
     SUBMIT_DUMPED = 32          # argument: index; `dump` is the state there; null: the snapshot failed
     SUBMIT_HASHED = 33          # argument: index; `hash` is that of the state there

@@ -31,6 +31,7 @@ from tenure._host.snapshots.scheduling cimport snapshots_dumped, snapshots_reque
 from tenure._host.waiter cimport Caller, caller_take, waiter_answer
 from tenure._net.tls cimport tls_context_release
 from tenure._net.transport cimport transport_send_data, transport_set_tls
+from tenure._raft.holding cimport raft_want_grants
 from tenure._raft.lease_rule cimport lease_add_dependent, lease_drop_dependent
 from tenure._raft.raft cimport raft_campaign, raft_step_down, raft_transfer
 from tenure._raft.types cimport ERR_CHANGE_PENDING, ERR_MEMORY, LEADER, OK
@@ -80,6 +81,9 @@ cdef void take_one(Host* host, Member* m, Submission* s, int64_t now_ns) noexcep
         answer(s, m, code)
     elif s.kind == SUBMIT_STEP_DOWN:
         answer(s, m, raft_step_down(m.raft, now_ns))
+    elif s.kind == SUBMIT_RELEASE_GRANT:
+        raft_want_grants(m.raft, 0, now_ns)
+        answer(s, m, OK)
     elif s.kind == SUBMIT_CAMPAIGN:
         answer(s, m, raft_campaign(m.raft, now_ns))
     elif s.kind == SUBMIT_CHANGE:

@@ -19,6 +19,7 @@ __all__ = [
     "in_workers",
     "is_booting",
     "is_main_process",
+    "is_server_worker",
     "loading_module",
     "may_keep_threads",
     "stack_of",
@@ -26,6 +27,7 @@ __all__ = [
 ]
 
 ARBITER = "gunicorn.arbiter"
+UVICORN_WORKER = "uvicorn._subprocess"
 
 for_workers: list[Callable[[], object]] = []
 this_worker: list[object] = []  # gunicorn's object for this process, if it was forked after our import
@@ -51,6 +53,16 @@ def is_main_process() -> bool:
     top = frames.get(threading.main_thread().ident or 0)
     calls = {frame.f_code.co_name for frame in stack_of(top) if frame.f_globals.get("__name__") == ARBITER}
     return bool(calls) and "spawn_worker" not in calls
+
+
+def is_server_worker() -> bool:
+    """Whether gunicorn or uvicorn has started this process as one of its workers. Importing them is not enough."""
+    if ARBITER in sys.modules and os.environ.get("SERVER_SOFTWARE", "").startswith("gunicorn"):  # set by the arbiter
+        return not is_main_process()
+    if UVICORN_WORKER not in sys.modules:
+        return False
+    top = sys._current_frames().get(threading.main_thread().ident or 0)
+    return any(frame.f_globals.get("__name__") == UVICORN_WORKER for frame in stack_of(top))
 
 
 def in_workers(start: Callable[[], object]) -> None:

@@ -15,6 +15,7 @@ from weakref import WeakSet
 from tenure._process.clock import now_s
 from tenure._process.forks import is_uwsgi_master
 from tenure._process.signals import under_lock
+from tenure._shared import deaths
 from tenure._shared.channels import NOT_SENT, AsyncChannel, Channel, CommonChannel
 from tenure._shared.descriptors import hang_up, private, private_pair
 from tenure._shared.messages import receive, send_descriptors
@@ -47,6 +48,7 @@ class Attachment:
         farewell: what it said about its successor when it ended; empty if it said nothing.
         connection: it ends when the holder does.
         mapped: whether this process can read the member's memory.
+        releases: sends the requests that release locks after this process's death; None if the holder takes none.
     """
 
     def __init__(
@@ -59,6 +61,7 @@ class Attachment:
         self.mapped = self._reader is not None
         self._cells: WeakSet[ReaderCell | CopyCell] = WeakSet()
         self.connection = connection
+        self.releases = deaths.ReleaseSender(connection) if handshake.get(deaths.FEATURE) else None
         self._door = private(lambda: socket.socket(fileno=os.dup(descriptors[0].fileno())))
         self._door.setblocking(False)
         self._lock = threading.RLock()

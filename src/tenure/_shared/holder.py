@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._core.reserve import must_refuse
 from tenure._process.forks import this_process
+from tenure._shared.deaths import DeathWatch
 from tenure._shared.descriptors import hang_up, private_descriptors, private_pair
 from tenure._shared.directory import have_all_returned, new_generation
 from tenure._shared.entrance import Entrance
@@ -172,14 +173,27 @@ class Holder:
         )
 
     def _attend(self, connection: socket.socket, guest: Guest) -> None:
-        """Serve an attached process until it leaves. It reports whenever its stores' arguments change."""
+        """Serve an attached process until it leaves. It reports its stores' arguments, and locks to release."""
         with self._changed:
             self._send_handshake(connection, guest)
             self._guests[connection] = guest
             self._changed.notify_all()
-        while True:
-            self._reconsider()
-            guest.requests, _ = receive(connection)
+        self._reconsider()
+        death = DeathWatch()
+        try:
+            while True:
+                death.await_message(connection)
+                message, descriptors = receive(connection)
+                if isinstance(message, tuple):
+                    death.note(message, descriptors)
+                else:
+                    guest.requests = message
+                    self._reconsider()
+        finally:
+            if isinstance(self.tenant, MemberTenant) and not self.closing:
+                with contextlib.suppress(TenureError):  # the TTL ends these locks
+                    for request in death.due():
+                        self.tenant.release(request)
 
     def _introduction(self) -> dict[str, Any]:
         return {

@@ -1,6 +1,7 @@
-"""The keeper: a process that only holds a member, from the end of its first holder until no process is attached.
+"""The keeper: a process that only holds a member, so that the end of a worker pauses no other process.
 
-A service that recycles its workers thus pauses once, and not with every worker. The process that starts the keeper has
+It ends with the last attached process. A keeper that knows its starter's server waits for further workers instead, as
+long as that server runs (rule 19). The process that starts the keeper has
 the claim on the directory. It sends the claim and the member's arguments to the keeper's standard input, a socket, and
 then attaches over that socket. So no password appears in a command line, and a keeper never waits for a first client.
 """
@@ -9,6 +10,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import math
 import os
 import queue
 import signal
@@ -22,6 +24,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
 from tenure._process.forks import is_uwsgi_master
+from tenure._shared.deaths import has_ended, pidfd_of_parent
 from tenure._shared.descriptors import between_forks, fill_standard_streams, private_pair
 from tenure._shared.directory import SharedDirectory, have_all_returned
 from tenure._shared.holder import Holder
@@ -38,10 +41,13 @@ SIGNALS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT}
 MAX_RECORDS = 1000  # of the log that wait for an attached process to read them
 MAX_RECORD_CHARACTERS = 6000  # so that a record leaves in one piece
 LAST_REQUESTS_S = 5.0  # after SIGTERM; a process that is still attached then has probably not got the signal
+NEXT_WORKER_S = 30.0  # for which it waits after the last process has left
 
 
-def start_keeper(directory: SharedDirectory, claim: Descriptor, plan: Plan) -> socket.socket:
+def start_keeper(directory: SharedDirectory, claim: Descriptor, plan: Plan, *, outlives: bool) -> socket.socket:
     """Start a keeper and return a connection to it, which ends if it cannot open the member.
+
+    If it `outlives` its processes, this process's parent counts as their server.
 
     Raises:
         OSError: no keeper can be started.
@@ -54,7 +60,8 @@ def start_keeper(directory: SharedDirectory, claim: Descriptor, plan: Plan) -> s
         if not is_uwsgi_master():  # which reaps its children itself
             with contextlib.suppress(RuntimeError):  # this interpreter is exiting, so another process reaps it
                 threading.Thread(target=process.wait, name="tenure-keeper", daemon=True).start()
-        send(ours, plan.plain(), [claim.fileno()])
+        server = pidfd_of_parent() if outlives else None
+        send(ours, plan.plain(), [one.fileno() for one in (claim, server) if one is not None])
     except BaseException:
         ours.close()
         private_end.close()
@@ -114,10 +121,12 @@ class Records(logging.Handler):
 
 
 class Keeper(Holder):
-    """A holder that ends when the last process has left, or when another keeper would serve them better."""
+    """A holder that ends when no process needs it, or when another keeper would serve them better."""
 
     def __init__(self, starter: socket.socket, directory: SharedDirectory) -> None:
-        plan, (claim,) = receive(starter)
+        plan, (claim, *server) = receive(starter)
+        self._server = next(iter(server), None)
+        self._idle_until = math.inf  # set when the last process leaves
         self._starter = starter
         self._awaits_starter = True
         self._service = this_service()
@@ -129,21 +138,41 @@ class Keeper(Holder):
         if self.closing:
             raise ConnectionError("the keeper is ending")
         super()._send_handshake(connection, guest)
+        self._idle_until = math.inf
         if connection is self._starter:
             self._awaits_starter = False
             if guest.build is not None:  # its files may have been replaced, but it could only start this build again
                 self._builds.add(guest.build)
 
     def _forget(self, connection: socket.socket) -> None:
-        with self._changed:
+        """The last process's `close()` returns when its connection ends, so that stays open until all is done."""
+        with contextlib.ExitStack() as afterwards, self._changed:
             if connection is self._starter:
                 self._awaits_starter = False
-            if not self.closing and not self._awaits_starter and self._guests.keys() <= {connection}:
-                # Left open until this process exits: the last `close()` returns only when the directory is free.
-                connection.detach()
-                self.closing = True
-                self._changed.notify_all()
+            is_needed = self._awaits_starter or self._guests.keys() - {connection}
+            if not self.closing and not is_needed and self._idle_until == math.inf:
+                number = connection.detach()
+                if self._may_stay():
+                    self._idle_until = time.monotonic() + NEXT_WORKER_S
+                    afterwards.callback(os.close, number)
+                    afterwards.callback(self.tenant.expect_end)  # a container may end with its server (H52)
+                    afterwards.callback(self._end_sessions)
+                else:  # the directory is free once this process has exited
+                    self._end()
             super()._forget(connection)
+
+    def _may_stay(self) -> bool:
+        return self._server is not None and self._terminated_at is None and not has_ended(self._server)
+
+    def _end(self) -> None:
+        self.closing = True
+        self._changed.notify_all()
+
+    def _reconsider(self) -> None:
+        with self._changed:
+            if self._idle_until != math.inf and (time.monotonic() > self._idle_until or not self._may_stay()):
+                self._end()
+            super()._reconsider()
 
     def _candidates(self) -> list[Guest]:
         candidates = super()._candidates()
@@ -171,9 +200,11 @@ class Keeper(Holder):
         return super()._reason_to_leave()
 
     def run(self, records: Records) -> None:
-        """Serve until no process is attached, or until the member is handed over."""
+        """Serve until no process needs the member, or until the member is handed over."""
         threading.Thread(target=self._forward, args=(records,), name="tenure-log", daemon=True).start()
         threading.Thread(target=self._await_signals, name="tenure-signals", daemon=True).start()
+        if self._server is not None:
+            threading.Thread(target=self._await_server, args=(self._server,), name="tenure-server", daemon=True).start()
         with self._changed:
             self._changed.wait_for(lambda: self.closing)
         self.close()
@@ -189,6 +220,10 @@ class Keeper(Holder):
                     copy = ready[0].dup()  # its own thread may close the original meanwhile
                 with copy:
                     send(copy, record)
+
+    def _await_server(self, server: Descriptor) -> None:
+        has_ended(server, wait_s=None)
+        self._reconsider()
 
     def _await_signals(self) -> None:
         """SIGTERM announces the end of the service, whose workers still need the store for their last requests."""

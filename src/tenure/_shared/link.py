@@ -1,9 +1,9 @@
 """`Link`: keeps a process attached to the member of a directory, whichever process holds it.
 
 A thread attaches, waits for the holder's end, and attaches again. If it finds no holder, it takes the claim: a process
-that opens the store then holds the member itself, and one that has lost its holder starts the keeper. That happens
-even if no call is waiting, since the group needs its member. All stores of one directory in a process share one link,
-which reports their arguments to the holder.
+that opens the store then holds the member itself, unless the keeper comes first (rule 18). One that has lost its holder
+starts the keeper. That happens even if no call is waiting, since the group needs its member. All stores of one
+directory in a process share one link, which reports their arguments to the holder.
 
 uWSGI's master may have no thread, so it can neither hold the member nor wait for the holder's end. It starts the keeper
 at once, and its callers do the thread's work.
@@ -26,6 +26,7 @@ from tenure._api.sessions import Session
 from tenure._core.clock import now_ns
 from tenure._process import ending
 from tenure._process.forks import PerProcess, is_uwsgi_master, stays_uwsgi_master, this_process
+from tenure._process.hosts import is_server_worker
 from tenure._shared.attachment import Attachment
 from tenure._shared.descriptors import hang_up
 from tenure._shared.directory import NO_GENERATION
@@ -68,10 +69,17 @@ class Link:
         opening: whether this process is opening the member now.
         here: the mark of the process that the link belongs to.
         has_no_thread: whether callers must `tend` it.
+        keeper_first: whether this process starts a keeper from the beginning, and one that outlives it.
     """
 
     def __init__(
-        self, directory: SharedDirectory, arguments: Mapping[str, Any], handshake: Mapping[str, Any], request: Request
+        self,
+        directory: SharedDirectory,
+        arguments: Mapping[str, Any],
+        handshake: Mapping[str, Any],
+        request: Request,
+        *,
+        keeper_first: bool,
     ) -> None:
         """`arguments` open the member if there is none, and no `handshake` of an earlier holder."""
         self.directory = directory
@@ -91,7 +99,9 @@ class Link:
         self._reporting = threading.RLock()
         self._farewell: Mapping[str, Any] = {}
         self._claims_from = 0.0
-        self._wants_keeper = bool(handshake) or is_uwsgi_master()
+        self.keeper_first = keeper_first
+        self._wants_keeper = keeper_first or bool(handshake) or is_uwsgi_master()
+        self._releases: set[bytes] = set()  # of locks, for the holder to submit if this process dies
         self._yields_until: float | None = None
         self._holder: Holder | None = None
         self._connection: socket.socket | None = None
@@ -128,6 +138,12 @@ class Link:
         """The reverse of `add`."""
         self._requests.remove(request)
         self._report()
+
+    def release_on_death(self, request: bytes, *, is_wanted: bool) -> None:
+        """Leave a request with this holder and the next ones, or withdraw it."""
+        (self._releases.add if is_wanted else self._releases.discard)(request)
+        if (attachment := self.attachment) is not None and attachment.releases is not None:
+            attachment.releases.send([request], is_wanted=is_wanted)
 
     def _distinct_requests(self) -> list[Request]:
         """Of equal arguments, the first store's. So a store that is opened for each request causes no message."""
@@ -170,6 +186,8 @@ class Link:
         self.last_error, self.handshake, self.attachment = None, attachment.handshake, attachment
         self._wants_keeper, self._farewell, self.delay = True, {}, ""
         self._report()
+        if attachment.releases is not None:
+            attachment.releases.send(self._releases.copy(), is_wanted=True)
 
     def _mark(self, attachment: Attachment | None) -> None:
         generation = None if attachment is None else attachment.handshake.get("generation", NO_GENERATION)
@@ -236,13 +254,17 @@ class Link:
 
     def _start_keeper(self, claim: Descriptor) -> Attachment | None:
         try:
-            attachment = self._attach(start_keeper(self.directory, claim, self._plan()), None)
+            connection = start_keeper(self.directory, claim, self._plan(), outlives=self.keeper_first)
+            self.opening = not self.handshake  # `open` waits while the data is loaded
+            attachment = self._attach(connection, None)
         except OSError as error:
             reason = str(error)
         else:
             if attachment is not None or self.closed:
                 return attachment
             reason = "it has ended"
+        finally:
+            self.opening = False
         logger.warning(
             "no keeper could be started for %s, so a worker will hold the member: %s", self.directory.path, reason
         )
@@ -329,14 +351,23 @@ class Links:
             atexit.register(self.close_all)
 
     def acquire(
-        self, directory: SharedDirectory, arguments: Mapping[str, Any], handshake: Mapping[str, Any], request: Request
+        self,
+        directory: SharedDirectory,
+        arguments: Mapping[str, Any],
+        handshake: Mapping[str, Any],
+        request: Request,
+        *,
+        keeper: bool | None,
     ) -> Link:
-        """Return the link of a directory, for one more store."""
+        """Return the link of a directory, for one more store. `keeper` is that of `tenure.open`."""
         with self.lock:
             link = self._links.get(directory.identity)
             if link is None or link.closed:
-                link = self._links[directory.identity] = Link(directory, arguments, handshake, request)
+                keeper_first = is_server_worker() if keeper is None else keeper
+                link = Link(directory, arguments, handshake, request, keeper_first=keeper_first)
+                self._links[directory.identity] = link
             else:
+                link.keeper_first |= bool(keeper)
                 link.add(request)
             link.users += 1
             return link

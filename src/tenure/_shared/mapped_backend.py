@@ -33,12 +33,18 @@ class MappedBackend(SocketBackend):
     """One `tenure.open(..., shared=True)`. After a takeover or a fork, its next read picks up the new mapping."""
 
     def __init__(
-        self, directory: SharedDirectory, arguments: Arguments, *, is_copy: bool = False, cell: CopyCell | None = None
+        self,
+        directory: SharedDirectory,
+        arguments: Arguments,
+        *,
+        is_copy: bool = False,
+        keeper: bool | None = None,
+        cell: CopyCell | None = None,
     ) -> None:
         self._cell = cell or ReaderCell()
         self.lease_source = (None, self._cell)
         self._missing: tuple[object, float] | None = None  # which holder watchers have lost, and when
-        super().__init__(directory, arguments, is_copy=is_copy)
+        super().__init__(directory, arguments, is_copy=is_copy, keeper=keeper)
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """See `Backend`."""

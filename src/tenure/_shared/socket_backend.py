@@ -58,13 +58,16 @@ class SocketBackend(Backend):
 
     may_block_a_loop = True  # the member is on this machine
 
-    def __init__(self, directory: SharedDirectory, arguments: Arguments, *, is_copy: bool = False) -> None:
+    def __init__(
+        self, directory: SharedDirectory, arguments: Arguments, *, is_copy: bool = False, keeper: bool | None = None
+    ) -> None:
         """The `arguments` of a copy are those that the member once had, so they must not change it back."""
         given = checked_plain(arguments)
         asked = {name: value for name, value in given.items() if name in IDENTITY or not is_copy}
         self._request = (time.time_ns(), asked)
         self._closed = False
-        self._link = link = links_of_process().acquire(directory, given, {}, self._request)
+        self._keeper = keeper
+        self._link = link = links_of_process().acquire(directory, given, {}, self._request, keeper=keeper)
         try:
             deadline = now_s() + OPEN_S
             link.tend()
@@ -89,7 +92,8 @@ class SocketBackend(Backend):
             links = links_of_process()
             with links.lock:
                 if not self._link.here[0]:
-                    self._link = links.acquire(self._link.directory.reopened(), {}, self._link.handshake, self._request)
+                    directory, handshake = self._link.directory.reopened(), self._link.handshake
+                    self._link = links.acquire(directory, {}, handshake, self._request, keeper=self._keeper)
         if self._link.has_no_thread:
             self._link.tend()
         return self._link
@@ -134,6 +138,12 @@ class SocketBackend(Backend):
             attempts.run(request) if locks.kind_of(request) else attempts.link.session.once(request, attempts.run)
         )
         return answer
+
+    def release_on_death(self, request: bytes, *, is_wanted: bool) -> None:
+        """See `Backend`."""
+        link = self.link() if is_wanted else self._link
+        if link.here[0]:
+            link.release_on_death(request, is_wanted=is_wanted)
 
     def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
         """See `Backend`."""

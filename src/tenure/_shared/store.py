@@ -54,11 +54,18 @@ class SharedStore(Store):
     engine: Any  # a `SharedEngine`
     _backend: MappedBackend
 
-    def __init__(self, directory: str | os.PathLike[str], arguments: MemberArguments, *, is_copy: bool = False) -> None:
+    def __init__(
+        self,
+        directory: str | os.PathLike[str],
+        arguments: MemberArguments,
+        *,
+        is_copy: bool = False,
+        keeper: bool | None = None,
+    ) -> None:
         fill_standard_streams()
         shared = SharedDirectory(directory)
         self._path = shared.path
-        self._own(MappedBackend(shared, arguments, is_copy=is_copy))
+        self._own(MappedBackend(shared, arguments, is_copy=is_copy, keeper=keeper))
         self.engine = SharedEngine(self._backend)
 
     @property

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from tenure._host.exporter import Exporter
 from tenure._host.local_front import LocalFrontEnd
+from tenure._shared import deaths
 from tenure.engine._arguments import MemberArguments
 from tenure.engine._opening import open_engine
 from tenure.engine._runtime.passing_failures import Reopening, passing_failure
@@ -70,7 +71,7 @@ class Tenant(Protocol):
         """Return the cause, if it has failed and should be opened again now."""
 
     def expect_end(self) -> None:
-        """Its service is being stopped."""
+        """Its service is being stopped, or may be. It goes on serving, but no other machine should wait for it."""
 
     def close_endpoints(self) -> None:
         """Free its ports for a successor."""
@@ -131,6 +132,7 @@ class MemberTenant:
             "shutdown_timeout_s": config.shutdown_timeout_s,
             "max_unit_bytes": config.options()["max_unit_bytes"],
             "max_frame_bytes": config.max_frame_bytes,
+            deaths.FEATURE: True,
         }
 
     def answer(self, name: str, arguments: tuple[Any, ...], named: dict[str, Any]) -> object:
@@ -162,16 +164,23 @@ class MemberTenant:
         if self.engine.leader is not None:
             self.engine.propose(last_word, timeout=LAST_WORD_S)
 
+    def release(self, request: bytes) -> None:
+        """Give back a lock of a process that has died. An election delays this."""
+        self.engine.propose(request, repeatable=True)
+
     def failure(self) -> str | None:
         """See `Tenant`."""
         cause = passing_failure(self.engine)
         return cause if cause is not None and self._reopening.is_due(self.engine, cause) else None
 
     def expect_end(self) -> None:
-        """Hand leadership over."""
+        """Hand leadership over, and give the grant back."""
+        limit_s = min(self.engine.config.election_timeout_s, self.engine.config.shutdown_timeout_s)
         with contextlib.suppress(TenureError):  # it does not lead, or no other member can
             if len(self.engine.configuration().voters) > 1:
-                self.engine.transfer_leadership()
+                self.engine.transfer_leadership(timeout=limit_s)
+        with contextlib.suppress(TenureError):
+            self.engine._release_grant(limit_s)
 
     def close_endpoints(self) -> None:
         """See `Tenant`."""

@@ -22,7 +22,7 @@ from tenure._core.clock import granularity_ns, now_ns
 from tenure._core.fence import FencedRead
 from tenure._core.lease import Lease
 from tenure._core.read_source import ReadHandle
-from tenure._host.python.host_core import DELIVER, PROPOSE, READ, SNAPSHOT, STEP_DOWN, TRANSFER
+from tenure._host.python.host_core import DELIVER, PROPOSE, READ, RELEASE_GRANT, SNAPSHOT, STEP_DOWN, TRANSFER
 from tenure._store.native_reads import member_source
 from tenure.engine._membership.changes import membership_of
 from tenure.engine._runtime.events import ROLES
@@ -238,6 +238,10 @@ class GroupEngine:
                 raise Timeout(f"no member has taken over in time, as far as this member knows{self._calls.diagnosis()}")
             self._calls.pause(deadline_ns)
         return successor
+
+    def _release_grant(self, timeout_s: float) -> None:
+        """Give a follower's grant back, so that writes do not wait for this member. Its next read asks for another."""
+        self._calls.call(Call.CONTROL, RELEASE_GRANT, None, 0, self._calls.deadline_ns(timeout_s))
 
     def wait_for_leader(self, *, timeout: Duration | None = None) -> int:
         """Wait until this member knows a leader; returns its id.

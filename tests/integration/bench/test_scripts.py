@@ -16,7 +16,7 @@ from tests.harness.postgresql_server import programs
 pytestmark = [pytest.mark.undisturbed("a benchmark measures time"), pytest.mark.uninstrumented]
 
 FOLDER = ROOT / "benchmarks"
-NO_SCRIPTS = {"conftest", "observers", "options"}
+NO_SCRIPTS = {"conftest", "observers", "options", "worker_pauses"}
 SCRIPTS = sorted({path.stem for path in FOLDER.glob("*.py") if not path.stem.startswith("test_")} - NO_SCRIPTS)
 # The last thing that each one prints, with its figure.
 ENDS = {
@@ -28,11 +28,12 @@ ENDS = {
     "connect": r"against redis.asyncio +\d",
     "django_cache": r"a URL of members +\d",
     "dynamodb": r"GetItem, one client +[1-9]",
-    "failover": r"transfer +slowest_client +1 +\d",
+    "failover": r"leading keeper killed +pause +1 +\d",
     "fence": r"compiled ratio +\d",
     "grants": r"slow holder: \d+ of [1-9]",
     "limits": r"connect +always a new key +\+ *-?\d",
     "long_log": r"^(bounded|NOT as it should be)$",
+    "machine_read": r"ratio +\d",
     "memory": r"bytes, process +\d",
     "postgresql": r"megabytes during 300 writes: \d",
     "resp": r"lease hits [1-9]",

@@ -48,8 +48,8 @@ from tenure._host.replica cimport Replica
 from tenure._host.snapshots.scheduling cimport snapshots_load
 from tenure._host.submissions cimport (
     SUBMIT_ASSIGN, SUBMIT_CAMPAIGN, SUBMIT_CHANGE, SUBMIT_CREDENTIALS, SUBMIT_DELIVER, SUBMIT_MEET,
-    SUBMIT_MEMBERSHIP_STATUS, SUBMIT_PEERS, SUBMIT_PROPOSE, SUBMIT_READ, SUBMIT_SNAPSHOT, SUBMIT_STEP_DOWN, SUBMIT_TRANSFER,
-    Submission, host_submit, submission_free,
+    SUBMIT_MEMBERSHIP_STATUS, SUBMIT_PEERS, SUBMIT_PROPOSE, SUBMIT_READ, SUBMIT_RELEASE_GRANT, SUBMIT_SNAPSHOT,
+    SUBMIT_STEP_DOWN, SUBMIT_TRANSFER, Submission, host_submit, submission_free,
 )
 from tenure._host.timekeeper cimport timekeeper_open
 from tenure._net.tls cimport SecureContext, tls_context_retain
@@ -76,6 +76,7 @@ READ = SUBMIT_READ
 TRANSFER = SUBMIT_TRANSFER
 STEP_DOWN = SUBMIT_STEP_DOWN
 CAMPAIGN = SUBMIT_CAMPAIGN
+RELEASE_GRANT = SUBMIT_RELEASE_GRANT
 CHANGE = SUBMIT_CHANGE
 BOOK_MEMBERS = int(ROSTER_MEMBERS)
 SNAPSHOT = SUBMIT_SNAPSHOT

@@ -10,6 +10,7 @@ DELIVER: int
 READ: int
 TRANSFER: int
 STEP_DOWN: int
+RELEASE_GRANT: int
 CAMPAIGN: int
 CHANGE: int
 BOOK_MEMBERS: int

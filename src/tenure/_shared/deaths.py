@@ -1,0 +1,91 @@
+"""Release on death (rule 20): the holder gives back the locks of an attached process that has ended.
+
+The process sends a pidfd of itself, and for each such lock the request that releases it. Only the pidfd proves a death:
+a closed connection does not, and a stopped process is alive (H54). A request names its claim's random number, so a late
+one frees no other holder's lock (H55). Whatever gets lost here leaves the lock to its TTL.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import select
+import socket
+from typing import TYPE_CHECKING
+
+from tenure._shared.descriptors import Descriptor, private
+from tenure._shared.messages import send
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+__all__ = ["FEATURE", "DeathWatch", "ReleaseSender", "has_ended", "pidfd_of", "pidfd_of_parent"]
+
+FEATURE = "releases_on_death"  # in the handshake; an older holder would take these messages for arguments (H58)
+EXIT_S = 2.0  # a dying process closes its connections shortly before its pidfd shows its end
+
+
+def pidfd_of(pid: int) -> Descriptor | None:
+    """Return a pidfd; None if the process has gone, or the kernel, a sandbox or this Python has none."""
+    try:
+        return private(lambda: Descriptor(os.pidfd_open(pid)))
+    except (OSError, AttributeError):
+        return None
+
+
+def pidfd_of_parent() -> Descriptor | None:
+    """Like `pidfd_of`. The parent's id may be reused after its end, so it is checked again."""
+    parent = os.getppid()
+    pidfd = pidfd_of(parent)
+    return pidfd if os.getppid() == parent else None
+
+
+def has_ended(pidfd: Descriptor, wait_s: float | None = 0) -> bool:
+    """Whether all threads of a process have ended, now or within `wait_s`. None waits without limit."""
+    events = select.poll()
+    events.register(pidfd.fileno(), select.POLLIN)
+    return any(event & select.POLLIN for _, event in events.poll(None if wait_s is None else wait_s * 1000))
+
+
+class ReleaseSender:
+    """The attached process's side, for one holder. Any thread; it takes no lock and never waits."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        self._connection = connection
+        self._has_sent_pidfd = False
+
+    def send(self, requests: Iterable[bytes], *, is_wanted: bool) -> None:
+        """Leave requests with the holder, or withdraw them."""
+        with contextlib.suppress(OSError):  # the holder has ended, or has been stopped for long
+            for request in requests:
+                pidfd = None if self._has_sent_pidfd else pidfd_of(os.getpid())
+                numbers = [] if pidfd is None else [pidfd.fileno()]
+                send(self._connection, (request, is_wanted), numbers, flags=socket.MSG_DONTWAIT)
+                self._has_sent_pidfd |= pidfd is not None
+
+
+class DeathWatch:
+    """The holder's side, for the thread that serves one process."""
+
+    def __init__(self) -> None:
+        self._pidfd: Descriptor | None = None
+        self._requests: set[bytes] = set()
+
+    def note(self, message: tuple[bytes, bool], descriptors: Sequence[Descriptor]) -> None:
+        """Take a message of `ReleaseSender`."""
+        request, is_wanted = message
+        self._pidfd = self._pidfd or next(iter(descriptors), None)
+        (self._requests.add if is_wanted else self._requests.discard)(request)
+
+    def await_message(self, connection: socket.socket) -> None:
+        """Raise `ConnectionError` if the process ends instead. Its forked child may keep the connection open."""
+        if self._pidfd is not None:
+            events = select.poll()
+            for one in (connection, self._pidfd):
+                events.register(one.fileno(), select.POLLIN)
+            if connection.fileno() not in dict(events.poll()):
+                raise ConnectionError("the other process has ended")
+
+    def due(self) -> set[bytes]:
+        """Return the requests to submit, now that the connection has ended."""
+        return self._requests if self._requests and self._pidfd and has_ended(self._pidfd, EXIT_S) else set()

@@ -1,0 +1,181 @@
+"""The keeper comes first, and outlives its workers for as long as their server runs (rules 18 and 19)."""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+import signal
+import socket
+import sys
+import urllib.request
+
+import pytest
+from tests.harness.local_cluster import CLUSTER_ID, LocalCluster
+from tests.harness.processes import Process
+from tests.harness.timing import NO_ELECTIONS, settings_of
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.sharing.workers import keepers
+
+import tenure
+from tenure.engine import State
+from tenure.errors import InvalidArgument
+
+SERVER = ["sh", "-c", '"$@"; exec sleep 3600', "sh"]  # the parent of one worker, which it outlives
+OPEN = "store = tenure.open(directory, shared=True, keeper=True); store.holder_pid"
+APPLICATION = """
+import os
+import tenure
+
+store = tenure.open("data", shared=True)
+
+def answer():
+    return b"%d %d %d" % (store.increment("n"), os.getpid(), store.holder_pid)
+
+def wsgi(environment, respond):
+    respond("200 OK", [])
+    return [answer()]
+
+async def asgi(scope, receive, send):
+    await send({"type": "http.response.start", "status": 200})
+    await send({"type": "http.response.body", "body": answer()})
+"""
+
+
+def is_free(directory):
+    return not keepers(directory)
+
+
+def test_the_first_process_starts_the_keeper_and_its_death_changes_nothing(worker, directory):
+    first = worker(SERVER)
+    keeper = first.do(OPEN)
+    assert keepers(directory) == [keeper]
+    with tenure.open(directory, shared=True, keeper=False) as store:
+        os.kill(first.do("os.getpid()"), signal.SIGKILL)
+        assert (store.increment("n"), store.holder_pid) == (1, keeper)
+
+
+@pytest.mark.parametrize("imports", ["pass", "import uvicorn._subprocess, uvicorn.main", "import gunicorn.arbiter"])
+def test_h50_elsewhere_the_first_process_holds_the_member_and_close_frees_the_directory(worker, directory, imports):
+    pytest.importorskip("gunicorn")
+    pytest.importorskip("uvicorn")
+    one = worker()
+    assert one.do(f"{imports}; store = tenure.open(directory, shared=True); store.holder_pid") == one.pid
+    one.do("store.close()")
+    tenure.open(directory).close()
+
+
+@pytest.mark.parametrize("arguments", [{"keeper": True}, {"keeper": "no", "shared": True}])
+def test_a_keeper_that_cannot_be_meant_is_refused(directory, arguments):
+    with pytest.raises(InvalidArgument, match="keeper: "):
+        tenure.open(directory, **arguments)
+
+
+def test_h49_the_keeper_hides_no_error_and_a_frozen_python_does_without(worker):
+    one = worker(SERVER)
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        call = f"tenure.open(directory, shared=True, keeper=True, redis='127.0.0.1:{taken.getsockname()[1]}')"
+        assert one.do(call).startswith("AddressUnavailable")
+    assert one.do(f"sys.frozen = True; {OPEN} == os.getpid()")
+
+
+@pytest.mark.parametrize("ending", ["server", "SIGTERM", "time"])
+def test_h53_the_keeper_waits_for_the_next_worker_until(worker, directory, tmp_path, ending):
+    first = worker(SERVER)
+    if ending == "time":
+        (tmp_path / "sitecustomize.py").write_text(
+            "import signal, time\nclock = time.monotonic\n"
+            f"time.monotonic = lambda: clock() + 3600 * __import__('os').path.exists({str(tmp_path / 'later')!r})\n"
+        )
+        first.do(f"sys.path.insert(0, {str(tmp_path)!r})")
+    keeper = first.do(OPEN)
+    first.do("store.close()")
+    assert keepers(directory) == [keeper]
+    with tenure.open(directory, shared=True) as store:
+        store["kept"] = b"1"
+    assert keepers(directory) == [keeper]
+    {
+        "server": first.kill,
+        "SIGTERM": lambda: os.kill(keeper, signal.SIGTERM),
+        "time": (tmp_path / "later").touch,
+    }[ending]()
+    wait_until(lambda: is_free(directory), timeout_s=25)  # less than the keeper waits by itself
+    with tenure.open(directory) as store:
+        assert store["kept"] == b"1"
+
+
+def test_h53_new_arguments_reach_a_waiting_keeper(worker):
+    one = worker(SERVER)
+    one.do(OPEN)
+    one.do("store.close(); store = tenure.open(directory, shared=True, keeper=True, redis='127.0.0.1:0')")
+    wait_until(lambda: one.do("store.engine.redis_address"))
+
+
+def test_the_successor_of_a_killed_keeper_waits_too(worker, directory):
+    one = worker(SERVER)
+    os.kill(first := one.do(OPEN), signal.SIGKILL)
+    second = wait_until(lambda: (pid := one.do("store.increment('n'); store.holder_pid")) != first and pid)
+    one.do("store.close()")
+    assert keepers(directory) == [second]
+
+
+@pytest.mark.parametrize("reason", ["del os.pidfd_open", "os.getppid = lambda: 0"])
+def test_without_a_pidfd_the_keeper_ends_with_the_last_process(worker, directory, reason):
+    one = worker(SERVER)
+    one.do(f"{reason}; {OPEN}")
+    one.do("store.close(); tenure.open(directory).close()")
+    wait_until(lambda: is_free(directory))
+
+
+@pytest.mark.parametrize("leads", [True, False])
+def test_h52_a_waiting_keeper_neither_leads_nor_holds_a_grant(worker, tmp_path, directory, leads):
+    config = dataclasses.replace(NO_ELECTIONS, reads="everywhere")
+    with LocalCluster(3, config=config, directory=tmp_path / "members") as cluster:
+        cluster.stop(3)
+        one, path = worker(SERVER), str(cluster.directory / "3")
+        group = f"cluster={CLUSTER_ID!r}, member_id=3, members={dict(cluster.addresses)}"
+        one.do(f"config = tenure.Config(**{settings_of(config)})")
+        one.do(f"store = tenure.open({path!r}, shared=True, keeper=True, {group}, config=config); store['a'] = b'1'")
+        leader = cluster.engines[1]
+        if leads:
+            leader.transfer_leadership(3)
+            wait_until(lambda: one.do("store.engine.state.value") == "leader")
+        else:
+            wait_until(lambda: one.do("store['a']; store.engine.status().grant_remaining_ns"))
+        one.do("store.close()")
+        with tenure.open(path, shared=True) as store:
+            status = store.engine.status()
+        assert (status.state, status.grant_remaining_ns) == (State.FOLLOWER, 0)
+
+
+@pytest.mark.uninstrumented
+@pytest.mark.parametrize(
+    ("server", "options"),
+    [
+        ("gunicorn", "shop:wsgi --bind=fd://{} --workers=2 --max-requests=3 --timeout=120"),
+        ("gunicorn", "shop:wsgi --bind=fd://{} --workers=1 --max-requests=3 --timeout=120 --worker-class=gevent"),
+        (
+            "uvicorn",
+            "shop:asgi --fd={} --workers=2 --limit-max-requests=3 --lifespan=off",
+        ),
+    ],
+    ids=["gunicorn", "gevent", "uvicorn"],
+)
+def test_h51_a_server_that_recycles_all_its_workers_keeps_one_holder(tmp_path, server, options):
+    pytest.importorskip(server)
+    pytest.importorskip("gevent")
+    (tmp_path / "shop.py").write_text(APPLICATION)
+    answers = []
+
+    def ask():
+        with urllib.request.urlopen(f"http://127.0.0.1:{listener.getsockname()[1]}", timeout=HANG_S) as reply:
+            answers.append(tuple(map(int, reply.read().split())))
+        return len({worker for _, worker, _ in answers}) >= 4
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        command = [sys.executable, "-m", server, *options.format(listener.fileno()).split()]
+        how = {"log": tmp_path / "log", "cwd": tmp_path, "pass_fds": [listener.fileno()], "start_new_session": True}
+        with Process(command, **how) as running:
+            wait_until(ask, ignoring=OSError, timeout_s=2 * HANG_S)
+            assert {holder for *_, holder in answers} == set(keepers(tmp_path))
+            running.stop()
+            wait_until(lambda: is_free(tmp_path), timeout_s=25)

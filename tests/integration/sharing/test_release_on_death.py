@@ -1,0 +1,154 @@
+"""With `release_on_death`, the holder gives back the locks of a process that has ended, and of no other (rule 20)."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import subprocess
+
+import pytest
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.sharing.workers import OPEN
+
+import tenure
+from tenure._api.codec import locks
+from tenure._shared import deaths
+from tenure.errors import InvalidArgument, LockHeld
+
+TERMS = "ttl=3600, release_on_death=True"
+TAKE = f"held = store.lock('job', {TERMS}); held.__enter__(); None"
+
+
+@pytest.fixture
+def victim(holder, worker):
+    one = worker()
+    one.do(OPEN)
+    return one
+
+
+def is_held(store, name="job"):
+    try:
+        with store.lock(name, timeout=0):
+            return False
+    except LockHeld:
+        return True
+
+
+def await_release(store, name="job"):
+    with store.lock(name, timeout=HANG_S):
+        pass
+
+
+@pytest.mark.parametrize("kind", ["lock", "elected"])
+@pytest.mark.parametrize("face", ["blocking", "asyncio"])
+def test_a_killed_process_gives_back_what_it_took_with_the_option_and_nothing_else(store, victim, kind, face):
+    victim.do("plain = store.lock('plain', ttl=3600); plain.__enter__(); None")
+    if face == "blocking":
+        victim.do(f"held = store.{kind}('job', {TERMS}); held.__enter__(); None")
+    else:
+        victim.do(f"""
+entered = threading.Event()
+async def hold():
+    async with store.aio.{kind}('job', {TERMS}):
+        entered.set()
+        await asyncio.sleep(3600)
+threading.Thread(target=asyncio.run, args=[hold()], daemon=True).start()
+entered.wait()""")
+    victim.kill()
+    with getattr(store, kind)("job", timeout=HANG_S):
+        assert is_held(store, "plain")  # H56
+
+
+def test_the_request_is_sent_again_after_a_takeover(holder, store, victim):
+    victim.do(TAKE)
+    holder.kill()
+    wait_until(lambda: victim.do("store.increment('n'); store.holder_pid") != holder.pid)
+    assert is_held(store)
+    victim.kill()
+    await_release(store)
+
+
+def test_a_claim_that_has_ended_is_withdrawn(victim):
+    victim.do(TAKE)
+    assert victim.do("len(store._backend.link()._releases)") == 1
+    assert victim.do(f"store.lock('job', timeout=0, {TERMS}).__enter__()").startswith("LockHeld")
+    victim.do("held.__exit__(None, None, None)")
+    wait_until(lambda: victim.do("len(store._backend.link()._releases)") == 0)
+
+
+def test_h54_neither_a_closed_connection_nor_a_stop_is_a_death(holder, store, victim):
+    holder.do("from tenure._shared import deaths; deaths.EXIT_S = 0.05")
+    guests = "len(store._backend.link()._holder._guests)"
+    victim.do(TAKE)
+    victim.do("link = store._backend.link(); link._try_to_attach = lambda: time.sleep(0.1)")
+    assert holder.do(guests) == 3
+    victim.do("import socket; link.attachment.connection.shutdown(socket.SHUT_RDWR)")
+    victim.freeze()
+    wait_until(lambda: holder.do(guests) == 2, "the holder has finished with that connection")
+    assert is_held(store)
+
+
+def test_h55_a_late_release_leaves_the_next_holder_alone(store, victim):
+    victim.do(TAKE)
+    (request,) = victim.do("list(store._backend.link()._releases)")
+    assert locks.kind_of(request) == locks.GIVE_BACK
+    victim.kill()
+    with store.lock("job", timeout=HANG_S):
+        store._backend.send(request, None)
+        assert is_held(store)
+
+
+@pytest.mark.parametrize("launcher", [(), ("unshare", "--pid", "--fork", "--kill-child")], ids=["here", "namespace"])
+def test_h57_a_child_and_its_parent_each_die_for_their_own_locks(holder, store, worker, launcher):
+    if launcher and (not shutil.which("unshare") or subprocess.run([*launcher, "true"], check=False).returncode):
+        pytest.skip("no PID namespace can be made here")
+    parent = worker(launcher)
+    parent.do(f"{OPEN}; {TAKE}")
+    parent.do(f"""
+if not (child := os.fork()):
+    store.lock('child', {TERMS}).__enter__()
+    store['taken'] = b'1'
+    os.kill(os.getpid(), signal.SIGKILL)
+os.waitpid(child, 0)""")
+    assert store["taken"] == b"1"
+    await_release(store, "child")
+    assert is_held(store)
+    parent.kill()
+    await_release(store)
+
+
+def test_a_death_is_noticed_although_a_child_keeps_the_connection_open(store, victim):
+    victim.do(TAKE)
+    child = victim.do("""
+import subprocess
+connection = store._backend.link().attachment.connection
+subprocess.Popen(["sleep", "3600"], stdin=connection.fileno(), stdout=subprocess.DEVNULL).pid""")
+    try:
+        victim.kill()
+        await_release(store)
+    finally:
+        os.kill(child, signal.SIGKILL)
+
+
+def test_the_last_process_of_a_keeper_gives_back_before_the_keeper_ends(holder, victim, directory):
+    holder.finish()
+    victim.do(f"store.increment('n'); {TAKE}")
+    victim.kill()
+    with tenure.open(directory, shared=True) as store:
+        await_release(store)
+
+
+def test_h58_a_holder_that_does_not_offer_it_gets_no_such_message(holder, directory, monkeypatch):
+    monkeypatch.setattr(deaths, "FEATURE", "a feature that this holder lacks")
+    monkeypatch.setattr(deaths, "send", lambda *_, **__: pytest.fail("a message was sent"))
+    with tenure.open(directory, shared=True) as store, store.lock("job", release_on_death=True):
+        assert is_held(store)
+
+
+def test_other_kinds_of_store_accept_the_option(directory):
+    with tenure.open(directory) as store:
+        with store.lock("job", release_on_death=True), store.elected("role", release_on_death=True):
+            assert is_held(store)
+        with pytest.raises(InvalidArgument, match="release_on_death"):
+            store.lock("job", release_on_death="no")
