@@ -72,7 +72,8 @@ class Store(KeyValue):
 
         Args:
             graceful: whether scheduled runs and accepted writes may finish, and a leader hands leadership over.
-            timeout: seconds for the scheduled runs, and again for the member; None: the usual limit of each.
+            timeout: seconds for the scheduled runs, again for the locks, and again for the member;
+                None: the usual limit of each.
         """
         timeout_s = None if timeout is None else min(as_seconds("timeout", timeout), MAX_SECONDS)
         try:

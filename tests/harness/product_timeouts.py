@@ -16,6 +16,7 @@ OUTAGE = replace(STABLE, promise_s=0.5, call_timeout_s=ENDLESS_S)
 
 LONG_TIMEOUTS = [
     ("tenure._api.locks.claims", "GRACE_S", HANG_S),
+    ("tenure._api.locks.faces", "LEAVING_S", HANG_S),
     ("tenure._api.locks.renewals:give_back_all", "__defaults__", (HANG_S,)),
     ("tenure._api.own_writes", "WAIT_S", HANG_S),
     ("tenure._api.services.calls", "BLOCKS_S", HANG_S),
@@ -40,3 +41,4 @@ def lengthen(monkeypatch):
 def long_grace_for_locks(monkeypatch):
     """Applies where it is imported. A lock with `timeout=0` gives the group only one second to answer."""
     monkeypatch.setattr("tenure._api.locks.claims.GRACE_S", HANG_S)
+    monkeypatch.setattr("tenure._api.locks.faces.LEAVING_S", HANG_S)

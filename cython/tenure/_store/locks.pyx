@@ -38,13 +38,25 @@ cdef inline Key answer_key(uint64_t holder, char* into) noexcept nogil:
     return key
 
 
-cdef int wait_for(Store* s, uint64_t ticket, Key key, uint64_t holder, uint64_t patience_ms) noexcept nogil:
+cdef inline bint asks_again(Key note) noexcept nogil:
+    """Whether the client understands a dismissal."""
+    return note.size != 0 and note.bytes[note.size - 1] == c"\n"
+
+
+cdef void put_answer(Vec[char]* answer, uint64_t token, bint is_dismissed) noexcept nogil:
+    if is_dismissed:
+        answer.put(b"\x80", 1)
+    put_number(answer, token)
+
+
+cdef int wait_for(Store* s, uint64_t ticket, Key key, uint64_t holder, uint64_t patience_ms, Key note) noexcept nogil:
     """An EvaluationCode; EVALUATION_DONE: it has waited long enough.
 
     The lock's key wakes a request only while the lock is free. The holder's key wakes the copies of one request.
+    `store_expire` finds the requests of a process by its note.
     """
     cdef char name[ANSWER_KEY_BYTES]
-    cdef Key keys[2]
+    cdef Key keys[3]
     cdef const Waiter* waited = blocked_named(&s.head.blocked, ticket)
     cdef int64_t until_ms = s.head.now_ms + <int64_t>patience_ms if patience_ms < LONGEST_MS else INT64_MAX
     if patience_ms == 0 or (waited != NULL and s.head.blocked.over):
@@ -53,7 +65,8 @@ cdef int wait_for(Store* s, uint64_t ticket, Key key, uint64_t holder, uint64_t 
         until_ms = waited.until_ms
     keys[0] = key
     keys[1] = answer_key(holder, name)
-    if blocked_add(&s.head.blocked, ticket, until_ms, True, OWN_DATABASE, keys, 2, key):
+    keys[2] = note
+    if blocked_add(&s.head.blocked, ticket, until_ms, True, OWN_DATABASE, keys, 3 if asks_again(note) else 2, key):
         return EVALUATION_BLOCKED
     return EVALUATION_NO_MEMORY
 
@@ -79,20 +92,22 @@ cdef bint take(Store* s, Key key, uint64_t holder, int64_t end_ms, Key note, uin
     return not value.failed and put_string(&s.head, OWN_DATABASE, key, end_ms, Key(value.data, <uint32_t>value.size))
 
 
-cdef bint find_answer(const Store* s, uint64_t holder, uint64_t* token) noexcept nogil:
+cdef bint find_answer(const Store* s, uint64_t holder, uint64_t* token, bint* is_dismissed) noexcept nogil:
     """Whether a repetition of this holder's LOCK_TAKE was answered, and with which token."""
     cdef char name[ANSWER_KEY_BYTES]
     cdef const Item* item = key_find(s.versions.base, &s.versions.head, OWN_DATABASE, answer_key(holder, name))
     if item != NULL:
         memcpy(token, value_bytes(s.versions.base, item).bytes, sizeof(token[0]))
+        is_dismissed[0] = value_bytes(s.versions.base, item).size > sizeof(token[0])
     return item != NULL
 
 
-cdef bint keep_answer(Store* s, uint64_t holder, uint64_t token) noexcept nogil:
+cdef bint keep_answer(Store* s, uint64_t holder, uint64_t token, bint is_dismissed) noexcept nogil:
     cdef char name[ANSWER_KEY_BYTES]
+    cdef uint64_t[2] stored = [token, 0]
     cdef Key value
-    value.bytes = <const char*>&token
-    value.size = sizeof(token)
+    value.bytes = <const char*>stored
+    value.size = sizeof(stored) if is_dismissed else sizeof(token)
     return put_string(&s.head, OWN_DATABASE, answer_key(holder, name), s.head.now_ms + SESSION_MS, value)
 
 
@@ -108,7 +123,7 @@ cdef int evaluate_lock(
     cdef Reader r
     cdef Key key, note = Key(NULL, 0)
     cdef int code = EVALUATION_DONE
-    cdef bint room, padded, is_withdrawal, is_repetition
+    cdef bint room, padded, is_withdrawal, is_repetition, is_dismissed = False
     cdef Savepoint before
     r.at = request + 1
     r.end = request + size
@@ -133,8 +148,8 @@ cdef int evaluate_lock(
     is_repetition = kind == LOCK_TAKE and padded
     is_withdrawal = kind == LOCK_GIVE_BACK and (padded or patience_ms != 0)
     store_atomic_write(s, wall_ms, &before if is_repetition else NULL)
-    if (kind == LOCK_TAKE or is_withdrawal) and find_answer(s, holder, &token):
-        put_number(answer, 0 if is_withdrawal else token)
+    if (kind == LOCK_TAKE or is_withdrawal) and find_answer(s, holder, &token, &is_dismissed):
+        put_answer(answer, 0 if is_withdrawal else token, is_dismissed and not is_withdrawal)
         return EVALUATION_DONE
     end_ms = s.head.now_ms + <int64_t>ttl_ms
     item = store_key(s, OWN_DATABASE, key, &room)
@@ -144,19 +159,19 @@ cdef int evaluate_lock(
     if kind == LOCK_GIVE_BACK:                  # it may have asked on another connection
         blocked_withdraw(&s.head.blocked, OWN_DATABASE, answer_key(holder, holder_name), key)
     if kind == LOCK_TAKE and was_withdrawn(s, ticket):
-        pass
+        is_dismissed = asks_again(note)
     elif item == NULL and kind == LOCK_TAKE:
         room = room and take(s, key, holder, end_ms, note, &token)
     elif item != NULL and held.holder == holder:
         token = held.token
         room = drop_key(&s.head, OWN_DATABASE, key) if kind == LOCK_GIVE_BACK else set_end(&s.head, OWN_DATABASE, key, end_ms)
     elif kind == LOCK_TAKE:
-        code = wait_for(s, ticket, key, holder, patience_ms)
-    if is_repetition and code == EVALUATION_DONE and not (room and keep_answer(s, holder, token)):
+        code = wait_for(s, ticket, key, holder, patience_ms, note)
+    if is_repetition and code == EVALUATION_DONE and not (room and keep_answer(s, holder, token, is_dismissed)):
         store_undo(s, &before)
         return EVALUATION_NO_MEMORY
     if code == EVALUATION_DONE:
-        put_number(answer, token)
+        put_answer(answer, token, is_dismissed)
     return code if room else EVALUATION_NO_MEMORY
 
 

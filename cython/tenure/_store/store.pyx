@@ -6,12 +6,12 @@ that changes nothing uses no version.
 
 from libc.stdint cimport UINT32_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
-from libc.string cimport memset
+from libc.string cimport memcmp, memset
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport BLOB_HEADER_BYTES, blob_adopt, blob_new
 from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_now_ns, clock_wall_ms
-from tenure._store.blocked_requests cimport blocked_clear
+from tenure._store.blocked_requests cimport blocked_clear, blocked_withdraw
 from tenure._store.changes cimport (
     EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_FLUSH, EFFECT_MESSAGE, EFFECT_MOVE, EFFECT_SWAP, EFFECT_TIME,
     MAX_VALUE, Change, take_change,
@@ -22,7 +22,7 @@ from tenure._store.effects cimport (
     EFFECTS_DONE, EFFECTS_MALFORMED, EffectCode, drop_element, drop_key, effects_apply, end_of, head_release, key_find,
     log_time, move_date, next_message, state_digest,
 )
-from tenure._store.elements cimport TYPE_HASH, elements_count
+from tenure._store.elements cimport TYPE_HASH, elements_count, value_bytes
 from tenure._store.expired_keys cimport expired_count
 from tenure._store.field_ends cimport field_ends_find, first_field_end, has_only_expired_fields
 from tenure._store.keyspace_events cimport NOTIFY_EXPIRED, NOTIFY_GENERIC, NOTIFY_HASH, event_flags_in, put_event
@@ -416,8 +416,21 @@ cdef bint store_expire_fields(Store* s, uint32_t database, Key key, uint64_t cou
     return done
 
 
+cdef void dismiss_waiters(Store* s, Key key) noexcept nogil:
+    """If this key is a lock, take the requests of its holder's process out of its queue; see locks.pxd."""
+    cdef uint32_t note_offset = 24
+    if key.size < 4 or memcmp(key.bytes, b"lock", 4) != 0:
+        return
+    item = key_find(s.versions.base, &s.versions.head, OWN_DATABASE, key)
+    cdef Key value = Key(NULL, 0) if item == NULL else value_bytes(s.versions.base, item)
+    if value.size > note_offset:
+        blocked_withdraw(&s.head.blocked, OWN_DATABASE, Key(value.bytes + note_offset, value.size - note_offset), key)
+
+
 cdef bint store_expire(Store* s, uint32_t database, Key key) noexcept nogil:
     cdef size_t noted = s.head.changed.size
+    if database == OWN_DATABASE and s.head.blocked.waiters.size:
+        dismiss_waiters(s, key)
     cdef bint room = put_expiry_event(s, NOTIFY_EXPIRED, b"expired", database, key, 0) and drop_key(&s.head, database, key)
     s.head.changed.size = min(noted, s.head.changed.size)       # these changes already have their events
     s.expired_keys += room and database != OWN_DATABASE

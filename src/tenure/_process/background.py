@@ -17,6 +17,7 @@ import asyncio
 import collections
 import contextlib
 import contextvars
+import errno
 import logging
 import math
 import select
@@ -29,7 +30,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess, this_process
 from tenure._process.greenlets import start_like_the_host, unpatched
-from tenure._process.hosts import may_keep_threads, stack_of
+from tenure._process.hosts import block_uwsgi_signals, may_keep_threads, stack_of, unblock_signals
 from tenure._process.waiting import Bell, new_lock, thread_id
 
 if TYPE_CHECKING:
@@ -42,6 +43,7 @@ logger = logging.getLogger("tenure.background")
 T = TypeVar("T")
 
 IDLE_S = 3.0  # without work, after which a thread ends
+NO_DESCRIPTOR_S = 0.02  # between two attempts to make the event loop
 ON_ITS_OWN_THREAD = "a finaliser cannot wait for the store: the collector has run it on tenure's background thread"
 
 start_new_thread = unpatched("_thread", "start_new_thread")
@@ -122,6 +124,7 @@ class Background:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
         self._was_used = False
+        self._blocked: set[int] = set()  # signals, by the thread
         self._idle_helpers: list[Helper] = []
         everyone.append(self)
 
@@ -262,7 +265,12 @@ class Background:
         if not may_keep_threads():
             return function()
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
-        start_like_the_host(name, lambda: self._outcome(future, function, ())())  # noqa: PLW0108
+
+        def work() -> None:
+            unblock_signals(self._blocked)  # programs that the application starts would inherit the mask
+            self._outcome(future, function, ())()
+
+        start_like_the_host(name, work)
         return await future
 
     def _outcome(
@@ -280,6 +288,7 @@ class Background:
 
     def _drive(self, entry: object) -> None:
         self._starting.discard(entry)
+        self._blocked |= block_uwsgi_signals()
         while self._driving.acquire(False):
             try:
                 self._thread = thread_id()
@@ -295,7 +304,8 @@ class Background:
 
     def _serve(self) -> None:
         if self._loop is None:
-            loop = new_loop()
+            if (loop := self._wait_for_loop()) is None:
+                return
             loop.set_debug(False)
             loop.add_reader(self._heard.fileno(), self._take_notes)
             loop.call_later(IDLE_S, self._end_if_idle)
@@ -305,6 +315,23 @@ class Background:
         if not self._tasks:
             loop, self._loop = self._loop, None
             loop.close()
+
+    def _wait_for_loop(self) -> asyncio.AbstractEventLoop | None:
+        """A loop needs two descriptors. A caller may rely on this thread already, so it waits until they are free."""
+        has_warned = False
+        while self._is_wanted() and not sys.is_finalizing():
+            try:
+                with contextlib.closing(_socket.socket()), contextlib.closing(_socket.socket()):
+                    pass  # a loop that is half made would print an error when it is collected
+                return new_loop()
+            except OSError as error:
+                if error.errno not in (errno.EMFILE, errno.ENFILE):
+                    raise
+                if not has_warned:
+                    has_warned = True
+                    logger.warning("tenure's background thread waits for a free descriptor: raise `ulimit -n`")
+                sleep(NO_DESCRIPTOR_S)
+        return None
 
     def _take_notes(self) -> None:
         with contextlib.suppress(OSError):

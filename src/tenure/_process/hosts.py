@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import sys
 import threading
 import traceback
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
     from types import FrameType
 
 __all__ = [
+    "block_uwsgi_signals",
     "has_threads",
     "in_workers",
     "is_booting",
@@ -23,6 +25,7 @@ __all__ = [
     "may_keep_threads",
     "stack_of",
     "still_runs",
+    "unblock_signals",
 ]
 
 ARBITER = "gunicorn.arbiter"
@@ -39,6 +42,26 @@ def has_threads() -> bool:
 def may_keep_threads() -> bool:
     """Whether a thread of ours may outlast the call that has started it."""
     return "uwsgi" not in sys.modules or (has_threads() and not is_uwsgi_master())
+
+
+def block_uwsgi_signals() -> set[int]:
+    """In a worker of uWSGI, keep the signals that end it away from this thread. Returns those that it has blocked.
+
+    uWSGI's handlers run Python's exit in whichever thread gets the signal, and after a stall that may be any. Outside
+    the main thread, that exit never reaches the hooks that release locks.
+    """
+    if "uwsgi" not in sys.modules or not may_keep_threads():
+        return set()
+    if threading.get_native_id() == os.getpid():  # the caller is a greenlet of the main thread
+        return set()
+    ending: set[int] = {signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM}
+    return ending - signal.pthread_sigmask(signal.SIG_BLOCK, ending)
+
+
+def unblock_signals(blocked: set[int]) -> None:
+    """Undo `block_uwsgi_signals` in this thread, which may have inherited it."""
+    if blocked:
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, blocked)
 
 
 def is_main_process() -> bool:

@@ -24,6 +24,7 @@ from tenure._host.local_front import GIVE_UP, exchange
 from tenure._process.clock import now_s
 from tenure._process.forks import this_process
 from tenure._process.greenlets import gevent_monkey
+from tenure._process.hosts import block_uwsgi_signals
 from tenure._process.signals import is_from_signal_handler
 from tenure._shared.descriptors import Descriptor, hang_up, private
 from tenure.engine._runtime.outcome import Code
@@ -180,6 +181,7 @@ class CommonChannel(Frames):
             os.eventfd_write(self._wakeup.fileno(), 1)
 
     def _run(self) -> None:
+        block_uwsgi_signals()
         output = bytearray()
         events = select.poll()
         events.register(self._wakeup, select.POLLIN)

@@ -26,6 +26,7 @@ from tenure._api.sessions import Session
 from tenure._core.clock import now_ns
 from tenure._process import ending
 from tenure._process.forks import PerProcess, is_uwsgi_master, stays_uwsgi_master, this_process
+from tenure._process.hosts import block_uwsgi_signals, unblock_signals
 from tenure._shared.attachment import Attachment
 from tenure._shared.descriptors import hang_up
 from tenure._shared.directory import NO_GENERATION
@@ -149,7 +150,9 @@ class Link:
     def _run(self) -> None:
         while self.here[0]:  # a greenlet survives a fork
             if (attachment := self.attachment) is not None:
+                blocked = block_uwsgi_signals()
                 attachment.follow()
+                unblock_signals(blocked)  # a keeper would inherit the mask
                 self._detach(attachment)
             elif self.closed:
                 break

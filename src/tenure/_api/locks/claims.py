@@ -14,10 +14,11 @@ from tenure._api.activity import activity_of, count
 from tenure._api.codec import locks
 from tenure._api.commands import duration_ms
 from tenure._api.holders import own_note
+from tenure._api.repetitions import as_repetition
 from tenure._process.clock import now_s
 from tenure._process.forks import this_process
 from tenure._process.waiting import Bell, Flag
-from tenure.errors import Closed, InvalidArgument, LockHeld, OutcomeUnknown, Refused, TenureError
+from tenure.errors import Closed, InvalidArgument, LockHeld, OutcomeUnknown, Refused, TenureError, Timeout
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
     from tenure._api.locks.blocks import Block
     from tenure.config import Duration
 
-__all__ = ["ROLE", "AsyncLoss", "Claim", "Loss", "Terms", "logger"]
+__all__ = ["ASKS_AGAIN", "CERTAIN", "DISMISSED", "ROLE", "AsyncLoss", "Claim", "Loss", "Terms", "logger"]
 
 logger = logging.getLogger("tenure.locks")
 
@@ -35,6 +36,9 @@ CERTAIN = 7 / 9  # the share of the TTL that is certain when two clocks are each
 RENEWALS = 6  # within that time
 MAX_NAME = 1000
 GRACE_S = 1.0  # for the group's answer, after the wait for another holder has ended
+OVERDUE_S = 0.25  # of that time, for the leader to end a long wait by itself
+ASKS_AGAIN = b"\n"  # ends the note of a client that understands the next answer; see `_store/locks.pxd`
+DISMISSED = b"\x80\0"
 STEP_S = 0.25  # between two readings of the clock, because timeouts ignore a suspend
 
 # Requests with their time limits. Each is answered by the group's answer, or by the error of sending it.
@@ -77,6 +81,7 @@ class Claim:
         block: the code that holds it or waits for it.
         token: higher than that of every earlier holder.
         until: the instant until which it is certainly held; 0 before it is granted and after its end.
+        expires_at: when its TTL ends, as far as this process knows; 0 before it is granted.
         renew_at: when it is renewed next.
         may_be_held: whether the group may have it as the holder or in the queue.
         is_unwanted: whether its store is closing.
@@ -90,7 +95,7 @@ class Claim:
         self.here = this_process().here
         self.holder = secrets.randbits(64)
         self.token = 0
-        self.until = 0.0
+        self.until = self.expires_at = 0.0
         self.renew_at = math.inf
         self.may_be_held = True
         self.is_unwanted = False
@@ -103,6 +108,10 @@ class Claim:
     def request(self, kind: int, wait_ms: int = 0, note: bytes = b"") -> bytes:
         """Build a request for this lock."""
         return locks.encode(kind, self.terms.name, self.holder, self.terms.ttl_ms, wait_ms, note)
+
+    def last_request(self) -> bytes:
+        """Build a request after whose answer no earlier one can take the lock. It may take the lock for an instant."""
+        return as_repetition(locks.encode(locks.TAKE, self.terms.name, self.holder, 1, 0, own_note()))
 
     # ---------------------------------------------------------------------------------------------------------- taking
 
@@ -129,36 +138,58 @@ class Claim:
             step = next_step(steps, answer)
 
     def _steps(self, deadline: float) -> Steps:
-        note, is_in_doubt = own_note(), False
+        note, is_in_doubt, ends_at = own_note() + ASKS_AGAIN, False, max(deadline, now_s()) + GRACE_S
         while True:
             asked = self.ask()
             left_s = max(0.0, deadline - asked)  # the leader decides when the wait times out
             wait_ms = locks.FOR_EVER_MS if left_s * 1000 >= locks.FOR_EVER_MS else math.ceil(left_s * 1000)
-            answer = yield self.request(locks.TAKE, wait_ms, note), left_s + GRACE_S
+            is_long = left_s > 2 * OVERDUE_S
+            answer = yield self.request(locks.TAKE, wait_ms, note), left_s + OVERDUE_S if is_long else ends_at - asked
             if isinstance(answer, TenureError):
                 is_in_doubt |= isinstance(answer, OutcomeUnknown | Closed)
                 if note and (refuses_notes(answer) or refuses_notes(answer.__cause__)):
                     note = b""
                     continue
+                # A new leader or holder has begun the wait anew, unless this is an outage. A release tells which.
+                if is_long and isinstance(answer, Timeout | OutcomeUnknown) and now_s() >= deadline:
+                    released = yield self.request(locks.GIVE_BACK), ends_at - now_s()
+                    if isinstance(released, bytes):
+                        self._change_holder()
+                        continue
                 self.may_be_held = is_in_doubt
                 raise answer
+            if answer == DISMISSED:
+                self._change_holder()
+                continue
             if not self._note(answer):
                 self.may_be_held = False
                 raise self.terms.held()
-            if now_s() + self.terms.pause_s < asked + self.terms.certain_s:
+            if now_s() < asked + self.terms.pause_s:
                 break
+            is_in_doubt = True
+            granted, asked_on = asked, self._asked_on
             asked = self.ask()  # the grant time is unknown, so only a renewal shows how long it is held
-            limit_s = max(0.0, deadline - asked) + GRACE_S
-            answer = yield self.request(locks.KEEP), min(limit_s, max(GRACE_S, self.terms.certain_s))
+            answer = yield self.request(locks.KEEP), min(ends_at - asked, max(GRACE_S, self.terms.certain_s))
             if isinstance(answer, TenureError):
-                if now_s() < deadline and (answer.retryable or isinstance(answer, OutcomeUnknown)):
-                    is_in_doubt = True
+                if not answer.retryable and not isinstance(answer, OutcomeUnknown):
+                    raise answer
+                if now_s() < deadline:
                     continue  # the same holder renews the lock if it still has it, and waits otherwise
-                raise answer
+                if now_s() + self.terms.pause_s >= granted + self.terms.certain_s:
+                    raise answer
+                asked, self._asked_on = granted, asked_on  # the caller's time is up, and the grant still holds
+                break
             if self._note(answer):
                 break
-            self.holder = secrets.randbits(64)  # the leader may keep a holder's answer
+            self._change_holder()
         self.hold(asked)
+
+    def _change_holder(self) -> None:
+        """Prepare a new request. The leader may have kept its answer to the former holder."""
+        self.holder = secrets.randbits(64)
+        if self.is_unwanted:  # afterwards, since closing may have released the former one
+            self.may_be_held = False
+            raise self.terms.held()
 
     def _note(self, answer: bytes) -> bool:
         token = locks.decode(answer)
@@ -175,6 +206,7 @@ class Claim:
         """Note that the group has granted or renewed it after the instant `asked`."""
         self._until_on = self._asked_on + self.terms.certain_s
         self.until = asked + self.terms.certain_s
+        self.expires_at = asked + self.terms.ttl_ms / 1000
         self.renew_at = asked + self.terms.pause_s
 
     # -------------------------------------------------------------------------------------------------- losing, ending

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import inspect
 import math
@@ -39,6 +38,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 BLOCKS_ITS_HOLDER = "waiting for this lock would block the thread that its holder needs: use `async with aio.lock(...)`"
+LEAVING_S = 3.0  # for which a caller waits for its release; the background thread goes on after that
 NOT_HELD = "this lock object is not held: call `release` once for each `acquire`"
 
 
@@ -247,9 +247,11 @@ class Lock(LockObject[Loss]):
             if (claim := self._ended_claim(entry)) is None:
                 return
             if claim.may_be_held and may_wait():
-                with contextlib.suppress(TenureError):  # it expires anyway
-                    spans.send(self._terms.backend, claim.request(locks.GIVE_BACK), claim.leave_s)
-                keeper.forget(claim)
+                try:
+                    spans.send(self._terms.backend, claim.request(locks.GIVE_BACK), min(claim.leave_s, LEAVING_S))
+                    keeper.forget(claim)
+                except TenureError:
+                    keeper.release_later(claim)
                 return
         except BaseException:
             keeper.look_soon()
@@ -340,9 +342,10 @@ class AsyncLock(LockObject[AsyncLoss]):
             return
         keeper = renewals()
         try:
-            with contextlib.suppress(TenureError):  # it expires anyway
-                await spans.send_async(self._terms.backend, claim.request(locks.GIVE_BACK), claim.leave_s)
+            await spans.send_async(self._terms.backend, claim.request(locks.GIVE_BACK), min(claim.leave_s, LEAVING_S))
             keeper.forget(claim)
+        except TenureError:
+            keeper.release_later(claim)
         except BaseException:
             keeper.look_soon()
             raise

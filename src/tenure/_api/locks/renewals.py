@@ -21,7 +21,7 @@ from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
 from tenure._process.waiting import Bell
-from tenure.errors import Closed, TenureError
+from tenure.errors import Closed, OutcomeUnknown, TenureError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Coroutine
@@ -35,7 +35,9 @@ LOOK_S = 1.0  # the longest time between two looks; a lock with the default TTL 
 EARLY = 0.25  # the share of its pause by which a lock is renewed early, so that it shares a send with others
 RETRY_S = 0.01
 LATE_S = (0.1, 2.0)  # after these pauses, a claim that was abandoned before its answer is given back again
-BLOCKS_S = 1.0  # for which closing waits for blocks in other threads, and again for the group
+RELEASE_AGAIN_S = 0.25  # after a release has failed
+BLOCKS_S = 1.0  # for which closing waits for blocks in other threads, and at least again for the group
+RELEASES_S = 10.0  # the longest that closing waits for the group to free a lock; a takeover or an election fits in
 
 
 class Renewals:
@@ -95,6 +97,11 @@ class Renewals:
         elif claim in self.claims:
             self.look_soon()
 
+    def release_later(self, claim: Claim) -> None:
+        """Take over a release that its caller could not finish."""
+        self.look_soon()
+        self._background.need_no_more(claim)  # uWSGI's master may keep no thread, so there it waits for the next call
+
     def forget(self, claim: Claim) -> None:
         """Do no more for a claim."""
         if self.holding.get(name := (claim.terms.backend, claim.terms.name)) is claim:
@@ -107,7 +114,9 @@ class Renewals:
         """Wake the task. It is also the callback of weak references."""
         self._background.post(self._wake)
 
-    def give_back_all(self, backends: Collection[Backend] | None, caller: Caller, limit_s: float) -> None:
+    def give_back_all(
+        self, backends: Collection[Backend] | None, caller: Caller, limit_s: float, timeout_s: float
+    ) -> None:
         """See the function of this name."""
         self._closing.update(backends or ())
         claims = [one for one in self.claims.copy() if backends is None or one.terms.backend in backends]
@@ -124,12 +133,27 @@ class Renewals:
         staying = {one for one in running if one.block.is_open()}
         leaving = [one for one in claims if one not in staying and one in self.claims]
         if leaving and limit_s > 0:
-            with contextlib.suppress(Overdue, RuntimeError):
-                self._background.run(partial(self._give_back_together, leaving), limit_s)
+            ttl_left_s = max(one.expires_at for one in leaving) - now_s()
+            self._release_now(leaving, min(timeout_s, max(limit_s, min(ttl_left_s, RELEASES_S))))
         for claim in claims:
             self.forget(claim)
         for claim in staying:
             logger.warning("%s stays taken until its TTL ends, since its block still runs", claim.terms)
+
+    def _release_now(self, claims: list[Claim], limit_s: float) -> None:
+        deadline = now_s() + limit_s
+        try:
+            self._background.run(partial(self._give_back_together, claims), limit_s)
+        except Overdue:
+            pass
+        except RuntimeError:  # no thread can be started, or a signal handler ends the program on the background thread
+            for claim in claims:
+                with contextlib.suppress(TenureError, RuntimeError):
+                    claim.terms.backend.send(claim.request(locks.GIVE_BACK), deadline - now_s())
+                    claim.may_be_held = False
+        for claim in claims:
+            if claim.may_be_held and claim in self.claims and claim.expires_at > now_s():
+                logger.warning("%s may stay taken until its TTL ends, since the group has not answered", claim.terms)
 
     # ------------------------------------------------------------------------------------------- the background thread
 
@@ -179,7 +203,7 @@ class Renewals:
         limit_s = max(0.001, min(2 * claim.terms.pause_s, claim.until - asked))
         try:
             answer = await claim.terms.backend.send_async(claim.request(locks.KEEP), limit_s)
-        except TenureError:  # there is time to retry
+        except (TenureError, OSError):  # there is time to retry
             await asyncio.sleep(RETRY_S)
             return
         if not claim.until or claim.is_over():
@@ -189,28 +213,51 @@ class Renewals:
         else:
             claim.lose("the group has let it expire")
 
-    async def _give_back(self, claim: Claim, pauses: tuple[float, ...] = LATE_S) -> None:
+    async def _give_back(self, claim: Claim) -> None:
         if not claim.is_unwanted:
             claim.until = 0.0
             claim.terms.bell.ring()
         try:
-            with contextlib.suppress(TenureError):  # it expires anyway
-                is_over = await self._release(claim)
-                for pause_s in pauses:
-                    if not is_over:
-                        await asyncio.sleep(pause_s)
-                        is_over = claim not in self.claims or await self._release(claim)
-                claim.may_be_held = False
+            is_over = await self._release(claim)
+            for pause_s in LATE_S:
+                if not is_over:
+                    await asyncio.sleep(pause_s)
+                    is_over = claim not in self.claims or await self._release(claim)
         finally:
             self.forget(claim)
 
     async def _release(self, claim: Claim) -> bool:
         """Returns False if the request to take it may still be on its way, on its caller's connection."""
-        answer = await claim.terms.backend.send_async(claim.request(locks.GIVE_BACK), max(claim.leave_s, BLOCKS_S))
-        return bool(claim.token or locks.decode(answer))
+        if (answer := await self._send_until_answered(claim, claim.request(locks.GIVE_BACK))) is None:
+            return True
+        if is_over := bool(claim.expires_at or locks.decode(answer)):
+            claim.may_be_held = False
+        return is_over
+
+    async def _send_until_answered(self, claim: Claim, request: bytes) -> bytes | None:
+        """Returns None once the TTL has ended the claim, or if no answer can be expected."""
+        backend, deadline = claim.terms.backend, now_s() + claim.terms.ttl_ms / 1000
+        while True:
+            try:
+                return await backend.send_async(request, max(claim.leave_s, BLOCKS_S))
+            except TenureError as error:
+                if not error.retryable and not isinstance(error, OutcomeUnknown | Closed):
+                    return None
+            except OSError:  # no descriptor is free
+                pass
+            if backend.is_closed() or claim not in self.claims or now_s() >= deadline:
+                return None
+            await asyncio.sleep(RELEASE_AGAIN_S)
 
     async def _give_back_together(self, claims: list[Claim]) -> None:
-        await asyncio.gather(*(self._give_back(claim, ()) for claim in claims))
+        await asyncio.gather(*map(self._give_back_for_good, claims))
+
+    async def _give_back_for_good(self, claim: Claim) -> None:
+        """After closing, nothing could release a lock that a late request takes. So that request is made void."""
+        if not await self._release(claim):
+            answer = await self._send_until_answered(claim, claim.last_request())
+            if answer is not None and locks.decode(answer):
+                await self._release(claim)
 
 
 all_renewals = PerProcess(Renewals)
@@ -223,14 +270,20 @@ def has_claims(backends: Collection[Backend]) -> bool:
     return made is not None and any(one.terms.backend in backends for one in made.claims.copy())
 
 
-def give_back_all(backends: Collection[Backend] | None, caller: Caller | None, limit_s: float = BLOCKS_S) -> None:
+def give_back_all(
+    backends: Collection[Backend] | None,
+    caller: Caller | None,
+    limit_s: float = BLOCKS_S,
+    *,
+    timeout_s: float | None = None,
+) -> None:
     """End the locks of a store that closes, or with None those of the whole process.
 
     All holders learn that their locks are lost. A lock whose block runs in another thread or task than that of `caller`
-    is given back only if the block ends within `limit_s` seconds.
+    is given back only if the block ends within `limit_s` seconds. `timeout_s` shortens the wait for the group.
     """
     if (made := all_renewals.if_made()) is not None:
-        made.give_back_all(backends, caller or Caller(), limit_s)
+        made.give_back_all(backends, caller or Caller(), limit_s, math.inf if timeout_s is None else timeout_s)
 
 
 ending.giving_back.append(partial(give_back_all, None, None))

@@ -93,7 +93,8 @@ class ServiceCalls:
         """The first step of closing a store."""
         if self._background is not None:
             self._background.close(timeout_s)
-        give_back_all(self._groups.backends, caller, BLOCKS_S if timeout_s is None else min(timeout_s, BLOCKS_S))
+        blocks_s = BLOCKS_S if timeout_s is None else min(timeout_s, BLOCKS_S)
+        give_back_all(self._groups.backends, caller, blocks_s, timeout_s=timeout_s)
 
     async def _end_services_async(self) -> None:
         """The same, while the event loop lets scheduled coroutines and the blocks of locks finish."""

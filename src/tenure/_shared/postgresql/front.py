@@ -13,6 +13,7 @@ import socket
 from functools import partial
 from typing import TYPE_CHECKING
 
+from tenure._api.locks.claims import DISMISSED
 from tenure._core.reserve import must_refuse
 from tenure._host.local_front import CALL, FENCE, GIVE_UP
 from tenure._postgresql.calls import Call
@@ -20,6 +21,7 @@ from tenure._process.background import Doorbell
 from tenure._process.forks import this_process
 from tenure._shared.channels import REPLY, REQUEST
 from tenure._shared.messages import ERROR, framed
+from tenure._shared.postgresql.dismissals import Dismissals
 from tenure.engine._runtime.outcome import OK, Code
 from tenure.errors import Closed, OutcomeUnknown, Timeout
 
@@ -41,6 +43,7 @@ class Front:
         self._instance = instance
         self._door = Doorbell(fileno=_socket.dup(door))
         self._clients: set[Client] = set()
+        self._dismissals = Dismissals(instance.forsake)
         this_process().close_in_children(self._door)
         asyncio.get_running_loop().add_reader(self._door.fileno(), self._admit)
 
@@ -52,7 +55,7 @@ class Front:
             for _, _, data in rights:
                 numbers.frombytes(data)
         for number in numbers:
-            client = Client(self._instance, number, self._clients)
+            client = Client(self._instance, number, self._clients, self._dismissals)
             if must_refuse(number, vital=is_vital == b"\1"):
                 client.reply(1, Code.CLOSED, CROWDED)
                 client.close()
@@ -63,13 +66,15 @@ class Front:
         self._door.close()
         for client in list(self._clients):
             client.close()
+        self._dismissals.close()
 
 
 class Client:
     """One channel. Its end gives up all its requests."""
 
-    def __init__(self, instance: Instance, number: int, clients: set[Client]) -> None:
+    def __init__(self, instance: Instance, number: int, clients: set[Client], dismissals: Dismissals) -> None:
         self._instance, self._number, self._clients = instance, number, clients
+        self._dismissals = dismissals
         self._socket = Doorbell(fileno=number)
         self._input, self._output = bytearray(), bytearray()
         self._calls: dict[int, Call] = {}  # by their tags
@@ -121,16 +126,20 @@ class Client:
             else:
                 call = Call(request, wake, is_read=request.startswith(UNNUMBERED))
             self._calls[tag] = call
+            self._dismissals.begin(call)
             self._instance.add(call)
 
     def _answer(self, tag: int) -> None:
         call = self._calls.pop(tag)
+        was_dismissed = self._dismissals.end(call)
         if isinstance(found := call.outcome, bytes):
             self.reply(tag, OK, found)
         elif isinstance(found, OutcomeUnknown):
             self.reply(tag, Code.UNKNOWN)
         elif isinstance(found, Closed):
             self.reply(tag, Code.CLOSED)
+        elif isinstance(found, Timeout) and was_dismissed:
+            self.reply(tag, OK, DISMISSED)
         elif isinstance(found, Timeout) and call.is_forsaken:
             self.reply(tag, Code.GIVEN_UP)
         else:

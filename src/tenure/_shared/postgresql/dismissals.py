@@ -1,0 +1,70 @@
+"""`Dismissals`: takes the requests of an attached process out of a lock's queue once it has stopped renewing that lock.
+
+A Raft leader does that by itself (`_store/locks.pxd`). An instance in PostgreSQL keeps the queue of its own callers,
+and would hand the lock to a frozen worker once for each of its requests. Background thread only.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+from tenure._api.codec import locks
+from tenure._api.locks.claims import ASKS_AGAIN, CERTAIN
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure._postgresql.calls import Call
+    from tenure._postgresql.requests import LockRequest
+
+__all__ = ["Dismissals"]
+
+
+def process_of(lock: LockRequest) -> bytes:
+    """Return the request's note, without the number that follows it."""
+    return lock.tail.rstrip(b"\x80\0")
+
+
+class Dismissals:
+    """Follows the lock requests of all attached processes."""
+
+    def __init__(self, forsake: Callable[[Call], None]) -> None:
+        self._forsake = forsake
+        self._waiting: dict[Call, LockRequest] = {}
+        self._dismissed: set[Call] = set()
+        self._held: dict[bytes, tuple[LockRequest, asyncio.TimerHandle]] = {}  # by name and holder
+
+    def begin(self, call: Call) -> None:
+        """Note a new request."""
+        if (lock := call.lock) is not None and lock.kind == locks.TAKE and process_of(lock).endswith(ASKS_AGAIN):
+            self._waiting[call] = lock
+
+    def end(self, call: Call) -> bool:
+        """Note a request's outcome. Returns whether the request was given up in order to dismiss it."""
+        if (lock := call.lock) is None:
+            return False
+        holder, taken = lock.head[2:], self._waiting.pop(call, None)
+        if (held := self._held.pop(holder, None)) is not None:
+            taken, timer = held
+            timer.cancel()
+        is_refused = isinstance(call.outcome, bytes) and not locks.decode(call.outcome)
+        may_be_held = isinstance(call.outcome, bytes) or held is not None
+        if taken is not None and may_be_held and not is_refused and lock.kind != locks.GIVE_BACK:
+            timer = asyncio.get_running_loop().call_later(taken.ttl_ms / 1000 * CERTAIN, self._dismiss, holder)
+            self._held[holder] = (taken, timer)
+        was_dismissed = call in self._dismissed
+        self._dismissed.discard(call)
+        return was_dismissed
+
+    def close(self) -> None:
+        """Dismiss no more requests."""
+        while self._held:
+            self._held.popitem()[1][1].cancel()
+
+    def _dismiss(self, holder: bytes) -> None:
+        taken, _ = self._held.pop(holder)
+        for call, lock in list(self._waiting.items()):
+            if lock.topic == taken.topic and process_of(lock) == process_of(taken) and not call.is_forsaken:
+                self._dismissed.add(call)
+                self._forsake(call)

@@ -1,0 +1,265 @@
+"""Locks keep their TTL and their timeout beside frozen processes, outages, takeovers and a lack of descriptors."""
+
+import asyncio
+import contextlib
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.postgresql_server import new_store
+from tests.harness.product_timeouts import ENDLESS_S, LENGTHEN
+from tests.harness.proxy import port_of
+from tests.harness.resp_proxy import RespProxy
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until, wait_until_async
+from tests.integration.sharing.workers import Worker
+
+import tenure
+from tenure._api.codec import locks
+from tenure._api.locks import claims, faces, renewals
+from tenure._api.repetitions import as_repetition
+from tenure._api.services import calls
+from tenure._process import clock
+from tenure.errors import LockHeld, Timeout
+
+from .programs import run_program
+
+both_faces = pytest.mark.parametrize("is_async", [False, True])
+
+WAITERS = 25
+QUEUE_UP = f"""
+{LENGTHEN}
+entered = []
+async def request():
+    async with store.aio.lock("till", ttl=0.5):
+        entered.append(1)
+async def serve():
+    tasks = [asyncio.create_task(request()) for _ in range({WAITERS})]
+    await asyncio.sleep(0)
+    with contextlib.suppress(tenure.errors.LockHeld):
+        await store.aio.lock("till", timeout=0).acquire()  # it follows the others on their connection
+    queued.set()
+    await asyncio.gather(*tasks)
+import contextlib
+queued = threading.Event()
+(thread := threading.Thread(target=lambda: asyncio.run(serve()), daemon=True)).start()
+queued.wait()
+"""
+
+
+def hold(store, is_async, inside, **options):
+    """Call `inside(lock)` in the block of a lock, and return its result."""
+
+    async def hold_async():
+        async with store.aio.lock("till", **options) as lock:
+            return inside(lock)
+
+    if is_async:
+        return asyncio.run(hold_async())
+    with store.lock("till", **options) as lock:
+        return inside(lock)
+
+
+@contextlib.contextmanager
+def changed_requests(store, change):
+    """Pass each request of the store through `change`, which may also raise."""
+    backend = store._backend
+    send, send_async = backend.send, backend.send_async
+
+    async def changed_async(request, timeout_s):
+        return await send_async(change(request), timeout_s)
+
+    backend.send, backend.send_async = lambda request, timeout_s: send(change(request), timeout_s), changed_async
+    try:
+        yield
+    finally:
+        del backend.send, backend.send_async
+
+
+@pytest.fixture
+def proxy(cluster):
+    with RespProxy(port_of(cluster.leader.engine.redis_address)) as made:
+        yield made
+
+
+@pytest.mark.parametrize("way", ["shared", "connect", "postgresql", "shared postgresql"])
+def test_a_frozen_process_does_not_get_the_lock_once_for_each_waiter(tmp_path, way):
+    where, shared = new_store() if "postgresql" in way else tmp_path, "shared" in way
+    options = {"redis": "127.0.0.1:0"} if way == "connect" else {}
+    with tenure.open(where, shared=shared, config=STABLE, **options) as store, Worker(where) as worker:
+        opening = f"connect({store.engine.redis_address!r})" if options else f"open(directory, shared={shared})"
+        with store.lock("till", ttl=ENDLESS_S) as first:
+            assert worker.do(f"store = tenure.{opening}\n{QUEUE_UP}")
+            worker.freeze()
+        try:
+            for _ in range(2):
+                with store.lock("till", timeout=HANG_S) as last:
+                    pass
+        finally:
+            worker.resume()
+        assert last.token - first.token < WAITERS  # each grant makes a version
+        assert worker.do("thread.join(); len(entered)") == WAITERS
+
+
+@pytest.mark.parametrize("is_repeated", [False, True])
+def test_an_expiry_dismisses_only_the_waiters_of_its_process_that_ask_again(tmp_path, is_repeated):
+    def take(holder, note):
+        return locks.encode(locks.TAKE, b"till", holder, 3_600_000, locks.FOR_EVER_MS, note)
+
+    with tenure.open(tmp_path, config=STABLE) as store, ThreadPoolExecutor(3) as pool:
+        send, answers = store._backend.send, []
+        own = as_repetition(take(2, b"1@a\n")) if is_repeated else take(2, b"1@a\n")
+        send(take(1, b"1@a\n"), HANG_S)
+        for request in (own, take(3, b"1@a"), take(4, b"2@a\n")):
+            answers.append(pool.submit(send, request, HANG_S))
+            wait_until(lambda: store.engine.status().counters["waiting"] == len(answers))
+        send(locks.encode(locks.KEEP, b"till", 1, 1), HANG_S)
+        assert answers[0].result() == claims.DISMISSED
+        assert locks.decode(answers[1].result())
+        if is_repeated:
+            assert send(own, HANG_S) == claims.DISMISSED
+        send(locks.encode(locks.GIVE_BACK, b"till", 3), HANG_S)
+        assert locks.decode(answers[2].result())
+
+
+@both_faces
+def test_a_wait_that_a_new_leader_has_begun_anew_ends_with_lock_held(store, is_async):
+    def begin_anew(request):
+        if locks.kind_of(request) != locks.TAKE or first:
+            return request
+        first.append(request)
+        claim = next(one for one in renewals.renewals().claims.copy() if one.holder != int(held.holder, 16))
+        return claim.request(locks.TAKE, locks.FOR_EVER_MS)
+
+    first = []
+    wait_until(lambda: not renewals.renewals().claims, "earlier tests have released their locks")
+    with store.lock("till", ttl=ENDLESS_S) as held, ThreadPoolExecutor(1) as pool, changed_requests(store, begin_anew):
+        error = pool.submit(hold, store, is_async, bool, timeout=0.6).exception(HANG_S)
+    assert type(error) is LockHeld
+    assert hold(store, is_async, bool, timeout=HANG_S)
+
+
+@both_faces
+def test_the_time_of_waiting_is_not_taken_from_the_ttl(store, is_async, monkeypatch):
+    def wait_long(request):
+        waited[0] += 2000 * (locks.kind_of(request) == locks.TAKE)
+        return request
+
+    waited = [0]
+    monkeypatch.setattr(claims, "now_s", lambda: clock.now_s() + waited[0])
+    with changed_requests(store, wait_long):
+        left_s = hold(store, is_async, lambda lock: lock.lost.claim.until - claims.now_s(), ttl=3600)
+    assert 2800 - HANG_S < left_s <= 2800
+
+
+@both_faces
+def test_a_block_ends_in_an_outage_and_its_lock_is_released_afterwards(cluster, proxy, is_async, monkeypatch):
+    monkeypatch.setattr(faces, "LEAVING_S", 0.1)
+    with tenure.connect(proxy.address, timeout=ENDLESS_S) as store:
+        hold(store, is_async, lambda lock: proxy.point(), ttl=10 * ENDLESS_S)
+        assert cluster.leader.lock("till").owner()
+        proxy.point(port_of(cluster.leader.engine.redis_address))
+        wait_until(lambda: not cluster.leader.lock("till").owner(), "the background thread releases it")
+
+
+def test_closing_releases_a_role_although_the_group_answers_late(tmp_path, monkeypatch):
+    def fail_at_first(request):
+        if not failures or time.monotonic() < failures[0] + 0.3:
+            failures.append(time.monotonic())
+            raise Timeout("the member is moving")
+        return request
+
+    failures = []
+    monkeypatch.setattr(calls, "BLOCKS_S", 0.05)
+    monkeypatch.setattr(renewals, "RELEASES_S", HANG_S)
+    with tenure.open(tmp_path, shared=True, config=STABLE) as other:
+        store = tenure.open(tmp_path, shared=True, config=STABLE)
+        store.elected("chief", ttl=ENDLESS_S).acquire()
+        with changed_requests(store, fail_at_first):
+            store.close()
+        assert other.elected("chief").owner() is None
+
+
+def test_closing_keeps_its_timeout_in_an_outage_and_names_what_stays(caplog, monkeypatch):
+    monkeypatch.setattr(renewals, "RELEASES_S", ENDLESS_S)
+    with LocalCluster(1, redis=True) as cluster:
+        store = tenure.connect(cluster.leader.engine.redis_address)
+        store.elected("chief", ttl=ENDLESS_S).acquire()
+    store.close(timeout=0.1)
+    assert "the role 'chief' may stay taken until its TTL ends" in caplog.text
+
+
+def test_a_request_that_arrives_after_its_store_has_closed_takes_no_lock(cluster, proxy):
+    async def give_up_and_close():
+        async with tenure.connect(proxy.address, timeout=HANG_S) as store:
+            store._backend.send_async = keep_first(store._backend.send_async)
+            task = asyncio.create_task(store.aio.lock("till", ttl=ENDLESS_S).acquire())
+            await wait_until_async(lambda: kept)
+            task.cancel()
+
+    def keep_first(send):
+        async def sending(request, timeout_s):
+            if not kept:
+                kept.append(request)
+                await asyncio.Event().wait()
+            return await send(request, timeout_s)
+
+        return sending
+
+    kept = []
+    asyncio.run(give_up_and_close())
+    proxy.deliver([b"TENURE.TAKE", kept[0]])
+    assert cluster.leader.lock("till").owner() is None
+
+
+def test_a_lock_that_is_taken_without_a_free_descriptor_is_renewed_later(addresses):
+    program = """
+        import contextlib, logging, resource
+        from tenure._api.locks import claims, renewals
+        claims.RENEWALS, records = 6000, []
+        logging.getLogger("tenure.background").addFilter(records.append)
+        store.get("the connection is open"), renewals.renewals()
+        resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
+        files = []
+        with contextlib.suppress(OSError):
+            while True:
+                files.append(os.dup(0))
+        with store.lock("till", ttl=600) as lock:
+            until = lock.lost.claim.until
+            while not records:
+                time.sleep(0.01)
+            for one in files:
+                os.close(one)
+            while lock.lost.claim.until == until:
+                time.sleep(0.01)
+        print(records[0].getMessage())
+    """
+    assert "waits for a free descriptor" in run_program(addresses, program)
+
+
+def test_an_exit_on_the_background_thread_releases_roles(cluster, addresses):
+    program = """
+        from tenure._process import background, ending
+        import threading
+        (thread := threading.Thread(target=store.elected("chief", ttl=600).acquire)).start()
+        thread.join()
+        background.background().post(lambda: (ending.finish(), os._exit(0)))
+        time.sleep(600)
+    """
+    run_program(addresses, program)
+    assert cluster.leader.elected("chief").owner() is None
+
+
+def test_under_uwsgi_only_the_threads_of_the_application_take_the_signals_that_end_it(addresses):
+    program = """
+        import signal, sys, types
+        sys.modules["uwsgi"] = types.SimpleNamespace(worker_id=lambda: 1)
+        from tenure._process.background import background
+        def takes_them():
+            return not {signal.SIGHUP, signal.SIGTERM} & signal.pthread_sigmask(signal.SIG_BLOCK, ())
+        async def ask():
+            return takes_them(), await background().aside(takes_them), await background().hosted("job", takes_them)
+        print(*background().run(ask), takes_them())
+    """
+    assert run_program(addresses, program).split() == ["False", "False", "True", "True"]
