@@ -2,13 +2,22 @@
 
 Members keep no state for such a reader. Each read names what was read before, and succeeds only if that is unchanged.
 So all reads show one instant, even if different members serve them.
+
+That *footprint* grows with each read. Beyond `MAX_NAMED`, a read first tries two proofs of constant size:
+
+- A key that exists and has not changed since the version of the earlier reads had the same value then.
+- A *cover* is a range around all earlier reads. If it has not changed, neither have they.
+
+Only where both fail, as for a missing key among keys that others are writing, does a read name the whole footprint.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+import contextlib
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from tenure._api import spans
+from tenure._api.changes import range_around
 from tenure._api.codec import transaction
 from tenure._api.commands import left_of, refusal
 from tenure.errors import Conflict
@@ -18,19 +27,30 @@ if TYPE_CHECKING:
 
 __all__ = ["NEWEST_VERSION", "CheckedState", "checked_range_async"]
 
+Range: TypeAlias = "tuple[bytes, bytes | None, int]"  # its bounds, and how many keys it has
+
 # The first element of this command's reply is the store's version.
 NEWEST_VERSION = (b"TENURE.READ", transaction.encode(0, 0, {}, [], {}), b"", b"", b"+", b"0")
+MAX_NAMED = 64  # keys and ranges that a read names without trying a shorter proof
 
 
 class CheckedState:
-    """A `PinnedState` of database 0 whose reads raise `Conflict` once something that was read has changed."""
+    """A `PinnedState` of database 0 whose reads raise `Conflict` once they cannot show one instant.
+
+    Attributes:
+        deadline: when all reads must have ended. Without one, each read has the state's timeout.
+    """
 
     def __init__(self, backend: Backend, timeout_s: float | None) -> None:
         self._backend = backend
         self._timeout_s = timeout_s
         self._keys: dict[bytes, bool] = {}
-        self._ranges: list[tuple[bytes, bytes | None, int]] = []
+        self._ranges: list[Range] = []
         self._version = 0
+        self.deadline: float | None = None
+        self._was_found = True  # the last key; the next one is likely to be alike
+        self._cover: tuple[bytes, int] | None = None  # a prefix, and how many keys have it
+        self._covers_from = 0  # no cover is tried for a smaller footprint
 
     @property
     def version(self) -> int:
@@ -38,18 +58,54 @@ class CheckedState:
         return self._version or int(self._ask(b"", None, b"+", 0)[0])
 
     def _ask(self, first: bytes, end: bytes | None, order: bytes, most: int) -> list[Any]:
-        reply: list[Any] = spans.query(self._backend, self._command(first, end, order, most), self._timeout_s)
+        reply = self._ask_within_cover(first, end, order, most) if self._size() > MAX_NAMED else None
+        if reply is None:
+            reply = self._query(self._command(self._keys, self._ranges, first, end, order, most))
         self._version = reply[-3 if most else 0]
         return reply
 
-    def _command(self, first: bytes, end: bytes | None, order: bytes, most: int) -> list[bytes]:
-        footprint = transaction.encode(0, self._version, self._keys, self._ranges, {})
+    def _size(self) -> int:
+        return len(self._keys) + len(self._ranges)
+
+    def _ask_within_cover(self, first: bytes, end: bytes | None, order: bytes, most: int) -> list[Any] | None:
+        """Returns None if the read must name the whole footprint."""
+        bounds, cover, self._cover = [first, end or b""], self._cover, None
+        if is_new := cover is None or not all(one.startswith(cover[0]) for one in bounds):
+            if self._size() < self._covers_from:
+                return None
+            prefix = common_prefix([*bounds, *self._keys, *(one or b"" for each in self._ranges for one in each[:2])])
+            command = self._command(self._keys, self._ranges, *range_around([prefix]), b"+", 0)
+            self._version, count = self._query(command)
+            cover = (prefix, count)
+        assert cover is not None
+        try:
+            reply = self._query(self._command({}, [(*range_around([cover[0]]), cover[1])], first, end, order, most))
+        except Conflict:
+            if is_new:  # the range is written all the time
+                self._covers_from = 2 * self._size()
+            return None
+        self._cover = cover
+        return reply
+
+    def _query(self, command: list[bytes]) -> list[Any]:
+        timeout_s = self._timeout_s if self.deadline is None else left_of(self.deadline)
+        reply: list[Any] = spans.query(self._backend, command, timeout_s)
+        return reply
+
+    def _command(
+        self, keys: dict[bytes, bool], ranges: list[Range], first: bytes, end: bytes | None, order: bytes, most: int
+    ) -> list[bytes]:
+        footprint = transaction.encode(0, self._version, keys, ranges, {})
         return [b"TENURE.READ", footprint, first, end or b"", order, b"%d" % most]
 
     def get(self, key: bytes, database: int = 0) -> bytes | None:
         """See `PinnedState`."""
-        found = self._ask(key, key + b"\0", b"+", 1)[:-3]
-        self._keys[key] = bool(found)
+        found, lookup = [], (key, key + b"\0", b"+", 1)
+        if self._size() > MAX_NAMED and self._was_found and self._cover is None:
+            with contextlib.suppress(Conflict):  # it is missing, or newer
+                found = self._query(self._command({key: True}, [], *lookup))[:-3]
+        found = found or self._ask(*lookup)[:-3]
+        self._keys[key] = self._was_found = bool(found)
         if found and found[1] is None:
             raise refusal("WRONGTYPE")
         return found[1] if found else None
@@ -72,9 +128,8 @@ class CheckedState:
         """See `page`."""
         if end == b"":
             return [], None
-        reply = await spans.query_async(
-            self._backend, self._command(first, end, b"-" if backwards else b"+", most), timeout_s
-        )
+        command = self._command(self._keys, self._ranges, first, end, b"-" if backwards else b"+", most)
+        reply = await spans.query_async(self._backend, command, timeout_s)
         return self._page_of(reply, first, end, backwards)
 
     def _page_of(
@@ -86,6 +141,11 @@ class CheckedState:
         seen = (first if more is None else more, end) if backwards else (first, end if more is None else more)
         self._ranges.append((*seen, passed))
         return [pair for pair in zip(found[::2], found[1::2], strict=True) if pair[1] is not None], more
+
+
+def common_prefix(keys: list[bytes]) -> bytes:
+    prefix, last = min(keys), max(keys)
+    return next((prefix[:at] for at, byte in enumerate(prefix) if byte != last[at]), prefix)
 
 
 async def checked_range_async(

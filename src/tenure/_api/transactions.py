@@ -13,21 +13,22 @@ import asyncio
 import threading
 from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
-from weakref import WeakKeyDictionary
+from weakref import WeakValueDictionary
 
 from tenure._api import own_writes, reads, spans
+from tenure._api.checked_state import CheckedState
 from tenure._api.codec import transaction
 from tenure._api.commands import REQUIRED, deadline_of, key_bytes, left_of, or_default, ttl_ms, value_bytes
 from tenure._api.groups import groups_of, tag_of
 from tenure._api.json_values import JsonTransaction
 from tenure._api.snapshots import Snapshot
 from tenure._api.views import ReadView, WriteBuffer
+from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
 from tenure.config import MAX_SECONDS
 from tenure.errors import Conflict, SpansGroups, StoreFull, Timeout
 
 if TYPE_CHECKING:
-    from asyncio import AbstractEventLoop
     from collections.abc import Callable, Iterator
 
     from tenure._api.backend import Backend, BackendSource
@@ -112,6 +113,11 @@ class Transaction(Snapshot):
         assert self._view is not None
         return self._view
 
+    def _begin(self, state: PinnedState) -> None:
+        if isinstance(state, CheckedState):
+            state.deadline = self._deadline
+        self._view = WriteBuffer(state)
+
     def _end(self, kind: object) -> WriteBuffer | None:
         """End the transaction, and return what must be committed."""
         buffer, self._view = self._view, None
@@ -121,7 +127,7 @@ class Transaction(Snapshot):
 
     def __enter__(self) -> Self:
         self._deadline = deadline_of(self._timeout)
-        self._view = WriteBuffer(reads.newest_state(self._backend, self._timeout))
+        self._begin(reads.newest_state(self._backend, self._timeout))
         return self
 
     def __exit__(self, kind: object, *exc_info: Any) -> None:
@@ -133,7 +139,7 @@ class Transaction(Snapshot):
 
     async def __aenter__(self) -> Self:
         self._deadline = deadline_of(self._timeout)
-        self._view = WriteBuffer(await reads.newest_state_async(self._backend, self._timeout))
+        self._begin(await reads.newest_state_async(self._backend, self._timeout))
         return self
 
     async def __aexit__(self, kind: object, *exc_info: Any) -> None:
@@ -169,9 +175,7 @@ class RoutedTransaction(Transaction):
             if key is None:
                 raise SpansGroups(NEEDS_A_KEY, groups=len(self._all.backends))
             self._backend = backend = self._all.owner_of(key)
-            self._view = WriteBuffer(
-                states[backend] if states else reads.newest_state(backend, left_of(self._deadline))
-            )
+            self._begin(states[backend] if states else reads.newest_state(backend, left_of(self._deadline)))
             self._groups, self._states = self._all.of(key), None
         return super()._open()
 
@@ -210,13 +214,19 @@ def commit_version(buffer: WriteBuffer, answer: bytes) -> int:
     return number
 
 
+def check_deadline(deadline: float | None, conflict: Conflict) -> None:
+    if deadline is not None and deadline <= now_s():
+        raise Timeout(NEVER_ITS_TURN) from conflict
+
+
 class Transactions:
     """Creates a store's transactions, and retries them after conflicts. Any thread, any event loop."""
 
     def __init__(self, groups: Groups) -> None:
         self._groups = groups
         self._turns = PerProcess(lambda: tuple(threading.RLock() for _ in range(TURNS)))
-        self._awaited_turns: WeakKeyDictionary[AbstractEventLoop, tuple[asyncio.Lock, ...]] = WeakKeyDictionary()
+        # By the id of a loop, and the turn. A lock refers to its loop, so it is kept only while a task uses it.
+        self._awaited_turns: WeakValueDictionary[tuple[int, int], asyncio.Lock] = WeakValueDictionary()
 
     def begin(self, timeout: Duration | None) -> Transaction:
         """One transaction, for `with` or `async with`."""
@@ -233,6 +243,7 @@ class Transactions:
                     with self.begin(left_of(deadline)) as attempt:
                         return function(attempt)
                 except Conflict as conflict:
+                    check_deadline(deadline, conflict)
                     if turn is None:
                         turn = self._turns.get()[hash(conflict.key) % TURNS]  # first: the caller may be interrupted
                         limit_s = left_of(deadline)
@@ -294,6 +305,7 @@ class Transactions:
                 try:
                     return await attempt(left_of(deadline))
                 except Conflict as conflict:
+                    check_deadline(deadline, conflict)
                     if turn is None:
                         turn = await self._await_turn(conflict, left_of(deadline))
         finally:
@@ -301,10 +313,8 @@ class Transactions:
                 turn.release()
 
     async def _await_turn(self, conflict: Conflict, timeout_s: float | None) -> asyncio.Lock:
-        loop = asyncio.get_running_loop()
-        if loop not in self._awaited_turns:
-            self._awaited_turns[loop] = tuple(asyncio.Lock() for _ in range(TURNS))
-        turn = self._awaited_turns[loop][hash(conflict.key) % TURNS]
+        name = (id(asyncio.get_running_loop()), hash(conflict.key) % TURNS)
+        turn = self._awaited_turns.setdefault(name, asyncio.Lock())
         try:
             async with asyncio.timeout(timeout_s):
                 await turn.acquire()

@@ -5,8 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import ssl
-from collections.abc import Awaitable
-from functools import partial
+from collections.abc import Awaitable, Iterable
 from itertools import islice
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
@@ -19,13 +18,13 @@ from tenure._api.snapshots import span
 from tenure._api.views import LATER_PAGES
 from tenure._remote.backend import Remote
 from tenure._remote.threads import in_thread
-from tenure.config import as_seconds
+from tenure.config import as_seconds, refuse
 from tenure.engine._network.addresses import parse_dial_address
 from tenure.errors import CredentialsError, InvalidArgument
 from tenure.store import Store
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterable
+    from collections.abc import AsyncIterator, Callable
 
     from tenure._api.commands import Key
     from tenure._api.transactions import Transaction
@@ -143,7 +142,8 @@ class AsyncConnected(AsyncKeyValue):
                 raise InvalidArgument("function: runs in a thread, so define it without `async`", field="function")
             return result
 
-        return await in_thread(partial(self._store.run, attempt, timeout=timeout))
+        deadline = deadline_of(timeout)
+        return await in_thread(lambda: self._store.run(attempt, timeout=left_of(deadline)), deadline)
 
 
 def connect(
@@ -164,18 +164,28 @@ def connect(
         timeout: the default timeout of calls, as seconds or a `timedelta`; `math.inf`: none.
 
     Raises:
-        InvalidArgument: an address is invalid.
+        InvalidArgument: an address is invalid, or the password is not text.
         CredentialsError: the file that `tls` names cannot be used.
     """
     store: Store | None = stand_in.store()
     if store is not None:
         return store
     timeout_s = as_seconds("timeout", timeout)
-    given = addresses.split(",") if isinstance(addresses, str) else list(addresses)
-    places = [parse_dial_address("addresses", one.strip()) for one in given]
+    if not isinstance(password, str | None):
+        raise refuse("password", f"expected text, not {type(password).__name__}: decode it first")
+    places = [parse_dial_address("addresses", one.strip()) for one in address_list(addresses)]
     if not places:
         raise InvalidArgument("addresses: at least one is needed", field="addresses")
     return Connected(Remote(places, password, context_of(tls), timeout_s))
+
+
+def address_list(addresses: object) -> list[str]:
+    if isinstance(addresses, str):
+        return addresses.split(",")
+    given: list[Any] = list(addresses) if isinstance(addresses, Iterable) else [addresses]
+    if not all(isinstance(one, str) for one in given):
+        raise refuse("addresses", 'expected text such as "10.0.0.1:7121", or a list of such texts')
+    return given
 
 
 def context_of(tls: object) -> ssl.SSLContext | None:

@@ -11,9 +11,11 @@ import threading
 from typing import TYPE_CHECKING, TypeVar
 from weakref import WeakValueDictionary
 
+from tenure._api.commands import left_of
 from tenure._process.forks import PerProcess, is_uwsgi_master
 from tenure._process.waiting import Bell
 from tenure._remote.backend import has_gone
+from tenure.errors import Timeout
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -27,8 +29,12 @@ MAX_THREADS = 256  # for one event loop
 turns: PerProcess[WeakValueDictionary[int, asyncio.Semaphore]] = PerProcess(WeakValueDictionary)
 
 
-async def in_thread(function: Callable[[], T]) -> T:
-    """Return what `function` returns. Once the task is cancelled, the function's next request is not sent."""
+async def in_thread(function: Callable[[], T], deadline: float | None) -> T:
+    """Return what `function` returns. Once the task is cancelled, the function's next request is not sent.
+
+    Raises:
+        Timeout: no thread was free before `deadline`.
+    """
     results: list[T] = []
     errors: list[BaseException] = []
     bell, is_over = Bell(), False
@@ -41,13 +47,19 @@ async def in_thread(function: Callable[[], T]) -> T:
             errors.append(error)
         bell.ring()
 
-    async with turns.get().setdefault(id(asyncio.get_running_loop()), asyncio.Semaphore(MAX_THREADS)):
-        thread = threading.Thread(target=carry_out, name="tenure-connect", daemon=True)
-        try:
-            thread.start()
-            await bell.wait_for_async(lambda: results or errors)
-        finally:
-            is_over = True
+    thread = threading.Thread(target=carry_out, name="tenure-connect", daemon=True)
+    turn = turns.get().setdefault(id(asyncio.get_running_loop()), asyncio.Semaphore(MAX_THREADS))
+    try:
+        async with asyncio.timeout(left_of(deadline)):
+            await turn.acquire()
+    except TimeoutError:
+        raise Timeout(f"{MAX_THREADS} other transactions of this event loop have not ended in time") from None
+    try:
+        thread.start()
+        await bell.wait_for_async(lambda: results or errors)
+    finally:
+        is_over = True
+        turn.release()
     if is_uwsgi_master():  # no thread may stay behind there
         thread.join()
     if errors:

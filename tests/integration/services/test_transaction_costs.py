@@ -1,0 +1,109 @@
+"""A transaction has one deadline, reads in linear time over a connection, and keeps nothing of its callers."""
+
+import asyncio
+import contextlib
+import gc
+import random
+import threading
+import weakref
+
+import pytest
+from tests.harness.waiting import HANG_S, wait_until_async
+
+from tenure._api import checked_state
+from tenure._remote import threads
+from tenure.errors import Conflict, Timeout
+from tenure.testing import Sandbox
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_the_timeout_of_a_transaction_ends_its_reads(connect, is_async):
+    def read_for_ever(transaction):
+        while True:
+            transaction.get("k")
+
+    store = connect()
+    with pytest.raises(Timeout):
+        asyncio.run(store.aio.run(read_for_ever, timeout=0.1)) if is_async else store.run(read_for_ever, timeout=0.1)
+
+
+def test_the_timeout_of_a_transaction_ends_its_wait_for_a_thread(connect, monkeypatch):
+    async def compete(store):
+        first = asyncio.create_task(store.run(lambda transaction: (begun.set(), ended.wait(HANG_S))[1]))
+        await wait_until_async(begun.is_set)
+        with pytest.raises(Timeout, match="other transactions"):
+            await store.run(repr, timeout=0.01)
+        ended.set()
+        assert await first
+
+    begun, ended = threading.Event(), threading.Event()
+    monkeypatch.setattr(threads, "MAX_THREADS", 1)
+    asyncio.run(compete(connect().aio))
+
+
+def test_the_timeout_of_a_transaction_ends_its_conflicts_in_the_sandbox():
+    def lose(transaction):
+        transaction["copy"] = transaction.get("k", b"")
+        store.increment("k")
+
+    store = Sandbox().store
+    with pytest.raises(Timeout):
+        store.run(lose, timeout=0.02)
+    with pytest.raises(Timeout):
+        asyncio.run(store.aio.run(lose, timeout=0.02))
+
+
+@pytest.mark.parametrize(("reads", "written"), [("keys", "n/0000x"), ("missing keys", "other"), ("ranges", "other")])
+def test_a_read_sends_no_more_because_of_earlier_ones(cluster, connect, reads, written):
+    def measuring(command, timeout_s):
+        sizes.append(len(command[1]))
+        return query(command, timeout_s)
+
+    store, keys, sizes = connect(), [f"n/{number:04}" for number in range(600)], []
+    store.set_many(dict.fromkeys(keys, b"1"))
+    query, store._backend.query = store._backend.query, measuring
+    with store.transaction() as transaction:
+        for number, key in enumerate(keys):
+            if reads == "ranges":
+                assert list(transaction.keys(key + "/")) == []
+            else:
+                assert transaction.get(key if reads == "keys" else key + "?") == (b"1" if reads == "keys" else None)
+            if number % 20 == 0:
+                cluster.leader.increment(written)
+        transaction["sum"] = b""
+    assert sum(sizes) < 200 * len(keys)  # whole footprints have more than 2,000 bytes on average
+
+
+def test_short_proofs_show_one_instant(cluster, connect, monkeypatch):
+    monkeypatch.setattr(checked_state, "MAX_NAMED", 1)
+    store, chance, state = connect(), random.Random(1), {}
+    keys = [b"%b/%d" % (prefix, number) for prefix in (b"a", b"b") for number in range(6)]
+    for turn in range(60):
+        instants, known, among = [dict(state)], {}, keys[: chance.choice((6, 12))]
+        with contextlib.suppress(Conflict), store.snapshot() as snapshot:
+            for step in range(12):
+                key = chance.choice(among)
+                seen = dict(snapshot.items(key)).get(key) if chance.random() < 0.2 else snapshot.get(key)
+                instants = [one for one in instants if one.get(key) == seen]
+                assert instants
+                known[key] = seen
+                if chance.random() < 0.3:
+                    key = chance.choice(keys)
+                    state[key] = chance.choice((None, b"%d.%d" % (turn, step)))
+                    cluster.leader.set(key, state[key]) if state[key] else cluster.leader.delete(key)
+                    if all(state.get(one) == value for one, value in known.items()):
+                        instants.append(dict(state))
+
+
+def test_transactions_that_took_turns_keep_no_event_loop():
+    async def count(transaction):
+        transaction.json["k"] = transaction.json.get("k", 0) + 1
+
+    async def compete():
+        await asyncio.gather(*(store.aio.run(count) for _ in range(4)))
+        return weakref.ref(asyncio.get_running_loop())
+
+    store = Sandbox().store
+    loop = asyncio.run(compete())
+    gc.collect()
+    assert (store["k"], loop()) == (b"4", None)
