@@ -106,7 +106,10 @@ cdef class LimitShortcut:
         available = limit - <int64_t>others
         total = passed.add_within(cost, min(available - 1, confirmed + share))
         if total == 0:
-            available -= passed.sum.load()
+            total = passed.sum.load()
+            available -= total
+            if total > confirmed:       # the group counts those requests before one is refused
+                return None
             if available < cost and window.has_refused and window.is_end_known and now - <double>window.seen_at <= self.fresh_s:
                 self.refusals.sum.fetch_add(1)
                 return new_tuple(self.decision, (False, max(0, available), end - now))

@@ -7,6 +7,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
+from functools import partial
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
@@ -17,7 +18,7 @@ from tests.harness.waiting import HANG_S, wait_until, wait_until_async
 import tenure
 from tenure._api import codec, codec_python, commands, problems
 from tenure._api.activity import activity_of
-from tenure._api.services import limit_calls, limit_credit, limit_windows, limits
+from tenure._api.services import limit_calls, limit_counters, limit_credit, limit_sender, limit_windows, limits
 from tenure._api.services.limit_credit import ALL_UNITS, CLAIM, MAX_UNITS, Grant
 from tenure._api.services.limits import Limiter
 from tenure._process.background import background
@@ -451,3 +452,34 @@ def test_a_forked_child_counts_only_its_own_requests(cluster, addresses):
     """
     run_program(addresses, program)
     assert cluster.leader[COUNTER] == b"9"
+
+
+@pytest.mark.parametrize("exact", [None, False])
+def test_the_key_has_all_passed_requests_after_a_refusal(store, exact):
+    with_credit(store)._limiter._sender.queue = store._limiter._sender.hurry = lambda *window, **pressing: None
+    while store.limit("k", 95, per=HOUR, exact=exact):
+        pass
+    assert store[COUNTER] == b"95"
+    assert not store.limit("k", 95, per=HOUR, exact=exact)
+    assert store.limit("k", 96, per=HOUR, exact=False)
+    assert not store.limit("k", 95, per=HOUR, exact=exact)
+    assert store[COUNTER] == b"96"
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_group_that_keeps_answering_is_not_down(connect, monkeypatch, is_async):
+    """Each answer arrives at once, but the process loses the race for the counter for longer than its timeout."""
+
+    def lose_every_race(window, questions, grant):
+        while any(question.is_open for question in questions):
+            yield commands.persist("other")
+
+    store = connect()
+    monkeypatch.setattr(limit_counters, "count_carefully", lose_every_race)
+    assert store.limit("warm", 5, per=HOUR)
+    # A stall of this machine must not look like silence, so each answer counts as a little later than it is.
+    monkeypatch.setattr(limit_sender, "now_s", lambda: now_s() + HANG_S / 2)
+    assert store.limit("warm", 5, per=HOUR)
+    call = partial((store.aio if is_async else store).limit, "k", 40, per=1000 * HOUR, sliding=True, timeout=0.1)
+    with pytest.raises(Timeout):
+        asyncio.run(call()) if is_async else call()

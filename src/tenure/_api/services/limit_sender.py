@@ -35,6 +35,7 @@ LONG_PAUSE_S = 0.5  # between two writes of a counter that is far from its limit
 BUSY_WRITES, MAX_STRETCH = 25, 4  # a second, above which a backend's `write_pause_s` grows; by how much at most
 BATCH = 500  # windows in one round
 MAX_CAREFUL = 32  # of these, how many may have requests of their own
+ROUND_TRIPS = 8  # that are remembered
 DAMAGED = ("not_an_integer", "wrong_type")  # the reasons of errors that concern one counter
 NO_ANSWER = "limit: the group had to count this request, and did not answer in time"
 
@@ -46,6 +47,8 @@ class Sender:
         windows: the current window of each limit.
         unsent: the windows whose counts will be sent.
         silent_since: since when the group has owed an answer. It is -inf after a failure, and inf if it owes none.
+        heard_at: when the group last answered a request. A round may have many.
+        round_trips_s: how long the last few writes took.
     """
 
     def __init__(self, backend: Backend) -> None:
@@ -54,6 +57,8 @@ class Sender:
         self.windows: dict[Name, Window] = {}
         self.unsent: set[Window] = set()
         self.silent_since = math.inf
+        self.heard_at = -math.inf
+        self.round_trips_s: tuple[float, ...] = ()
         self.is_closed = False
         self._pressing: set[Window] = set()  # for the next round
         self._questions: collections.deque[Question] = collections.deque()
@@ -248,7 +253,7 @@ class Sender:
 
     async def _perform(self, batch: Batch, steps: Steps[None]) -> bool:
         try:
-            await counters.perform_async(self._backend, steps, None)
+            await counters.perform_async(self._backend, self._noting_answers(steps), None)
         except Exception as error:  # noqa: BLE001 - it goes to the callers
             return self._fail(batch, error)
         now = now_s()
@@ -259,6 +264,19 @@ class Sender:
                 elif question.is_open and window.is_end_known and window.used(now) + question.cost > question.limit:
                     question.answer(window.refusal(question.limit, question.cost, now))
         return True
+
+    def _noting_answers(self, steps: Steps[None]) -> Steps[None]:
+        reply = None
+        while True:
+            try:
+                step = steps.send(reply)
+            except StopIteration:
+                return
+            asked_at = now_s()
+            reply = yield step
+            self.silent_since = self.heard_at = now_s()
+            if isinstance(step, bytes):
+                self.round_trips_s = (self.heard_at - asked_at, *self.round_trips_s[: ROUND_TRIPS - 1])
 
     def _fail(self, batch: Batch, error: Exception) -> bool:
         """Keep the counts for the next write. After an unknown outcome, that errs on the side of refusing.

@@ -16,6 +16,7 @@ With `exact=False`, and while the group does not answer, the share is a tenth of
 
 4. A refusal from memory rests on a count that is at most `FRESH_S` old, unless the group does not answer. So a reset
    reaches every process by reads alone.
+5. A process refuses a request once the group has counted all that the process has let pass, or fails to in time.
 
 Callers take no lock, and change shared state only by single atomic steps. A caller may be interrupted anywhere, or be
 called again by a signal handler; at worst, a request is counted that has not passed. Any thread, also without a GIL.
@@ -106,7 +107,7 @@ class Limiter:
             share = window.grant.share_of(limit, now) if limit > EXACT_UP_TO else 0
         if (decision := self._pass_ahead(window, limit, cost, share, exact, now)) is not None:
             return decision
-        if is_known_to_be_full(window, limit, cost, now) and self._is_fresh(window, now):
+        if window.unconfirmed() <= 0 and is_known_to_be_full(window, limit, cost, now) and self._is_fresh(window, now):
             note_refusal(self._backend, name, limit)
             window.has_refused = True
             return window.refusal(limit, cost, now)
@@ -213,20 +214,31 @@ class Limiter:
         """Wait for the answer. While the group is silent, repeat an old refusal, or use the share of an outage."""
         sender, window, limit, cost = self._sender, question.window, question.limit, question.cost
         silent_since = min(began, sender.silent_since)
-        down_at = silent_since + min(OUTAGE_S, until - began)
-        if began >= down_at and (decision := self._decide_alone(question, exact)) is not None:
+        if began >= self._down_at(began, until) and (decision := self._decide_alone(question, exact)) is not None:
             return decision
         sender.ask(question)
-        if is_known_to_be_full(window, limit, cost, began):
+        if window.unconfirmed() <= 0 and is_known_to_be_full(window, limit, cost, began):
             yield question, silent_since + MIN_WAIT_S
             if question.is_open and is_known_to_be_full(window, limit, cost, now := now_s()):
                 return window.refusal(limit, cost, now)
-        yield question, min(down_at, until)
+        while question.is_open and self.here[0] and now_s() < (wake_at := min(self._down_at(began, until), until)):
+            yield question, wake_at
         has_failed = isinstance(question.outcome, Exception) and sender.silent_since == -math.inf
-        if (question.is_open or has_failed) and (decision := self._decide_alone(question, exact)) is not None:
+        is_down = has_failed or (question.is_open and now_s() >= self._down_at(began, until))
+        if is_down and (decision := self._decide_alone(question, exact)) is not None:
             return decision
         yield question, until
+        if question.is_open and is_known_to_be_full(window, limit, cost, now := now_s()):
+            return window.refusal(limit, cost, now)
         return question.outcome
+
+    def _down_at(self, began: float, until: float) -> float:
+        """When a call counts the group as down, unless an answer arrives first. A busy or distant group is not down."""
+        sender = self._sender
+        if (silent_since := sender.silent_since) == -math.inf:
+            return silent_since
+        silence_s = min(OUTAGE_S, max(until - began, 2 * min(sender.round_trips_s, default=0.0)))
+        return max(min(began, silent_since), sender.heard_at) + silence_s
 
     def _decide_alone(self, question: Question, exact: bool | None) -> Decision | None:
         """Decide while the group is down. Returns None if the share is used up."""
