@@ -9,9 +9,12 @@ from itertools import islice
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
+from tests.harness.ports import free_addresses
+from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
-from tenure._api import watchers
+import tenure
+from tenure._api import journals, watchers
 from tenure.errors import Closed, Compacted, InvalidArgument, Timeout
 
 from .programs import run_program
@@ -123,3 +126,21 @@ def test_a_small_write_is_not_lost_for_sharing_its_log_entry_with_a_large_one(st
             assert [changes.next(HANG_S).json for _ in range(6)] == list(range(count + 1, count + 7))
             count += 6
         large.result()
+
+
+def test_a_watch_of_quiet_keys_outlasts_a_restart_from_a_snapshot(tmp_path, monkeypatch):
+    monkeypatch.setattr(journals, "WAIT_S", 60)  # so that no poll ends by itself
+    address = free_addresses([1])[1]
+    with tenure.connect(address, timeout=HANG_S) as store:
+        with tenure.open(tmp_path, redis=address, config=STABLE) as member:
+            changes = store.watch("quiet/")
+            member["quiet/flag"] = b"first"
+            assert changes.next(HANG_S).value == b"first"
+            common = wait_until(lambda: changes._subscription.watchers, "the watch is live")
+            member.increment("busy")
+            version = member.snapshot().version
+            member.engine.take_snapshot()
+            wait_until(lambda: common.handed_out[0] >= version, "its cursor reaches the snapshot")
+        with tenure.open(tmp_path, redis=address, config=STABLE) as member:
+            member["quiet/flag"] = b"second"
+            assert changes.next(HANG_S).value == b"second"

@@ -40,6 +40,7 @@ cdef struct Polls:
     bint has_news               # a prefix was touched since the parked polls were checked
     uint64_t quiet_until        # ... and none of theirs up to this version
     uint64_t refresh_at         # that of the oldest parked poll
+    uint64_t snapshots          # `snapshot_progress` at the last step
     int64_t sweep_ns
 
 
@@ -49,6 +50,11 @@ cdef inline uint64_t newest_version(const Front* f) noexcept nogil:
 
 cdef inline uint64_t journal_end(const Front* f) noexcept nogil:
     return journal_of(f.store).newest.load(memory_order_relaxed)        # relaxed: as above
+
+
+cdef inline uint64_t snapshot_progress(const Front* f) noexcept nogil:
+    """A number that changes when the member begins a snapshot, and when it has a new one."""
+    return 2 * f.member.snapshots.latest.index + f.member.snapshots.running
 
 
 cdef inline bint begins_with(Key key, Key prefix) noexcept nogil:
@@ -291,6 +297,8 @@ cdef bint poll_park(Front* f, Op* op) noexcept nogil:
     p = <Polls*>f.polls
     if p == NULL:
         return False
+    if p.parked.size == 0:
+        p.snapshots = snapshot_progress(f)
     follow(f, p)
     parked.op = op
     parked.refresh_at = journal_end(f) + REFRESH_WORDS
@@ -345,9 +353,19 @@ cdef void end_some(Front* f, Polls* p, OpChain* ended) noexcept nogil:
     p.has_news = False
 
 
+cdef void refresh_after_snapshot(Front* f, Polls* p) noexcept nogil:
+    """After a restart, the journal begins at the newest snapshot. So end all polls, which gives their clients new cursors."""
+    cdef size_t i
+    p.snapshots = snapshot_progress(f)
+    for i in range(p.parked.size):
+        p.parked.data[i].refresh_at = p.refresh_at = 0
+
+
 cdef void polls_step(Front* f, bint abandoned, OpChain* ended) noexcept nogil:
     cdef Polls* p = <Polls*>f.polls
     follow(f, p)
+    if p.snapshots != snapshot_progress(f):
+        refresh_after_snapshot(f, p)
     if p.has_news or abandoned or f.ending or f.polls_due_ns <= f.pass_ns or p.refresh_at <= journal_end(f):
         end_some(f, p, ended)
     if p.sweep_ns <= f.pass_ns:
