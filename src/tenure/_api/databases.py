@@ -117,11 +117,13 @@ class Database:
     def increment(self, key: bytes, delta: int) -> int | None:
         """Add to an existing number. Returns None without the key. A key that expires meanwhile gets its TTL again."""
         amount = commands.number(commands.checked_delta(delta))
+        deadline = deadline_of(self._timeout_s)
         if (left_ms := self.ttl_ms(key)) is None:
             return None
+        write = Database(self._backend, self._number, left_of(deadline)).write
         if left_ms < 0:
-            return commands.as_int(self.write(b"INCRBY", key, amount))
-        return commands.counted(self.write(b"TENURE.COUNT", key, amount, commands.number(max(left_ms, 1)))[0])[0]
+            return commands.as_int(write(b"INCRBY", key, amount))
+        return commands.counted(write(b"TENURE.COUNT", key, amount, commands.number(max(left_ms, 1)))[0])[0]
 
     def clear(self) -> None:
         """Delete all keys: at once where a replica is at hand, and otherwise page by page."""

@@ -7,6 +7,7 @@ import pickle
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from asgiref.sync import sync_to_async
 from django.conf import settings
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.exceptions import ImproperlyConfigured
@@ -219,3 +220,31 @@ class TenureCache(BaseCache):
         """Delete the keys of this cache's database, and no others."""
         self._data.clear()
         return True
+
+    # --------------------------------------------------------------------------------------------------------- asyncio
+    # Django would compose these of single reads and writes, which are not atomic. Its other calls use the ones above.
+
+    async def aget_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
+        """As `get_many`."""
+        return await sync_to_async(self.get_many)(keys, version)
+
+    async def ahas_key(self, key: object, version: int | None = None) -> bool:
+        """As `has_key`."""
+        return await sync_to_async(self.has_key)(key, version)
+
+    async def aset_many(
+        self,
+        data: Mapping[Any, Any],
+        timeout: Any = DEFAULT_TIMEOUT,  # noqa: ASYNC109
+        version: int | None = None,
+    ) -> list[Any]:
+        """As `set_many`."""
+        return await sync_to_async(self.set_many)(data, timeout, version)
+
+    async def aincr(self, key: object, delta: int = 1, version: int | None = None) -> int:
+        """As `incr`."""
+        return await sync_to_async(self.incr)(key, delta, version)
+
+    async def adelete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
+        """As `delete_many`."""
+        await sync_to_async(self.delete_many)(keys, version)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import pickle
 import shutil
 import subprocess
 import sys
@@ -98,7 +99,8 @@ CALLS = st.one_of(
 def test_it_answers_and_stores_as_redis_cache_does(store, theirs, calls):
     ours, client = cache_over(store), theirs._cache.get_client()
     for call in [("clear",), *calls]:
-        assert repr(outcome(ours, *call)) == repr(outcome(theirs, *call)), call
+        name = "incr" if call[0] == "aincr" else call[0]  # `RedisCache.aincr` reads and then writes, with a new TTL
+        assert repr(outcome(ours, *call)) == repr(outcome(theirs, name, *call[1:])), call
     data = Database(store._backend, 1)
     for key in (f":{version}:{key}".encode() for version in (1, 2, 3) for key in ("a", "b", "é", 7)):
         assert data.get(key, None) == client.get(key)
@@ -197,3 +199,23 @@ def test_a_deploy_protects_the_only_copy_of_sessions_before_it_writes_pages(tmp_
         url = f"tenure://{store.engine.redis_address}"
         subprocess.run([sys.executable, "-c", DEPLOY, url, engine, json.dumps(options)], check=True, timeout=HANG_S)
         assert sessions.has_key("alice") == is_kept
+
+
+def test_asynchronous_calls_are_as_atomic_as_the_blocking_ones(store):
+    async def use():
+        await cache.aset("hits", 10, timeout=None)
+        totals = await asyncio.gather(*(cache.aincr("hits", 2) for _ in range(8)))
+        assert (sorted(totals), await cache.adecr("hits")) == (list(range(12, 27, 2)), 25)
+        assert cache._data.ttl_ms(cache._key("hits", None)) == -1
+        with pytest.raises((AttributeError, pickle.PicklingError)):
+            await cache.aset_many({"first": 1, "second": lambda: None})
+        with mock.patch.object(cache._serializer, "loads", side_effect=AssertionError):
+            assert (await cache.ahas_key("hits"), await cache.ahas_key("first")) == (True, False)
+        with mock.patch.object(cache, "aget", None), mock.patch.object(cache, "adelete", None):
+            assert await cache.aget_many(["hits", "first"]) == {"hits": 25}
+            await cache.adelete_many(["hits", "first"])
+        with pytest.raises(ValueError, match="not found"):
+            await cache.aincr("hits")
+
+    cache = cache_over(store)
+    asyncio.run(use())
