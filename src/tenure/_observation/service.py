@@ -22,7 +22,16 @@ if TYPE_CHECKING:
     from tenure._api.holders import Held
     from tenure._observation.inspection import Inspection, Names
 
-__all__ = ["digest_of", "is_setting", "list_limits", "list_locks", "list_schedules", "list_settings", "summary_of"]
+__all__ = [
+    "digest_of",
+    "is_secret",
+    "is_setting",
+    "list_limits",
+    "list_locks",
+    "list_schedules",
+    "list_settings",
+    "summary_of",
+]
 
 PAGE_SIZE = 50
 MAX_SCHEDULES = MAX_SETTINGS = 500
@@ -153,20 +162,22 @@ def list_settings(inspection: Inspection) -> list[dict[str, Any]]:
     return [
         {"id": key.hex(), "name": readable(key), "error": errors.get(key)}
         | field_json(fields.get(key) or settings_catalog.Field(""))
-        | value_json(value)
+        | value_json(value, is_secret=(field := fields.get(key)) is not None and field.is_secret)
         for key, value in zip(keys, inspection.values(keys), strict=True)
     ]
 
 
 def field_json(field: settings_catalog.Field) -> dict[str, Any]:
     default = None if field.default is None else shown(field.default)
-    return {"type": shown(field.type), "default": default, "choices": list(field.choices)}
+    return {"type": shown(field.type), "default": default, "choices": list(field.choices), "is_secret": field.is_secret}
 
 
-def value_json(value: bytes | None) -> dict[str, Any]:
+def value_json(value: bytes | None, *, is_secret: bool) -> dict[str, Any]:
     """`value` is for showing. `text` is for editing, and None if the value is too long or no text."""
     if value is None:
         return {"value": None, "text": None, "digest": None}
+    if is_secret:
+        return {"value": settings_catalog.HIDDEN, "text": None, "digest": digest_of(value, is_secret=True)}
     try:
         text = value.decode() if len(value) <= EDITED_BYTES else None
     except UnicodeDecodeError:
@@ -176,9 +187,16 @@ def value_json(value: bytes | None) -> dict[str, Any]:
     return {"value": cut, "text": text, "digest": digest_of(value)}
 
 
-def digest_of(value: bytes | None) -> str | None:
-    """What stands for a value in the request that changes it."""
-    return None if value is None else hashlib.sha256(value).hexdigest()
+def digest_of(value: bytes | None, *, is_secret: bool = False) -> str | None:
+    """What stands for a value in the request that changes it. That of a secret must not help to guess it."""
+    return None if value is None else hashlib.sha256(b"" if is_secret else value).hexdigest()
+
+
+def is_secret(inspection: Inspection, key: bytes) -> bool:
+    """Whether this is the key of a setting whose value the page hides."""
+    name = settings_catalog.PREFIX + key
+    fields = (settings_catalog.field_of(held) for _, held in inspection.locks((name, name + b"\0"), 1))
+    return any(field is not None and field.is_secret for field in fields)
 
 
 def is_setting(inspection: Inspection, key: bytes) -> bool:

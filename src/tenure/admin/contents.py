@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from tenure._api.services.settings_catalog import HIDDEN
 from tenure._api.snapshots import span
 from tenure._observation import service
 from tenure._observation.inspection import OWN, ReplicaInspection, inspect, readable
@@ -81,19 +82,22 @@ def list_keys(backend: Backend, request: Mapping[str, Any]) -> dict[str, Any]:
     if not isinstance(inspection := inspect_now(backend), ReplicaInspection):
         raise wire.HttpRefusal("this process has no copy of the keys: see a member's page", http_code="unsupported")
     state = inspection.state
+    keys = state.describe(first, end, offset, PAGE_SIZE, READ_BYTES, database)
     return {
-        "keys": [key_json(one) for one in state.describe(first, end, offset, PAGE_SIZE, READ_BYTES, database)],
+        "keys": [key_json(one, is_secret=database == 0 and service.is_secret(inspection, one["key"])) for one in keys],
         "total": state.count(first, end, database),
         "page_size": PAGE_SIZE,
         "databases": [state.count(b"", None, one) for one in range(OWN)],
     }
 
 
-def key_json(key: Mapping[str, Any]) -> dict[str, Any]:
+def key_json(key: Mapping[str, Any], *, is_secret: bool) -> dict[str, Any]:
     """A row of the listing, from what `Snapshot.describe` says."""
     type, value = TYPES[key["type"]], key["value"]
     whole_name, whole_value = len(key["key"]) == key["key_size"], len(value) == key["size"]
     row = {"name": readable(key["key"]) + ("" if whole_name else "…"), "type": type, "ttl_ms": key["ttl_ms"]}
+    if is_secret:
+        return row | {"size": None, "value": HIDDEN}
     if type == "stream":  # its elements are internal records, not its entries
         return row | {"size": None, "value": ""}
     if type == "string" and whole_name and whole_value and value.strip(JSON_SPACE) in FLAGS:

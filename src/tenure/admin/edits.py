@@ -15,7 +15,7 @@ from tenure._api.commands import left_of, outcome
 from tenure._api.services.run_now import request_run
 from tenure._api.views import WriteBuffer
 from tenure._observation.inspection import OWN, inspect
-from tenure._observation.service import digest_of, is_setting
+from tenure._observation.service import digest_of, is_secret, is_setting
 from tenure._process.clock import now_s
 from tenure.admin import wire
 from tenure.admin.contents import ASKING_S, FLAGS, JSON_SPACE, flag_json, hex_field, number_field, text_field
@@ -53,12 +53,12 @@ def edit_setting(backend: Backend, request: Mapping[str, Any], client: str) -> d
     key, deadline = hex_field(request, "id"), now_s() + ASKING_S
     value = None if request.get("value", 0) is None else text_field({"value": None, **request}, "value")
     buffer = WriteBuffer(reads.newest_state(backend, ASKING_S))
-    if not is_setting(inspect(backend, deadline), key):
+    if not is_setting(inspection := inspect(backend, deadline), key):
         raise wire.HttpRefusal("no running process uses this setting.", http_code="not_found")
     what = "delete" if value is None else "change"
     logger.info("%s asks to %s the setting %r", client, what, key, extra={"event": "setting_asked", "who": client})
     stored = buffer.get(key)
-    if digest_of(stored) != request.get("digest"):
+    if digest_of(stored, is_secret=is_secret(inspection, key)) != request.get("digest"):
         is_done = False
     elif value is None:
         buffer.delete(key)

@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import dataclasses
-import enum
-import json
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
@@ -15,12 +12,12 @@ from tenure._api.codec import encode, locks
 from tenure._api.databases import DATABASES
 from tenure._api.locks.renewals import renewals
 from tenure._api.services.schedules import Schedule
-from tenure._api.services.settings_feed import Feed
 from tenure._api.views import ReadView
 from tenure._process import clock
 from tenure.config import as_seconds, refuse
 from tenure.testing._jobs import DrivenScheduler
 from tenure.testing._memory import MemoryBackend
+from tenure.testing._overrides import SETTINGS_S, override
 from tenure.testing._store import SandboxStore
 
 if TYPE_CHECKING:
@@ -33,7 +30,6 @@ if TYPE_CHECKING:
 __all__ = ["Sandbox"]
 
 MAX_ADVANCE_S = 100 * 366 * 86_400
-SETTINGS_S = 30.0
 
 
 class Sandbox:
@@ -83,21 +79,9 @@ class Sandbox:
         """Set fields of an object of `store.settings` for the rest of the test: `override(flags, beta=True)`.
 
         Raises:
-            InvalidArgument: the model has no such field, or rejects the value.
+            InvalidArgument: the model has no such field, or rejects the value. Nothing is changed then.
         """
-        feed = Feed(settings)
-        live = feed._live
-        fields = getattr(type(live.current), "model_fields", {})  # of pydantic, whose keys are the aliases
-        pairs = {}
-        for name, value in values.items():
-            if not hasattr(live.current, name):
-                raise refuse(name, f"{type(live.current).__name__} has no such field")
-            alias = getattr(fields.get(name), "alias", None) or name
-            pairs[alias] = json.dumps(value, default=as_json).encode()
-        self.store.set_many({live.prefix + name.encode(): value for name, value in pairs.items()})
-        feed.wait(SETTINGS_S)
-        for name in pairs.keys() & feed.errors.keys():
-            raise refuse(name, feed.errors[name])
+        override(self.store, settings, values)
 
     def advance(self, by: Duration) -> None:
         """Move the store's time on. TTLs and limits follow, and each run that falls due meanwhile is made, in order.
@@ -156,14 +140,3 @@ class Sandbox:
             yield
         finally:
             self._backend.outages = max(0, self._backend.outages - 1)
-
-
-def as_json(value: Any) -> Any:
-    """The form in which a settings model accepts what `json` cannot write."""
-    if isinstance(value, enum.Enum):
-        return value.value
-    if isinstance(value, set | frozenset):
-        return list(value)
-    if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        return dataclasses.asdict(value)
-    return value.model_dump(mode="json", by_alias=True) if hasattr(value, "model_dump") else str(value)

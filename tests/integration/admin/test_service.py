@@ -225,6 +225,21 @@ def test_only_the_first_process_writes_a_field_and_a_new_default_replaces_it(mem
     assert third[1] == "2"
 
 
+def test_the_page_hides_a_stored_secret_and_can_replace_it(member, service, endpoint):
+    pydantic = pytest.importorskip("pydantic")
+    login = pydantic.create_model("Login", password=(pydantic.SecretStr, ...))
+    model = pydantic.create_model("Model", key=(pydantic.SecretStr, "private"), logins=(list[login], []), size=(int, 1))
+    service.json.set_many({"app/key": "private 1", "app/logins": [{"password": "private 2"}], "app/size": 7})
+    service.settings("app/", model)
+    rows = wait_until(lambda: len(rows := settings_of(endpoint)) == 3 and rows, "all", ignoring=NO_ANSWER)
+    assert [one["value"] for one in rows.values()] == ["**********", "**********", "7"]
+    assert rows["app/key"]["digest"] == rows["app/logins"]["digest"]
+    assert "private" not in json.dumps([rows, ask(endpoint, "/page/keys", {}, BEARER)[:2]])
+    change = {"id": rows["app/key"]["id"], "digest": rows["app/key"]["digest"], "value": "new"}
+    assert ask(endpoint, "/page/setting", change, BEARER)[0] == 200
+    assert member["app/key"] == b"new"
+
+
 def test_a_pydantic_model_is_described_without_its_secrets():
     pydantic = pytest.importorskip("pydantic")
     model = pydantic.create_model(
@@ -235,9 +250,9 @@ def test_a_pydantic_model_is_described_without_its_secrets():
         long=(str, "é" * 5000),
     )
     fields = fields_of(model)
-    assert fields["key"] == ("SecretStr", '"**********"', ())
-    assert fields["page-size"] == ("int | None", None, ())
-    assert fields["mode"] == ("choice", '"a"', ('"a"', "1"))
+    assert fields["key"] == ("SecretStr", '"**********"', (), True)
+    assert fields["page-size"] == ("int | None", None, (), False)
+    assert fields["mode"] == ("choice", '"a"', ('"a"', "1"), False)
     assert json.loads(fields["long"].encode())["default"].startswith('"éé')
 
 

@@ -3,11 +3,13 @@
 import asyncio
 import copy
 import enum
+import pickle
 import queue
 import time
 from dataclasses import asdict, dataclass, field, make_dataclass, replace
 from datetime import date
-from typing import Literal
+from decimal import Decimal
+from typing import Annotated, Literal
 
 import pydantic
 import pytest
@@ -383,3 +385,87 @@ def test_looking_at_settings_in_a_child_starts_nothing(addresses):
             assert settings.n == 0 and counts() != before
     """
     run_program(addresses, program)
+
+
+@pytest.mark.parametrize("read", ["vars(settings)", "vars(copy.deepcopy(settings))", "dataclasses.asdict(settings)"])
+def test_a_child_that_reads_only_all_values_at_once_follows_the_keys(addresses, read):
+    program = f"""
+        import copy, dataclasses
+        settings = store.settings("app/", dataclasses.make_dataclass("Model", [("n", int, 0)]))
+        if child := os.fork():
+            store.json["app/n"] = 1
+            assert os.wait()[1] == 0
+        else:
+            while not store.get("app/n"):
+                time.sleep(0.01)
+            assert {read} == {{"n": 1}}
+    """
+    run_program(addresses, program)
+
+
+@dataclass
+class Nested:
+    hosts: list[str]
+    plans: dict[str, Plain]
+    spans: tuple[Span, ...]
+    blocked: frozenset[str]
+
+    @property
+    def recipients(self):
+        return self.hosts
+
+
+class NestedValidated(pydantic.BaseModel, extra="allow"):
+    hosts: list[str]
+    plans: dict[str, Validated]
+    spans: tuple[Span, ...]
+    blocked: frozenset[str]
+    recipients: list[str] = []
+
+
+@pytest.mark.parametrize("model", [Nested, NestedValidated])
+def test_a_reader_cannot_change_the_settings_for_the_next(connect, model):
+    def spoil(before, after):
+        after.hosts.clear()
+        told.put(None)
+
+    store, told = connect(), queue.Queue()
+    values = {"hosts": [], "plans": {"gold": {"seats": 1}}, "spans": [{}], "blocked": ["x"], "more": [1]}
+    store.json.set_many({f"app/{name}": value for name, value in values.items()})
+    settings = store.settings("app/", model)
+    tenure.feed_of(settings).on_change(spoil)
+    store.json["app/hosts"] = ["a"]
+    told.get(timeout=HANG_S)
+    before = pickle.dumps(copy.deepcopy(settings))
+    for hosts in (settings.hosts, settings.recipients, vars(settings)["hosts"], settings.plans["gold"].hosts):
+        hosts.append("b")
+    settings.plans.clear()
+    settings.spans[0].low = 5
+    vars(settings)["blocked"] = None
+    if model is NestedValidated:
+        for items in (settings.more, settings.model_extra["more"], settings.model_copy().hosts):
+            items.append(2)
+    assert settings == pickle.loads(before)
+    assert settings.hosts == ["a"]
+    assert settings.blocked is settings.blocked
+
+
+@pytest.mark.parametrize(
+    ("hint", "stored", "expected"),
+    [
+        (Decimal, b"0.10000000000000000001", Decimal("0.10000000000000000001")),
+        (Annotated[Decimal, pydantic.Field(strict=True)] | None, b"5.00", Decimal("5.00")),
+        (dict[str, list[Decimal]], b'{"a": [2.50, 3]}', {"a": [Decimal("2.50"), Decimal(3)]}),
+        (tuple[float, Decimal], b"[2.50, 2.50]", (2.5, Decimal("2.50"))),
+        (
+            fee := make_dataclass("Fee", [("net", Decimal), ("tax", object)]),
+            b'{"net": 1.0e2, "tax": 0.10}',
+            fee(Decimal("1.0e2"), 0.1),
+        ),
+    ],
+)
+def test_a_decimal_has_the_stored_digits(connect, hint, stored, expected):
+    store = connect()
+    store["app/the-value"] = stored
+    model = pydantic.create_model("Model", value=(hint, pydantic.Field(validation_alias="the-value")))
+    assert repr(store.settings("app/", model).value) == repr(expected)

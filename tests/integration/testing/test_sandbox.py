@@ -248,3 +248,33 @@ def test_a_forked_worker_has_a_store_of_its_own(sandbox, store):
     (child := multiprocessing.get_context("fork").Process(target=work)).start()
     child.join(HANG_S)
     assert (child.exitcode, store.get("a")) == (0, None)
+
+
+def test_override_sets_a_field_or_raises_and_changes_nothing(sandbox, store):
+    pydantic = pytest.importorskip("pydantic")
+
+    class Login(pydantic.BaseModel):
+        password: pydantic.SecretStr = pydantic.Field(validation_alias="pass")
+
+    class Model(pydantic.BaseModel):
+        beta: bool = pydantic.Field(False, validation_alias=pydantic.AliasChoices("is-beta", "b"))
+        deep: int = pydantic.Field(0, validation_alias=pydantic.AliasPath("outer", 0))
+        logins: list[Login] = pydantic.Field([])
+        wait: timedelta = timedelta(0)
+        title: str = ""
+        seats: int = 1
+
+        @pydantic.model_validator(mode="after")
+        def check(self):
+            if self.seats > 1 and not self.beta:
+                raise ValueError("only the beta has more seats")
+            return self
+
+    settings = store.settings("strict/", Model)
+    for name, value in {"seats": 2, "deep": 1, "title": None, "check": 1}.items():
+        with pytest.raises(InvalidArgument, match=f"^{name}: "):
+            sandbox.override(settings, **{name: value}, wait=timedelta(1))
+        assert (settings, list(store.keys())) == (Model(), [])
+    values = {"beta": True, "seats": 2, "logins": [Login(**{"pass": "word"})], "wait": timedelta(1.5)}
+    sandbox.override(settings, **values)
+    assert {name: getattr(settings, name) for name in values} == values

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tenure._api import own_writes, problems, reads
 from tenure._api.services.settings_catalog import keep_listed
+from tenure._api.services.settings_copies import own_copy
 from tenure._api.services.settings_fields import fields_of
 from tenure._api.services.settings_models import Builder, Unfit
 from tenure._api.services.settings_proxy import proxy_of
@@ -392,7 +393,7 @@ class LiveSettings:
         for callback in self._callbacks.copy():
             try:
                 if before != after:
-                    callback(before, after)
+                    callback(own_copy(before), own_copy(after))
             except BaseException:  # `sys.exit()` in one must not keep the others from running
                 logger.exception("a callback for the settings below %r has failed", self._name)
 

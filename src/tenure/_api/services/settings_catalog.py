@@ -25,9 +25,10 @@ if TYPE_CHECKING:
     from tenure._api.backend import Backend
     from tenure._api.holders import Held
 
-__all__ = ["PREFIX", "Field", "field_of", "keep_listed"]
+__all__ = ["HIDDEN", "PREFIX", "Field", "field_of", "keep_listed"]
 
 PREFIX = b"\0setting:"
+HIDDEN = "**********"  # shown in place of a secret
 TTL_S = 600.0
 REVIEW_S = 120.0
 SETTLING_S = 1.0  # a short command, or a child that is forked for one job, writes nothing
@@ -45,20 +46,26 @@ class Field(NamedTuple):
         type: its type, as a program writes it.
         default: its default as JSON. None: it has none.
         choices: all its values as JSON, if it has only a few.
+        is_secret: whether the page hides its value.
     """
 
     type: str
     default: str | None = None
     choices: tuple[str, ...] = ()
+    is_secret: bool = False
 
     def encode(self) -> bytes:
         """The note of its notice. The first line would name a process."""
         short = self._replace(type=cut(self.type), default=self.default and cut(self.default), choices=())
         notes = (
-            b"\n" + json.dumps(one._asdict(), ensure_ascii=False).encode(errors="replace")
-            for one in (self, short, Field(""))
+            b"\n" + json.dumps(one._as_json(), ensure_ascii=False).encode(errors="replace")
+            for one in (self, short, Field("", is_secret=self.is_secret))
         )
         return next(note for note in notes if len(note) <= MAX_NOTE)
+
+    def _as_json(self) -> dict[str, object]:
+        """The note of an ordinary field is that of release 01a181e4, whose processes would otherwise replace it."""
+        return {name: value for name, value in self._asdict().items() if value is not False}
 
 
 def cut(text: str) -> str:
@@ -70,7 +77,8 @@ def field_of(held: Held) -> Field | None:
     try:
         got = json.loads(held.remark)
         default = None if got["default"] is None else str(got["default"])
-        return Field(str(got["type"]), default, tuple(map(str, got["choices"])))
+        is_secret = "is_secret" in got or any(name in str(got["type"]) for name in ("SecretStr", "SecretBytes"))
+        return Field(str(got["type"]), default, tuple(map(str, got["choices"])), is_secret)
     except (ValueError, TypeError, KeyError, RecursionError):
         return None
 

@@ -8,7 +8,8 @@ import re
 from enum import Enum
 from typing import Any, Literal, get_args, get_origin, get_type_hints
 
-from tenure._api.services.settings_catalog import Field
+from tenure._api.services.settings_catalog import HIDDEN, Field
+from tenure._api.services.settings_hints import has_secret, key_of, pydantic_fields_of
 
 __all__ = ["fields_of"]
 
@@ -31,21 +32,21 @@ def dataclass_default(field: dataclasses.Field[Any]) -> str | None:
 
 
 def pydantic_fields(model: Any) -> dict[str, Field]:
-    """Pydantic's own encoder hides a `SecretStr`."""
     from pydantic_core import to_jsonable_python
 
     found = {}
-    for name, one in (getattr(model, "model_fields", None) or getattr(model, "__pydantic_fields__", {})).items():
+    for name, one in pydantic_fields_of(model).items():
+        is_secret = has_secret(one.annotation)
         if one.is_required():
             default = None
+        elif is_secret and one.default is not None:  # a default is not validated, so it may be plain text
+            default = as_json(HIDDEN)
         elif getattr(one, "default_factory_takes_validated_data", False):
             default = "computed from the other fields"
         else:
             value = one.get_default(call_default_factory=True)
             default = as_json(to_jsonable_python(value, serialize_unknown=True, bytes_mode="base64"))
-        found[one.validation_alias if isinstance(one.validation_alias, str) else name] = described(
-            one.annotation, default
-        )
+        found[key_of(name, one)] = described(one.annotation, default)._replace(is_secret=is_secret)
     return found
 
 

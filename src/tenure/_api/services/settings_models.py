@@ -15,6 +15,7 @@ from functools import partial
 from types import NoneType, UnionType
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, Union, get_args, get_origin, get_type_hints
 
+from tenure._api.services.settings_hints import Number, key_of, pydantic_fields_of, with_decimals
 from tenure._process.signals import is_from_signal_handler
 from tenure.errors import InvalidArgument
 
@@ -54,10 +55,10 @@ class Builder:
         if isinstance(model, type) and hasattr(model, "__pydantic_validator__"):
             from pydantic import TypeAdapter
 
-            self._build = partial(build_pydantic, TypeAdapter(model).validate_json)
+            self._build = partial(build_pydantic, model, TypeAdapter(model).validate_json)
             self.names = None  # aliases and validators may use any key
-            fields = getattr(model, "model_fields", None) or getattr(model, "__pydantic_fields__", {})
-            self.required = frozenset(one.alias or name for name, one in fields.items() if one.is_required())
+            fields = pydantic_fields_of(model)
+            self.required = frozenset(key_of(name, one) for name, one in fields.items() if one.is_required())
         elif isinstance(model, type) and dataclasses.is_dataclass(model):
             converters = {name: partial(from_stored, convert) for name, convert in field_converters(model, ()).items()}
             self._build = partial(build_dataclass, model, converters)
@@ -97,10 +98,10 @@ class Builder:
                 values |= {name: valid[name] for name in errors if name in valid}
 
 
-def parsed(value: bytes) -> Any:
+def parsed(value: bytes, number: type[float] = float) -> Any:
     """A stored value as JSON, or else as text."""
     try:
-        return json.loads(value)
+        return json.loads(value, parse_float=number)
     except (ValueError, RecursionError):
         return as_text(value)
 
@@ -109,11 +110,11 @@ def as_text(value: bytes) -> str:
     return value.decode("utf-8-sig", "replace")
 
 
-def build_pydantic(validate_json: Callable[[str], Any], values: Mapping[str, bytes]) -> Any:
+def build_pydantic(model: type, validate_json: Callable[[str], Any], values: Mapping[str, bytes]) -> Any:
     """Validate as JSON, in which even strict models accept dates and sets."""
     from pydantic import ValidationError
 
-    fields = {name: parsed_for_pydantic(value) for name, value in values.items()}
+    fields = with_decimals(model, {name: parsed_for_pydantic(value) for name, value in values.items()})
     first: dict[str, str] = {}
     while True:
         try:
@@ -137,7 +138,7 @@ def parsed_for_pydantic(value: bytes) -> Any:
     from pydantic_core import from_json
 
     try:
-        from_json(json.dumps([found := parsed(value)]))
+        from_json(json.dumps([found := parsed(value, Number)]))
     except (ValueError, RecursionError):
         return as_text(value)
     return found

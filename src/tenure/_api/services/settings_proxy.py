@@ -1,22 +1,29 @@
 """The object that `store.settings` returns. It passes reads on to the newest instance of the model.
 
-Only reading a name of the model, copying and comparing count as use. gevent and debuggers look at every object of the
-heap, at moments when no thread may be started and no socket touched.
+Only reading a name of the model or all its values, copying and comparing count as use. gevent and debuggers look at
+every object of the heap, at moments when no thread may be started and no socket touched.
+
+Each reader gets its own copy of a mutable value, such as a list.
 """
 
 from __future__ import annotations
 
 import copy
 import dataclasses
-import enum
 from typing import TYPE_CHECKING, Any, NoReturn, Protocol
 
+from tenure._api.services.settings_copies import copiers_of
+
 if TYPE_CHECKING:
+    from tenure._api.services.settings_copies import Copiers
     from tenure._process.forks import Mark
 
 __all__ = ["proxy_of", "source_of"]
 
-IMMUTABLE = (str, bytes, int, float, type(None), enum.Enum)
+SCALARS = frozenset({bool, int, float, str, type(None)})
+# With these, `vars`, `pickle`, `copy.deepcopy` and pydantic read all values.
+WHOLE = ("__dict__", "__getstate__", "__reduce__", "__reduce_ex__", "__deepcopy__", "__pydantic_extra__")
+SHALLOW = ("model_copy", "copy")  # pydantic's methods whose result shares the lists of its instance
 
 
 class Source(Protocol):
@@ -31,7 +38,16 @@ class Source(Protocol):
 def proxy_of(source: Source, model: type) -> Any:
     """`source` is in a closure, so that no name collides with a field."""
     fields = getattr(model, "__dataclass_fields__", None) or getattr(model, "model_fields", ())
-    names = {name for name in (*dir(model), *fields) if not name.startswith("__")}
+    names = {name for name in (*dir(model), *fields) if not name.startswith("__")}.union(WHOLE)
+    shallow = SHALLOW if hasattr(model, "model_copy") else ()
+    examined: tuple[object, Copiers] = (None, {})
+
+    def for_reader(instance: object, value: Any) -> Any:
+        nonlocal examined
+        if (known := examined)[0] is not instance:
+            examined = known = (instance, copiers_of(instance))
+        _, copier = known[1].get(id(value), (None, None))
+        return value if copier is None else copier(value)
 
     def current() -> Any:
         if not source.here[0]:
@@ -46,13 +62,19 @@ def proxy_of(source: Source, model: type) -> Any:
         def __getattribute__(self, name: str) -> Any:
             if not source.here[0] and (name in names or name in (getattr(source.current, "model_extra", None) or ())):
                 source.resume()
-            return getattr(source.current, name)
+            value = getattr(instance := source.current, name)
+            if type(value) in SCALARS:
+                return value
+            return getattr(for_reader(instance, instance), name) if name in shallow else for_reader(instance, value)
+
+        def __dir__(self) -> list[str]:
+            return dir(source.current)  # Python's own would read `__dict__`
 
         def __setattr__(self, name: str, value: object) -> NoReturn:
             raise AttributeError(f"settings are read-only: to change {name!r}, write its key with store.json")
 
         def __copy__(self) -> Any:
-            return independent_copy(current(), fields)
+            return copy.copy(for_reader(instance := current(), instance))
 
         def __eq__(self, other: object) -> bool:
             return other is self or (isinstance(other, model) and bool(current() == other))
@@ -63,17 +85,6 @@ def proxy_of(source: Source, model: type) -> Any:
     if dataclasses.is_dataclass(model):  # `asdict` and `replace` look at the type, and not at `__class__`
         Settings.__dataclass_fields__ = model.__dataclass_fields__  # type: ignore[attr-defined]
     return Settings()
-
-
-def independent_copy(instance: Any, fields: Any) -> Any:
-    """A list in the copy must not be that of the live settings. Most models have none, and a deep copy is slow."""
-    values = [getattr(instance, name, None) for name in fields]
-    if all(isinstance(value, IMMUTABLE) for value in values) and not getattr(instance, "model_extra", None):
-        return copy.copy(instance)
-    try:
-        return copy.deepcopy(instance)
-    except TypeError:  # the model has made something that cannot be copied, such as a lock
-        return copy.copy(instance)
 
 
 def source_of(settings: object) -> object:

@@ -6,8 +6,8 @@ import { ask } from "./session.js";
 const dialog = byId("editor");
 
 // Resolves when the dialog closes: to a sentence about the change, or to "" without one.
-export function edit({ id, name, type, default: initial, choices, text, value, digest }) {
-  const input = choices.length ? choiceOf(choices, text ?? initial) : textOf(text ?? (value === null && isWhole(initial) ? initial : ""));
+export function edit({ id, name, type, default: initial, choices, text, value, digest, is_secret }) {
+  const input = choices.length ? choiceOf(choices, text ?? initial) : textOf(text ?? (value === null && !is_secret && isWhole(initial) ? initial : ""));
   let outcome = "";
   const save = async (value, sentence) => {
     try {
@@ -22,7 +22,7 @@ export function edit({ id, name, type, default: initial, choices, text, value, d
   byId("editor-value").replaceWith(input);
   show("editor-name", name);
   show("editor-note", type && `Type: ${type}. `, initial !== null && ["Default: ", element("code", initial), ". "], !choices.length && "Write JSON; text needs no quotes.");
-  show("editor-error", value !== null && text === null && "The stored value is too long, or no text. Saving replaces it.");
+  show("editor-error", value !== null && text === null && `The stored value is ${is_secret ? "a secret" : "too long, or no text"}. Saving replaces it.`);
   byId("editor-reset").hidden = value === null || (initial === null && type !== "");
   byId("editor-reset").onclick = () => save(null, `${name} was deleted, so its default applies.`);
   byId("editor-form").onsubmit = (event) => {

@@ -1,0 +1,99 @@
+"""Copies the mutable values of a settings instance for each reader, so that no request changes them for the next.
+
+An instance is examined once. Each later copy then visits only what is mutable, and a flat list or set costs one call.
+Containers, dataclasses and pydantic models are copied. Other objects, such as a lock that a model has made, are shared.
+"""
+
+from __future__ import annotations
+
+import collections
+import copy
+import dataclasses
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+__all__ = ["Copiers", "copiers_of", "own_copy"]
+
+Copier: TypeAlias = "Callable[[Any], Any]"
+Copiers: TypeAlias = "dict[int, tuple[object, Copier | None]]"  # by id: a value, and None if it needs no copy
+
+MAX_DEPTH = 100  # each level of a copy takes frames of its reader's stack
+PYDANTIC_SLOTS = ("__pydantic_extra__", "__pydantic_private__")
+
+
+def copiers_of(instance: object) -> Copiers:
+    """Return how to copy the values in an instance."""
+    search = Search()
+    search.copier_of(instance, 0)
+    if hasattr(instance, "__dict__"):
+        search.copier_of(vars(instance), 0)
+    return search.found
+
+
+def own_copy(instance: Any) -> Any:
+    """Return an instance that shares nothing mutable with this one."""
+    return instance if (copier := Search().copier_of(instance, 0)) is None else copier(instance)
+
+
+class Search:
+    """One walk through an instance."""
+
+    def __init__(self) -> None:
+        self.found: Copiers = {}
+
+    def copier_of(self, value: Any, depth: int) -> Copier | None:
+        if isinstance(value, str | int | float | None) or depth > MAX_DEPTH:
+            return None
+        if id(value) not in self.found:
+            self.found[id(value)] = (value, None)  # a value may contain itself
+            self.found[id(value)] = (value, self._new_copier(value, depth + 1))
+        return self.found[id(value)][1]
+
+    def _mutable(self, parts: Iterable[tuple[Any, Any]], depth: int) -> list[tuple[Any, Any, Copier]]:
+        return [(key, part, copier) for key, part in parts if (copier := self.copier_of(part, depth))]
+
+    def _new_copier(self, value: Any, depth: int) -> Copier | None:
+        if isinstance(value, set | bytearray):
+            return copy.copy
+        if isinstance(value, dict | list | collections.deque):
+            parts = self._mutable(list(value.items() if isinstance(value, dict) else enumerate(value)), depth)
+            return with_copied_parts(parts, lambda made, key, part: made.__setitem__(key, part))
+        if isinstance(value, tuple):
+            copiers = {key: copier for key, _, copier in self._mutable(enumerate(value), depth)}
+            return tuple_copier(copiers) if copiers else None
+        if isinstance(value, type) or (is_frozen := is_frozen_model(value)) is None:
+            return None
+        parts = self._mutable(attributes_of(value), depth)
+        return with_copied_parts(parts, object.__setattr__) if parts or not is_frozen else None
+
+
+def is_frozen_model(value: Any) -> bool | None:
+    """Returns None for what is neither a dataclass nor a pydantic model."""
+    if dataclasses.is_dataclass(value):
+        return bool(value.__dataclass_params__.frozen)  # type: ignore[union-attr]
+    return bool(value.model_config.get("frozen")) if hasattr(type(value), "__pydantic_validator__") else None
+
+
+def attributes_of(value: Any) -> list[tuple[str, Any]]:
+    names = [one.name for one in dataclasses.fields(value)] if dataclasses.is_dataclass(value) else PYDANTIC_SLOTS
+    return list(({name: getattr(value, name, None) for name in names} | getattr(value, "__dict__", {})).items())
+
+
+def with_copied_parts(parts: list[tuple[Any, Any, Copier]], put: Callable[[Any, Any, Any], None]) -> Copier:
+    def copier(value: Any) -> Any:
+        made = copy.copy(value)
+        for key, part, copy_part in parts:
+            put(made, key, copy_part(part))
+        return made
+
+    return copier if parts else copy.copy
+
+
+def tuple_copier(copiers: dict[int, Copier]) -> Copier:
+    def copier(value: tuple[Any, ...]) -> Any:
+        items = (copiers[index](item) if index in copiers else item for index, item in enumerate(value))
+        return tuple.__new__(type(value), items)
+
+    return copier

@@ -1,0 +1,89 @@
+"""What the type hints of a settings model say about its stored values: their keys, their decimals and their secrets."""
+
+from __future__ import annotations
+
+import dataclasses
+from decimal import Decimal
+from types import UnionType
+from typing import Annotated, Any, Union, get_args, get_origin, get_type_hints
+
+__all__ = ["Number", "has_secret", "key_of", "pydantic_fields_of", "with_decimals"]
+
+SECRETS = frozenset({"Secret", "SecretStr", "SecretBytes"})
+
+
+class Number(float):
+    """A JSON number with a fraction or an exponent.
+
+    Attributes:
+        text: its digits as they were stored.
+    """
+
+    def __init__(self, text: str) -> None:
+        self.text = text
+
+
+def pydantic_fields_of(model: Any) -> dict[str, Any]:
+    """Return the fields of a pydantic model or dataclass by their names; none for any other class."""
+    return getattr(model, "model_fields", None) or getattr(model, "__pydantic_fields__", {})
+
+
+def keys_of(name: str, field: Any) -> list[str]:
+    alias = field.validation_alias
+    return [*(one for one in getattr(alias, "choices", [alias]) if isinstance(one, str)), name]
+
+
+def key_of(name: str, field: Any) -> str:
+    """Return the name under which pydantic looks for a field first."""
+    return keys_of(name, field)[0]
+
+
+def hints_by_key(model: Any) -> dict[str, Any]:
+    """Return the hints of a class with named fields, under every name that JSON may give them."""
+    if fields := pydantic_fields_of(model):
+        return {key: one.annotation for name, one in fields.items() for key in keys_of(name, one)}
+    if isinstance(model, type) and (dataclasses.is_dataclass(model) or hasattr(model, "__total__")):
+        try:
+            return get_type_hints(model)
+        except NameError:  # pydantic has found a local name that is out of reach here
+            return {}
+    return {}
+
+
+def alternatives_of(hint: Any) -> list[Any]:
+    """Return the members of a union, without annotations and aliases."""
+    if get_origin(hint) is Annotated:
+        return alternatives_of(get_args(hint)[0])
+    if get_origin(hint) in (Union, UnionType):
+        return [one for member in get_args(hint) for one in alternatives_of(member)]
+    inner = getattr(hint, "__supertype__", None) or getattr(hint, "__value__", None)  # `NewType`, and `type X = ...`
+    return [hint] if inner is None else alternatives_of(inner)
+
+
+def with_decimals(hint: Any, value: Any) -> Any:
+    """Return parsed JSON in which each `Number` for a `Decimal` is text. Pydantic would pass it through a float."""
+    hints = alternatives_of(hint)
+    if isinstance(value, Number):
+        return value.text if Decimal in hints and float not in hints and repr(value) != value.text else value
+    for one in hints:
+        arguments = [argument for argument in get_args(one) if argument is not ...]
+        if getattr(one, "__pydantic_root_model__", False):
+            value = with_decimals(hints_by_key(one)["root"], value)
+        elif isinstance(value, dict):
+            fields, other = hints_by_key(one), arguments[-1] if arguments else Any
+            value = {key: with_decimals(fields.get(key, other), item) for key, item in value.items()}
+        elif isinstance(value, list) and arguments:
+            value = [with_decimals(arguments[min(at, len(arguments) - 1)], item) for at, item in enumerate(value)]
+    return value
+
+
+def has_secret(hint: Any, outer: tuple[Any, ...] = ()) -> bool:
+    """Whether a value of this type may contain one of pydantic's secrets."""
+    for one in alternatives_of(hint):
+        bases = getattr(get_origin(one) or one, "__mro__", ())
+        if any(base.__name__ in SECRETS and base.__module__.startswith("pydantic") for base in bases):
+            return True
+        parts = () if one in outer else (*get_args(one), *hints_by_key(one).values())
+        if any(has_secret(part, (*outer, one)) for part in parts):
+            return True
+    return False

@@ -1,0 +1,93 @@
+"""`override`: stores a test's values for fields of a settings object, and checks that the fields took them."""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+import json
+import sys
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+from tenure._api.services.settings_feed import Feed
+from tenure._api.services.settings_hints import key_of, pydantic_fields_of
+from tenure.config import refuse
+from tenure.errors import Timeout
+
+if TYPE_CHECKING:
+    from tenure.store import Store
+
+__all__ = ["SETTINGS_S", "override"]
+
+SETTINGS_S = 30.0
+
+
+def override(store: Store, settings: object, values: Mapping[str, object]) -> None:
+    """See `Sandbox.override`."""
+    feed = Feed(settings)
+    live = feed._live
+    keys, pairs = keys_by_name(live.current), dict[bytes, bytes | None]()
+    for name, value in values.items():
+        if name not in keys:
+            raise refuse(name, f"{type(live.current).__name__} has no such field")
+        try:
+            pairs[live.prefix + keys[name].encode()] = json.dumps(plain(value)).encode()
+        except (TypeError, ValueError, RecursionError) as error:
+            raise refuse(name, f"the value cannot be stored as JSON: {error}") from error
+    former = dict(zip(pairs, store.get_many(list(pairs)), strict=True))
+    write(store, feed, pairs)
+    errors = feed.errors
+    for name, value in values.items():
+        if reason := errors.get(keys[name]) or why_not_taken(live.current, name, value):
+            write(store, feed, former)
+            raise refuse(name, reason)
+
+
+def write(store: Store, feed: Feed, pairs: Mapping[bytes, bytes | None]) -> None:
+    with store.transaction() as transaction:
+        for key, value in pairs.items():
+            if value is None:
+                transaction.delete(key)
+            else:
+                transaction[key] = value
+    if not feed.wait(SETTINGS_S):
+        raise Timeout("the settings have not followed the store: does one of the model's validators hang?")
+
+
+def keys_by_name(instance: Any) -> dict[str, str]:
+    """Return the key of each field that stored values can set."""
+    if fields := pydantic_fields_of(type(instance)):
+        extra = {name: name for name in getattr(instance, "model_extra", None) or ()}
+        return {name: key_of(name, one) for name, one in fields.items()} | extra
+    if dataclasses.is_dataclass(instance):
+        return {one.name: one.name for one in dataclasses.fields(instance) if one.init}
+    return {}
+
+
+def why_not_taken(instance: Any, name: str, value: object) -> str | None:
+    """The field is not compared with the value, since a validator may convert it."""
+    if name not in getattr(instance, "model_fields_set", (name,)):
+        return "the model does not read this field from a key of its own: give it a plain alias"
+    if isinstance(value, bool | list | dict | None) and plain(getattr(instance, name)) == json.dumps(plain(value)):
+        return f"expected text, not {type(value).__name__}"  # a stored value that does not fit is taken as text
+    return None
+
+
+def plain(value: Any) -> Any:
+    """Return the form in which a settings model accepts a value as JSON."""
+    if isinstance(value, enum.Enum):
+        return plain(value.value)
+    if isinstance(value, str | int | float | None):
+        return value
+    if hasattr(value, "get_secret_value"):
+        return plain(value.get_secret_value())
+    if isinstance(value, Mapping):
+        return {plain(key): plain(item) for key, item in value.items()}
+    if isinstance(value, list | tuple | set | frozenset):
+        return [plain(item) for item in value]
+    if getattr(value, "__pydantic_root_model__", False):
+        return plain(value.root)
+    if not isinstance(value, type) and (keys := keys_by_name(value)):
+        return {key: plain(getattr(value, name)) for name, key in keys.items()}
+    pydantic = sys.modules.get("pydantic_core")  # only its models have fields of other types
+    return str(value) if pydantic is None else pydantic.to_jsonable_python(value, fallback=str)
