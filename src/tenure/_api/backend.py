@@ -127,6 +127,10 @@ class Backend(ABC):
     async def send_async(self, request: bytes, timeout_s: float | None) -> bytes:
         """See `send`."""
 
+    def release_on_death(self, request: bytes, *, is_wanted: bool) -> None:
+        """Have `request` sent if this process dies, where another process can tell that; or no longer. Never waits."""
+        return
+
     @abstractmethod
     def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
         """Return the group's reply to a Redis command that only reads. It never raises `OutcomeUnknown`."""

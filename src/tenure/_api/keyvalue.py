@@ -299,23 +299,31 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
         """
         return Watch(self._groups.only("watch"), key_bytes(prefix), after)
 
-    def lock(self, name: Key, *, ttl: Duration = 10.0, timeout: Duration | None = None) -> Lock:
+    def lock(
+        self, name: Key, *, ttl: Duration = 10.0, timeout: Duration | None = None, release_on_death: bool = False
+    ) -> Lock:
         """Return a lock with one holder in the whole group: `with kv.lock("nightly") as lock: ...`.
 
         Args:
             name: the name of the lock, which is not a key.
             ttl: seconds until the lock expires if its holder disappears.
             timeout: seconds to wait for the lock; 0: do not wait; None: wait without a limit.
+            release_on_death: in a shared store, pass the lock on as soon as this process has died. Its subprocesses
+                and SQL statements may still be running then. In other kinds of store, the `ttl` applies.
 
         Raises:
             LockHeld: when the block is entered: another client still has the lock. It is a `Timeout`.
             Timeout, OutcomeUnknown: the group has not answered one second after `timeout`.
         """
-        return Lock(self._groups.owner_of(name), key_bytes(name), ttl, timeout)
+        return Lock(self._groups.owner_of(name), key_bytes(name), ttl, timeout, release_on_death=release_on_death)
 
-    def elected(self, role: Key, *, ttl: Duration = 10.0, timeout: Duration | None = None) -> Lock:
+    def elected(
+        self, role: Key, *, ttl: Duration = 10.0, timeout: Duration | None = None, release_on_death: bool = False
+    ) -> Lock:
         """Return a lock for a role that one process should always have, such as a scheduler; see `lock`."""
-        return Lock(self._groups.owner_of(role), ROLE + key_bytes(role), ttl, timeout)
+        return Lock(
+            self._groups.owner_of(role), ROLE + key_bytes(role), ttl, timeout, release_on_death=release_on_death
+        )
 
     # ---------------------------------------------------------------------------------------------- as a dictionary
 
@@ -606,13 +614,19 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls):
         """As `KeyValue.watch`, for `async for`. Without `after`, it begins with `async with` or its first step."""
         return AsyncWatch(self._groups.only("watch"), key_bytes(prefix), after)
 
-    def lock(self, name: Key, *, ttl: Duration = 10.0, timeout: Duration | None = None) -> AsyncLock:
+    def lock(
+        self, name: Key, *, ttl: Duration = 10.0, timeout: Duration | None = None, release_on_death: bool = False
+    ) -> AsyncLock:
         """As `KeyValue.lock`, for `async with`."""
-        return AsyncLock(self._groups.owner_of(name), key_bytes(name), ttl, timeout)
+        return AsyncLock(self._groups.owner_of(name), key_bytes(name), ttl, timeout, release_on_death=release_on_death)
 
-    def elected(self, role: Key, *, ttl: Duration = 10.0, timeout: Duration | None = None) -> AsyncLock:
+    def elected(
+        self, role: Key, *, ttl: Duration = 10.0, timeout: Duration | None = None, release_on_death: bool = False
+    ) -> AsyncLock:
         """As `KeyValue.elected`, for `async with`."""
-        return AsyncLock(self._groups.owner_of(role), ROLE + key_bytes(role), ttl, timeout)
+        return AsyncLock(
+            self._groups.owner_of(role), ROLE + key_bytes(role), ttl, timeout, release_on_death=release_on_death
+        )
 
     @property
     def json(self) -> AsyncJsonValues:

@@ -11,18 +11,20 @@ import contextlib
 import os
 import select
 import socket
+import threading
 from typing import TYPE_CHECKING
 
 from tenure._shared.descriptors import Descriptor, private
 from tenure._shared.messages import send
+from tenure.errors import TenureError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
 __all__ = ["FEATURE", "DeathWatch", "ReleaseSender", "has_ended", "pidfd_of", "pidfd_of_parent"]
 
 FEATURE = "releases_on_death"  # in the handshake; an older holder would take these messages for arguments (H58)
-EXIT_S = 2.0  # a dying process closes its connections shortly before its pidfd shows its end
+EXIT_S = 1.0  # a dying process closes its connections shortly before its pidfd shows its end
 
 
 def pidfd_of(pid: int) -> Descriptor | None:
@@ -86,6 +88,26 @@ class DeathWatch:
             if connection.fileno() not in dict(events.poll()):
                 raise ConnectionError("the other process has ended")
 
-    def due(self) -> set[bytes]:
-        """Return the requests to submit, now that the connection has ended."""
-        return self._requests if self._requests and self._pidfd and has_ended(self._pidfd, EXIT_S) else set()
+    def follow(self, release: Callable[[bytes], None], is_closing: Callable[[], bool]) -> None:
+        """The connection has ended: submit the requests when the process does, unless the holder closes first.
+
+        It waits for a process that is dying now, since a keeper may end with this connection.
+        """
+        if (pidfd := self._pidfd) is None or not self._requests or is_closing():
+            return
+
+        def is_over() -> bool:
+            if not has_ended(pidfd, EXIT_S):
+                return is_closing()
+            with contextlib.suppress(TenureError):
+                for request in self._requests:
+                    release(request)
+            return True
+
+        def wait() -> None:
+            while not is_over():
+                pass
+
+        if not is_over():
+            with contextlib.suppress(RuntimeError):  # no thread can be started
+                threading.Thread(target=wait, name="tenure-death", daemon=True).start()

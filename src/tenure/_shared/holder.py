@@ -190,10 +190,8 @@ class Holder:
                     guest.requests = message
                     self._reconsider()
         finally:
-            if isinstance(self.tenant, MemberTenant) and not self.closing:
-                with contextlib.suppress(TenureError):  # the TTL ends these locks
-                    for request in death.due():
-                        self.tenant.release(request)
+            if isinstance(self.tenant, MemberTenant):
+                death.follow(self.tenant.release, lambda: self.closing or not self._here[0])
 
     def _introduction(self) -> dict[str, Any]:
         return {

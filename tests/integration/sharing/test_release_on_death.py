@@ -87,6 +87,21 @@ def test_h54_neither_a_closed_connection_nor_a_stop_is_a_death(holder, store, vi
     victim.freeze()
     wait_until(lambda: holder.do(guests) == 2, "the holder has finished with that connection")
     assert is_held(store)
+    victim.kill()
+    await_release(store)
+
+
+def test_an_exit_gives_back_a_lock_whose_block_outlasts_it(store, victim):
+    victim.do(f"""
+entered = threading.Event()
+def hold():
+    with store.lock('job', {TERMS}):
+        entered.set()
+        time.sleep(3600)
+threading.Thread(target=hold, daemon=True).start()
+entered.wait()""")
+    assert victim.finish() == 0
+    await_release(store)
 
 
 def test_h55_a_late_release_leaves_the_next_holder_alone(store, victim):

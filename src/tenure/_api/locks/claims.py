@@ -18,6 +18,7 @@ from tenure._api.repetitions import as_repetition
 from tenure._process.clock import now_s
 from tenure._process.forks import this_process
 from tenure._process.waiting import Bell, Flag
+from tenure.config import refuse
 from tenure.errors import Closed, InvalidArgument, LockHeld, OutcomeUnknown, Refused, TenureError, Timeout
 
 if TYPE_CHECKING:
@@ -52,9 +53,11 @@ class Terms:
         bell: rung when one of its claims is lost or has ended.
     """
 
-    __slots__ = ("backend", "bell", "certain_s", "name", "pause_s", "ttl_ms")
+    __slots__ = ("backend", "bell", "certain_s", "name", "pause_s", "releases_on_death", "ttl_ms")
 
-    def __init__(self, backend: Backend, name: bytes, ttl: Duration) -> None:
+    def __init__(self, backend: Backend, name: bytes, ttl: Duration, *, release_on_death: bool = False) -> None:
+        if not isinstance(release_on_death, bool):
+            raise refuse("release_on_death", f"expected True or False, not {release_on_death!r}")
         if len(name) > MAX_NAME:
             kind, limit = ("role", MAX_NAME - len(ROLE)) if name.startswith(ROLE) else ("lock", MAX_NAME)
             raise InvalidArgument(f"name: a {kind}'s name has at most {limit} bytes", field="name")
@@ -63,6 +66,7 @@ class Terms:
         self.ttl_ms = duration_ms("ttl", ttl)
         self.certain_s = self.ttl_ms / 1000 * CERTAIN
         self.pause_s = self.certain_s / RENEWALS
+        self.releases_on_death = release_on_death
         self.bell = Bell()
 
     def __str__(self) -> str:
@@ -113,6 +117,11 @@ class Claim:
         """Build a request after whose answer no earlier one can take the lock. It may take the lock for an instant."""
         return as_repetition(locks.encode(locks.TAKE, self.terms.name, self.holder, 1, 0, own_note()))
 
+    def release_on_death(self, *, is_wanted: bool) -> None:
+        """If the terms say so, leave the request that releases it with the backend, or withdraw that request."""
+        if self.terms.releases_on_death:
+            self.terms.backend.release_on_death(self.request(locks.GIVE_BACK), is_wanted=is_wanted)
+
     # ---------------------------------------------------------------------------------------------------------- taking
 
     def take(self, deadline: float) -> None:
@@ -139,6 +148,7 @@ class Claim:
 
     def _steps(self, deadline: float) -> Steps:
         note, is_in_doubt, ends_at = own_note() + ASKS_AGAIN, False, max(deadline, now_s()) + GRACE_S
+        self.release_on_death(is_wanted=True)
         while True:
             asked = self.ask()
             left_s = max(0.0, deadline - asked)  # the leader decides when the wait times out
@@ -186,10 +196,12 @@ class Claim:
 
     def _change_holder(self) -> None:
         """Prepare a new request. The leader may have kept its answer to the former holder."""
+        self.release_on_death(is_wanted=False)
         self.holder = secrets.randbits(64)
         if self.is_unwanted:  # afterwards, since closing may have released the former one
             self.may_be_held = False
             raise self.terms.held()
+        self.release_on_death(is_wanted=True)
 
     def _note(self, answer: bytes) -> bool:
         token = locks.decode(answer)

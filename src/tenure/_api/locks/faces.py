@@ -52,9 +52,15 @@ class LockObject(Generic[L]):
     _new_loss: Callable[[Terms, Claim | None], L]
 
     def __init__(
-        self, coordinator: Backend | BackendSource, name: bytes, ttl: Duration, timeout: Duration | None
+        self,
+        coordinator: Backend | BackendSource,
+        name: bytes,
+        ttl: Duration,
+        timeout: Duration | None,
+        *,
+        release_on_death: bool = False,
     ) -> None:
-        self._terms = Terms(backend_of(coordinator), name, ttl)
+        self._terms = Terms(backend_of(coordinator), name, ttl, release_on_death=release_on_death)
         self._timeout_s = math.inf if timeout is None else as_seconds("timeout", timeout)
         self._link: dict[None, Claim] = {}  # of the chain; it has the latest claim, or one before it
         self._expected: dict[int, Entry] = {}  # by the frame whose `with` has looked up its exit

@@ -107,6 +107,8 @@ class Renewals:
         if self.holding.get(name := (claim.terms.backend, claim.terms.name)) is claim:
             self.holding.pop(name, None)
         self._background.need_no_more(claim)
+        if not claim.block.is_open():  # else the process is ending, and its death may still release the lock
+            claim.release_on_death(is_wanted=False)
         self.claims.pop(claim, None)
         self._forgotten.ring()
 
