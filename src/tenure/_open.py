@@ -16,6 +16,7 @@ from tenure._installation import require_compiled_core
 from tenure._urls import MembersUrl, PostgresqlUrl
 from tenure.config import checked_config, refuse
 from tenure.engine._arguments import MemberArguments
+from tenure.errors import DirectoryLocked
 from tenure.store import Store
 
 if TYPE_CHECKING:
@@ -113,11 +114,15 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
     from tenure._configuration.members import member_of
 
     path, arguments = member_of(location, arguments)
-    if not shared:
-        return open_member(path, arguments)
-    from tenure._shared.store import SharedStore
+    try:
+        if not shared:
+            return open_member(path, arguments)
+        from tenure._shared.store import SharedStore
 
-    return SharedStore(path, arguments)
+        return SharedStore(path, arguments)
+    except DirectoryLocked as error:  # engines and commands cannot share, so only this call gives the advice
+        error.args = (f"{error}. To share a store, pass shared=True to every tenure.open", *error.args[1:])
+        raise
 
 
 def open_members_url(url: MembersUrl, given: MemberArguments) -> Store:

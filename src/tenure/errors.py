@@ -444,7 +444,7 @@ class CorruptLog(StorageError):
 class DirectoryLocked(StorageError):
     """Another process uses this directory.
 
-    Stop that process, or pass `shared=True` to `tenure.open` in both. `pid` is the process, if known.
+    Stop that process. If both use `tenure.open`, they can pass `shared=True` instead. `pid` is the process, if known.
     """
 
     code = "directory_locked"

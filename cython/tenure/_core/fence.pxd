@@ -1,6 +1,6 @@
 """The fence of a lease read: checks the lease or a grant, and returns the applied index. Any thread; see `fence.hpp`."""
 
-from libc.stdint cimport int64_t
+from libc.stdint cimport int64_t, uint64_t
 from libcpp.atomic cimport atomic, memory_order_relaxed
 
 from tenure._core.applied_index cimport AppliedWord
@@ -28,11 +28,22 @@ cdef extern from "tenure/_core/fence.hpp" namespace "tenure" nogil:
     void fence_release(FenceHandle* handle) noexcept
 
 
+cdef extern from "tenure/_core/read_counts.hpp" namespace "tenure" nogil:
+    cdef struct ReadCounts:
+        pass
+
+    void count_hit(ReadCounts* counts) noexcept
+    void count_miss(ReadCounts* counts) noexcept
+    uint64_t hits_of(const ReadCounts* counts) noexcept
+    uint64_t misses_of(const ReadCounts* counts) noexcept
+
+
 cdef class Fence:
     cdef LeaseWord* lease                                 # borrowed from the handle: saves a step on the hot path
     cdef LeaseWord* grant
     cdef AppliedWord* applied
     cdef FenceHandle* handle                              # one reference, set once
+    cdef ReadCounts counts                                # of Python's reads
 
     @staticmethod
     cdef Fence wrap(LeaseWord* lease, LeaseWord* grant, AppliedWord* applied)

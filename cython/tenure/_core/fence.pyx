@@ -38,13 +38,33 @@ cdef class Fence:
         the call it was made for, and no call that begins later.
         """
         cdef int64_t index = fence(self.lease, self.applied)
+        if index < 0:
+            return None
+        count_hit(&self.counts)
+        return index
+
+    @cython.annotation_typing(False)                      # as above
+    def probe(self) -> int | None:
+        """`try_lease_read` for a test read, which the metrics do not count."""
+        cdef int64_t index = fence(self.lease, self.applied)
         return None if index < 0 else index
 
     @cython.annotation_typing(False)                      # as above
     def try_local_read(self) -> int | None:
         """Like `try_lease_read`, but a grant will do, too, if this member has applied all that it has received."""
         cdef Cover cover = cover_here(self.lease, self.grant, self.applied)
-        return cover.applied if is_whole(cover) else None
+        if not is_whole(cover):
+            return None
+        count_hit(&self.counts)
+        return cover.applied
+
+    def note_miss(self) -> None:
+        """Count a read that asks a quorum. A failed check counts nothing, since one read may make several."""
+        count_miss(&self.counts)
+
+    def read_counts(self) -> tuple:
+        """The hits and the misses so far."""
+        return hits_of(&self.counts), misses_of(&self.counts)
 
 
 @cython.final
@@ -63,7 +83,10 @@ cdef class FencedRead:
     def lease_read(self, *, timeout=None) -> int:
         """Fence a read by the lease or a grant, else by the fallback. Returns the applied index."""
         cdef Cover cover = cover_here(self.fence.lease, self.fence.grant, self.fence.applied)
-        return cover.applied if is_whole(cover) else self.fall_back(timeout=timeout)
+        if not is_whole(cover):
+            return self.fall_back(timeout=timeout)
+        count_hit(&self.fence.counts)
+        return cover.applied
 
 
 def _set_clock_source(int clock_id) -> None:

@@ -208,9 +208,10 @@ cdef class PointReads:
 
     `instant(consistent)` gives a reader of the state, or None where it must be waited for. `layout` makes a `Layout` of
     the record stored under `tables` and a table's name. `number` encodes a key that is a number, or returns None if it
-    is invalid. With `signatures`, a request that they do not accept takes the general path.
+    is invalid. With `signatures`, a request that they do not accept takes the general path. `count_read(True)`
+    is called for each consistent read that is answered here.
     """
-    cdef object instant, layout, number
+    cdef object instant, layout, number, count_read
     cdef bytes tables, name
     cdef dict layouts           # by the record
     cdef Signatures signatures
@@ -218,11 +219,13 @@ cdef class PointReads:
     cdef time_t second          # the second that `date` was formatted for
     cdef bytes date
 
-    def __init__(self, instant not None, bytes tables not None, layout not None, number not None, Signatures signatures=None):
+    def __init__(self, instant not None, bytes tables not None, layout not None, number not None, Signatures signatures=None,
+                 count_read=None):
         self.instant = instant
         self.tables = tables
         self.layout = layout
         self.number = number
+        self.count_read = count_read
         self.layouts = {}
         self.signatures = signatures
         self.name = os.urandom(NAMED_DIGITS // 2).hex().upper().encode()
@@ -260,6 +263,8 @@ cdef class PointReads:
             record = reader.get(place)
         except TenureError:
             return None
+        if r.consistent == 1 and self.count_read is not None:
+            self.count_read(True)
         body = b"{}" if record is None else b'{"Item":' + record[RECORD_HEADER:] + b"}"
         return self.with_head(body)
 

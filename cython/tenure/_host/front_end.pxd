@@ -25,6 +25,7 @@ cdef enum:
 cdef struct HostPlace:
     # What a front end is given when it opens. All of it lives as long as the front end.
     uint32_t number
+    uint32_t groups             # how many the host has; the front end serves the first
     int epoll_fd
     LoopWakeup* wakeup
     Member* member

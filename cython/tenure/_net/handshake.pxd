@@ -13,6 +13,11 @@ nonce 8. REFUSED: code 4, alive 4, start counter 8, term 8, index 8, group nonce
 versions are the one that was chosen. These frames come before anything is agreed on, so they are read with more fields than are
 known here, and a REFUSED with fewer.
 
+Hosts with different numbers of groups would look for a key in different groups. So a WELCOME ends with the sender's number of
+groups (4 bytes), and the dialler compares it. Its REFUSED for that reason ends with its own number. A host sends messages only on
+connections that it has dialled, so this one check stops them all. A host that sends no number is accepted. Builds of protocol 1
+reject longer frames: they get no number, and no HELLO has one, since the dialler does not know the other build yet.
+
 | protocol | what it brought |
 | --- | --- |
 | 1 | |
@@ -26,8 +31,9 @@ from libc.stdint cimport uint8_t, uint16_t, uint32_t, uint64_t
 cdef enum:
     PROTOCOL_VERSION_MIN = 1    # what this build speaks
     PROTOCOL_VERSION_MAX = 2
-    HELLO_BYTES = 56
-    REFUSED_BYTES = 40
+    HELLO_BYTES = 56            # without the number of groups
+    REFUSED_BYTES = 40          # likewise
+    GROUPS_BYTES = 4
     FIRST_MESSAGE_BYTES = 128   # of a message without entries, as the first builds wrote them
 
 cdef enum Refusal:
@@ -39,10 +45,11 @@ cdef enum Refusal:
     REFUSAL_STALE = 5           # a later start of that host was seen
     REFUSAL_DUPLICATE = 6       # another process has that identity
     REFUSAL_CREDENTIALS = 7     # the secret or the certificate is not accepted, or one side has none
-    REFUSAL_CODES = 8
+    REFUSAL_GROUPS = 8          # another number of groups
+    REFUSAL_CODES = 9
     # What REFUSAL_VERSION means to the host that refuses. Never sent.
-    REFUSAL_OLDER = 8           # the other speaks only versions that this build does not speak any more
-    REFUSAL_NEWER = 9           # ... that it does not speak yet
+    REFUSAL_OLDER = 9           # the other speaks only versions that this build does not speak any more
+    REFUSAL_NEWER = 10          # ... that it does not speak yet
 
 cdef struct Hello:
     uint16_t version_min
@@ -52,6 +59,7 @@ cdef struct Hello:
     uint64_t to
     uint64_t start_counter
     uint64_t nonce
+    uint32_t groups             # how many the sender has; 0: not sent
 
 cdef struct Refused:
     # What a refused host is told. For a host that is not a peer, all fields but the code and nonce are 0.
@@ -61,6 +69,7 @@ cdef struct Refused:
     uint64_t word_term          # the last entry that this host is known to have acknowledged; index 0: none
     uint64_t word_index
     uint64_t group_nonce        # of the group that the refusing host belongs to; 0: it has none yet
+    uint32_t groups             # with REFUSAL_GROUPS: the number of the other host
 
 cdef struct Incarnation:
     bint known
@@ -68,11 +77,12 @@ cdef struct Incarnation:
     uint64_t nonce
 
 
-cdef void hello_encode(const Hello* hello, char* into) noexcept nogil
+# Both encoders return the size, which may include GROUPS_BYTES.
+cdef uint32_t hello_encode(const Hello* hello, char* into) noexcept nogil
 cdef bint hello_decode(const char* data, size_t size, Hello* into) noexcept nogil
-cdef void refused_encode(const Refused* refused, char* into) noexcept nogil
+cdef uint32_t refused_encode(const Refused* refused, char* into) noexcept nogil
 cdef bint refused_decode(const char* data, size_t size, Refused* into) noexcept nogil
-# Checks the other side's version, cluster and target against this host (`mine.from_`). Its identity is checked later.
+# Checks the other side's version, cluster, target and groups against this host (`mine.from_`). Its identity is checked later.
 cdef Refusal hello_judge(const Hello* mine, const Hello* theirs) noexcept nogil
 # Checks a host's start against its `known` incarnation.
 cdef Refusal incarnation_judge(const Incarnation* known, uint64_t start_counter, uint64_t nonce) noexcept nogil

@@ -13,11 +13,23 @@ REFUSAL_NAMES = {
     REFUSAL_STALE: "stale",
     REFUSAL_DUPLICATE: "duplicate",
     REFUSAL_CREDENTIALS: "credentials",
+    REFUSAL_GROUPS: "groups",
 }
 PROTOCOL_VERSION = int(PROTOCOL_VERSION_MAX)
 
 
-cdef void hello_encode(const Hello* hello, char* into) noexcept nogil:
+cdef uint32_t append_groups(char* frame, uint32_t size, uint32_t groups) noexcept nogil:
+    if groups == 0:
+        return size
+    wire_put32(frame + size, groups)
+    return size + GROUPS_BYTES
+
+
+cdef uint32_t groups_after(const char* frame, size_t size, size_t offset) noexcept nogil:
+    return wire_get32(frame + offset) if size >= offset + GROUPS_BYTES else 0
+
+
+cdef uint32_t hello_encode(const Hello* hello, char* into) noexcept nogil:
     wire_put16(into, hello.version_min)
     wire_put16(into + 2, hello.version_max)
     wire_put32(into + 4, 0)
@@ -26,6 +38,7 @@ cdef void hello_encode(const Hello* hello, char* into) noexcept nogil:
     wire_put64(into + 32, hello.to)
     wire_put64(into + 40, hello.start_counter)
     wire_put64(into + 48, hello.nonce)
+    return append_groups(into, HELLO_BYTES, hello.groups)
 
 
 cdef bint hello_decode(const char* data, size_t size, Hello* into) noexcept nogil:
@@ -38,16 +51,18 @@ cdef bint hello_decode(const char* data, size_t size, Hello* into) noexcept nogi
     into.to = wire_get64(data + 32)
     into.start_counter = wire_get64(data + 40)
     into.nonce = wire_get64(data + 48)
+    into.groups = groups_after(data, size, HELLO_BYTES)
     return into.version_min <= into.version_max
 
 
-cdef void refused_encode(const Refused* refused, char* into) noexcept nogil:
+cdef uint32_t refused_encode(const Refused* refused, char* into) noexcept nogil:
     wire_put32(into, refused.code)
     wire_put32(into + 4, refused.alive)
     wire_put64(into + 8, refused.start_counter)
     wire_put64(into + 16, refused.word_term)
     wire_put64(into + 24, refused.word_index)
     wire_put64(into + 32, refused.group_nonce)
+    return append_groups(into, REFUSED_BYTES, refused.groups)
 
 
 cdef bint refused_decode(const char* data, size_t size, Refused* into) noexcept nogil:
@@ -68,6 +83,7 @@ cdef bint refused_decode(const char* data, size_t size, Refused* into) noexcept 
     into.word_term = wire_get64(known + 16)
     into.word_index = wire_get64(known + 24)
     into.group_nonce = wire_get64(known + 32)
+    into.groups = groups_after(data, size, REFUSED_BYTES)
     return True
 
 
@@ -78,6 +94,8 @@ cdef Refusal hello_judge(const Hello* mine, const Hello* theirs) noexcept nogil:
         return REFUSAL_CLUSTER
     if theirs.to != mine.from_:
         return REFUSAL_TARGET
+    if theirs.groups != 0 and mine.groups != 0 and theirs.groups != mine.groups:
+        return REFUSAL_GROUPS
     return REFUSAL_NONE
 
 
@@ -90,10 +108,11 @@ cdef Refusal incarnation_judge(const Incarnation* known, uint64_t start_counter,
 
 
 def build_hello(*, bytes cluster_id not None, uint64_t from_, uint64_t to, uint64_t start_counter, uint64_t nonce,
-                uint16_t version_min=PROTOCOL_VERSION_MIN, uint16_t version_max=PROTOCOL_VERSION_MAX) -> bytes:
+                uint16_t version_min=PROTOCOL_VERSION_MIN, uint16_t version_max=PROTOCOL_VERSION_MAX,
+                uint32_t groups=0) -> bytes:
     """The payload of a HELLO or WELCOME."""
     cdef Hello hello
-    cdef char encoded[HELLO_BYTES]
+    cdef char encoded[HELLO_BYTES + GROUPS_BYTES]
     if len(cluster_id) != 16:
         raise ValueError("a cluster id has 16 bytes")
     memset(&hello, 0, sizeof(hello))
@@ -104,8 +123,8 @@ def build_hello(*, bytes cluster_id not None, uint64_t from_, uint64_t to, uint6
     hello.to = to
     hello.start_counter = start_counter
     hello.nonce = nonce
-    hello_encode(&hello, encoded)
-    return encoded[:HELLO_BYTES]
+    hello.groups = groups
+    return encoded[:hello_encode(&hello, encoded)]
 
 
 def parse_hello(bytes payload not None) -> dict | None:
@@ -116,7 +135,7 @@ def parse_hello(bytes payload not None) -> dict | None:
     return {
         "version_min": hello.version_min, "version_max": hello.version_max, "cluster_id": (<char*>hello.cluster_id)[:16],
         "from_": hello.from_, "to": hello.to, "start_counter": hello.start_counter, "nonce": hello.nonce,
-    }
+    } | ({"groups": hello.groups} if hello.groups else {})
 
 
 def parse_refused(bytes payload not None) -> dict | None:
@@ -140,5 +159,5 @@ def build_refused(int code, *, bint alive=False, uint64_t start_counter=0, tuple
     refused.start_counter = start_counter
     refused.word_term, refused.word_index = word
     refused.group_nonce = group_nonce
-    refused_encode(&refused, encoded)
-    return encoded[:REFUSED_BYTES]
+    refused.groups = 0
+    return encoded[:refused_encode(&refused, encoded)]

@@ -13,8 +13,8 @@ from tenure._core.posix cimport EINTR, EPOLLIN, EPOLLRDHUP, EPOLL_CTL_MOD, errno
 from tenure._net.connections cimport connection_close, find_peer, redial_soon, want_writable, watch
 from tenure._net.frame cimport FRAME_HEADER_BYTES, FRAME_HELLO, FRAME_REFUSED, FRAME_WELCOME, Frame, frame_seal
 from tenure._net.handshake cimport (
-    HELLO_BYTES, REFUSAL_CLUSTER, REFUSAL_CREDENTIALS, REFUSAL_MEMBER, REFUSAL_NEWER, REFUSAL_NONE, REFUSAL_OLDER,
-    REFUSAL_VERSION, REFUSED_BYTES, Hello, Refusal, Refused,
+    GROUPS_BYTES, HELLO_BYTES, REFUSAL_CLUSTER, REFUSAL_CREDENTIALS, REFUSAL_GROUPS, REFUSAL_MEMBER, REFUSAL_NEWER,
+    REFUSAL_NONE, REFUSAL_OLDER, REFUSAL_VERSION, Hello, Refusal, Refused,
     hello_decode, hello_encode, hello_judge, incarnation_judge, refused_decode, refused_encode,
 )
 from tenure._net.route cimport route_failed, route_reached, trouble_of_errno
@@ -129,12 +129,16 @@ cdef void refuse(Transport* t, Connection* c, Peer* peer, const Hello* theirs, R
         peer.statistics.refused_handshakes += 1
         refused.start_counter = peer.incarnation.start_counter
         refused.alive = clock_now_ns() - peer.statistics.last_received_ns < ALIVE_NS
-    if t.callbacks.explain != NULL and refusal != REFUSAL_CLUSTER and refusal != REFUSAL_CREDENTIALS:
+    if refusal == REFUSAL_GROUPS:
+        refused.groups = t.identity.groups
+    elif t.callbacks.explain != NULL and refusal != REFUSAL_CLUSTER and refusal != REFUSAL_CREDENTIALS:
         t.callbacks.explain(t.callbacks.context, theirs.from_, &refused)
     tell_refusal(t, c, &refused)
     connection_close(t, c, CLOSE_REFUSED)
     if refusal == REFUSAL_VERSION:
         refused.code = REFUSAL_OLDER if theirs.version_max <= t.identity.version_min else REFUSAL_NEWER
+    elif refusal == REFUSAL_GROUPS:
+        refused.groups = theirs.groups
     if t.callbacks.refused != NULL:
         t.callbacks.refused(t.callbacks.context, theirs.from_ if peer == NULL else peer.id, theirs.to, &refused, True)
 
@@ -166,13 +170,13 @@ cdef void refuse_first_build(Transport* t, Connection* c) noexcept nogil:
 
 cdef void send_handshake(Transport* t, Connection* c, uint8_t type, const Hello* hello, const Refused* refused) noexcept nogil:
     """Send a small frame on an unused connection. If the kernel does not take all of it, the connection is unusable."""
-    cdef char frame[FRAME_HEADER_BYTES + HELLO_BYTES]
-    cdef uint32_t payload_bytes = REFUSED_BYTES if type == FRAME_REFUSED else HELLO_BYTES
+    cdef char frame[FRAME_HEADER_BYTES + HELLO_BYTES + GROUPS_BYTES]
+    cdef uint32_t payload_bytes
     cdef ssize_t sent
     if type == FRAME_REFUSED:
-        refused_encode(refused, frame + FRAME_HEADER_BYTES)
+        payload_bytes = refused_encode(refused, frame + FRAME_HEADER_BYTES)
     else:
-        hello_encode(hello, frame + FRAME_HEADER_BYTES)
+        payload_bytes = hello_encode(hello, frame + FRAME_HEADER_BYTES)
     frame_seal(frame, type, 0, payload_bytes)
     sent = stream_send(c.fd, c.tls, frame, FRAME_HEADER_BYTES + payload_bytes)
     while sent < 0 and errno == EINTR:
@@ -186,6 +190,7 @@ cdef void introduce_self(Transport* t, Connection* c) noexcept nogil:
     cdef Hello hello = t.identity
     c.state = SHAKING
     hello.to = c.peer.id
+    hello.groups = 0        # the listener may speak protocol 1
     send_handshake(t, c, FRAME_HELLO, &hello, NULL)
 
 
@@ -234,6 +239,8 @@ cdef void on_hello(Transport* t, Connection* c, const Frame* frame) noexcept nog
         return
     mine.version_min = mine.version_max = min(mine.version_max, theirs.version_max)
     mine.to = theirs.from_
+    if mine.version_max == 1:
+        mine.groups = 0
     send_handshake(t, c, FRAME_WELCOME, &mine, NULL)
     if c.fd < 0:
         return
@@ -252,7 +259,8 @@ cdef void on_hello(Transport* t, Connection* c, const Frame* frame) noexcept nog
     c.since_ns = clock_monotonic_ns()
     c.peer = peer
     peer.inbound = c
-    redial_soon(peer)       # it is up, so dial it without delay
+    if not peer.has_other_groups:   # otherwise the two would dial and refuse each other without a pause
+        redial_soon(peer)           # it is up, so dial it without delay
 
 
 cdef void on_welcome(Transport* t, Connection* c, const Frame* frame) noexcept nogil:
@@ -263,6 +271,7 @@ cdef void on_welcome(Transport* t, Connection* c, const Frame* frame) noexcept n
         connection_close(t, c, CLOSE_BAD_MESSAGE)
         return
     refusal = judge(t, &theirs, peer)
+    peer.has_other_groups = refusal == REFUSAL_GROUPS
     if refusal != REFUSAL_NONE:
         refuse(t, c, peer, &theirs, refusal)
         return

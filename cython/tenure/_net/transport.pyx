@@ -272,6 +272,7 @@ cdef Transport* transport_open(const TransportConfig* config, const TransportCal
     t.identity.from_ = config.host_id
     t.identity.start_counter = config.start_counter
     t.identity.nonce = config.nonce
+    t.identity.groups = config.groups
     t.max_frame_bytes = min(config.max_frame_bytes, <uint64_t>0xFFFFFFFF)     # the length on the wire has 32 bits
     t.max_queued_bytes = config.max_queued_bytes
     t.handshake_timeout_ns = HANDSHAKE_TIMEOUT_NS

@@ -62,6 +62,7 @@ cdef struct TransportConfig:
     uint64_t host_id
     uint64_t start_counter      # synced, grows with every start of this directory
     uint64_t nonce              # random per process
+    uint32_t groups             # peers must have as many; 0: it is not compared
     const char* listen_address  # numeric IPv4/IPv6
     uint16_t listen_port        # 0: any; see transport_port
     uint64_t max_frame_bytes    # header included; a longer message is dropped, a longer frame closes its connection
@@ -103,6 +104,7 @@ cdef struct Peer:
     bint reported               # trouble was reported and is not over
     bint report_due
     bint was_connected
+    bint has_other_groups       # its last WELCOME named another number of groups
     PeerStatistics statistics
 
 cdef struct Connection:

@@ -95,7 +95,7 @@ cdef object locked_by(pid, path):
         message = f"another process uses {directory}"
     else:
         message = f"process {pid}{name_of(pid)} uses {directory}: stop that process, or use another directory"
-    return errors.DirectoryLocked(f"{message}. To share a store, pass shared=True to every tenure.open", path=path, pid=pid)
+    return errors.DirectoryLocked(message, path=path, pid=pid)
 
 
 cdef object name_of(pid):

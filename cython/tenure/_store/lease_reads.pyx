@@ -20,17 +20,22 @@ A read with `max_age` needs no lease if the state is recent enough (rule 12). Th
     fresh_ns (acquire) -> clock -> comparison -> state
 
 A copy that follows a log in PostgreSQL has no fence. `copy_reads.pyx` decides for it.
+
+A store over several groups passes a read of one key to the `LeaseReads` of the group that owns the key.
 """
 
 cimport cython
 from libcpp.atomic cimport memory_order_relaxed
 
-from tenure._core.fence cimport ClosableFence, Cover, cover_unless_closed, is_whole
+from tenure._core.fence cimport (
+    ClosableFence, Cover, ReadCounts, count_hit, count_miss, cover_unless_closed, hits_of, is_whole, misses_of,
+)
 from tenure._core.read_source cimport ReadHandle, ReadSource
 from tenure._store.age cimport age_s, at_most_s
 from tenure._store.attached cimport Reader, reader_cover
 from tenure._store.copy_reads cimport CopyCell, CopyReader, age_for, copy_covers, current_of
 from tenure._store.freshness cimport at_most_real_s
+from tenure._store.hash_slots cimport owner_of
 from tenure._store.machine cimport KeyValueMachine
 from tenure._store.mapping cimport is_alive
 from tenure._store.native_reads cimport point_at_reader
@@ -113,6 +118,7 @@ cdef class ReaderCell:
     """The current `Reader` of an attached process, or None. Any thread may replace it, after a takeover or a fork."""
     cdef Reader current
     cdef ReadSource source          # shows `current` to the C interface
+    cdef ReadCounts counts
     cdef object __weakref__
 
     def __cinit__(self):
@@ -132,6 +138,18 @@ cdef class ReaderCell:
             point_at_reader(self.source, reader)
             self.current, reader = reader, self.current     # the former one is unmapped outside the lock
 
+    def note_hit(self) -> None:
+        """Count a read of the general path that a lease or a grant has covered."""
+        count_hit(&self.counts)
+
+    def note_miss(self) -> None:
+        """Count a read that asks the holder."""
+        count_miss(&self.counts)
+
+    def read_counts(self) -> tuple:
+        """The hits and the misses so far."""
+        return hits_of(&self.counts), misses_of(&self.counts)
+
 
 cdef class LeaseReads:
     """The base of `tenure.coordinator.KeyValue`, which implements the general path.
@@ -143,6 +161,7 @@ cdef class LeaseReads:
     cdef View view
     cdef ReaderCell cell            # in an attached process
     cdef CopyCell copy              # over PostgreSQL
+    cdef tuple owners               # over several groups: the `LeaseReads` of each; set once
 
     def __init__(self, ClosableFence fence, machine):
         """Without a `fence`, everything takes the general path unless `machine` is a `ReaderCell` or a `CopyCell`."""
@@ -154,6 +173,12 @@ cdef class LeaseReads:
         elif isinstance(machine, CopyCell):
             self.copy = machine
 
+    def _route_to(self, tuple owners not None):
+        """Pass reads of one key to these stores, in the order in which they own the slots. Call it before any read."""
+        if not owners or not all(isinstance(one, LeaseReads) for one in owners):
+            raise TypeError("owners: one store for each group is needed")
+        self.owners = owners
+
     def _move_to(self, ClosableFence fence not None, KeyValueMachine machine not None):
         """Read from the member that follows a failed one, whose fence never holds again."""
         former = [self.fence, self.view]
@@ -164,6 +189,17 @@ cdef class LeaseReads:
         self.view = machine.view
         gc.collect(0)
         self.fence = fence
+
+    @cython.final
+    cdef inline object counted(self, found):
+        """Return `found`, and count a hit if it is an answer. The general path counts all other reads."""
+        if found is not UNDECIDED:
+            count_hit(&self.fence.fence.counts if self.cell is None else &self.cell.counts)
+        return found
+
+    @cython.final
+    cdef inline LeaseReads owner(self, Key name):
+        return <LeaseReads>self.owners[owner_of(name, len(self.owners))]
 
     cdef inline View fenced_view(self, timeout, Cover* cover):
         """The view to read from as far as `cover` allows, or None."""
@@ -212,9 +248,19 @@ cdef class LeaseReads:
         if self.copy is not None:
             return look_in_copy(self.copy, key, timeout, max_age)
         cdef Key name
+        if not reads_key(key, &name):
+            return UNDECIDED
+        if self.owners is not None:
+            return self.owner(name).look_up(name, timeout, max_age)
+        return self.look_up(name, timeout, max_age)
+
+    cdef inline object look_up(self, Key name, timeout, max_age):
         cdef Cover cover = Cover(-1, 0)
         cdef View view = self.usable_view(timeout, max_age, &cover)
-        return view_get(view, 0, name, False) if may_read(view, cover, key, &name) else UNDECIDED
+        if view is None or not covers_key(view.shared, cover, name):
+            return UNDECIDED
+        found = view_get(view, 0, name, False)
+        return self.counted(found) if max_age is None else found
 
     def get(self, key, default=None, *, max_age=None, timeout=None):
         """The value of `key`, or `default` if it has none."""
@@ -241,7 +287,8 @@ cdef class LeaseReads:
         for key in wanted:
             if not may_read(view, cover, key, &name):
                 return UNDECIDED
-        return view_get_many(view, 0, wanted, False)
+        found = view_get_many(view, 0, wanted, False)
+        return self.counted(found) if max_age is None else found
 
     def _view_now(self, list keys not None):
         """A view that has the linearizable values of these keys, in every database: a grant's filter knows only names."""
@@ -251,7 +298,7 @@ cdef class LeaseReads:
         for key in keys:
             if not may_read(view, cover, key, &name):
                 return UNDECIDED
-        return UNDECIDED if view is None else view
+        return UNDECIDED if view is None else self.counted(view)
 
     def _read_handle(self):
         """The handle for `tenure_fence_from_object`. It always asks if every read takes the general path."""
@@ -307,6 +354,11 @@ cdef class LeaseReads:
         if self.copy is not None:
             return left_ms_in_copy(self.copy, key, timeout)
         cdef Key name
+        if not reads_key(key, &name):
+            return UNDECIDED
+        cdef LeaseReads store = self if self.owners is None else self.owner(name)
         cdef Cover cover = Cover(-1, 0)
-        cdef View view = self.fenced_view(timeout, &cover)
-        return view_ttl_ms(view, 0, name, False) if may_read(view, cover, key, &name) else UNDECIDED
+        cdef View view = store.fenced_view(timeout, &cover)
+        if view is None or not covers_key(view.shared, cover, name):
+            return UNDECIDED
+        return store.counted(view_ttl_ms(view, 0, name, False))

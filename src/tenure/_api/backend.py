@@ -188,6 +188,10 @@ class Backend(ABC):
         """Return its own numbers, for the collector and for /metrics. It does not wait."""
         return ()
 
+    def read_counts(self) -> tuple[int, int] | None:
+        """Return the lease hits and misses of this process, unless the metrics of a member have them."""
+        return None
+
     def overview(self) -> Overview:
         """Return what the admin page shows in place of Raft's details. It may wait a little."""
         return Overview("The store is working")

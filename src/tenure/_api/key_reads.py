@@ -6,7 +6,7 @@ Nothing is ordered between groups. So a read of several groups shows one instant
 from __future__ import annotations
 
 from heapq import merge
-from itertools import islice
+from itertools import groupby, islice, repeat
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from tenure._api import reads
@@ -115,7 +115,9 @@ def items(
     if groups.sole is not None:
         return snapshot(groups, groups.sole, timeout, max_age).items(**wanted)
     deadline = deadline_of(timeout)
-    return merged([snapshot(groups, backend, left_of(deadline), max_age) for backend in groups.backends], wanted)
+    return merged(
+        groups, [snapshot(groups, backend, left_of(deadline), max_age) for backend in groups.backends], wanted
+    )
 
 
 async def items_async(
@@ -125,7 +127,8 @@ async def items_async(
     if (leased := leased_snapshot(groups, max_age, wanted["prefix"])) is not None:
         return leased.items(**wanted)
     deadline = deadline_of(timeout)
-    return merged([await snapshot_async(groups, one, left_of(deadline), max_age) for one in groups.backends], wanted)
+    snapshots = [await snapshot_async(groups, one, left_of(deadline), max_age) for one in groups.backends]
+    return merged(groups, snapshots, wanted)
 
 
 def leased_snapshot(groups: Groups, max_age: Duration | None, prefix: Key) -> Snapshot | None:
@@ -134,6 +137,21 @@ def leased_snapshot(groups: Groups, max_age: Duration | None, prefix: Key) -> Sn
     return None if view is None else Snapshot(ReadView(pin(view)), 0.0, groups)
 
 
-def merged(snapshots: list[Snapshot], wanted: dict[str, Any]) -> Iterator[tuple[bytes, bytes]]:
+def merged(groups: Groups, snapshots: list[Snapshot], wanted: dict[str, Any]) -> Iterator[tuple[bytes, bytes]]:
     listings = [one.items(**wanted) for one in snapshots]
-    return listings[0] if len(listings) == 1 else islice(merge(*listings, reverse=wanted["reverse"]), wanted["limit"])
+    if len(listings) == 1:
+        return listings[0]
+    rows = merge(
+        *map(zip, listings, map(repeat, groups.backends)), key=lambda row: row[0][0], reverse=wanted["reverse"]
+    )
+    return islice(each_key_once(groups, rows), wanted["limit"])
+
+
+def each_key_once(groups: Groups, rows: Iterator[tuple[tuple[bytes, bytes], Backend]]) -> Iterator[tuple[bytes, bytes]]:
+    """A Redis client may have stored a key in the first group, too. The owner's value wins, since `get` returns it."""
+    for key, same in groupby(rows, lambda row: row[0][0]):
+        (item, _), *others = same
+        if others:
+            owner = groups.owner_of(key)
+            item = next((copy for copy, backend in others if backend is owner), item)
+        yield item

@@ -24,5 +24,6 @@ class PointReads:
         layout: Callable[[bytes], Layout],
         number: Callable[[bytes], bytes | None],
         signatures: Signatures | None = None,
+        count_read: Callable[[bool], None] | None = None,
     ) -> None: ...
     def answer(self, data: bytes) -> bytes | None: ...

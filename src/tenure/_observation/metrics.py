@@ -15,6 +15,7 @@ from tenure._observation.inspection import readable
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
+    from tenure._api.keyvalue import KeyValue
     from tenure.store import Store
 
 __all__ = ["process_metrics", "service_metrics", "store_metrics", "up_metric"]
@@ -40,6 +41,10 @@ JOBS = {
         "gauge",
         "when the next run is due; in the past if none has begun it",
     ),
+}
+SHARED_READS = {
+    "shared_lease_hits_total": "with shared=True: reads of this process that a lease or a grant covered",
+    "shared_lease_misses_total": "with shared=True: reads of this process that asked the member instead",
 }
 
 
@@ -70,20 +75,31 @@ def store_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
         yield single(one["name"], one["kind"], one["help"], one["value"])
 
 
-def process_metrics(store: Store) -> Iterator[Family]:
-    """What only this process knows. The workers of a server answer scrapes in turn, so each has series of its own."""
-    activity, process = activity_of(store._backend), {"pid": str(os.getpid())}
+def process_metrics(*stores: KeyValue) -> Iterator[Family]:
+    """What only this process knows, summed over the store of each group.
+
+    The workers of a server answer scrapes in turn, so each has series of its own.
+    """
+    backends = [backend for store in stores for backend in store._groups.backends]
+    activities, process = [activity_of(backend) for backend in backends], {"pid": str(os.getpid())}
+
+    def sum_of(name: str) -> int:
+        return sum(getattr(activity, name).total for activity in activities)
+
     for name, meaning, total in (
-        ("limit_refusals_total", "requests that a rate limit has refused", activity.limit_refusals.total),
-        ("lock_attempts_total", "attempts to take a lock or a role that have ended", activity.lock_attempts.total),
-        ("lock_wait_seconds_total", "time that these attempts have taken", activity.lock_wait_us.total / 1e6),
-        ("lock_timeouts_total", "attempts that have raised LockHeld", activity.lock_timeouts.total),
-        ("locks_lost_total", "locks and roles that were lost while their block ran", activity.locks_lost.total),
+        ("limit_refusals_total", "requests that a rate limit has refused", sum_of("limit_refusals")),
+        ("lock_attempts_total", "attempts to take a lock or a role that have ended", sum_of("lock_attempts")),
+        ("lock_wait_seconds_total", "time that these attempts have taken", sum_of("lock_wait_us") / 1e6),
+        ("lock_timeouts_total", "attempts that have raised LockHeld", sum_of("lock_timeouts")),
+        ("locks_lost_total", "locks and roles that were lost while their block ran", sum_of("locks_lost")),
     ):
         yield Family(name, "counter", meaning, [Sample(process, total)])
+    if (reads := backends[0].read_counts()) is not None:
+        for (name, meaning), count in zip(SHARED_READS.items(), reads, strict=True):
+            yield Family(name, "counter", meaning, [Sample(process, count)])
     stale: dict[str, bool] = {}
     invalid: dict[str, set[str]] = {}
-    for feed in () if store._background is None else store._background.feeds():
+    for feed in (feed for store in stores if store._background is not None for feed in store._background.feeds()):
         prefix = readable(feed.prefix)  # several models may share one
         stale[prefix] = stale.get(prefix, False) or not feed.is_current()
         invalid.setdefault(prefix, set()).update(feed.errors())

@@ -86,11 +86,13 @@ class Connection:
 
     def _greet(self, password: str | None) -> None:
         try:
-            self.ask(greeting(password), self._left_s(), self._quiet_s)
+            reply = self.ask(greeting(password), self._left_s(), self._quiet_s)
         except (ConnectionError, ValueError) as error:  # ValueError: a reply in another protocol
             if is_from_signal_handler(error):
                 raise
             raise ConnectionError(NO_MEMBER_THERE) from error
+        if self.member is not None:
+            self.member.note_greeting(reply)
 
     def _left_s(self) -> float:
         if (left_s := self._deadline - now_s()) <= 0:

@@ -286,6 +286,7 @@ class Link:
                 raise reply
             else:
                 self._is_ready = True
+                self._member.note_greeting(reply)
         if not was_ready or self._stream.backlog:
             self._flush()
         if self._is_retired:

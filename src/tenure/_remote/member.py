@@ -6,6 +6,7 @@ Silence does not tell a stopped member from a slow one. So a client that hears n
 
 from __future__ import annotations
 
+import logging
 import math
 from typing import TYPE_CHECKING
 
@@ -16,6 +17,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 __all__ = ["DIAL_S", "QUIET_S", "STEP_S", "Member", "NotSentError", "quiet_limit_s"]
+
+logger = logging.getLogger("tenure")
 
 DIAL_S = 2.0
 QUIET_S = 0.5  # the longest silence that raises no doubt
@@ -63,6 +66,20 @@ class Member:
         self.doubt = doubt
         self.has_peers = has_peers
         self.served_at = self.left_at = self.probed_until = self.old_until = -math.inf
+        self._has_warned = False
+
+    def note_greeting(self, reply: object) -> None:
+        """Warn, once, if its reply to HELLO names several groups."""
+        if isinstance(reply, list) and b"groups" in reply[:-1:2] and not self._has_warned:
+            self._has_warned = True
+            logger.warning(
+                "the member at %s:%d has %s groups, but tenure.connect reaches only the first: it misses the keys that "
+                "a ShardedCoordinator has in the others, and its locks do not exclude that store's locks of the same "
+                "name; use a ShardedCoordinator on a member for those",
+                *self.address,
+                reply[reply.index(b"groups") + 1],
+                extra={"event": "first_group_only"},
+            )
 
     def dial_limit_s(self, quiet_s: float) -> float:
         """Return how long finding and reaching its machine may take."""

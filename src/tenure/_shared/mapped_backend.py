@@ -37,6 +37,7 @@ class MappedBackend(SocketBackend):
     ) -> None:
         self._cell = cell or ReaderCell()
         self.lease_source = (None, self._cell)
+        self._counts = self._cell if isinstance(self._cell, ReaderCell) else None  # PostgreSQL has its own metrics
         self._missing: tuple[object, float] | None = None  # which holder watchers have lost, and when
         super().__init__(directory, arguments, is_copy=is_copy)
 
@@ -92,17 +93,28 @@ class MappedBackend(SocketBackend):
 
     def fence(self, deadline: float | None) -> Reader | None:
         """See `Backend`."""
-        reader = self.view(leased=True)
+        reader = self._counted_view()
         while reader is None and not self._is_unmapped():
             reader = self._at(self.read_index(left_of(deadline)))
         return reader
 
     async def fence_async(self, deadline: float | None) -> Reader | None:
         """See `Backend`."""
-        reader = self.view(leased=True)
+        reader = self._counted_view()
         while reader is None and not self._is_unmapped():
             reader = self._at(await self.read_index_async(left_of(deadline)))
         return reader
+
+    def _counted_view(self) -> Reader | None:
+        """The first step of a fence."""
+        reader = self.view(leased=True)
+        if self._counts is not None:
+            (self._counts.note_miss if reader is None else self._counts.note_hit)()
+        return reader
+
+    def read_counts(self) -> tuple[int, int] | None:
+        """See `Backend`."""
+        return None if self._counts is None else self._counts.read_counts()
 
     def count(self) -> int:
         """See `Backend`. It takes a fence, since a new holder begins with an older state."""

@@ -154,7 +154,7 @@ class MemberTenant:
         from tenure.admin.embedded import report_of
         from tenure.coordinator.coordinator import Coordinator
 
-        self._report = self._report or report_of(self.engine, Coordinator(self.engine))
+        self._report = self._report or report_of(Coordinator(self.engine))
         return self._report.status()
 
     def end_session(self, last_word: bytes) -> None:

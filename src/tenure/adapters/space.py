@@ -6,6 +6,7 @@ it several times, so it must have no effects except its result and what it write
 
 from __future__ import annotations
 
+import logging
 from typing import TYPE_CHECKING, Protocol, TypeVar, cast
 
 from tenure.config import Config
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
 __all__ = ["OWN", "Reader", "Space", "StoreSpace", "Writer"]
 
 T = TypeVar("T")
+
+logger = logging.getLogger("tenure.dynamodb")
 
 OWN = 16  # the database that no Redis client can select or flush
 
@@ -109,6 +112,23 @@ class StoreSpace:
         self._owner = coordinator
         self._transactions: Transactions = cast("OwnStore", getattr(coordinator, "kv", coordinator)).transactions
         self._database = database
+        if (groups := len(getattr(coordinator.engine, "groups", ()))) > 1:
+            logger.warning(
+                "DynamoDB clients reach only the first of the %d groups: all tables are there, and share its leader "
+                "and its memory limit",
+                groups,
+                extra={"event": "first_group_only"},
+            )
+
+    def count_read(self, is_hit: bool) -> None:
+        """Count a client's consistent read for the member's metrics. Spaces without this method count nothing."""
+        counts = getattr(self._owner.engine, "_dynamodb_reads", None)
+        if counts is None:
+            return
+        if is_hit:
+            counts.hits += 1
+        else:
+            counts.misses += 1
 
     @property
     def config(self) -> Config:

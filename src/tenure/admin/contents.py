@@ -9,12 +9,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from tenure._api.groups import Groups
 from tenure._api.snapshots import span
 from tenure._observation import service
 from tenure._observation.inspection import OWN, ReplicaInspection, inspect, readable
+from tenure._observation.merged import MergedInspection
 from tenure._process.clock import now_s
 from tenure._store.machine import KeyValueMachine
 from tenure.admin import wire
+from tenure.coordinator.coordinator import Coordinator
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
@@ -22,7 +25,6 @@ if TYPE_CHECKING:
 
     from tenure._api.backend import Backend
     from tenure._observation.inspection import Inspection
-    from tenure.coordinator.coordinator import Coordinator
 
 __all__: list[str] = []
 
@@ -35,57 +37,57 @@ FLAGS = {b"true": True, b"false": False}
 JSON_SPACE = b" \t\r\n"
 
 
-def store_of(coordinator: Coordinator) -> KeyValueMachine:
-    """The member's key-value store."""
-    coordinator.check()
-    machine = getattr(coordinator.engine, "state_machine", None)
-    if not isinstance(machine, KeyValueMachine):
+def groups_of_member(coordinator: Coordinator) -> Groups:
+    """The ways to the member's key-value store, in every group of its host."""
+    if not isinstance(coordinator._machine, KeyValueMachine):
         raise wire.HttpRefusal("This member runs a custom state machine, which has no keys.", http_code="forbidden")
-    return machine
+    others = [Coordinator(group, close_engine=False) for group in getattr(coordinator.engine, "groups", ())[1:]]
+    return Groups(tuple(one._backend_over() for one in (coordinator, *others)))
 
 
-def backend_of(coordinator: Coordinator) -> Backend:
-    """The way to the member's key-value store."""
-    return coordinator._backend_over(store_of(coordinator))
-
-
-def inspect_member(coordinator: Coordinator) -> Inspection:
-    """Look at the member's own memory."""
-    return inspect_now(backend_of(coordinator))
-
-
-def inspect_now(backend: Backend) -> Inspection:
+def inspect_now(groups: Groups) -> Inspection:
     """Look at a store within the time of one request."""
-    return inspect(backend, now_s() + ASKING_S)
+    parts = [inspect(backend, now_s() + ASKING_S) for backend in groups.backends]
+    replicas = [part for part in parts if isinstance(part, ReplicaInspection)]
+    return MergedInspection(replicas) if replicas else parts[0]
 
 
-def list_service(backend: Backend, request: Mapping[str, Any]) -> dict[str, Any]:
+def backend_with(groups: Groups, key: bytes, database: int = 0) -> Backend:
+    """The group whose copy of `key` the page lists."""
+    if groups.sole is None and isinstance(inspection := inspect_now(groups), MergedInspection):
+        return groups.backends[inspection.group_with(key, database)]
+    return groups.backends[0]
+
+
+def list_service(groups: Groups, request: Mapping[str, Any]) -> dict[str, Any]:
     """All that the page shows of the service, and the group's date in seconds."""
     wire.fields(request)
-    inspection = inspect_now(backend)
+    inspection = inspect_now(groups)
+    # A settings object reads all its keys in the group that it was declared in, whichever group owns them.
+    parts = inspection.parts if isinstance(inspection, MergedInspection) else [inspection]
+    settings = {row["id"]: row for part in reversed(parts) for row in service.list_settings(part)}
     return {
         "now": inspection.date_ms() / 1000,
         "schedules": service.list_schedules(inspection),
-        "settings": service.list_settings(inspection),
+        "settings": [settings[id] for id in sorted(settings)[: 2 * service.MAX_SETTINGS]],
         "limits": service.list_limits(inspection),
         "locks": service.list_locks(inspection),
-        "has_keys": isinstance(inspection, ReplicaInspection),
+        "has_keys": isinstance(inspection, MergedInspection),
     }
 
 
-def list_keys(backend: Backend, request: Mapping[str, Any]) -> dict[str, Any]:
+def list_keys(groups: Groups, request: Mapping[str, Any]) -> dict[str, Any]:
     """One page of the keys that begin with `prefix`."""
     wire.fields(request, "prefix", "database", "offset")
-    first, end = span(text_field(request, "prefix"), None, None)
+    names = span(text_field(request, "prefix"), None, None)
     database, offset = number_field(request, "database", OWN), number_field(request, "offset", 1 << 53)
-    if not isinstance(inspection := inspect_now(backend), ReplicaInspection):
+    if not isinstance(inspection := inspect_now(groups), MergedInspection):
         raise wire.HttpRefusal("this process has no copy of the keys: see a member's page", http_code="unsupported")
-    state = inspection.state
     return {
-        "keys": [key_json(one) for one in state.describe(first, end, offset, PAGE_SIZE, READ_BYTES, database)],
-        "total": state.count(first, end, database),
+        "keys": [key_json(one) for one in inspection.describe(names, offset, PAGE_SIZE, READ_BYTES, database)],
+        "total": inspection.count_keys(names, database),
         "page_size": PAGE_SIZE,
-        "databases": [state.count(b"", None, one) for one in range(OWN)],
+        "databases": [inspection.count_keys((b"", None), one) for one in range(OWN)],
     }
 
 

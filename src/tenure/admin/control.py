@@ -10,15 +10,18 @@ from __future__ import annotations
 import contextlib
 import logging
 import threading
-from typing import TYPE_CHECKING, Any
+from collections import Counter
+from typing import TYPE_CHECKING, Any, cast
 
 from tenure.admin import wire
+from tenure.admin.host_operations import Leaders, take_snapshots
 from tenure.engine.protocol import Change, Members
-from tenure.errors import NotLeader, Overloaded, TenureError
+from tenure.errors import InvalidArgument, NotLeader, Overloaded, TenureError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
+    from tenure.engine.native import NativeEngine
     from tenure.engine.protocol import Engine, MemberChange, Membership
 
 __all__ = ["MemberControl"]
@@ -49,6 +52,7 @@ class MemberControl:
             cluster: what a host that joins must know: see `tenure.cli.join`.
         """
         self._engine = engine
+        self._host = cast("NativeEngine", engine) if len(getattr(engine, "groups", ())) > 1 else None
         name_commands: Callable[[], None] | None = getattr(engine, "name_commands", None)
         if name_commands is not None:
             name_commands()
@@ -87,27 +91,38 @@ class MemberControl:
         return wire.membership_json(made, self.admins)
 
     def transfer_leader(self, request: Mapping[str, Any], who: str) -> dict[str, Any]:
-        """Transfer leadership, and report the new leader."""
-        wire.fields(request, "target", "timeout_s")
-        target, timeout = wire.target_of(request), wire.timeout_of(request)
-        if target is not None and target == self._engine.member_id == self._engine.leader:
+        """Transfer leadership in every group, and report the new leaders."""
+        wire.fields(request, "target", "spread", "timeout_s")
+        target, timeout, spread = wire.target_of(request), wire.timeout_of(request), request.get("spread", False)
+        if not isinstance(spread, bool) or (spread and target is not None):
+            raise InvalidArgument("spread: must be true or false, and true excludes a target", field="spread")
+        if self._host is None and spread:  # one leader is always spread evenly
+            if (leader := self._engine.leader) is None:
+                raise NotLeader("no leader is known")
+            return {"leader": leader}
+        if self._host is None and target is not None and target == self._engine.member_id == self._engine.leader:
             return {"leader": target}  # the target already leads
         with self._slot():
             logger.info(
                 "%s asks to transfer leadership; target: %s",
                 who,
-                target or "any",
+                target or ("all voters" if spread else "any"),
                 extra={"event": "transfer_asked", "member": self._engine.member_id, "who": who},
             )
-            return {"leader": self._engine.transfer_leadership(target, timeout=timeout)}
+            if self._host is None:
+                return {"leader": self._engine.transfer_leadership(target, timeout=timeout)}
+            return move_leaders(Leaders(self._host, timeout), target, spread=spread)
 
     def take_snapshot(self, request: Mapping[str, Any], who: str) -> dict[str, Any]:
-        """Take a snapshot of this member's state; returns the index that it covers."""
+        """Take a snapshot of this member's state in every group; returns the indexes that they cover."""
         wire.fields(request, "timeout_s")
         timeout = wire.timeout_of(request)
         with self.operation() as engine:
             logger.info("%s asks for a snapshot", who, extra={"event": "snapshot_asked", "who": who})
-            return {"member": self._engine.member_id, "index": engine.take_snapshot(timeout=timeout)}
+            if self._host is None:
+                return {"member": self._engine.member_id, "index": engine.take_snapshot(timeout=timeout)}
+            indexes = take_snapshots(self._host, timeout)
+            return {"member": self._engine.member_id, "index": indexes[0], "indexes": indexes}
 
     @property
     def admins(self) -> dict[int, str]:
@@ -152,6 +167,18 @@ class MemberControl:
             raise wire.HttpRefusal(f"{type(engine).__name__} cannot do that", http_code="unsupported")
         with self._slot():
             yield engine
+
+
+def move_leaders(leaders: Leaders, target: int | None, *, spread: bool) -> dict[str, Any]:
+    """Carry out a transfer on a host with several groups."""
+    if spread:
+        leaders.spread()
+    elif target is None:
+        leaders.give_up()
+    else:
+        leaders.gather(target)
+    found = leaders.current()
+    return {"leader": found[0], "groups_led": {str(id): count for id, count in sorted(Counter(found).items())}}
 
 
 def change(engine: Members, changes: list[MemberChange], timeout: float) -> Membership:

@@ -13,25 +13,35 @@ from tenure._api import reads
 from tenure._api.codec import encode, transaction
 from tenure._api.commands import left_of, outcome
 from tenure._api.services.run_now import request_run
+from tenure._api.services.schedule_records import RECORDS
 from tenure._api.views import WriteBuffer
 from tenure._observation.inspection import OWN, inspect
 from tenure._observation.service import digest_of, is_setting
 from tenure._process.clock import now_s
 from tenure.admin import wire
-from tenure.admin.contents import ASKING_S, FLAGS, JSON_SPACE, flag_json, hex_field, number_field, text_field
+from tenure.admin.contents import (
+    ASKING_S,
+    FLAGS,
+    JSON_SPACE,
+    backend_with,
+    flag_json,
+    hex_field,
+    number_field,
+    text_field,
+)
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from tenure._api.backend import Backend
+    from tenure._api.groups import Groups
 
 __all__: list[str] = []
 
 logger = logging.getLogger("tenure.admin")
 
 
-def switch_flag(backend: Backend, request: Mapping[str, Any], client: str) -> dict[str, Any]:
+def switch_flag(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:
     """Turn true into false or false into true, if the key still has the `expected` value. Its TTL stays."""
     wire.fields(request, "database", "key", "expected")
     database, expected = number_field(request, "database", OWN), text_field(request, "expected")
@@ -42,16 +52,19 @@ def switch_flag(backend: Backend, request: Mapping[str, Any], client: str) -> di
     logger.info(
         "%s asks to set the flag %r to %s", client, key, value.decode(), extra={"event": "flag_asked", "who": client}
     )
+    backend = backend_with(groups, key, database)
     if outcome(backend.send(encode([b"SET", key, value, b"IFEQ", expected, b"KEEPTTL"], database), ASKING_S)) is None:
         raise wire.HttpRefusal("it has changed since it was listed, so it was not switched.", http_code="conflict")
     return flag_json(key, value)
 
 
-def edit_setting(backend: Backend, request: Mapping[str, Any], client: str) -> dict[str, Any]:
+def edit_setting(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:
     """Store `value`, if the key still has the value with this `digest`. Its TTL stays. Null deletes the key."""
     wire.fields(request, "id", "digest", "value")
     key, deadline = hex_field(request, "id"), now_s() + ASKING_S
     value = None if request.get("value", 0) is None else text_field({"value": None, **request}, "value")
+    first, *others = groups.backends
+    backend = next((one for one in groups.backends if others and is_setting(inspect(one, deadline), key)), first)
     buffer = WriteBuffer(reads.newest_state(backend, ASKING_S))
     if not is_setting(inspect(backend, deadline), key):
         raise wire.HttpRefusal("no running process uses this setting.", http_code="not_found")
@@ -71,11 +84,11 @@ def edit_setting(backend: Backend, request: Mapping[str, Any], client: str) -> d
     return {}
 
 
-def ask_for_run(backend: Backend, request: Mapping[str, Any], client: str) -> dict[str, Any]:
+def ask_for_run(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:
     """Have a process that takes part in a schedule make one more run."""
     wire.fields(request, "id")
     name = hex_field(request, "id")
     logger.info("%s asks for a run of the schedule %r", client, name, extra={"event": "run_asked", "who": client})
-    if not request_run(backend, name, ASKING_S):
+    if not request_run(backend_with(groups, RECORDS + name), name, ASKING_S):
         raise wire.HttpRefusal("no schedule has this name.", http_code="not_found")
     return {}

@@ -4,44 +4,80 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
-from tenure.admin.contents import store_of
+from tenure._api.keyvalue import KeyValue
+from tenure._store.machine import KeyValueMachine
 from tenure.admin.control import MemberControl
 from tenure.admin.invitation import invitation_of
 from tenure.admin.report import MemberReport
 from tenure.admin.server import AdminServer
 from tenure.admin.tls import certificate_of
 from tenure.config import refuse
+from tenure.coordinator.coordinator import Coordinator
+from tenure.coordinator.sharded import ShardedCoordinator
 from tenure.engine._network.addresses import format_address, parse_dial_address, resolve_listen_address, split
+from tenure.engine.native import NativeEngine
 from tenure.errors import TenureError
+from tenure.store import Store
 
 if TYPE_CHECKING:
-    from tenure._store.machine import KeyValueMachine
     from tenure.admin.tls import ServerCertificate
-    from tenure.coordinator.coordinator import Coordinator
     from tenure.engine._arguments import MemberArguments
-    from tenure.engine.native import NativeEngine
+    from tenure.engine.protocol import Engine
 
-__all__ = ["report_of", "start_admin", "start_endpoint"]
+__all__ = ["coordinators_of", "report_of", "start_admin", "start_endpoint"]
 
 
-def report_of(engine: NativeEngine, coordinator: Coordinator, control: MemberControl | None = None) -> MemberReport:
-    """Return the report of a member with a key-value store. With `control`, it has the addresses of all members."""
-    machine = engine.state_machine
+def coordinators_of(source: object) -> tuple[Coordinator, ...]:
+    """Return the coordinator of each group behind a store or a coordinator; none if its member is elsewhere or shared.
+
+    Raises:
+        InvalidArgument: its groups are not those of one engine, so no single member can report on them.
+    """
+    if isinstance(source, Coordinator):
+        return (source,)
+    if isinstance(source, Store):
+        return (source.coordinator,) if hasattr(source, "coordinator") else ()
+    found: tuple[Any, ...]
+    if isinstance(source, ShardedCoordinator):
+        found = source.groups
+    elif isinstance(source, KeyValue):
+        found = tuple(getattr(backend, "_coordinator", None) for backend in source._groups.backends)
+    else:
+        found = ()
+    if not found or not all(isinstance(one, Coordinator) for one in found):
+        raise refuse("store", f"a {type(source).__name__} is no store or coordinator; wrap an engine in a Coordinator")
+    if len(found) > 1 and tuple(one.engine for one in found) != getattr(found[0].engine, "groups", None):
+        raise refuse("store", "its groups are not those of one engine, in their order: pass the coordinator of each")
+    return found
+
+
+def report_of(coordinator: Coordinator, control: MemberControl | None = None) -> MemberReport:
+    """Return the report of a member and its host. With `control`, it has the addresses of all members."""
+    engine = coordinator.engine
+    machines = [coordinator._machine, *(group.state_machine for group in getattr(engine, "groups", ())[1:])]
 
     def extras() -> dict[str, Any]:
-        found = {"keys": cast("KeyValueMachine", machine).count(), "redis": dict(engine.redis_counters)}
+        found: dict[str, Any] = {}
+        if isinstance(machines[0], KeyValueMachine):
+            found["keys"] = sum(machine.count() for machine in machines)
+        if isinstance(engine, NativeEngine):
+            found["redis"] = dict(engine.redis_counters)
         if control is not None:
             with contextlib.suppress(TenureError):  # closed during the request
                 found["members"] = control.addresses()
         return found
 
-    return MemberReport(coordinator, facts={"redis_address": engine.redis_address}, extras=extras)
+    return MemberReport(coordinator, facts={"redis_address": getattr(engine, "redis_address", None)}, extras=extras)
+
+
+def invitation_from(engine: Engine) -> dict[str, Any]:
+    """Only tenure's own engine can be joined by a command."""
+    return invitation_of(engine.cluster, engine.directory, engine.config) if isinstance(engine, NativeEngine) else {}
 
 
 def start_endpoint(
-    engine: NativeEngine,
     coordinator: Coordinator,
     address: str,
     *,
@@ -52,15 +88,16 @@ def start_endpoint(
     places: Mapping[str, str] | None = None,
 ) -> AdminServer:
     """See `serve` for the arguments, and `MemberControl` for `places`."""
-    store_of(coordinator)
+    coordinator.check()
+    engine = coordinator.engine
     host, port = resolve_listen_address("admin", address)
     control = MemberControl(
         engine,
         admins={id: format_address(*parse_dial_address("admin", one)) for id, one in admins.items()},
         places=places,
-        cluster=lambda: invitation_of(engine.cluster, engine.directory, engine.config),
+        cluster=lambda: invitation_from(engine),
     )
-    report = report_of(engine, coordinator, control)
+    report = report_of(coordinator, control)
     name, _ = split("admin", address)
     return AdminServer(
         report, host, port, control=control, token=token, certificate=certificate, insecure=insecure, name=name
@@ -74,7 +111,6 @@ def start_admin(engine: NativeEngine, coordinator: Coordinator, given: MemberArg
     if not isinstance(address, str):
         raise refuse("admin", 'must be "host:port", or such addresses by member id, including this member')
     return start_endpoint(
-        engine,
         coordinator,
         given.admin_listen or address,
         token=given.admin_token,

@@ -151,9 +151,9 @@ def lapses_of_group(reports: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """
     found = [one | {"holder": report["member_id"]} for report in reports for one in report.get("lapses", ())]
     lapses = [one for one in found if one["cause"] not in SUCCESSIONS]
-    last_of_term = {one["term"]: one for one in lapses if one["next_leader"] != one["holder"]}
+    last_of_term = {(one.get("group"), one["term"]): one for one in lapses if one["next_leader"] != one["holder"]}
     for succession in (one for one in found if one["cause"] in SUCCESSIONS):
-        if own := last_of_term.get(succession["term"]):
+        if own := last_of_term.get((succession.get("group"), succession["term"])):
             own |= {name: succession[name] for name in ("ago_s", "duration_s", "next_leader")}
             own["quorum_reads"] += succession["quorum_reads"]
         else:

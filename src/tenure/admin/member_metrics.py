@@ -6,15 +6,16 @@ The names are part of the interface: they may be added to, never changed.
 from __future__ import annotations
 
 from itertools import accumulate
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 from tenure._observation.families import Family, Sample, labelled, single
 from tenure.engine.protocol import State
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Callable, Iterator, Mapping
 
-__all__ = ["STORE", "member_metrics"]
+__all__ = ["COUNTERS", "STORE", "member_metrics"]
 
 LOG = {
     "term": "the current term",
@@ -25,6 +26,12 @@ LOG = {
 REMAINING = {
     "lease": "how long the lease remains valid; 0 without a lease",
     "grant": "how long this follower's grant remains valid; 0 without one",
+}
+LEASE_READS = {
+    ("python", "hits"): "reads from Python in the member's process that a lease or a grant covered, DynamoDB's too",
+    ("python", "misses"): "such reads that asked a quorum instead, and calls of `linearizable_read`",
+    ("dynamodb", "hits"): "consistent DynamoDB reads that a lease or a grant covered",
+    ("dynamodb", "misses"): "consistent DynamoDB reads that waited for other members",
 }
 # What each counter counts, as Prometheus and the manual show it.
 GRANTS = {
@@ -96,7 +103,16 @@ REDIS = {
 
 def member_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
     """A metric is left out if the report has nothing about it."""
-    for part in (state_metrics, resource_metrics, read_metrics, peer_metrics, counter_metrics, client_metrics):
+    parts = (
+        state_metrics,
+        group_metrics,
+        resource_metrics,
+        read_metrics,
+        peer_metrics,
+        counter_metrics,
+        client_metrics,
+    )
+    for part in parts:
         yield from part(report)
 
 
@@ -106,12 +122,27 @@ def state_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
     meaning = "1 for the current state of the member, 0 for the others"
     yield labelled("state", "gauge", meaning, "state", ((one, one == state) for one in State))
     if "leader" in report:
-        yield single("has_leader", "gauge", "1 while the member knows a leader", bool(report["leader"]))
+        has_leader = all(group["leader"] for group in report.get("groups", [report]))
+        yield single("has_leader", "gauge", "1 while the member knows a leader, in every group", has_leader)
     yield from (single(name, "gauge", meaning, report[name]) for name, meaning in LOG.items() if name in report)
     if "notices" in report:
         notices = sorted({(one["code"], str(id)) for one in report["notices"] for id in one["members"]})
         samples = [Sample({"code": code, "member": id}, 1) for code, id in notices]
         yield Family("notice", "gauge", "1 for each problem that a member has; /status explains it", samples)
+
+
+def group_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
+    groups = list(enumerate(report.get("groups", ())))
+
+    def family(name: str, meaning: str, value_of: Callable[[Mapping[str, Any]], float]) -> Family:
+        values = ((number, value_of(group)) for number, group in groups)
+        return labelled(f"group_{name}", "gauge", f"with several groups: {meaning}", "group", values)
+
+    if groups:
+        yield family("is_leader", "1 while this member leads the group", lambda group: group["state"] == State.LEADER)
+        yield family("has_leader", "1 while this member knows the group's leader", lambda group: bool(group["leader"]))
+        yield from (family(name, LOG[name], itemgetter(name)) for name in ("term", "commit_index", "applied_index"))
+        yield family("lease_remaining_seconds", REMAINING["lease"], lambda group: group["lease_remaining_ns"] / 1e9)
 
 
 def resource_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
@@ -136,6 +167,9 @@ def read_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
     for name, meaning in REMAINING.items():
         if f"{name}_remaining_ns" in report:
             yield single(f"{name}_remaining_seconds", "gauge", meaning, report[f"{name}_remaining_ns"] / 1e9)
+    for reader, counts in report.get("lease_reads", {}).items():
+        for name, count in counts.items():
+            yield single(f"{reader}_lease_{name}_total", "counter", LEASE_READS[reader, name], count)
     counters = report.get("counters", {})
     yield from (single(name, "gauge", meaning, counters[name]) for name, meaning in GRANTS.items() if name in counters)
 

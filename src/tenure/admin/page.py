@@ -13,6 +13,7 @@ from importlib import resources
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
+from tenure._api.groups import Groups
 from tenure._observation.store_report import StoreReport
 from tenure.admin import contents, edits
 from tenure.admin.group_view import GroupView
@@ -23,7 +24,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from email.message import Message
 
-    from tenure._api.backend import Backend
     from tenure.admin.control import MemberControl
     from tenure.admin.report import MemberReport
 
@@ -103,18 +103,18 @@ class Page:
     def answer(self, path: str, request: Mapping[str, Any], client: str) -> dict[str, Any]:
         """Answer a request for stored data, which has passed all checks."""
         if path in LISTINGS:
-            return LISTINGS[path](self._backend(), request)
+            return LISTINGS[path](self._stores(), request)
         if path not in CHANGES:
             raise HttpRefusal(f"there is no {path}", http_code="not_found")
         if not self._has_token:
             raise HttpRefusal("A change needs an admin token, and this endpoint has none.", http_code="forbidden")
-        return CHANGES[path](self._backend(), request, client)
+        return CHANGES[path](self._stores(), request, client)
 
-    def _backend(self) -> Backend:
+    def _stores(self) -> Groups:
         if not isinstance(self._report, StoreReport):
-            return contents.backend_of(self._report.coordinator)
+            return self._report.stores
         self._report.backend.attach()
-        return self._report.backend
+        return Groups((self._report.backend,))
 
 
 def is_local_request(headers: Message, own_name: str | None) -> bool:

@@ -10,6 +10,7 @@ import contextlib
 import dataclasses
 import os
 import time
+from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from tenure._core.clock import now_ns
@@ -17,13 +18,15 @@ from tenure._observation.families import text_of
 from tenure._observation.metrics import service_metrics
 from tenure._observation.service import summary_of
 from tenure._version import __version__
-from tenure.admin.contents import inspect_member
+from tenure.admin.contents import groups_of_member, inspect_now
 from tenure.admin.disk import disk_usage
+from tenure.admin.host_report import groups_json, history_of, leaderless_notices, read_counts_of
 from tenure.admin.latency import LeaseReadProbe
 from tenure.admin.member_metrics import STORE, member_metrics
 from tenure.admin.sentences import LAPSE_REASONS
 from tenure.engine._runtime.full_store import evicted_keys, fullest
 from tenure.engine._runtime.memory_limit import limit_bytes, resident_bytes
+from tenure.engine.group import GroupEngine
 from tenure.engine.native import NativeEngine
 from tenure.engine.protocol import Notice, healthy
 from tenure.errors import TenureError
@@ -32,6 +35,7 @@ from tenure.migration.unfinished import FINISH_IT, UNFINISHED, has_unfinished_im
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
+    from tenure._api.groups import Groups
     from tenure.coordinator.coordinator import Coordinator
     from tenure.engine.protocol import PeerInfo
 
@@ -48,7 +52,7 @@ class MemberReport:
         facts: Mapping[str, Any],
         extras: Callable[[], Mapping[str, Any]] = dict,
     ) -> None:
-        """Report on the engine of `coordinator`.
+        """Report on the engine of `coordinator`, with all groups of its host.
 
         Args:
             coordinator: the member.
@@ -60,7 +64,16 @@ class MemberReport:
         self._extras = extras
         self._started = time.monotonic()
         self._started_ns = now_ns()
-        self._probe = LeaseReadProbe(coordinator.try_lease_read)
+        engine = coordinator.engine
+        self._groups = engine.groups if isinstance(engine, NativeEngine) else ()
+        # Test reads must not count as lease hits.
+        probe = engine._core.fence.probe if isinstance(engine, GroupEngine) else coordinator.try_lease_read
+        self._probe = LeaseReadProbe(probe)
+
+    @cached_property
+    def stores(self) -> Groups:
+        """The way to the key-value store of each group. Raises `HttpRefusal` if the member has another machine."""
+        return groups_of_member(self.coordinator)
 
     def status(self) -> dict[str, Any]:
         """Return the full report, or what is still available if the member is closed."""
@@ -79,6 +92,7 @@ class MemberReport:
         try:
             status = engine.status()
             lease_remaining_ns = self.coordinator.lease_remaining_ns
+            of_groups = groups_json(self._groups) if len(self._groups) > 1 else {}
         except TenureError:  # it was closed, perhaps since the last line
             return report | {"state": str(engine.state)}
         report |= {
@@ -94,9 +108,10 @@ class MemberReport:
             "lease_duration_ns": getattr(engine, "lease_duration_ns", 0),
             "grant_remaining_ns": status.grant_remaining_ns,
             "failure": status.failure,
-            "notices": notices_json((*status.notices, *self._import_notices())),
+            "notices": notices_json((*status.notices, *self._own_notices())),
             "counters": dict(status.counters),
             "memory": {"resident_bytes": resident_bytes(), "limit_bytes": limit_bytes()},
+            **of_groups,
         }
         with contextlib.suppress(TenureError):  # the member was closed during the request
             report["peers"] = self.peers()
@@ -107,16 +122,17 @@ class MemberReport:
 
     def _measurements(self, engine: NativeEngine) -> dict[str, Any]:
         found: dict[str, Any] = {"certificates": dict(engine.certificate_expiries)}
+        found["lease_reads"] = read_counts_of(engine.groups)
         if (use := fullest(group.state_machine for group in engine.groups)) is not None:
             found["store"] = {name: getattr(use, name) for name in STORE}
             found["evicted_keys"] = evicted_keys(group.state_machine for group in engine.groups)
         with contextlib.suppress(OSError):  # the report is needed most when the disk has failed
             found["disk"] = disk_usage(engine.directory)
         with contextlib.suppress(TenureError):  # the member was closed, or has no key-value store
-            history = engine.history()
+            history = history_of(engine.groups)
             found["lapses"] = [lapse_json(one, now_ns()) for one in history["lapses"]]
             found["histograms"] = {"lease_read": self._probe.sample(), **history["histograms"]}
-            found |= summary_of(inspect_member(self.coordinator), shows_names=False)
+            found |= summary_of(inspect_now(self.stores), shows_names=False)
         return found
 
     def peers(self) -> list[dict[str, Any]]:
@@ -132,15 +148,18 @@ class MemberReport:
             return {}
 
     def healthy(self) -> bool:
-        """Whether this member takes part and knows a leader."""
-        return healthy(self.coordinator.engine)
+        """Whether this member takes part and knows a leader, in every group."""
+        return all(map(healthy, self._groups or [self.coordinator.engine]))
 
     def notices(self) -> list[dict[str, Any]]:
         """This member's current notices; none once it is closed."""
         try:
-            return notices_json((*self.coordinator.engine.status().notices, *self._import_notices()))
+            return notices_json((*self.coordinator.engine.status().notices, *self._own_notices()))
         except TenureError:
             return []
+
+    def _own_notices(self) -> tuple[Notice, ...]:
+        return (*leaderless_notices(self._groups), *self._import_notices())
 
     def _import_notices(self) -> tuple[Notice, ...]:
         engine = self.coordinator.engine
@@ -155,7 +174,7 @@ def status_for(report: MemberReport, *, shows_names: bool) -> dict[str, Any]:
     status = report.status()
     if shows_names and "problems" in status:
         with contextlib.suppress(TenureError):  # the member was closed during the request
-            status |= summary_of(inspect_member(report.coordinator), shows_names=True)
+            status |= summary_of(inspect_now(report.stores), shows_names=True)
     return status
 
 
@@ -174,7 +193,7 @@ def lapse_json(lapse: Mapping[str, Any], clock_ns: int) -> dict[str, Any]:
         "reason": LAPSE_REASONS[lapse["cause"]],
         "quorum_reads": lapse["quorum_reads"],
         "next_leader": lapse["next_leader"] or None,
-    }
+    } | ({"group": lapse["group"]} if "group" in lapse else {})
 
 
 def metrics_text(report: Mapping[str, Any]) -> str:

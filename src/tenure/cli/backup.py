@@ -67,14 +67,17 @@ def backup(
     if as_json:
         echo_json(facts)
     else:
-        click.echo("saved cluster {cluster} up to log index {index} in {file} ({bytes:,} bytes)".format_map(facts))
+        facts["extent"] = ("up to log index {index}" if facts["groups"] == 1 else "with {groups} groups").format_map(
+            facts
+        )
+        click.echo("saved cluster {cluster} {extent} in {file} ({bytes:,} bytes)".format_map(facts))
 
 
 def save_from_here(url: str | None, path: Path, *, replace: bool, timeout_s: float) -> Manifest:
     """Save a verified backup of a store that this process opens."""
     from tenure._configuration import values
-    from tenure.cli.data_directory import open_directory
-    from tenure.migration.backup import Backup, verify
+    from tenure.cli import data_directory
+    from tenure.migration.backup import verify
     from tenure.migration.files import new_file
 
     location = located(url)
@@ -87,8 +90,7 @@ def save_from_here(url: str | None, path: Path, *, replace: bool, timeout_s: flo
 
             write_backup(terms_of(location), file, timeout_s)
         else:
-            with open_directory(Path(directory_of(location))) as store:
-                Backup(store.engine, timeout_s, store).write(file)
+            data_directory.write_backup(Path(directory_of(location)), file, timeout_s)
         file.flush()
         return verify(file, "the new file", "check the disk")
 

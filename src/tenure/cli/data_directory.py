@@ -8,21 +8,26 @@ from __future__ import annotations
 
 import dataclasses
 import uuid
-from typing import TYPE_CHECKING
+from functools import partial
+from typing import IO, TYPE_CHECKING, TypeVar
 
 from tenure._open import open_member
 from tenure._shared.store import SharedStore
 from tenure._storage.directory import identity_of
 from tenure.engine._arguments import MemberArguments
 from tenure.engine._directory import members_file
+from tenure.engine._opening import open_engine
 from tenure.errors import AddressUnavailable, DirectoryLocked, InvalidArgument, StorageError
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from pathlib import Path
 
     from tenure.store import Store
 
-__all__ = ["NO_MAJORITY", "open_directory"]
+__all__ = ["NO_MAJORITY", "open_directory", "write_backup"]
+
+T = TypeVar("T")
 
 NO_MAJORITY = (
     "Start a majority of the members, or use a running one with --redis. "
@@ -36,15 +41,17 @@ def open_directory(directory: Path) -> Store:
     Raises:
         TenureError: it cannot be used; the message says what to do.
     """
-    identity, roster = identity_of(directory), members_file.read(directory)
-    if identity is None or roster is None:
+    stored, groups = recorded(directory)
+    if groups > 1:
         raise StorageError(
-            f"{directory} holds no store: give the directory that the service passes to `tenure.open`",
+            f"{directory} has {groups} groups, and this command reaches only one: use the page of "
+            "`tenure.admin.serve`, or a ShardedCoordinator",
             path=str(directory),
         )
-    stored = MemberArguments(cluster=uuid.UUID(bytes=identity[0]), member_id=identity[1], members=roster.addresses)
     try:
-        return open_stored(directory, stored)
+        return open_stored(
+            directory, stored, partial(SharedStore, directory, is_copy=True), partial(open_member, directory)
+        )
     except DirectoryLocked as error:
         raise StorageError(
             f"{error}. That process does not share the store: use its Redis address with --redis, or stop it. "
@@ -53,17 +60,57 @@ def open_directory(directory: Path) -> Store:
         ) from error
 
 
-def open_stored(directory: Path, stored: MemberArguments) -> Store:
+def write_backup(directory: Path, file: IO[bytes], timeout_s: float) -> None:
+    """Write a backup of all groups of the store in `directory`. Raises what `open_directory` does."""
+    from tenure.migration.backup import Backup
+
+    stored, groups = recorded(directory)
+    if groups == 1:
+        with open_directory(directory) as store:
+            Backup(store.engine, timeout_s, store).write(file)
+        return
+    start = partial(open_engine, directory, groups=groups)  # a store with several groups is never shared
     try:
-        return SharedStore(directory, stored, is_copy=True)
+        engine = open_stored(directory, stored, start, start)
+    except DirectoryLocked as error:
+        raise StorageError(f"{error}. A running member sends backups: use --admin", path=str(directory)) from error
+    with engine:
+        Backup(engine, timeout_s).write(file)
+
+
+def recorded(directory: Path) -> tuple[MemberArguments, int]:
+    """Return the arguments of the directory's member, and its number of groups."""
+    identity, roster = identity_of(directory), members_file.read(directory)
+    if identity is None or roster is None:
+        raise StorageError(
+            f"{directory} holds no store: give the directory that the service passes to `tenure.open`",
+            path=str(directory),
+        )
+    cluster, member_id = uuid.UUID(bytes=identity[0]), identity[1]
+    # A restored directory has no addresses before its first start. A sole member can take any.
+    needs_none = not roster.addresses and (*roster.base_voters, *roster.base_learners) == (member_id,)
+    members = None if needs_none else roster.addresses
+    return MemberArguments(cluster=cluster, member_id=member_id, members=members), roster.groups
+
+
+def open_stored(
+    directory: Path,
+    stored: MemberArguments,
+    start: Callable[[MemberArguments], T],
+    start_privately: Callable[[MemberArguments], T],
+) -> T:
+    """Start the member. If a sole one cannot listen as recorded, start it on a loopback address."""
+    try:
+        return start(stored)
     except (AddressUnavailable, InvalidArgument) as error:
-        if isinstance(error, InvalidArgument) and error.details.get("field") not in {"insecure", "members"}:
+        field = error.details.get("field")
+        if isinstance(error, InvalidArgument) and field not in {"insecure", "members"}:
             raise
-        if list(stored.members or ()) != [stored.member_id]:
+        if stored.members is not None and list(stored.members) != [stored.member_id]:
             raise StorageError(
                 f"the member of {directory} is not running, and cannot join its group without its service's settings "
                 f"({error}). Start the service, or run this command where another member runs",
                 path=str(directory),
             ) from error
     # A sole member needs no peers, so it needs neither its address nor its secret.
-    return open_member(directory, dataclasses.replace(stored, listen="127.0.0.1:0"))
+    return start_privately(dataclasses.replace(stored, listen="127.0.0.1:0"))

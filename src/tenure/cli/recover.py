@@ -24,7 +24,7 @@ EXIT_USELESS = 2
 
 WARNING = """\
 {directory} belongs to member {id} of cluster {cluster}.
-Its log ends at index {last_index:,} of term {last_term}; {commit_index:,} are known to be committed.
+{logs}
 
 A new cluster will be made of it. What it does not hold is lost, acknowledged or not; what it holds and was never
 acknowledged takes effect. The other members' directories can never join the new cluster.
@@ -32,12 +32,20 @@ acknowledged takes effect. The other members' directories can never join the new
 Do this only when a majority of the old members is lost for good, and none of them runs: two clusters would serve
 clients side by side, and neither would know of the other. Of several survivors take the one whose last term, and then
 whose last index, is greatest."""
+LOG_END = "ends at index {last_index:,} of term {last_term}; {commit_index:,} are known to be committed."
+EACH_GROUP = "Compare survivors in every group: one may be ahead in some groups and behind in others."
 
 DONE = """\
 member {id} is now the only member of cluster {cluster}; the old files are in {kept}.
 Start it, and let new members join it:
 
-    tenure serve --cluster {cluster} --id {id} --member {id}={address} --directory {directory}"""
+    {start}"""
+SERVE = "tenure serve --cluster {cluster} --id {id} --member {id}={address} --directory {directory}"
+# `tenure serve` has one group.
+EMBED = (
+    "NativeEngine(KeyValueMachine(), directory={directory!r}, cluster_id='{cluster}', member_id={id}, "
+    "members={{{id}: {address!r}}}, groups={groups})"
+)
 
 
 @click.command("recover")
@@ -84,15 +92,22 @@ def recover(directory: str, member_id: int | None, address: str, confirmed: bool
                     "member": made.member_id,
                     "base_index": made.base_index,
                     "kept": str(made.kept),
+                    "groups": made.groups,
                 }
             )
         )
     else:
-        click.echo(
-            DONE.format(
-                id=made.member_id, cluster=made.cluster_id, kept=made.kept, address=address, directory=directory
-            )
-        )
+        facts = {"id": made.member_id, "cluster": made.cluster_id, "address": address, "directory": str(directory)}
+        start = (SERVE if made.groups == 1 else EMBED).format(groups=made.groups, **facts)
+        click.echo(DONE.format(kept=made.kept, start=start, **facts))
+
+
+def describe_logs(survivor: Survivor) -> str:
+    """Where the log of each group ends."""
+    ends = [LOG_END.format_map(end._asdict()) for end in survivor.groups]
+    if len(ends) == 1:
+        return f"Its log {ends[0]}"
+    return "\n".join([*(f"The log of group {number} {end}" for number, end in enumerate(ends)), EACH_GROUP])
 
 
 def confirm(directory: str, survivor: Survivor) -> None:
@@ -102,9 +117,7 @@ def confirm(directory: str, survivor: Survivor) -> None:
             directory=directory,
             id=survivor.member_id,
             cluster=survivor.cluster_id,
-            last_index=survivor.last_index,
-            last_term=survivor.last_term,
-            commit_index=survivor.commit_index,
+            logs=describe_logs(survivor),
         ),
         err=True,
     )

@@ -17,6 +17,7 @@ import os
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from itertools import zip_longest
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -38,6 +39,7 @@ PAUSE_S = 0.1
 WIDE = 120
 UNKNOWN_ID = 1 << 62  # sorts last
 UNASKED = "member {member_id} was not asked, so it may hang or be behind: add its admin address to the command"
+OF_GROUPS = " Over several groups, a row has the sums of the indexes, the highest term and the longest lease.\n"
 
 
 @click.command("status")
@@ -99,6 +101,8 @@ def status(
         console.print(status_table(rows, wide=console.width >= WIDE))
         if any("applied_index" in report for report in reports.values()):
             click.secho(legend(wide=console.width >= WIDE), dim=True, err=True)
+        if any("groups" in report for report in reports.values()):
+            click.secho(OF_GROUPS, dim=True, err=True)
         errors = (error_line(address, report["error"]) for address, report in reports.items() if "error" in report)
         found = reports.values()
         hints = (UNASKED.format_map(one) for one in unasked)
@@ -114,12 +118,24 @@ def error_line(address: str, error: str) -> str:
 
 
 def is_led(reports: dict[str, dict[str, Any]]) -> bool:
-    """Whether every member runs and one of them leads."""
+    """Whether every member runs and each group has a leader among them."""
     if any("error" in report or report.get("state") in ("failed", "closed") for report in reports.values()):
         return False
     if any(one["voter"] and one["state"] == "unreachable" for one in unasked_members(reports)):
         return False
-    return any(report.get("state") == "leader" for report in reports.values())
+    states = by_group(reports, "state", None)
+    return bool(states) and all("leader" in of_group for of_group in states)
+
+
+def groups_of(report: Mapping[str, Any]) -> Sequence[Mapping[str, Any]]:
+    """The state of each group. The report of a host with one group is that group's state."""
+    return report.get("groups") or [report]
+
+
+def by_group(reports: dict[str, dict[str, Any]], field: str, default: Any) -> list[tuple[Any, ...]]:
+    """For each group, the value of a field in every report."""
+    values = ([group.get(field, default) for group in groups_of(report)] for report in reports.values())
+    return list(zip_longest(*values, fillvalue=default))
 
 
 def unasked_members(reports: dict[str, dict[str, Any]]) -> list[dict[str, Any]]:
@@ -149,13 +165,14 @@ def wait_until_whole(
     token: str | None = None,
 ) -> tuple[dict[str, dict[str, Any]], bool]:
     """Poll until the cluster is ready or the deadline passes. Returns the last reports and whether it is ready."""
-    wanted: int | None = None
+    wanted: list[int] | None = None
     while True:
         reports = ask_all(addresses, timeout, tls, token)
         if is_led(reports):
             if wanted is None:
-                wanted = max(report.get("commit_index", 0) for report in reports.values())
-            if all(report.get("applied_index", -1) >= wanted for report in reports.values()):
+                wanted = [max(indexes) for indexes in by_group(reports, "commit_index", 0)]
+            applied = by_group(reports, "applied_index", -1)
+            if all(min(indexes) >= index for indexes, index in zip(applied, wanted, strict=False)):
                 return reports, True
         if time.monotonic() > deadline:
             return reports, False
@@ -222,13 +239,30 @@ def status_table(reports: Sequence[tuple[str, dict[str, Any]]], *, wide: bool = 
                 "applied": f"{report.get('applied_index', 0):,}",
                 "lease": milliseconds(report.get("lease_remaining_ns", 0)),
                 "reads": reads_of(report),
-                "keys": f"{report.get('keys', 0):,}",
+                "keys": f"{report['keys']:,}" if "keys" in report else "-",
                 "lapses": str(sum(count for name, count in counters.items() if name.startswith("lapses_"))),
                 "up": f"{report.get('uptime_s', 0):.0f} s",
                 "redis": report.get("redis_address") or "-",
             }
+            if "groups" in report:
+                cells |= cells_of_groups(report)
         table.add_row(*(cells.get(name, "-") for name, _, _ in shown))
     return table
+
+
+def cells_of_groups(report: Mapping[str, Any]) -> dict[str, str]:
+    """The cells of a host with several groups: sums of the indexes, the highest term, and the longest lease."""
+    groups = report["groups"]
+    led = sum(group["state"] == "leader" for group in groups)
+    return {
+        **({} if report["state"] == "failed" else {"state": f"leads {led}/{len(groups)}"}),
+        "term": str(max(group["term"] for group in groups)),
+        "leader": ",".join(map(str, sorted({group["leader"] for group in groups if group["leader"]}))) or "-",
+        "commit": f"{sum(group['commit_index'] for group in groups):,}",
+        "applied": f"{sum(group['applied_index'] for group in groups):,}",
+        "lease": milliseconds(max(group["lease_remaining_ns"] for group in groups)),
+        "reads": ",".join(sorted(set(map(reads_of, groups)))),
+    }
 
 
 def legend(*, wide: bool) -> str:

@@ -125,6 +125,7 @@ class ShardedKeyValue(KeyValue):
 
     def __init__(self, coordinator: ShardedCoordinator) -> None:
         super().__init__(Groups(tuple(group.kv._groups.backends[0] for group in coordinator.groups)), None)
+        self._route_to(tuple(group.kv for group in coordinator.groups))
         self._coordinator = coordinator
         self._stores: dict[Coordinator, KeyValue] = {}
 
@@ -152,10 +153,6 @@ class ShardedKeyValue(KeyValue):
         """
         store = self if keys is None else only_owner(map(self.of, keys))
         return store.transactions.run(function, timeout)
-
-    def _get_generally(self, key: Key, timeout: Duration | None, max_age: Duration | None) -> bytes | None:
-        """Each group has a compiled `get` of its own."""
-        return self._coordinator.group_of(key).kv.get(key, max_age=max_age, timeout=timeout)
 
     def _limiter_of(self, key: Key) -> Limiter | None:
         store = self._coordinator.group_of(key).kv

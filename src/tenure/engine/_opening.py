@@ -28,7 +28,10 @@ ATTEMPTS = 5  # another process may take a free port before the member binds it
 
 
 def open_engine(
-    directory: str | os.PathLike[str], given: MemberArguments, front_ends: Sequence[FrontEndFactory] = ()
+    directory: str | os.PathLike[str],
+    given: MemberArguments,
+    front_ends: Sequence[FrontEndFactory] = (),
+    groups: int = 1,
 ) -> NativeEngine:
     """Start a member in this process. A sole voter leads when this returns."""
     members = given.members
@@ -50,6 +53,7 @@ def open_engine(
                 redis_password=given.redis_password,
                 io_threads=given.io_threads or 0,
                 config=given.config,
+                groups=groups,
                 front_ends=front_ends,
             )
             break

@@ -178,6 +178,7 @@ class AsyncEngine:
 
     async def linearizable_read(self, *, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
         """Confirm with a quorum; returns the applied index."""
+        self._calls.note_miss()
         return (await self._read(timeout))[1]
 
     async def _read(self, timeout_s: Duration | None) -> Outcome:

@@ -27,6 +27,7 @@ from tenure._store.native_reads import member_source
 from tenure.engine._membership.changes import membership_of
 from tenure.engine._runtime.events import ROLES
 from tenure.engine._runtime.outcome import OK, Call, Code, failure_name, is_transient
+from tenure.engine._runtime.read_counts import ReadCounts
 from tenure.engine._runtime.submissions import repetition
 from tenure.engine.protocol import Membership, Notice, ProposalResult, State, Status
 from tenure.errors import Closed, InvalidArgument, Timeout
@@ -99,6 +100,7 @@ class GroupEngine:
         self._config = config
         self._addresses = addresses
         self._keeps = keeps
+        self._dynamodb_reads = ReadCounts()
         self._lease_duration_ns = max(0, config.lease_ns - max(1, granularity_ns())) if config.lease_ns else 0
         self._first_attempt_ns = round(min(config.election_timeout_s, config.call_timeout_s) * 1e9)
         self.try_lease_read = core.fence.try_lease_read
@@ -179,6 +181,7 @@ class GroupEngine:
             Overloaded: too many reads are waiting.
             MemberFailed: the member has stopped for good.
         """
+        self._calls.note_miss()
         # The fast path is one compiled call. If it fails, the slow path gets the remaining time.
         index = self._core.read(self._first_attempt_ns) if timeout is None else 0
         return index if index > 0 else self._read(timeout, spent_ns=-index)[1]

@@ -46,7 +46,7 @@ from tenure.engine._runtime.first_release import EarlierCalls
 from tenure.engine._runtime.full_store import FullStore
 from tenure.engine._runtime.greenlets import check_threads, gevent_aware
 from tenure.engine._runtime.lifecycle import Lifecycle
-from tenure.engine._runtime.machines import checked_machines
+from tenure.engine._runtime.machines import checked_machines, warn_about_groups
 from tenure.engine._runtime.outcome import OK, Code, Outcomes, failure_name, opening_error, stopped_by
 from tenure.engine._runtime.submissions import Submissions, check_member_id
 from tenure.engine._runtime.wall_clock import clock_notices
@@ -141,6 +141,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         self._cluster = cluster_id if isinstance(cluster_id, str) else str(identity)
 
         core, roster = self._open(identity, placement, machines, config, fronts)
+        warn_about_groups(groups, member_id, config, serves_redis=self._redis.front is not None)
         edge = None if machines.in_python is None else MachineEdge(core)
         events = self._assemble(gevent_aware(core), roster, machines, config)
         self._start(events, edge, machines.in_python)

@@ -50,6 +50,7 @@ AOF_BASE = f"this is only the base of an append-only log; {LOAD_THE_LOG}"
 REST_OF_IMPORT = "the rest of an import into the source"
 LEFT_OVER = "left by the unfinished import, and not in the source"
 MEND_LINK = "repair the link, or send REPLICAOF NO ONE to the replica if the primary is lost for good"
+INTO_FIRST_GROUP = "all keys go there, and a ShardedCoordinator finds only those that this group owns"
 PRIMARY_S = 30.0  # by default, a primary pings its replicas every 10 seconds
 FATAL = ("OOM ", "READONLY ", "MISCONF ", "NOAUTH ")  # errors that every further key would get, too
 
@@ -68,6 +69,7 @@ def copy_to_server(
     with connected(target) as server, open_source(source, server, progress) as origin:
         if server.major_version < 7:
             raise MigrationError(f"{server.name} is too old: the target must be Redis 7.0 or later, Valkey or tenure")
+        server.note_groups(progress, INTO_FIRST_GROUP)
         copier = Copier(server, replace=replace, drop_field_ttls=drop_field_ttls)
         if isinstance(origin, Server):
             inspect_source(origin, progress, copier.report)
@@ -92,6 +94,7 @@ def copy_to_server(
 
 def inspect_source(source: Server, progress: Progress, report: Report) -> None:
     """Report what the source itself lacks. No comparison with the source could find that."""
+    source.note_groups(progress, "the keys of the other groups are left out; `tenure backup` saves them all")
     if source.has_unfinished_import():
         source.holds_ttls = True
         report.refused[REST_OF_IMPORT] = f"{UNFINISHED}; {FINISH_IT}"

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from tenure.migration.comparison import Comparison
 from tenure.migration.connection import RETRY_S, Interrupted
-from tenure.migration.copying import MEND_LINK, Copier, batches, connected, expiring
+from tenure.migration.copying import INTO_FIRST_GROUP, MEND_LINK, Copier, batches, connected, expiring
 from tenure.migration.dump_file import DumpFile
 from tenure.migration.early_ttls import EarlyTtls
 from tenure.migration.parts import by_database
@@ -53,6 +53,7 @@ def follow(
 ) -> Report:
     """Follow the server at the URL `source` until `switch_requested` returns True and its writers have stopped."""
     with contextlib.closing(Server(source)) as origin, connected(target) as server:
+        server.note_groups(progress, INTO_FIRST_GROUP)
         server.holds_ttls = True
         copier = Copier(server, replace=True, drop_field_ttls=drop_field_ttls, hold_ttls=True)
         options = {"may_restart": replace, "check": check, "allow_empty": allow_empty}

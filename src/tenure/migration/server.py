@@ -120,6 +120,13 @@ class Server:
         """Whether the server is a member of a tenure cluster."""
         return self.info(b"server").get("server_name") == "tenure"
 
+    def note_groups(self, progress: Progress, consequence: str) -> None:
+        """Warn if this is a member with several groups. Its Redis port reaches only the first."""
+        if self.is_tenure and (groups := self.info(b"server").get("groups")):
+            progress.note(
+                f"warning: {self.name} has {groups} groups, and Redis clients reach only the first: {consequence}"
+            )
+
     @functools.cached_property
     def skew_ms(self) -> int:
         """How far the server's clock is ahead of this machine's; 0 if they nearly agree, so that dates stay exact."""

@@ -9,6 +9,7 @@ import shutil
 import time
 
 import pytest
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S
 from tests.integration.cli.processes import plain
@@ -17,6 +18,7 @@ from tests.integration.services.runs import run_here
 import tenure.admin
 from tenure._api import problems
 from tenure._api.services import schedule_runner, settings_catalog
+from tenure.coordinator import ShardedCoordinator
 
 from .endpoints import TOKEN
 
@@ -267,3 +269,16 @@ def test_a_store_without_a_member_has_facts_and_its_editor_overwrites_no_change(
 
         store.close()
         expect(page.locator("#summary h2")).to_have_text("The store does not answer")
+
+
+def test_a_host_with_several_groups_shows_them_all(page):
+    with LocalCluster(1, groups=3) as cluster:
+        store = ShardedCoordinator.over(cluster.engines[1]).kv
+        for number in range(9):
+            store[f"key {number}"] = b"value"
+        with tenure.admin.serve(store) as endpoint:
+            page.goto(f"http://127.0.0.1:{endpoint.port}/")
+            expect(page.locator("#summary")).to_contain_text("All 3 groups have a leader")
+            expect(page.locator("#members")).to_contain_text("leads 3 of 3 groups")
+            expect(page.locator("#members")).to_contain_text("9 keys, up to date")
+            expect(page.locator("#keys code", has_text="key ")).to_have_count(9)

@@ -31,6 +31,7 @@ ENDS = {
     "failover": r"transfer +slowest_client +1 +\d",
     "fence": r"compiled ratio +\d",
     "grants": r"slow holder: \d+ of [1-9]",
+    "groups": r"GET: io_threads=2 / 0 +\d",
     "limits": r"connect +always a new key +\+ *-?\d",
     "long_log": r"^(bounded|NOT as it should be)$",
     "memory": r"bytes, process +\d",
@@ -45,6 +46,7 @@ ENDS = {
 NEEDS = {
     "django_cache": "redis-server",
     "dynamodb": "wrk",
+    "groups": "redis-benchmark",
     "memory": "redis-server",
     "signed_reads": "wrk",
     "web_service": "wrk",

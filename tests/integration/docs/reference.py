@@ -136,7 +136,7 @@ def error_row(kind: type[errors.TenureError]) -> tuple[str, ...]:
 
 def metrics() -> str:
     """The Prometheus metrics of a member with every feature enabled, and those of a process that uses a store."""
-    with tempfile.TemporaryDirectory() as directory, tenure.open(directory) as store:
+    with tempfile.TemporaryDirectory() as directory, tenure.open(directory, shared=True) as store:
         run_here(store.every("@daily", name="job", take_part=False)(lambda: None))
         store.settings("flags/", dataclasses.make_dataclass("Flags", []))
         status = StoreReport(store).status()
@@ -176,6 +176,7 @@ def full_report() -> dict[str, Any]:
     peer = {"id": 2, "address": "host:1", "connected": False, "for_s": 1.0, "trouble": "refused"}
     notice = {"code": "waiting", "members": [2], "message": ""}
     latency = {"lease_read": {"p50_ns": 1, "p99_ns": 1}}
+    report["groups"] = [dict(report)]
     return report | {"peers": [peer], "notices": [notice], "latencies": latency, "certificates": {"member.crt": 1}}
 
 

@@ -18,7 +18,8 @@ from tenure._net.frame cimport (
     FRAME_WHOLE, Frame, FrameResult, frame_parse, frame_seal,
 )
 from tenure._net.handshake cimport (
-    HELLO_BYTES, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, REFUSAL_CLUSTER, REFUSAL_CODES, REFUSAL_NONE, REFUSAL_VERSION,
+    GROUPS_BYTES, HELLO_BYTES, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, REFUSAL_CLUSTER, REFUSAL_CODES, REFUSAL_NONE,
+    REFUSAL_VERSION,
     REFUSED_BYTES, Hello, Incarnation, Refusal, Refused, hello_decode, hello_encode, hello_judge, incarnation_judge,
     refused_decode, refused_encode,
 )
@@ -115,26 +116,26 @@ cdef const char* fuzz_version(const char* data, size_t size, uint16_t version, u
 # ---- handshake
 
 cdef const char* judge_hello(const char* payload, size_t size, Hello* hello, bint* good) noexcept nogil:
-    cdef char encoded[HELLO_BYTES]
+    cdef char encoded[HELLO_BYTES + GROUPS_BYTES]
     good[0] = hello_decode(payload, size, hello)
     if not good[0]:
         return NULL
-    hello_encode(hello, encoded)
-    if memcmp(encoded, payload, HELLO_BYTES) != 0:
+    size = hello_encode(hello, encoded)
+    if memcmp(encoded, payload, size) != 0:
         return b"a decoded hello encodes to other bytes"
     return NULL
 
 
 cdef const char* judge_refused(const char* payload, size_t size) noexcept nogil:
-    cdef char encoded[REFUSED_BYTES]
+    cdef char encoded[REFUSED_BYTES + GROUPS_BYTES]
     cdef Refused refused
     if not refused_decode(payload, size, &refused):
         return NULL
     if not REFUSAL_NONE < refused.code < REFUSAL_CODES:
         return b"a refusal that does not exist"
-    refused_encode(&refused, encoded)
+    size = min(size, <size_t>refused_encode(&refused, encoded))
     # a reason from a later build decodes to a different code here
-    if memcmp(encoded + 4, payload + 4, min(size, <size_t> REFUSED_BYTES) - 4) != 0:
+    if memcmp(encoded + 4, payload + 4, size - 4) != 0:
         return b"a decoded refusal encodes to other bytes"
     return NULL
 

@@ -16,7 +16,7 @@ from tenure._core.blob cimport Blob, blob_copy
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.evaluation cimport HEARD_ALL, HEARD_SOME, HEARD_VOTERS
 from tenure._host.peers.roster cimport RosterEntry, roster_find
-from tenure._net.handshake cimport REFUSAL_DUPLICATE, REFUSAL_MEMBER, REFUSAL_NONE, REFUSAL_STALE, Refusal
+from tenure._net.handshake cimport REFUSAL_DUPLICATE, REFUSAL_GROUPS, REFUSAL_MEMBER, REFUSAL_NONE, REFUSAL_STALE, Refusal
 from tenure._net.transport cimport PeerStatistics, transport_statistics
 from tenure._raft.membership_status cimport raft_is_behind, raft_is_blank, raft_is_founding, raft_missing_founders, raft_refusal
 from tenure._raft.types cimport LEADER, MAX_MEMBERS, Configuration
@@ -266,8 +266,9 @@ cdef Refusal lasting(Refusal code, int64_t since_ns, bint here) noexcept nogil:
 
 cdef void put_one(Vec[char]* out, const Member* m, const PeerInfo* one) noexcept nogil:
     """Three u64: id, instance, start counter there; eight u8: refused here, there, alive there, counted as, blank, of another
-    group, what its core refused with, greeted."""
+    group, what its core refused with, greeted; u32: its number of groups, if a refusal has named that."""
     cdef uint8_t facts[8]
+    cdef uint32_t groups = one.here.groups if one.here.code == REFUSAL_GROUPS else one.there.groups
     facts[0] = <uint8_t>lasting(one.here.code, one.here_since_ns, True)
     facts[1] = <uint8_t>lasting(one.there.code, one.there_since_ns, False)
     facts[2] = one.there.alive
@@ -280,6 +281,7 @@ cdef void put_one(Vec[char]* out, const Member* m, const PeerInfo* one) noexcept
     out.put(&one.greeting.instance, 8)
     out.put(&one.there.start_counter, 8)
     out.put(facts, 8)
+    out.put(&groups, 4)
 
 
 cdef uint16_t missing_founders(const Member* m, uint64_t* ids) noexcept nogil:
@@ -308,7 +310,7 @@ cdef bint make_report(const PeerInfos* a, const Member* m, Vec[char]* out) noexc
     if situation == FOUNDS and count == 0:
         situation = BELONGS         # all founders are up, so the group is about to start
     out.clear()
-    if not out.reserve(5 + 8 * <size_t>count + 32 * a.all.size):
+    if not out.reserve(5 + 8 * <size_t>count + 36 * a.all.size):
         return False
     out.put(&situation, 1)
     out.put(&count, 2)

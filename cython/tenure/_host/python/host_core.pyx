@@ -367,6 +367,7 @@ cdef class HostCore(GroupCore):
         address, port = reached if listen is None else listen
         config.listen_address = address
         config.listen_port = port
+        config.groups = <uint32_t>self.host.replicas.size
         config.start_counter = self.host.directory.start_counter
         config.nonce = self.host.peer_infos.instance = random_word()
         if tls is not None:
@@ -402,6 +403,7 @@ cdef class HostCore(GroupCore):
             raise ValueError("too many front ends")
         place.epoll_fd = self.host.epoll_fd
         place.wakeup = &self.host.shared.wakeup
+        place.groups = <uint32_t>self.host.replicas.size
         place.member = self.member
         place.forwarder = self.host.replicas.data[0].forwarder
         place.evaluator = self.host.replicas.data[0].evaluator

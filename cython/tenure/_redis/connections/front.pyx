@@ -191,6 +191,7 @@ cdef Front* front_open(
     f.forwarder = place.forwarder
     f.evaluator = place.evaluator
     f.transport = place.transport
+    f.groups = place.groups
     f.token_tag = FIRST_FRONT_TAG + place.number
     f.address_kind = front_data_kind(place, 0)
     f.audience_kind = front_data_kind(place, 1)

@@ -334,7 +334,7 @@ cdef bint put_info(ClientSide* s, Vec[char]* text, const Key* arguments, uint32_
             and put_text(text, b"\r\nredis_mode:standalone\r\nserver_name:tenure\r\n") and put_field(text, b"tcp_port", f.port)
             and put_field(text, b"arch_bits", 8 * sizeof(void*)) and put_field(text, b"process_id", getpid())
             and put_field(text, b"uptime_in_seconds", up_s) and put_field(text, b"uptime_in_days", up_s // 86400)
-            and put_threads(text, f)
+            and (f.groups == 1 or put_field(text, b"groups", f.groups)) and put_threads(text, f)
         )
     if wanted(arguments, count, b"clients"):
         enough = (

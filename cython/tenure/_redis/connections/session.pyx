@@ -80,7 +80,7 @@ cdef bint hello(ClientSide* s, Client* c, const Key* arguments, uint32_t count) 
         return True
     c.protocol = <int32_t>version
     return (
-        emit_map(out, 7, c.protocol)
+        emit_map(out, 7 if s.front.groups == 1 else 8, c.protocol)
         and bulk_text(out, b"server") and bulk_text(out, b"redis")
         and bulk_text(out, b"version") and bulk_text(out, server_version())
         and bulk_text(out, b"proto") and emit_integer(out, c.protocol)
@@ -88,6 +88,7 @@ cdef bint hello(ClientSide* s, Client* c, const Key* arguments, uint32_t count) 
         and bulk_text(out, b"mode") and bulk_text(out, b"standalone")
         and bulk_text(out, b"role") and bulk_text(out, role_of(s.front))
         and bulk_text(out, b"modules") and emit_array(out, 0)
+        and (s.front.groups == 1 or (bulk_text(out, b"groups") and emit_integer(out, s.front.groups)))
     )
 
 

@@ -436,6 +436,7 @@ cdef struct Front:
     Forwarder* forwarder            # the host's
     const Evaluator* evaluator      # the host's
     Transport* transport            # the host's
+    uint32_t groups                 # how many the host has; clients reach only the first
     uint32_t token_tag              # the highest byte of its epoll tokens
     uint32_t address_kind             # the kind of data frame that carries this member's Redis address
     FrontGauges* gauges             # those of the loop's own side

@@ -21,7 +21,7 @@ UNSIGNED = "-"  # a placeholder for the signature
 def point_reads(space: Space, verifier: Verifier | None) -> PointReads:
     """Create the GetItem fast path over `space`, for one event loop. A `verifier` restricts it to signed requests."""
     signatures = None if verifier is None else accepted(verifier)
-    return PointReads(space.instant, schema.TABLES, layout, number, signatures)
+    return PointReads(space.instant, schema.TABLES, layout, number, signatures, getattr(space, "count_read", None))
 
 
 def accepted(verifier: Verifier) -> Signatures:

@@ -155,6 +155,8 @@ class Service:
                 return self.waited_for(target, entry, self.space.write(work))
             if isinstance(prepared, Read):
                 reader = self.space.instant(consistent=prepared.consistent)
+                if prepared.consistent and (count_read := getattr(self.space, "count_read", None)) is not None:
+                    count_read(reader is not None)
                 if reader is None:
                     work = answered(prepared)
                     return self.waited_for(target, entry, self.space.read(work, consistent=prepared.consistent))

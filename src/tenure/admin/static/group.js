@@ -12,7 +12,9 @@ const ROLES = {
   candidate: ["warn", "standing for election"],
 };
 const leaseSamples = [];
-let committedBefore = null; // at the last update: the reports of one update are of different instants, and cannot be compared
+const groupsOf = (report) => report.groups ?? [report];
+const countLed = (report) => groupsOf(report).filter(({ state }) => state === "leader").length;
+let committedBefore = []; // by group, at the last update: the reports of one update are of different instants, and cannot be compared
 
 export function showGroup(group) {
   const own = group.members.find((member) => member.id === group.member_id).report;
@@ -23,7 +25,7 @@ export function showGroup(group) {
   show("source", `Served by member ${own.member_id}, and updated every second.`);
   summarize(own, group);
   show("members", group.members.map((member) => memberCard(member, own)));
-  committedBefore = Math.max(...reports.map((report) => report.commit_index ?? 0));
+  committedBefore = groupsOf(own).map((_, number) => Math.max(...reports.map((report) => groupsOf(report)[number]?.commit_index ?? 0)));
   showLease(own, leader);
   showLapses(group.lapses);
 }
@@ -39,13 +41,15 @@ function summarize(own, { members, headline, problems }) {
   const majority = Math.floor(voters / 2) + 1;
   const now = reached < voters ? `, and only ${reached} can be reached from here` : "";
   const needs = voters > 1 ? ` The group needs ${majority} of its ${voters} voting members${now}.` : "";
-  const leads = `Member ${own.leader} is the leader.${needs}`;
+  const leaderless = groupsOf(own).filter(({ leader }) => !leader).length;
+  const leads = own.groups ? `All ${own.groups.length} groups have a leader.${needs}` : `Member ${own.leader} is the leader.${needs}`;
   if (!(own.state in ROLES)) {
     showSummary("bad", `Member ${own.member_id} has stopped`, `Cause: ${own.failure ?? own.state}. Its log says more.`, problems);
-  } else if (!own.leader) {
-    showSummary("bad", `Member ${own.member_id} knows no leader`, `Its reads and writes wait until there is one.${needs}`, problems);
+  } else if (leaderless) {
+    const where = own.groups ? ` in ${leaderless} of ${own.groups.length} groups` : "";
+    showSummary("bad", `Member ${own.member_id} knows no leader${where}`, `Its reads and writes wait until there is one.${needs}`, problems);
   } else if (headline) {
-    showSummary("bad", headline, `The group has a leader, member ${own.leader}.${needs}`, problems);
+    showSummary("bad", headline, own.groups ? leads : `The group has a leader, member ${own.leader}.${needs}`, problems);
   } else if (problems.length) {
     showSummary("warn", "The group has a leader, but needs attention", leads, problems);
   } else {
@@ -74,6 +78,9 @@ function roleOf({ id, report, learner, admin }, own) {
     return id === own.leader ? ROLES.leader : ["", "connected"];
   }
   if (learner && report.state === "follower") return ["", "learner, no vote"];
+  if (report.groups && report.state in ROLES) {
+    return [countLed(report) ? "good" : "", `leads ${countLed(report)} of ${report.groups.length} groups`];
+  }
   if (report.state === "follower" && !report.leader) return ["warn", "waiting for a leader"];
   return ROLES[report.state] ?? ["bad", report.state];
 }
@@ -82,7 +89,8 @@ function* factsOf(report) {
   const { memory, disk } = report;
   const usage = (text, share) => [[text, meter(share)], share > 0.9 ? "warn" : ""];
   yield ["Running", [`for ${duration(report.uptime_s)}`, element("span.note", `, version ${report.version.split("+")[0]}`)]];
-  if ("grant_remaining_ns" in report) yield ["Reads", readsOf(report)];
+  if (report.groups) yield ["Reads", `from memory in ${report.groups.filter(readsLocally).length} of ${report.groups.length} groups`];
+  else if ("grant_remaining_ns" in report) yield ["Reads", readsOf(report)];
   if (report.counters?.awaited_holder) yield ["Writes", `are waiting for member ${report.counters.awaited_holder}`, "warn"];
   if (!memory) return;
   yield ["Data", ...dataOf(report)];
@@ -100,25 +108,28 @@ function* factsOf(report) {
   }
 }
 
+const readsLocally = (group) => group.lease_remaining_ns || group.grant_remaining_ns;
+
 function readsOf({ state, lease_remaining_ns, grant_remaining_ns }) {
   if (lease_remaining_ns) return "from memory, under the lease";
   if (grant_remaining_ns) return ["from memory, under a grant", element("span.note", "; writes wait for this member")];
   return state === "leader" ? "ask a quorum" : "ask the leader";
 }
 
-function dataOf({ keys, leader, applied_index, overdue }) {
+function dataOf(report) {
+  const { keys, overdue } = report;
   const held = keys === undefined ? "" : `${counted(keys, "key")}, `;
-  const behind = (committedBefore ?? 0) - applied_index;
+  const behind = groupsOf(report).reduce((sum, group, number) => sum + Math.max(0, (committedBefore[number] ?? 0) - group.applied_index), 0);
   if (overdue) return [`${held}but this report is late`, "warn"];
   if (behind > 0) return [`${held}${counted(behind, "batch", "batches")} of writes behind`, "warn"];
-  return leader ? [`${held}up to date`] : [`${held}possibly out of date`, "warn"];
+  return groupsOf(report).every(({ leader }) => leader) ? [`${held}up to date`] : [`${held}possibly out of date`, "warn"];
 }
 
 function showLease(own, leader) {
   if (own.lease_duration_ns === 0) return show("lease-now", "Leases are switched off in the settings: every read asks a quorum.");
   const now = Date.now();
   const left = leader?.lease_remaining_ns ?? 0;
-  const renewals = renewalRate(leaseSamples.at(-1)?.leader, leader);
+  const renewals = own.groups ? ", in the first group" : renewalRate(leaseSamples.at(-1)?.leader, leader);
   leaseSamples.push({ at: now, leader, share: left && left / leader.lease_duration_ns });
   while (leaseSamples.length > LEASE_SAMPLES || now - leaseSamples[0].at > 2000 * LEASE_SAMPLES) leaseSamples.shift();
   const unknown = own.leader && !leader;
@@ -148,14 +159,14 @@ function showLapses(lapses) {
   );
 }
 
-function lapseStory({ ago_s, duration_s, holder, next_leader, reason, quorum_reads }) {
+function lapseStory({ ago_s, duration_s, holder, next_leader, reason, quorum_reads, group }) {
   const lasted = duration(duration_s);
   let outcome = `No new lease or leader for ${lasted} so far.`;
   if (next_leader && next_leader === holder) outcome = `It had the lease back after ${lasted}.`;
   else if (next_leader) outcome = `After ${lasted}, member ${next_leader} was the leader.`;
   const reads = `Meanwhile ${quorum_reads ? counted(quorum_reads, "read") : "no read"} asked a quorum instead.`;
   const time = new Date(Date.now() - 1000 * ago_s).toLocaleString([], { dateStyle: "medium", timeStyle: "short" });
-  const what = `${duration(Math.ceil(ago_s))} ago, ${holder ? `member ${holder}’s` : "the"} lease ended`;
+  const what = `${duration(Math.ceil(ago_s))} ago, ${holder ? `member ${holder}’s` : "the"} lease ended${group === undefined ? "" : ` in group ${group}`}`;
   return element(
     next_leader ? "li" : "li.bad",
     element("p", element("strong", what), element("span.note", ` · ${time}`)),

@@ -20,7 +20,7 @@ import secrets
 import shutil
 import uuid
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._raft.membership_status import founding_payload
 from tenure._storage.directory import DirectoryLock, identity_of
@@ -49,6 +49,14 @@ ENTRY_NORMAL, ENTRY_FOUNDING = 0, 3
 BATCH_BYTES = 4 << 20
 
 
+class LogEnd(NamedTuple):
+    """How far one group's log reaches; see `Survivor`. All are 0 if this member has nothing of that group."""
+
+    last_index: int
+    last_term: int
+    commit_index: int
+
+
 @dataclasses.dataclass(frozen=True, slots=True)
 class Survivor:
     """A summary of a directory from which a cluster could be recovered.
@@ -60,6 +68,7 @@ class Survivor:
         last_term: the term of its last entry.
         commit_index: a lower bound on the commit index; it may be 0 although entries are committed.
         promise_s: how long it will wait, at most, before it leads.
+        groups: the end of each group's log. The indexes and the term above are those of the first group.
     """
 
     cluster_id: uuid.UUID
@@ -68,6 +77,7 @@ class Survivor:
     last_term: int
     commit_index: int
     promise_s: float
+    groups: tuple[LogEnd, ...] = ()
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -78,6 +88,7 @@ class Recovered:
     member_id: int
     base_index: int
     kept: Path
+    groups: int = 1
 
 
 def survey(directory: str | os.PathLike[str], member_id: int) -> Survivor:
@@ -88,7 +99,7 @@ def survey(directory: str | os.PathLike[str], member_id: int) -> Survivor:
         StorageError: the directory is damaged, or another process uses it.
     """
     with opened(Path(directory), member_id) as log:
-        return surveyed(log.recovered(), *owner(Path(directory)))
+        return surveyed(Path(directory), log.recovered(), *owner(Path(directory)))
 
 
 def recover(directory: str | os.PathLike[str], member_id: int, address: str) -> Recovered:
@@ -161,13 +172,25 @@ def opened(folder: Path, member_id: int) -> Iterator[WriteAheadLog]:
         yield log
 
 
-def surveyed(groups: dict[int, RecoveredGroup], cluster_id: uuid.UUID, member_id: int) -> Survivor:
-    """Summarise the directory's first group."""
-    last_index, last_term = last_of(groups[min(groups)]) if groups else (0, 0)
-    if last_index == 0:
+def surveyed(folder: Path, groups: dict[int, RecoveredGroup], cluster_id: uuid.UUID, member_id: int) -> Survivor:
+    """Summarise all groups of the directory."""
+    ends = tuple(
+        LogEnd(*last_of(groups[number]), groups[number].hard.commit) if number in groups else LogEnd(0, 0, 0)
+        for number in range(max(recorded_groups(folder), max(groups, default=0) + 1))
+    )
+    if not any(end.last_index for end in ends):
         raise InvalidArgument("the log is empty: there is nothing to recover", field="directory")
-    group = groups[min(groups)]
-    return Survivor(cluster_id, member_id, last_index, last_term, group.hard.commit, group.hard.promise_bound_ns / 1e9)
+    promise_ns = max(group.hard.promise_bound_ns for group in groups.values())
+    return Survivor(cluster_id, member_id, *ends[0], promise_ns / 1e9, ends)
+
+
+def recorded_groups(folder: Path) -> int:
+    """The number of groups, which decides where keys belong. The log lacks those that never reached this member."""
+    try:
+        roster = members_file.read(folder)
+    except StorageError:  # recovery writes a new file
+        return 1
+    return 1 if roster is None else roster.groups
 
 
 def last_of(group: RecoveredGroup) -> tuple[int, int]:
@@ -184,7 +207,8 @@ def build(
     folder: Path, groups: dict[int, RecoveredGroup], old_cluster: uuid.UUID, member_id: int, address: str
 ) -> None:
     """Durably write the complete new directory below the old one."""
-    last_index = surveyed(groups, old_cluster, member_id).last_index
+    found = surveyed(folder, groups, old_cluster, member_id)
+    last_index = found.last_index
     new_cluster = uuid.uuid4()
     built = folder / BUILT
     with WriteAheadLog(built, new_cluster.bytes, member_id) as log:
@@ -198,7 +222,7 @@ def build(
         (member_id,),
         base_index=last_index,
         entries=(RosterEntry(member_id, address, last_index),),
-        groups=max(groups) + 1,
+        groups=len(found.groups),
     )
     members_file.write(built, roster)
     about = {"cluster_id": str(new_cluster), "member_id": member_id, "base_index": last_index}
@@ -261,4 +285,5 @@ def kept_entry(entry: Entry, member_id: int, nonce: int) -> tuple[int, int, byte
 def finish(folder: Path) -> Recovered:
     """Swap the new files in. The caller holds the lock."""
     about = swap.exchange(folder, BUILT)
-    return Recovered(uuid.UUID(about["cluster_id"]), about["member_id"], about["base_index"], folder / about["kept"])
+    cluster_id, kept = uuid.UUID(about["cluster_id"]), folder / about["kept"]
+    return Recovered(cluster_id, about["member_id"], about["base_index"], kept, recorded_groups(folder))

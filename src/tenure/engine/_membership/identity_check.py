@@ -30,7 +30,7 @@ def meet(core: HostCore, id: int, address: str, pause: Callable[[int], None], de
 
     Raises:
         OtherGroup: it has a group of its own.
-        InvalidArgument: it belongs to another cluster, or is another member.
+        InvalidArgument: it belongs to another cluster, is another member, or has another number of groups.
     """
     end_ns = time.monotonic_ns() + PATIENCE_NS
     if deadline_ns >= 0:
@@ -39,6 +39,12 @@ def meet(core: HostCore, id: int, address: str, pause: Callable[[int], None], de
     while time.monotonic_ns() < end_ns:
         data = core.membership_report(end_ns)
         other = None if not data else read_report(data).others.get(id)
+        if other is not None and other.groups:
+            raise InvalidArgument(
+                f"address: the host at {address} has groups={other.groups}, but this cluster has "
+                f"groups={1 + len(core.further)}; start it with the cluster's number and an empty directory",
+                field="address",
+            )
         if other is not None and other.other_group:
             raise OtherGroup(
                 f"the host at {address} has a group of its own under the same name, with its own data: nothing was "

@@ -66,8 +66,9 @@ class Handshake(enum.IntEnum):
     STALE = 5
     DUPLICATE = 6
     CREDENTIALS = 7
-    OLDER = 8
-    NEWER = 9
+    GROUPS = 8
+    OLDER = 9
+    NEWER = 10
 
 
 class Refusal(enum.IntEnum):
@@ -95,6 +96,7 @@ class Other:
         other_group: it belongs to a different group with the same name.
         refusal: its answer to the last request of this member's core.
         greeted: its greeting has arrived.
+        groups: its number of groups, if either host refuses the other for that; else 0.
     """
 
     instance: int
@@ -107,6 +109,7 @@ class Other:
     other_group: bool
     refusal: int
     greeted: bool
+    groups: int = 0
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -146,10 +149,20 @@ def read_report(data: bytes) -> Report:
     situation, count = struct.unpack_from("<BH", data)
     missing = struct.unpack_from(f"<{count}Q", data, 3)
     others = {}
-    for id, instance, starts, *facts in struct.iter_unpack("<QQQ8B", data[5 + 8 * count :]):
+    for id, instance, starts, *facts, groups in struct.iter_unpack("<QQQ8BI", data[5 + 8 * count :]):
         here, there, alive, counted, blank, other_group, refusal, greeted = facts
         others[id] = Other(
-            instance, starts, here, there, bool(alive), counted, bool(blank), bool(other_group), refusal, bool(greeted)
+            instance,
+            starts,
+            here,
+            there,
+            bool(alive),
+            counted,
+            bool(blank),
+            bool(other_group),
+            refusal,
+            bool(greeted),
+            groups if Handshake.GROUPS in (here, there) else 0,
         )
     return Report(Situation(situation), missing, others)
 
@@ -165,8 +178,10 @@ def named(ids: tuple[int, ...]) -> str:
     return f"members {', '.join(texts[:-1])} and {texts[-1]}"
 
 
-def notices_of(report: Report, own: int, address: str | None, remedies: Remedies = CALLS) -> tuple[Notice, ...]:
-    """Turn a report into notices, this member's own first. `address` is where others reach this member."""
+def notices_of(
+    report: Report, own: int, address: str | None, remedies: Remedies = CALLS, groups: int = 1
+) -> tuple[Notice, ...]:
+    """Turn a report into notices, this member's own first. `address` and `groups` are this member's."""
     found = []
     if (sentence := SITUATIONS.get(report.situation)) is not None:
         about = report.missing or (own,)
@@ -177,7 +192,10 @@ def notices_of(report: Report, own: int, address: str | None, remedies: Remedies
         for code, sentence in objections(other, report.situation):
             who = f"member {id}" if id else "an unidentified host"
             add = remedies.add.format(own=id, address="HOST:PORT")
-            message = sentence.format(id=id, own=own, who=who, add=add, replace=remedies.replace.format(id=id))
+            replace = remedies.replace.format(id=id)
+            message = sentence.format(
+                id=id, own=own, who=who, add=add, replace=replace, ours=groups, theirs=other.groups
+            )
             found.append(Notice(code, (id,) if id else (), message))
     return tuple(found)
 
@@ -185,7 +203,9 @@ def notices_of(report: Report, own: int, address: str | None, remedies: Remedies
 def objections(other: Other, situation: Situation) -> Iterator[tuple[str, str]]:
     """Yield a code and a message for each problem between this member and another."""
     is_said = other.refused_there == Handshake.MEMBER and situation in (Situation.OUTSIDE, Situation.REMOVED)
-    if other.other_group:
+    if other.groups:
+        yield "group_count", GROUP_COUNT
+    elif other.other_group:
         yield "other_group", OTHER_GROUP
     elif other.refusal in OBJECTIONS and situation not in (Situation.OUTSIDE, Situation.LOST_DISK):
         yield Refusal(other.refusal).name.lower(), OBJECTIONS[other.refusal]
@@ -226,6 +246,11 @@ SITUATIONS: Mapping[int, str] = {
 OTHER_GROUP = (
     "member {id} belongs to another group of the same name, which was founded separately; the two exchange no data: "
     "keep the one that has your data, and start the members of the other with empty directories"
+)
+GROUP_COUNT = (
+    "member {id} has groups={theirs} and member {own} has groups={ours}, so they refuse each other: they would look "
+    "for a key in different groups; start the one that differs from its cluster with the cluster's number and an empty "
+    "directory"
 )
 COPIED = (
     "member {id} refuses this process: another one runs as member {own}, on a copy of its directory; this one waits "
@@ -366,7 +391,7 @@ class MembershipStatus:
         report = read_report(data)
         if any(other.refused_there == Handshake.TARGET for other in report.others.values()):
             report = self._without_predecessors(report)
-        found = notices_of(report, own, self._address(), self.remedies)
+        found = notices_of(report, own, self._address(), self.remedies, 1 + len(self._core.further))
         with self._lock:
             before, self.notices, self.report = self.notices, found, report
         for one in found:

@@ -12,9 +12,10 @@ from tenure.config import refuse
 from tenure.machine import CheckedMachine
 
 if TYPE_CHECKING:
+    from tenure.config import Config
     from tenure.machine import StateMachine
 
-__all__ = ["Machines", "checked_machines"]
+__all__ = ["Machines", "checked_machines", "warn_about_groups"]
 
 logger = logging.getLogger("tenure.engine")
 
@@ -38,6 +39,29 @@ def checked_machines(first: StateMachine | NativeMachine, groups: object, member
     if isinstance(first, KeyValueMachine):
         load_request_languages()
     return Machines(first, in_python, other_groups)
+
+
+def warn_about_groups(groups: int, member_id: int, config: Config, *, serves_redis: bool) -> None:
+    """Log the settings that mean something else than they seem to on a host with several groups."""
+    if groups == 1:
+        return
+    if limit := config.max_memory_bytes:
+        logger.warning(
+            "member %d: max_memory_bytes counts for each of the %d groups, so the items of this host may take %s "
+            "bytes; to limit the host, divide the setting by the number of groups",
+            member_id,
+            groups,
+            f"{groups * limit:,}",
+            extra={"event": "limit_per_group", "member": member_id},
+        )
+    if serves_redis:
+        logger.warning(
+            "member %d: Redis clients and tenure.connect reach only the first of the %d groups, for every key; they "
+            "miss the keys and locks that a ShardedCoordinator has in the others, so do not use a name in both",
+            member_id,
+            groups,
+            extra={"event": "first_group_only", "member": member_id},
+        )
 
 
 def load_request_languages() -> None:

@@ -51,6 +51,7 @@ class Submissions:
         self.attempt_s = config.election_timeout_s
         self.retry_s = config.tick_s
         self.try_local_read = core.fence.try_local_read
+        self.note_miss = core.fence.note_miss
 
     @property
     def leader(self) -> int | None:

@@ -1,0 +1,45 @@
+// How many reads a lease or a grant has covered, and how many had to ask. Any thread. Zeroed memory is a valid state.
+//
+// A locked instruction would be a tenth of a read, so a hit is counted by a load and a store. Under the GIL that is exact. Without it,
+// each thread takes one of several cache lines, and two threads that share a line may lose a count.
+#pragma once
+#include <Python.h>
+#include <pthread.h>
+
+#include <cstdint>
+
+namespace tenure {
+
+#ifdef Py_GIL_DISABLED
+constexpr unsigned HIT_STRIPES = 32;
+inline unsigned hit_stripe() noexcept { return (uint64_t(uintptr_t(pthread_self())) * 0x9E3779B97F4A7C15u) >> 59; }
+#else
+constexpr unsigned HIT_STRIPES = 1;
+inline unsigned hit_stripe() noexcept { return 0; }
+#endif
+
+struct ReadCounts {
+    struct {
+        uint64_t padding[7];    // keeps the count off the cache line of what lies before it
+        uint64_t count;
+    } hits[HIT_STRIPES];
+    uint64_t misses;
+};
+
+// relaxed, all of them: statistics order nothing
+inline void count_hit(ReadCounts* counts) noexcept {
+    uint64_t* count = &counts->hits[hit_stripe()].count;
+    __atomic_store_n(count, __atomic_load_n(count, __ATOMIC_RELAXED) + 1, __ATOMIC_RELAXED);
+}
+
+inline void count_miss(ReadCounts* counts) noexcept { __atomic_fetch_add(&counts->misses, 1, __ATOMIC_RELAXED); }
+
+inline uint64_t hits_of(const ReadCounts* counts) noexcept {
+    uint64_t sum = 0;
+    for (const auto& stripe : counts->hits) sum += __atomic_load_n(&stripe.count, __ATOMIC_RELAXED);
+    return sum;
+}
+
+inline uint64_t misses_of(const ReadCounts* counts) noexcept { return __atomic_load_n(&counts->misses, __ATOMIC_RELAXED); }
+
+}  // namespace tenure

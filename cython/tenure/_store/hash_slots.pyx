@@ -1,0 +1,58 @@
+"""Redis Cluster's slots: CRC-16/XMODEM of the key, or of its `{tag}`.
+
+Byte by byte, the checksum of a usual key would cost half a read. So eight bytes are looked up independently, in eight tables.
+"""
+
+from libc.stdint cimport uint8_t, uint16_t
+from libc.string cimport memchr
+
+cdef enum:
+    SLOTS = 16384
+    POLYNOMIAL = 0x1021
+    STRIDE = 8
+
+cdef uint16_t TABLES[STRIDE][256]       # [n][byte]: the checksum of that byte and n zeros
+
+
+cdef void fill_tables() noexcept nogil:
+    cdef int byte, zeros, _bit, crc
+    for byte in range(256):
+        crc = byte << 8
+        for zeros in range(STRIDE):
+            for _bit in range(8):
+                crc = ((crc << 1) ^ (POLYNOMIAL if crc & 0x8000 else 0)) & 0xFFFF
+            TABLES[zeros][byte] = <uint16_t>crc
+
+
+fill_tables()
+
+
+cdef inline unsigned int extended(unsigned int crc, const uint8_t* data, size_t size) noexcept nogil:
+    """The checksum after 1 to STRIDE more bytes."""
+    cdef size_t i
+    cdef unsigned int found = TABLES[size - 1][data[0] ^ (crc >> 8)]
+    if size == 1:
+        return found ^ ((crc & 0xFF) << 8)
+    found ^= TABLES[size - 2][data[1] ^ (crc & 0xFF)]
+    for i in range(2, size):
+        found ^= TABLES[size - 1 - i][data[i]]
+    return found
+
+
+cdef size_t owner_of(Key key, size_t groups) noexcept nogil:
+    cdef const uint8_t* at = <const uint8_t*>key.bytes
+    cdef const uint8_t* end = at + key.size
+    cdef const uint8_t* opening = <const uint8_t*>memchr(at, c"{", key.size)
+    cdef const uint8_t* closing
+    cdef unsigned int crc = 0
+    if opening != NULL:
+        closing = <const uint8_t*>memchr(opening, c"}", <size_t>(end - opening))
+        if closing != NULL and closing > opening + 1:
+            at = opening + 1
+            end = closing
+    while end - at >= STRIDE:
+        crc = extended(crc, at, STRIDE)
+        at += STRIDE
+    if at < end:
+        crc = extended(crc, at, <size_t>(end - at))
+    return (crc % <size_t>SLOTS) * groups // <size_t>SLOTS

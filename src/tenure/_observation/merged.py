@@ -1,0 +1,100 @@
+"""`MergedInspection`: one look at all groups of a host. Each group shows an instant of its own.
+
+A key is normally in one group. A Redis client may have put a copy into the first. Listings then show the copy that
+`get` returns, while counts include both.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from itertools import chain
+from typing import TYPE_CHECKING, Any
+
+from tenure._api.groups import SLOTS, slot_of
+from tenure._observation.inspection import Inspection
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from tenure._api.holders import Held
+    from tenure._observation.inspection import Names, ReplicaInspection
+
+__all__ = ["MergedInspection"]
+
+
+class MergedInspection(Inspection):
+    """The replicas of one group or more.
+
+    Attributes:
+        parts: the inspection of each group, in the order in which they own the slots.
+    """
+
+    def __init__(self, parts: Sequence[ReplicaInspection]) -> None:
+        self.parts = parts
+
+    def date_ms(self) -> int:
+        """See `Inspection`."""
+        return max(part.date_ms() for part in self.parts)
+
+    def count_keys(self, names: Names, database: int = 0) -> int:
+        """See `Inspection`."""
+        return sum(part.state.count(*names, database) for part in self.parts)
+
+    def items(self, names: Names, limit: int) -> list[tuple[bytes, bytes]]:
+        """See `Inspection`."""
+        found = ((number, item) for number, part in enumerate(self.parts) for item in part.items(names, limit))
+        return sorted(item for number, item in found if number == self.group_with(item[0]))[:limit]
+
+    def values(self, keys: list[bytes]) -> list[bytes | None]:
+        """See `Inspection`."""
+        return [self.parts[self.group_with(key)].values([key])[0] for key in keys]
+
+    def count_locks(self, names: Names) -> int:
+        """See `Inspection`."""
+        return sum(part.count_locks(names) for part in self.parts)
+
+    def locks(self, names: Names, limit: int) -> list[tuple[int | None, Held]]:
+        """See `Inspection`. Locks of one name in two groups are two locks."""
+        found = chain.from_iterable(part.locks(names, limit) for part in self.parts)
+        return sorted(found, key=lambda one: one[1].name)[:limit]
+
+    def group_with(self, key: bytes, database: int = 0) -> int:
+        """Return the group whose copy of a key is shown: its owner, unless only others have one."""
+        owner = slot_of(key) * len(self.parts) // SLOTS
+        candidates = chain([owner], range(len(self.parts)))
+        return next((one for one in candidates if self.parts[one].state.count(key, key + b"\0", database)), owner)
+
+    def describe(self, names: Names, offset: int, limit: int, max_bytes: int, database: int) -> list[dict[str, Any]]:
+        """Return a page of `Snapshot.describe`. Copies of a key count for `offset`, but only one is shown."""
+        if len(self.parts) == 1:
+            return self.parts[0].state.describe(*names, offset, limit, max_bytes, database)
+        first, end = (self._boundary(names, rank, max_bytes, database) for rank in (offset, offset + limit))
+        if first is None:
+            return []
+        rows = [
+            row
+            for number, part in enumerate(self.parts)
+            for row in part.state.describe(first, names[1] if end is None else end, 0, limit + 1, max_bytes, database)
+            if len(row["key"]) < row["key_size"] or number == self.group_with(row["key"], database)
+        ]
+        return sorted(rows, key=lambda row: row["key"])[: limit + 1]
+
+    def _boundary(self, names: Names, rank: int, max_bytes: int, database: int) -> bytes | None:
+        """Return a name that `rank` keys of the range precede, or a few less. None: the range has no more.
+
+        Each group can only count its own keys, so the name is found by bisection, one byte after the other.
+        """
+        first, end = names
+
+        def count_below(name: bytes) -> int:
+            return self.count_keys((first, name if end is None else min(name, end)), database) if name > first else 0
+
+        if rank >= self.count_keys(names, database):
+            return None
+        found = b""
+        while len(found) < max_bytes and count_below(found) < rank:
+            longer = [found + bytes([byte]) for byte in range(256)]
+            if not (fitting := bisect_right(longer, rank, key=count_below)):  # `found` is a key with several copies
+                break
+            found = longer[fitting - 1]
+        return max(found, first)

@@ -1,0 +1,103 @@
+"""Operations that cover every group of a host: moving leaders, and taking snapshots. Any thread.
+
+Only a group's leader can hand it over. So a host moves the groups that it leads. If more must move, it raises
+`NotLeader` with a host that leads some of them, and the client repeats its request there.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from typing import TYPE_CHECKING, TypeVar
+
+from tenure._api.commands import deadline_of, left_of
+from tenure.errors import InvalidArgument, NotLeader
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping
+
+    from tenure.engine.native import NativeEngine
+
+__all__ = ["Leaders", "take_snapshots"]
+
+T = TypeVar("T")
+U = TypeVar("U")
+
+AT_A_TIME = 16  # groups; each mostly waits for the network or the disk
+
+
+class Leaders:
+    """Moves the leaders of a host's groups, within one timeout. The errors are those of `transfer_leadership`."""
+
+    def __init__(self, engine: NativeEngine, timeout_s: float) -> None:
+        self._engine = engine
+        self._own_id = engine.member_id
+        self._deadline = deadline_of(timeout_s)
+
+    def current(self) -> list[int]:
+        """Return the leader of each group. It waits for elections."""
+        return [group.wait_for_leader(timeout=left_of(self._deadline)) for group in self._engine.groups]
+
+    def gather(self, target: int) -> None:
+        """Make `target` the leader of all groups."""
+        if target not in self._engine.configuration().voters:
+            raise InvalidArgument(f"target: member {target} is not a voter", field="target")
+        if target != self._own_id:
+            self._move(dict.fromkeys(self._own_groups(), target))
+        if others := Counter(leader for leader in self.current() if leader != target):
+            raise self._ask(*others.most_common(1)[0])
+
+    def give_up(self) -> None:
+        """Hand over every group that this host leads. If one other host leads them all, that one is meant."""
+        leaders = Counter(self.current())
+        if len(leaders) == 1 and self._own_id not in leaders:
+            raise self._ask(*leaders.most_common(1)[0])
+        self._move(dict.fromkeys(self._own_groups()))
+
+    def spread(self) -> None:
+        """Move as few leaders as it takes until the voters that can be reached differ by at most one group."""
+        reached = {self._own_id, *(peer.id for peer in self._engine.peers() if peer.connected)}
+        voters = [id for id in self._engine.configuration().voters if id in reached]
+        leaders, targets = self.current(), {}
+        counts = Counter(leaders)
+        for number in (number for number, leader in enumerate(leaders) if leader == self._own_id):
+            idlest = min(voters, key=counts.__getitem__)
+            if counts[self._own_id] - counts[idlest] > 1:
+                targets[number] = idlest
+                counts.update({idlest: 1, self._own_id: -1})
+        self._move(targets)
+        counts = Counter(self.current())
+        busiest, count = counts.most_common(1)[0]
+        if count - min((counts[id] for id in voters), default=count) > 1:
+            raise self._ask(busiest, count)
+
+    def _own_groups(self) -> list[int]:
+        return [number for number, leader in enumerate(self.current()) if leader == self._own_id]
+
+    def _move(self, targets: Mapping[int, int | None]) -> None:
+        """`targets` has the new leader by group; None: the most suitable."""
+        groups = self._engine.groups
+
+        def move(number: int) -> None:
+            with contextlib.suppress(NotLeader):  # an election was faster
+                groups[number].transfer_leadership(targets[number], timeout=left_of(self._deadline))
+
+        for_each(move, targets)
+
+    def _ask(self, leader: int, count: int) -> NotLeader:
+        return NotLeader(
+            f"member {leader} leads {count} of the groups, and only it can hand them over: give its admin address, too",
+            leader=leader,
+        )
+
+
+def take_snapshots(engine: NativeEngine, timeout_s: float) -> list[int]:
+    """Take a snapshot of each group. Returns the indexes that they cover."""
+    deadline = deadline_of(timeout_s)
+    return for_each(lambda group: group.take_snapshot(timeout=left_of(deadline)), engine.groups)
+
+
+def for_each(function: Callable[[T], U], items: Iterable[T]) -> list[U]:
+    with ThreadPoolExecutor(AT_A_TIME, "tenure-admin-group") as pool:
+        return list(pool.map(function, items))

@@ -1,0 +1,85 @@
+"""What a host with several groups adds to a member's report, and the sums over its groups.
+
+A report's term, leader, indexes and lease stay those of the first group, and `groups` has them for each.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from tenure.admin.member_metrics import COUNTERS
+from tenure.engine.protocol import Notice, State
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping, Sequence
+
+    from tenure.engine.group import GroupEngine
+    from tenure.engine.protocol import Status
+
+__all__ = ["groups_json", "history_of", "leaderless_notices", "read_counts_of"]
+
+OF_THE_HOST = {"passes", "late_passes", "missed_ticks"}  # every group reports the same number
+SUMMED = {*COUNTERS, "lapses_deadline", "lapses_withdrawn", "grants_given", "snapshots", "forwarded"} - OF_THE_HOST
+MAX_LAPSES = 16
+NAMED_GROUPS = 8
+
+
+def groups_json(groups: Sequence[GroupEngine]) -> dict[str, Any]:
+    """The fields of a report that differ from those of the first group. A host has failed if any group has."""
+    statuses = [group.status() for group in groups]
+    counters = dict(statuses[0].counters)
+    counters |= {name: sum(one.counters[name] for one in statuses) for name in SUMMED & counters.keys()}
+    counters["awaited_holder"] = max(one.counters["awaited_holder"] for one in statuses)
+    found = {"groups": [group_json(one) for one in statuses], "counters": counters}
+    failed = next((one for one in statuses if one.state is State.FAILED), None)
+    return found if failed is None else found | {"state": str(failed.state), "failure": failed.failure}
+
+
+def group_json(status: Status) -> dict[str, Any]:
+    fields = ("term", "leader", "commit_index", "applied_index", "lease_remaining_ns", "grant_remaining_ns")
+    return {"state": str(status.state), **{name: getattr(status, name) for name in fields}}
+
+
+def leaderless_notices(groups: Sequence[GroupEngine]) -> tuple[Notice, ...]:
+    """A notice while some of several groups have no leader."""
+    numbers = [str(number) for number, group in enumerate(groups) if group.leader is None]
+    if len(groups) < 2 or not numbers:
+        return ()
+    own, listed = groups[0].member_id, ", ".join(numbers[:NAMED_GROUPS]) + (", ..." if numbers[NAMED_GROUPS:] else "")
+    message = (
+        f"member {own} knows no leader in {len(numbers)} of its {len(groups)} groups ({listed}), so calls on their "
+        "keys wait; if that lasts, start the missing members, or check the network"
+    )
+    return (Notice("groups_without_leader", (own,), message),)
+
+
+def history_of(groups: Sequence[GroupEngine]) -> dict[str, Any]:
+    """Like `GroupEngine.history`, for all groups. With several, each lapse names its `group`."""
+    histories = [group.history() for group in groups]
+    if len(histories) == 1:
+        return histories[0]
+    lapses = [one | {"group": number} for number, history in enumerate(histories) for one in history["lapses"]]
+    return {
+        "lapses": sorted(lapses, key=lambda one: one["began_ns"])[-MAX_LAPSES:],
+        "histograms": {
+            name: summed([history["histograms"][name] for history in histories]) for name in histories[0]["histograms"]
+        },
+    }
+
+
+def summed(histograms: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+    counts = column_sums(one["counts"] for one in histograms)
+    return {**histograms[0], "counts": counts, "sum_ns": sum(one["sum_ns"] for one in histograms)}
+
+
+def read_counts_of(groups: Sequence[GroupEngine]) -> dict[str, dict[str, int]]:
+    """The lease hits and misses of this process's Python code, and of DynamoDB clients."""
+    python = column_sums(group._core.fence.read_counts() for group in groups)
+    dynamodb = column_sums((group._dynamodb_reads.hits, group._dynamodb_reads.misses) for group in groups)
+    return {
+        name: {"hits": hits, "misses": misses} for name, (hits, misses) in (("python", python), ("dynamodb", dynamodb))
+    }
+
+
+def column_sums(rows: Iterable[Sequence[int]]) -> list[int]:
+    return [sum(column) for column in zip(*rows, strict=True)]

@@ -1,0 +1,20 @@
+"""`ReadCounts`: how an adapter's consistent reads were fenced, for the metrics of the member that it reads from."""
+
+from __future__ import annotations
+
+import dataclasses
+
+__all__ = ["ReadCounts"]
+
+
+@dataclasses.dataclass(slots=True)
+class ReadCounts:
+    """Any thread. Counting takes no lock, so two event loops that count at the same instant may lose one.
+
+    Attributes:
+        hits: reads that a lease or a grant has covered.
+        misses: reads that had to wait for other members.
+    """
+
+    hits: int = 0
+    misses: int = 0

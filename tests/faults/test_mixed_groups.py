@@ -1,0 +1,52 @@
+"""A released build sends no number of groups in its handshake, and still shares a cluster of several with this one."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+
+import pytest
+from tests.faults.conftest import LONG
+from tests.faults.previous import previous_commit, previous_packages
+from tests.harness.ports import free_addresses
+from tests.harness.processes import Process
+from tests.harness.timing import FAILOVER
+
+from tenure.coordinator import KeyValueMachine, ShardedCoordinator
+from tenure.engine import NativeEngine
+
+pytestmark = pytest.mark.skipif(
+    not (LONG or "TENURE_FAULTS_PREVIOUS" in os.environ), reason="compiles another commit: make mixed"
+)
+
+FORMER_HOST = """
+import sys
+from tenure.coordinator import KeyValueMachine, ShardedCoordinator
+from tenure.engine import NativeEngine
+
+engine = NativeEngine(KeyValueMachine(), directory={!r}, cluster_id="mixed", member_id=2, members={!r}, groups=3)
+sys.stdin.readline()
+print(ShardedCoordinator.over(engine).kv.get_many(list("abcdefgh"), timeout=60).count(b"stored"), flush=True)
+sys.stdin.read()
+"""
+
+
+@pytest.mark.uninstrumented
+@pytest.mark.timeout(900)  # it may wait for the compiler
+def test_a_former_build_takes_part_in_every_group(tmp_path):
+    environment = os.environ | {"PYTHONPATH": str(previous_packages(previous_commit()))}
+    members = free_addresses([1, 2])
+    command = [sys.executable, "-c", FORMER_HOST.format(str(tmp_path / "2"), dict(members))]
+    own = {"directory": tmp_path / "1", "cluster_id": "mixed", "member_id": 1, "members": members, "config": FAILOVER}
+    with (
+        Process(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as former,
+        NativeEngine(KeyValueMachine(), groups=3, **own) as engine,
+    ):
+        store = ShardedCoordinator.over(engine).kv
+        for key in "abcdefgh":
+            store[key] = b"stored"  # a majority of two needs both
+        former.stdin.write("\n" if former.text_mode else b"\n")
+        former.stdin.flush()
+        assert int(former.read_line()) == 8
+        assert engine.status().notices == ()

@@ -1,0 +1,132 @@
+"""The sharded store over the groups of one host: its compiled reads, its listings, and ways that reach one group."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import logging
+import random
+import subprocess
+import sys
+import time
+
+import pytest
+import redis
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.speed import fast_enough
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
+
+import tenure
+from tenure.adapters import dynamodb
+from tenure.coordinator import ShardedCoordinator
+from tenure.errors import Closed, InvalidArgument
+
+
+@pytest.fixture
+def engine():
+    with LocalCluster(1, groups=5, redis=True) as cluster:
+        yield cluster.engines[1]
+
+
+def warnings_in(caplog, event):
+    return [one.getMessage() for one in caplog.records if getattr(one, "event", None) == event]
+
+
+def python_calls(function):
+    calls = []
+    sys.setprofile(lambda frame, event, _: event == "call" and calls.append(frame.f_code.co_name))
+    try:
+        function()
+    finally:
+        sys.setprofile(None)
+    return calls[1:]
+
+
+def test_compiled_reads_find_every_key_where_writes_have_put_it(engine):
+    coordinator, draw = ShardedCoordinator.over(engine), random.Random(1)
+    store = coordinator.kv
+    keys = {bytes(draw.choices(b"{}ab\0\xff", k=size)) for size in range(20) for _ in range(12)}
+    keys |= {draw.randbytes(size) for size in range(70)} | {"größe", "{ü}x"}
+    for key in keys:
+        store[key] = repr(key).encode()
+    for key in keys:
+        assert (store.get(key), key in store, store.ttl(key)) == (repr(key).encode(), True, float("inf"))
+    wait_until(lambda: python_calls(lambda: (store.get("größe"), store.exists(b"none"))) == [])
+    assert store.get(bytearray(b"none"), b"default") == b"default"
+    with pytest.raises(InvalidArgument):
+        store.get(7)
+    coordinator.close()
+    with pytest.raises(Closed):
+        store.get("größe")
+
+
+@pytest.mark.speed
+def test_a_sharded_get_costs_little_more_than_that_of_one_group(engine):
+    coordinator, key = ShardedCoordinator.over(engine), b"session:0123456789"
+    coordinator.kv[key] = b"value"
+
+    def seconds(get):
+        began = time.thread_time()
+        for _ in range(20_000):
+            get(key)
+        return time.thread_time() - began
+
+    ratio = sorted(seconds(coordinator.kv.get) / seconds(coordinator.group_of(key).kv.get) for _ in range(9))[4]
+    fast_enough(ratio <= 1.5, f"it takes {ratio:.2f} times as long")
+
+
+def test_a_listing_shows_a_key_of_two_groups_once(engine):
+    coordinator = ShardedCoordinator.over(engine)
+    store, keys = coordinator.kv, [b"%02d" % number for number in range(20)]
+    for key in keys:
+        for group in (0, 4):
+            coordinator.groups[group].kv[key] = b"misplaced"
+        store[key] = b"owned"
+    expected = [(key, b"owned") for key in keys]
+    assert list(store.items()) == expected
+    assert list(store.items(reverse=True, limit=7)) == expected[:-8:-1]
+
+    async def listed():
+        return [item async for item in store.aio.items(limit=7)]
+
+    assert asyncio.run(listed()) == expected[:7]
+    stray = next(key for key in keys if coordinator.group_of(key) is coordinator.groups[2])
+    del store[stray]
+    assert list(store.items(stray)) == [(stray, b"misplaced")], "a key that only other groups have stays listed"
+
+
+@pytest.mark.parametrize("groups", [1, 3])
+def test_what_reaches_only_the_first_group_says_so(caplog, tmp_path, groups):
+    caplog.set_level(logging.WARNING)
+    config, is_told = dataclasses.replace(STABLE, max_memory_bytes=1 << 24), groups > 1
+
+    def says(event, text):
+        found = warnings_in(caplog, event)
+        return len([one for one in found if text in one]) == is_told
+
+    with LocalCluster(1, groups=groups, redis=True, config=config) as cluster:
+        address = cluster.engines[1].redis_address
+        assert says("limit_per_group", "may take 50,331,648 bytes")
+        assert says("first_group_only", "Redis clients and tenure.connect reach only the first of the 3")
+        dynamodb.serve(cluster.stores[1], "127.0.0.1:0").close()
+        assert says("first_group_only", "DynamoDB clients reach only the first of the 3")
+        with redis.Redis.from_url(f"redis://{address}") as client:
+            assert client.info().get("groups", 1) == groups
+
+        for use in (lambda store: store.set("key", b""), lambda store: asyncio.run(store.aio.get("key"))):
+            caplog.clear()
+            with tenure.connect(address, timeout=HANG_S) as store:
+                use(store)
+                use(store)
+            assert says("first_group_only", "its locks do not exclude")
+
+        dump, url = str(tmp_path / "keys.rdb"), f"redis://{address}"
+        for command, text in (
+            (["export", url, dump], "are left out"),
+            (["import", dump, url, "--replace"], "go there"),
+        ):
+            done = subprocess.run(
+                [sys.executable, "-m", "tenure", *command], capture_output=True, text=True, check=True
+            )
+            assert (text in done.stderr) == is_told, done.stderr
