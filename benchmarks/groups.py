@@ -7,6 +7,7 @@ time instead: that of the busiest host, or of its busiest thread, limits a real 
 from __future__ import annotations
 
 import contextlib
+import random
 import statistics
 import subprocess
 import tempfile
@@ -127,32 +128,34 @@ def compare(label: str, numerator: Callable[[], float], denominator: Callable[[]
     print(f"{label:<62} {statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})", flush=True)
 
 
-def reading_s(store: tenure.KeyValue, keys: list[bytes], repeats: int) -> float:
+def reading_s(store: tenure.KeyValue, keys: list[bytes]) -> float:
     """The processor time for reading these keys."""
     get, began = store.get, time.thread_time()
-    for _ in range(repeats):
+    for _ in range(5):
         for key in keys:
             get(key)
     return time.thread_time() - began
 
 
-def compare_reads(repeats: int, rounds: int) -> None:
+def compare_reads(count: int, rounds: int) -> None:
     """A `get` under the lease, over four groups and over one."""
     with Cluster(1) as one, Cluster(1, groups=4) as four:
-        plain, sharded = one.stores[1], ShardedCoordinator.over(four.engines[1]).kv
+        plain, coordinator = one.stores[1], ShardedCoordinator.over(four.engines[1])
         for size in (8, 24, 100):
-            keys = [b"%0*d" % (size, number) for number in range(100)]
-            for key in keys:
-                plain[key] = sharded[key] = VALUE
-            variants = (partial(reading_s, store, keys, repeats) for store in (sharded, plain))
+            keys = [b"%0*d" % (size, number) for number in range(count)]
+            plain.set_many(dict.fromkeys(keys, VALUE))
+            for group in coordinator.groups:
+                group.kv.set_many({key: VALUE for key in keys if coordinator.group_of(key) is group})
+            random.Random(size).shuffle(keys)
+            variants = (partial(reading_s, store, keys) for store in (coordinator.kv, plain))
             compare(f"time of a get, keys of {size} bytes: 4 groups / 1", *variants, rounds=rounds)
 
 
 def main() -> None:
     """Print the ratios."""
     is_quick = options.is_quick(__doc__)
-    rounds, scale = (1, 100) if is_quick else (7, 3000)
-    compare_reads(scale, rounds)
+    rounds, scale = (1, 100) if is_quick else (5, 1000)
+    compare_reads(5 * scale, rounds)
     with three_hosts() as plain:
         with three_hosts(groups=3) as spread:
             variants = (partial(busiest_host_s, hosts, scale) for hosts in (plain, spread))

@@ -46,7 +46,7 @@ def test_a_former_build_takes_part_in_every_group(tmp_path):
         store = ShardedCoordinator.over(engine).kv
         for key in "abcdefgh":
             store[key] = b"stored"  # a majority of two needs both
-        former.stdin.write("\n" if former.text_mode else b"\n")
+        former.stdin.write(b"\n")
         former.stdin.flush()
         assert int(former.read_line()) == 8
         assert engine.status().notices == ()

@@ -51,7 +51,11 @@ cdef size_t owner_of(Key key, size_t groups) noexcept nogil:
             at = opening + 1
             end = closing
     while end - at >= STRIDE:
-        crc = extended(crc, at, STRIDE)
+        # `extended`, written out, since the compiler does not unroll it. Only the last two lookups wait for `crc`.
+        crc = (
+            TABLES[0][at[7]] ^ TABLES[1][at[6]] ^ TABLES[2][at[5]] ^ TABLES[3][at[4]] ^ TABLES[4][at[3]] ^ TABLES[5][at[2]]
+            ^ TABLES[6][at[1] ^ (crc & 0xFF)] ^ TABLES[7][at[0] ^ (crc >> 8)]
+        )
         at += STRIDE
     if at < end:
         crc = extended(crc, at, <size_t>(end - at))

@@ -201,6 +201,7 @@ cdef class LeaseReads:
     cdef inline LeaseReads owner(self, Key name):
         return <LeaseReads>self.owners[owner_of(name, len(self.owners))]
 
+    @cython.final
     cdef inline View fenced_view(self, timeout, Cover* cover):
         """The view to read from as far as `cover` allows, or None."""
         cdef Reader reader
@@ -228,6 +229,7 @@ cdef class LeaseReads:
         reader = self.cell.load()
         return reader if reader is not None and is_ours(reader) and is_alive(reader.words) else None
 
+    @cython.final
     cdef inline View usable_view(self, timeout, max_age, Cover* cover):
         """As `fenced_view`. A view that is recent enough covers every key."""
         cdef View view
@@ -244,6 +246,7 @@ cdef class LeaseReads:
                 return None
         return self.fenced_view(timeout, cover)
 
+    @cython.final
     cdef inline object look_now(self, key, timeout, max_age):
         if self.copy is not None:
             return look_in_copy(self.copy, key, timeout, max_age)
@@ -254,6 +257,7 @@ cdef class LeaseReads:
             return self.owner(name).look_up(name, timeout, max_age)
         return self.look_up(name, timeout, max_age)
 
+    @cython.final
     cdef inline object look_up(self, Key name, timeout, max_age):
         cdef Cover cover = Cover(-1, 0)
         cdef View view = self.usable_view(timeout, max_age, &cover)

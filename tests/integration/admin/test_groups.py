@@ -165,8 +165,8 @@ def test_the_page_lists_each_key_once_with_the_value_that_get_returns(sharded):
 
 def test_the_page_shows_and_changes_the_service_of_every_group(sharded):
     store = sharded.kv
-    name = next(name for name in "abcdefgh" if sharded.group_of(name) is sharded.groups[3])
-    assert sharded.group_of("flags/size") is not sharded.groups[3]
+    name = next(name for name in "abcdefgh" if sharded.group_of(name) is sharded.groups[2])
+    assert sharded.group_of("flags/size") is not sharded.groups[2]
     run_here(store.of(name).every("@daily", name="report", take_part=False)(lambda: None))
     flags = store.of(name).settings("flags/", dataclasses.make_dataclass("Flags", [("size", int, 1)]))
     with tenure.admin.serve(sharded, token=TOKEN) as endpoint, contextlib.ExitStack() as stack:
