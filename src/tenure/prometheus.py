@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from tenure._api.commands import deadline_of, left_of
+from tenure._api.keyvalue import KeyValue
 from tenure._observation.families import PREFIX
 from tenure._observation.metrics import process_metrics, service_metrics, store_metrics, up_metric
 from tenure._observation.store_report import PROBE_S, StoreReport
@@ -23,7 +24,6 @@ except ModuleNotFoundError as error:
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from tenure._api.keyvalue import KeyValue
     from tenure._observation.families import Family
     from tenure.admin.report import MemberReport
     from tenure.coordinator.coordinator import Coordinator
@@ -40,10 +40,15 @@ class Collector(BaseCollector):
     """
 
     def __init__(self, store: KeyValue | Coordinator | ShardedCoordinator) -> None:
-        """Report `store`, which may be anything that `tenure.admin.serve` takes. Raises `InvalidArgument` otherwise."""
+        """Report `store`, which may be anything that `tenure.admin.serve` takes.
+
+        Raises:
+            InvalidArgument: the groups of a sharded store are not those of one engine.
+        """
         self._store = store
         self._coordinators: tuple[Coordinator, ...] = ()
-        if not isinstance(store, Store):
+        kind = type(store)  # `isinstance` would open a lazy store
+        if hasattr(kind, "lease_read_for_key") or (issubclass(kind, KeyValue) and not issubclass(kind, Store)):
             from tenure.admin.embedded import coordinators_of
 
             self._coordinators = coordinators_of(store)
@@ -58,10 +63,10 @@ class Collector(BaseCollector):
         return [metric_of(family) for family in self._families()]
 
     def _families(self) -> Iterator[Family]:
-        store = self._store
-        if not isinstance(store, Store):
+        if self._coordinators:
             yield from self._coordinator_families()
             return
+        store = cast("Store", self._store)
         report = StoreReport(store).status()
         if (member := self._member_status(store)) is not None:
             from tenure.admin.member_metrics import member_metrics

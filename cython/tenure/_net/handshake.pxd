@@ -14,8 +14,8 @@ versions are the one that was chosen. These frames come before anything is agree
 known here, and a REFUSED with fewer.
 
 Hosts with different numbers of groups would look for a key in different groups. So a WELCOME ends with the sender's number of
-groups (4 bytes), and the dialler compares it. Its REFUSED for that reason ends with its own number. A host sends messages only on
-connections that it has dialled, so this one check stops them all. A host that sends no number is accepted. Builds of protocol 1
+groups (4 bytes), and the dialler compares it. Its REFUSED for that reason ends with its own number. Only the dialler sends
+messages, so this one check stops them all. A host that sends no number is accepted. Builds of protocol 1
 reject longer frames: they get no number, and no HELLO has one, since the dialler does not know the other build yet.
 
 | protocol | what it brought |

@@ -19,7 +19,6 @@ from tenure.coordinator.sharded import ShardedCoordinator
 from tenure.engine._network.addresses import format_address, parse_dial_address, resolve_listen_address, split
 from tenure.engine.native import NativeEngine
 from tenure.errors import TenureError
-from tenure.store import Store
 
 if TYPE_CHECKING:
     from tenure.admin.tls import ServerCertificate
@@ -37,7 +36,7 @@ def coordinators_of(source: object) -> tuple[Coordinator, ...]:
     """
     if isinstance(source, Coordinator):
         return (source,)
-    if isinstance(source, Store):
+    if hasattr(source, "_backend"):  # a `Store`, or a proxy of one
         return (source.coordinator,) if hasattr(source, "coordinator") else ()
     found: tuple[Any, ...]
     if isinstance(source, ShardedCoordinator):

@@ -187,5 +187,5 @@ def test_what_no_single_member_can_report_is_refused(sharded):
         for take in (tenure.admin.serve, Collector):
             with pytest.raises(InvalidArgument, match="not those of one engine"):
                 take(apart)
-            with pytest.raises(InvalidArgument, match="wrap an engine in a Coordinator"):
-                take(other.engines[1])
+        with pytest.raises(InvalidArgument, match="wrap an engine in a Coordinator"):
+            tenure.admin.serve(other.engines[1])
