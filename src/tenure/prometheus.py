@@ -47,8 +47,8 @@ class Collector(BaseCollector):
         """
         self._store = store
         self._coordinators: tuple[Coordinator, ...] = ()
-        kind = type(store)  # `isinstance` would open a lazy store
-        if hasattr(kind, "lease_read_for_key") or (issubclass(kind, KeyValue) and not issubclass(kind, Store)):
+        kind: type = type(store)  # `isinstance` would open a lazy store
+        if hasattr(kind, "lease_read_for_key") or (KeyValue in kind.__mro__ and Store not in kind.__mro__):
             from tenure.admin.embedded import coordinators_of
 
             self._coordinators = coordinators_of(store)

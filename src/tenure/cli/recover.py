@@ -92,7 +92,7 @@ def recover(directory: str, member_id: int | None, address: str, confirmed: bool
                     "member": made.member_id,
                     "base_index": made.base_index,
                     "kept": str(made.kept),
-                    "groups": made.groups,
+                    **({"groups": made.groups} if made.groups > 1 else {}),
                 }
             )
         )
