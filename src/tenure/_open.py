@@ -16,6 +16,7 @@ from tenure._installation import require_compiled_core
 from tenure._urls import MembersUrl, PostgresqlUrl
 from tenure.config import checked_config, refuse
 from tenure.engine._arguments import MemberArguments
+from tenure.errors import DirectoryLocked
 from tenure.store import Store
 
 if TYPE_CHECKING:
@@ -119,13 +120,17 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
     from tenure._configuration.members import member_of
 
     path, arguments = member_of(location, arguments)
-    if not shared:
-        if keeper:
-            raise refuse("keeper", "only a shared store can have one: pass shared=True as well")
-        return open_member(path, arguments)
-    from tenure._shared.store import SharedStore
+    if keeper and not shared:
+        raise refuse("keeper", "only a shared store can have one: pass shared=True as well")
+    try:
+        if not shared:
+            return open_member(path, arguments)
+        from tenure._shared.store import SharedStore
 
-    return SharedStore(path, arguments, keeper=keeper)
+        return SharedStore(path, arguments, keeper=keeper)
+    except DirectoryLocked as error:  # engines and commands cannot share, so only this call gives the advice
+        error.args = (f"{error}. To share a store, pass shared=True to every tenure.open", *error.args[1:])
+        raise
 
 
 def open_members_url(url: MembersUrl, given: MemberArguments) -> Store:

@@ -15,7 +15,7 @@ from libc.stdint cimport int64_t, uint32_t
 from libcpp.atomic cimport atomic, memory_order_acq_rel, memory_order_acquire, memory_order_relaxed, memory_order_release
 
 from tenure._core.clock cimport clock_monotonic_ns
-from tenure._core.fence cimport ClosableFence, Cover, cover_unless_closed, is_whole
+from tenure._core.fence cimport ClosableFence, Cover, count_hit, cover_unless_closed, is_whole
 from tenure._core.posix cimport futex_wait, futex_wake
 
 import types
@@ -217,5 +217,6 @@ cdef class LeasedRead:
             if is_whole(cover):
                 result = self.lock.call(function, cover.applied)
                 if result is not busy:
+                    count_hit(&self.fence.fence.counts)
                     return result
         return self.fall_back(function, timeout, max_age)

@@ -31,6 +31,7 @@ ENDS = {
     "failover": r"leading keeper killed +pause +1 +\d",
     "fence": r"compiled ratio +\d",
     "grants": r"slow holder: \d+ of [1-9]",
+    "groups": r"GET: io_threads=2 / 0 +\d",
     "limits": r"connect +always a new key +\+ *-?\d",
     "long_log": r"^(bounded|NOT as it should be)$",
     "machine_read": r"ratio +\d",
@@ -46,6 +47,7 @@ ENDS = {
 NEEDS = {
     "django_cache": "redis-server",
     "dynamodb": "wrk",
+    "groups": "redis-benchmark",
     "memory": "redis-server",
     "signed_reads": "wrk",
     "web_service": "wrk",
