@@ -41,7 +41,7 @@ from tenure.admin.client import ask_status
 from tenure.cli.demo_cluster import DemoCluster, Member
 
 GOALS = {  # milliseconds
-    "kill": {"p50": 1600.0, "p99": 2300.0},
+    "kill": {"p50": 1150.0, "p99": 2300.0},
     "stop": {"p99": 50.0},
     "transfer": {"p99": 50.0},
     **worker_pauses.GOALS,

@@ -126,8 +126,8 @@ class Config:
     Attributes:
         tick_s: The resolution of the member's timers, in seconds. Values: 0.001 to 1.
         heartbeat_s: How often a leader sends heartbeats. Values: a multiple of `tick_s`.
-        election_timeout_s: A follower stands for election when it has not heard from a leader for this long. Each
-            member adds a random time, at most as much again. Values: a multiple of `tick_s`, longer than `heartbeat_s`.
+        election_timeout_s: A follower stands for election when it has not heard from a leader for this long. The
+            voters take turns, a tenth of this time apart. Values: a multiple of `tick_s`, longer than `heartbeat_s`.
         promise_s: After a member has answered its leader, it votes for no other member for this long. Leases rest on
             that promise. None: one tick less than `election_timeout_s`, at most 10. Values: up to 10, shorter than
             `election_timeout_s`.

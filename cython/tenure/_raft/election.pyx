@@ -27,6 +27,7 @@ from tenure._raft.quorum cimport quorum_joint_vote, quorum_vote
 from tenure._raft.reads cimport reads_fail
 from tenure._raft.replication cimport append_entries, broadcast_append, is_voter, may_release
 from tenure._raft.state cimport Progress, Raft, Vote
+from tenure._raft.turns cimport goes_first, takes_turns
 from tenure._raft.types cimport (
     CANDIDATE,
     ENTRY_FOUNDING,
@@ -78,7 +79,7 @@ cdef void reset(Raft* r, uint64_t term) noexcept nogil:
     reads_fail(r)
     if r.term != term:
         r.term = term
-        r.vote = NO_MEMBER
+        r.vote = r.heard_leader = NO_MEMBER
     r.lead = NO_MEMBER
     r.election_elapsed = 0
     r.heartbeat_elapsed = 0
@@ -325,6 +326,9 @@ cdef void on_vote_request(Raft* r, const Message* m) noexcept nogil:
             r.election_elapsed = 0
             r.vote = m.from_
             note_founding_vote(r)
+        elif r.role == PRE_CANDIDATE and takes_turns(r) and goes_first(r, m.from_):
+            r.heard_leader = NO_MEMBER
+            become_follower(r, r.term, NO_MEMBER)
     else:
         refuse(r, reply)
 

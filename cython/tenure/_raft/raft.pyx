@@ -74,6 +74,7 @@ from tenure._raft.replication cimport (
 from tenure._raft.state cimport (
     REMOVAL_HAND_OVER, REPLICATE, SNAPSHOT, Progress, Raft, RaftConfig, SelfMessage, Write, tells_applied_only,
 )
+from tenure._raft.turns cimport takes_turns, ticks_until_turn
 from tenure._raft.types cimport (
     CANDIDATE,
     ENTRY_FOUNDING,
@@ -380,7 +381,8 @@ cdef void step_other(Raft* r, const Message* m) noexcept nogil:
             become_follower(r, m.term, m.from_)  # another member was elected in this term
         r.election_elapsed = 0
         r.campaign_at_ns = 0
-        r.lead = m.from_
+        r.lead = r.heard_leader = m.from_
+        r.leader_silent_ticks = 0
         time_heard(r, m)
         freshness_on_leader_message(r, m)
         if m.type == MSG_APP:
@@ -428,6 +430,8 @@ cdef int32_t raft_rest_ticks(const Raft* r) noexcept nogil:
             r.config.heartbeat_ticks - r.heartbeat_elapsed, r.config.election_ticks - r.election_elapsed)
     elif r.campaign_at_ns != 0 or r.lease_late_clear:
         left = 1    # an instant, not a number of ticks
+    elif takes_turns(r) and not is_alone(r):
+        left = ticks_until_turn(r)
     else:
         left = patience(r) - r.election_elapsed
     return max(1, left)
@@ -474,12 +478,18 @@ cdef int32_t patience(const Raft* r) noexcept nogil:
 
 cdef void tick_other(Raft* r) noexcept nogil:
     r.election_elapsed += 1
+    r.leader_silent_ticks += 1
     if not promotable(r):
         return
     if r.campaign_at_ns != 0 and r.now_ns >= r.campaign_at_ns:
         r.campaign_at_ns = 0
         r.election_elapsed = 0
         hup(r, 0)
+    elif takes_turns(r) and not is_alone(r):
+        if ticks_until_turn(r) == 0:
+            hup(r, 0)
+            if r.lead == NO_MEMBER:     # else it has not campaigned, and must not begin to ignore other candidates
+                r.election_elapsed = 0
     elif r.election_elapsed >= patience(r):
         r.election_elapsed = 0
         hup(r, 0)

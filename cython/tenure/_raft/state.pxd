@@ -149,6 +149,8 @@ cdef struct RaftConfig:
     int32_t heartbeat_ticks
     bint check_quorum
     bint pre_vote
+    bint has_turns          # see turns.pyx; off: as etcd/raft
+    uint64_t group          # its number on the host
     bint async_storage      # committed entries are handed out only once durable here
     uint8_t on_removal      # OnRemoval
     bint commit_in_votes    # a refused vote says what is known to be committed
@@ -218,6 +220,8 @@ cdef struct Raft:
     int32_t election_elapsed
     int32_t heartbeat_elapsed
     int32_t election_timeout        # randomised, election_ticks <= x < 2 election_ticks
+    uint64_t heard_leader   # of this term; unlike `lead`, it outlasts a pre-vote
+    int64_t leader_silent_ticks     # since its last message
     int64_t campaign_at_ns  # a refused pre-vote said when to ask again; 0 = no
     uint64_t uncommitted_bytes
     uint64_t random

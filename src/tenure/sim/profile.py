@@ -69,6 +69,7 @@ class Profile:
     heartbeat_ticks: int = 10
     pre_vote: bool = True
     check_quorum: bool = True
+    turns: bool = False  # after a leader's silence, voters stand in turns, as those of real hosts do
     promise_ns: int = 990 * MS  # D; 0 = no leases
     grants_wanted_ns: int = 0  # for which a follower asks for grants after a quorum read; 0 = no grants
     rate_numerator: int = 1  # r
@@ -366,6 +367,8 @@ PROFILES: dict[str, Profile] = {
     "swarm": _SWARM,
     "swarm5": dataclasses.replace(_SWARM, members=5),
     "swarm-plain-raft": dataclasses.replace(_SWARM, pre_vote=False, check_quorum=False, change_every_ns=0),
+    "turns": dataclasses.replace(with_grants(_SWARM), turns=True),
+    "turns5": dataclasses.replace(_SWARM, members=5, turns=True),
     "swarm-no-lease": dataclasses.replace(_SWARM, promise_ns=0),
     "grants": with_grants(_SWARM),
     "grants5": with_grants(dataclasses.replace(_SWARM, members=5), 500 * MS),

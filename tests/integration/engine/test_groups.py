@@ -89,6 +89,20 @@ def test_a_killed_leader_is_replaced_in_every_group() -> None:
         ShardedCoordinator.over(others[0]).kv["after"] = b"1"
 
 
+def test_h62_the_groups_of_a_killed_host_are_shared_by_the_others() -> None:
+    def are_shared() -> bool:
+        """A host that stalls at the wrong moment gets none, so the experiment may be repeated."""
+        with LocalCluster(3, groups=30, config=replace(STABLE, election_timeout_s=1.0)) as cluster:
+            cluster.kill(1)
+
+            def shares() -> list[int]:
+                return [sum(one.state is State.LEADER for one in cluster.engines[id].groups) for id in (2, 3)]
+
+            return min(wait_until(lambda: found if sum(found := shares()) == 30 else None)) >= 10
+
+    assert any(are_shared() for _ in range(10))
+
+
 def test_a_member_of_the_first_group_belongs_to_all_groups(tmp_path: Path) -> None:
     with LocalCluster(3, groups=GROUPS, directory=tmp_path) as cluster:
         ShardedCoordinator.over(cluster.engines[1]).kv["before"] = b"1"

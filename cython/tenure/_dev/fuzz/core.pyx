@@ -323,7 +323,7 @@ cdef bint begin(Member* m, uint8_t shape, uint8_t entries) noexcept nogil:
     config.pre_vote = shape & 2
     config.check_quorum = shape & 4 or config.promise_ns != 0
     config.async_storage = shape & 8
-    config.found_by_all = shape & 32
+    config.found_by_all = config.has_turns = shape & 32
     config.nonce = NONCE
     some_configuration(&configuration, 3)
     configuration.learners_count = 1

@@ -149,6 +149,7 @@ cdef bint host_start(World* w, Member* m) noexcept nogil:
     config.election_ticks = <int32_t>w.profile.election_ticks
     config.heartbeat_ticks = <int32_t>w.profile.heartbeat_ticks
     config.check_quorum = w.profile.check_quorum != 0
+    config.has_turns = w.profile.turns != 0
     config.pre_vote = w.profile.pre_vote != 0
     config.async_storage = True
     config.max_inflight_messages = <int32_t>w.profile.max_inflight_messages

@@ -185,6 +185,7 @@ cdef struct ProfileC:
     int64_t heartbeat_ticks
     int64_t pre_vote
     int64_t check_quorum
+    int64_t turns
     int64_t promise_ns
     int64_t grants_wanted_ns
     int64_t grant_wait_percent

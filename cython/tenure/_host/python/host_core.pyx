@@ -332,6 +332,7 @@ cdef class HostCore(GroupCore):
         if m.group != 0:        # there may be hundreds, so they send only three heartbeats per election timeout
             config.heartbeat_ticks = min(3 * config.heartbeat_ticks, max(config.heartbeat_ticks, config.election_ticks // 3))
         config.grant_ns = min(3 * config.heartbeat_ticks * self.host.config.tick_ns, config.promise_ns)
+        config.has_turns, config.group = True, m.group
         config.nonce = random_word()
         config.seed = ((self.host.directory.start_counter << 16) ^ <uint64_t>clock_now_ns()) + m.group
         m.raft = raft_new(

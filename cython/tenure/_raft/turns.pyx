@@ -1,0 +1,61 @@
+"""Turns (rule 21 in docs/internals/lease-safety.md): voters that lose their leader stand for election one after another.
+
+Random timeouts cost a third of the election timeout T on average, only to keep candidates apart. The voters know each
+other, so an order does that for nothing:
+
+    order       the voters without the leader, by id, rotated by term + group
+    first turn  T + MARGIN_TICKS + position x T / 10 of silence
+    next turns  whenever all have had theirs, until 2 T
+
+A turn only asks for pre-votes, which spends no term. So a voter that is behind or dead costs one turn (H61). Promises, votes
+and the comparison of logs are untouched (H59). The rotation keeps one host from inheriting all groups.
+
+Over slow links, turns overlap, and two pre-candidates would split the vote every time. So one that grants a pre-vote to an
+earlier voter gives up its turns (H62).
+"""
+
+from libc.stdint cimport int32_t, int64_t, uint64_t
+
+from tenure._raft.state cimport Raft
+from tenure._raft.types cimport NO_MEMBER
+
+cdef enum:
+    MARGIN_TICKS = 2        # a voter whose ticks lag would still ignore the request (H60)
+    TURNS_PER_TIMEOUT = 10
+
+
+cdef bint takes_turns(const Raft* r) noexcept nogil:
+    return (
+        r.config.has_turns
+        and r.config.pre_vote
+        and r.heard_leader != NO_MEMBER
+        and r.configuration.outgoing_count == 0
+        and r.leader_silent_ticks < 2 * <int64_t>r.config.election_ticks
+    )
+
+
+cdef int64_t position_of(const Raft* r, uint64_t id, int64_t* count) noexcept nogil:
+    """A voter's position in the order. `count` receives the length of the order."""
+    cdef int64_t rank = 0
+    cdef uint64_t voter
+    cdef int32_t i
+    count[0] = 0
+    for i in range(r.configuration.voters_count):
+        voter = r.configuration.voters[i]
+        count[0] += voter != r.heard_leader
+        rank += voter != r.heard_leader and voter < id
+    count[0] = max(1, count[0])     # for a learner of a group of one
+    return (rank + count[0] - <int64_t>((r.term + r.config.group) % <uint64_t>count[0])) % count[0]
+
+
+cdef bint goes_first(const Raft* r, uint64_t voter) noexcept nogil:
+    cdef int64_t count
+    return position_of(r, voter, &count) < position_of(r, r.config.id, &count)
+
+
+cdef int32_t ticks_until_turn(const Raft* r) noexcept nogil:
+    cdef int64_t count, timeout = r.config.election_ticks, step = max(1, timeout // TURNS_PER_TIMEOUT)
+    cdef int64_t left = timeout + MARGIN_TICKS + position_of(r, r.config.id, &count) * step - r.leader_silent_ticks
+    if left < 0:
+        left = count * step - 1 - (-left - 1) % (count * step)
+    return <int32_t>min(left, 2 * timeout - r.leader_silent_ticks)

@@ -1,0 +1,87 @@
+"""Rule 21: after a leader's death, the voters stand in turns. Times are in election timeouts."""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+from statistics import median
+
+import pytest
+
+from tenure.sim.profile import MS, PROFILES, S
+from tenure.sim.scenario import first_leads
+from tenure.sim.schedule import Fault
+from tenure.sim.simulation import Simulation
+
+SEEDS = range(1, 22)
+DEATH_NS = 8 * S
+NEVER_NS = 100 * S
+QUIET = dataclasses.replace(
+    PROFILES["calm"], clock_rate_max_ppm=0, clients=2, readers=0, think_max_ns=60 * MS, writer_think_max_ns=60 * MS
+)
+
+
+def crash(member, at_ns=DEATH_NS):
+    return Fault(kind="crash", at_ns=at_ns, member=member, until_ns=NEVER_NS, value=1)
+
+
+def failover(seed, *faults, turns=True, **settings):
+    """The time from the death of member 1, which leads, until another member is elected.
+
+    It is infinite if none is, as when slow links have kept member 1 from taking over.
+    """
+    profile = dataclasses.replace(QUIET, turns=turns, **settings)
+    simulation = Simulation(seed, profile, faults=[*first_leads(profile.members), *faults, crash(1)])
+    elections = simulation.run(until_ns=DEATH_NS).counters["elections"]
+    for step in range(50, 1000):
+        report = simulation.run(until_ns=DEATH_NS + step * 10 * MS)
+        assert report.ok, report.explain()
+        if report.counters["elections"] > elections:
+            return step / 100
+    return math.inf
+
+
+@pytest.mark.parametrize("members", [3, 5])
+def test_the_first_in_turn_is_elected_soon_after_the_timeout(members):
+    with_turns = [failover(seed, members=members) for seed in SEEDS]
+    without = [failover(seed, members=members, turns=False) for seed in SEEDS]
+    assert max(with_turns) <= 1.15
+    assert median(with_turns) + 0.1 < median(without)
+
+
+@pytest.mark.parametrize("member", [2, 3])
+def test_h59_a_voter_that_alone_hears_no_leader_causes_no_election(member):
+    cut = Fault(kind="partition", at_ns=DEATH_NS, member=1, other=member, until_ns=NEVER_NS)
+    for check_quorum in (True, False):  # without it, only the promises refuse
+        profile = dataclasses.replace(QUIET, turns=True, check_quorum=check_quorum)
+        simulation = Simulation(1, profile, faults=[*first_leads(3), cut])
+        elections = simulation.run(until_ns=DEATH_NS).counters["elections"]
+        report = simulation.run(until_ns=DEATH_NS + 6 * S)
+        assert report.ok, report.explain()
+        assert report.counters["elections"] == elections
+
+
+@pytest.mark.parametrize("promise_ns", [990 * MS, 500 * MS])
+@pytest.mark.parametrize("member", [2, 3])
+def test_h60_a_voter_with_the_shorter_log_that_has_missed_ticks_is_asked_again(member, promise_ns):
+    behind = Fault(kind="partition", at_ns=DEATH_NS - 30 * MS, member=1, other=member, until_ns=NEVER_NS)
+    pause = Fault(kind="pause", at_ns=DEATH_NS + 100 * MS, member=member, value=150 * MS)
+    busy = {"think_max_ns": 10 * MS, "writer_think_max_ns": 10 * MS, "read_percent": 0}
+    assert max(failover(seed, behind, pause, promise_ns=promise_ns, **busy) for seed in SEEDS[:7]) <= 1.35
+
+
+@pytest.mark.parametrize("member", [2, 3, 4, 5])
+@pytest.mark.parametrize("state", ["dead", "behind"])
+def test_h61_a_voter_that_cannot_win_costs_one_turn(member, state):
+    behind = Fault(kind="partition", at_ns=DEATH_NS - 300 * MS, member=1, other=member, until_ns=NEVER_NS)
+    fault = crash(member, DEATH_NS - S) if state == "dead" else behind
+    assert max(failover(seed, fault, members=5, read_percent=0) for seed in SEEDS[:5]) <= 1.25
+
+
+@pytest.mark.parametrize("round_trip_ms", [100, 200, 300])
+def test_h62_slow_links_are_no_worse_than_with_random_timeouts(round_trip_ms):
+    links = {"delay_min_ns": round_trip_ms * MS * 9 // 20, "delay_max_ns": round_trip_ms * MS * 11 // 20}
+    runs = [(failover(seed, **links), failover(seed, turns=False, **links)) for seed in SEEDS]
+    with_turns, without = zip(*(pair for pair in runs if pair != (math.inf, math.inf)), strict=True)
+    assert len(with_turns) > len(SEEDS) / 2
+    assert median(with_turns) <= median(without)
