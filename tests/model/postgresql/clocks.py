@@ -46,6 +46,7 @@ class GroupTime:
         self._arrived: Instant | None = None
         self._last_skew = 0.0  # of the copy's last row, at the last reply
         self.reading = Reading()
+        self.asked = Instant(-1.0, -1.0)  # when the statement left that made the reading
         self.skew = 0.0  # for the next row
 
     def is_recent(self) -> bool:
@@ -67,5 +68,5 @@ class GroupTime:
         elif self._on("never_catch_up"):
             skew = max(skew, last.skew)
         self.skew = min(skew, clock - last.time)  # the group's time never goes back
-        self._arrived, self._last_skew = self._clocks.now(), last.skew
+        self.asked, self._arrived, self._last_skew = sent, self._clocks.now(), last.skew
         self.reading = Reading(clock, self._arrived.wall)

@@ -18,30 +18,32 @@ class Database:
         self.world = world
         self.identity = Identity()
         self.clock_offset = 1e9
+        self.read_only_until = 0.0
         self.log = [Row(skew=self.clock_offset, reading=Reading(self.clock_offset))]
         self._posts: list[tuple[float, Post]] = []
 
     def clock(self) -> float:
         return self.world.now + self.clock_offset
 
-    def execute(self, statement: Statement) -> Reply:
+    def execute(self, statement: Statement, checked: float | None = None) -> Reply:
+        """`checked` is the clock at which the row's time was checked, if its commit has taken long."""
         on, row, clock = self.world.on, statement.row, self.clock()
         place = statement.last.n - self.log[0].n
         known = statement.identity == self.identity
         found = 0 <= place < len(self.log) and (self.log[place].hash == statement.last.hash or not on("hash"))
         is_free = place == len(self.log) - 1 if found else place < -1 and not on("predecessor")
-        mistimed = False
-        if row is not None and known and is_free:
-            lag = clock - row.skew - row.time
+        mistimed, is_read_only = False, self.world.now < self.read_only_until
+        if row is not None and known and is_free and not is_read_only:
+            lag = (checked or clock) - row.skew - row.time
             mistimed = lag < 0 or (lag > row.slack and on("slack"))
             if not mistimed:
                 self._append(row)
         rows = tuple(self.log[place + 1 :]) if found else None
-        if rows is not None and known and self.log[-1] is not row:
+        if rows is not None and known and self.log[-1] is not row and not is_read_only:
             self._posts += [(clock + POST, post) for post in statement.posts if rows or mistimed or post.waits]
         self._posts = [(until, post) for until, post in self._posts if until > clock]
         posts = tuple(post for _, post in self._posts)
-        return Reply(rows, self.world.random.choice(self.log), posts, self.identity, clock, mistimed)
+        return Reply(rows, self.world.random.choice(self.log), posts, self.identity, clock, mistimed, is_read_only)
 
     def _append(self, row: Row) -> None:
         self.world.judge.committed(row, self.log[-1])
@@ -59,6 +61,9 @@ class Database:
 
     def fail_over(self, lost: int) -> None:
         self.restart()
-        self.identity = self.identity._replace(timeline=self.identity.timeline + 1)
+        self.restore(lost, is_seen=True)
+
+    def restore(self, lost: int, *, is_seen: bool) -> None:
+        self.identity = self.identity._replace(timeline=self.identity.timeline + is_seen)
         for _ in range(min(lost, len(self.log) - 1)):
             self.world.judge.lost(self.log.pop())

@@ -16,7 +16,7 @@ def end_of_ttl(row: Row, on: Callable[[str], bool]) -> float:
 
 
 def closing(row: Row, wall: float) -> Row:
-    return row._replace(prefix=Prefix.CLOSING, closed_by=row.hash, closed_at=wall)
+    return row._replace(prefix=Prefix.CLOSING, closed_by=row.hash, closed_at=wall, seen_closing=None)
 
 
 def new_epoch(row: Row, identity: Identity, highest_seen: int, wall: float, on: Callable[[str], bool]) -> Row:

@@ -9,7 +9,7 @@ from . import evaluation
 from .clocks import Clocks, GroupTime, Instant
 from .judge import Call
 from .rows import Answer, Kind, Post, Prefix, Reply, Row, Statement
-from .rules import DRIFT, LEASE, MAX_SLACK, POST, SLACK, TIMEOUT, TTL
+from .rules import DRIFT, LEASE, MAX_SLACK, POST, SLACK, STEP, TIMEOUT, TTL
 
 if TYPE_CHECKING:
     from .world import World
@@ -44,7 +44,7 @@ class Instance:
         self._time = GroupTime(world, self.clocks)
         self._last = Row(n=-1)
         self._identity = self._last.epoch
-        self._loaded_at = self._highest_version = 0
+        self._loaded_at = self._highest_version = self._shown_version = 0
         self._answered: set[int] = set()
         self._fresh: Instant | None = None  # None: this copy may lack any number of rows
         self._closing_seen = self._write_seen = self.clocks.now()
@@ -59,6 +59,7 @@ class Instance:
 
     def read(self) -> None:
         is_leased = self._last.prefix is Prefix.LEASED or not self.on("only_if_leased")
+        is_leased = is_leased and self._last.epoch == self._identity
         if is_leased and self._fresh is not None and self.clocks.age(self._fresh) < LEASE * (1 - DRIFT):
             self.world.judge.read(self.world.now, self._last.value, "reads from memory")
         else:
@@ -144,18 +145,26 @@ class Instance:
         return Post(id, request.kind, request.holder, self._last.n, row.epoch, row.time + POST, waits=False)
 
     def _with_requests(self, row: Row) -> Row:
-        if row.prefix is Prefix.CLOSING and self._has_waited():
+        if row.prefix is Prefix.CLOSING and self._has_waited(row):
             row = row._replace(prefix=Prefix.OPEN)
+        elif row.prefix is Prefix.CLOSING and row.seen_closing is None and self._time.asked > self._closing_seen:
+            row = row._replace(seen_closing=row.time)
         others = {post.id: post for post in self._posts if self._may_evaluate(post, row)}
         for post in (others | {id: self._post_of(id, row) for id in self._requests}).values():
             if post.id in self._requests and self._is_overdue(self._requests[post.id]):
                 row = evaluation.answered(row, post.id, Answer.TIMEOUT)
             else:
                 row = evaluation.evaluated(row, post, self.clocks.now().wall, self.on)
+        if row.closed_by == row.hash and not self.on("witness_has_seen"):
+            row = row._replace(seen_closing=row.time)
         return row
 
-    def _has_waited(self) -> bool:
+    def _has_waited(self, row: Row) -> bool:
         needed = LEASE * (1 + DRIFT if self.on("wait_for_drift") else 1)
+        margin = STEP + row.slack if self.on("witness_margin") else -LEASE * DRIFT
+        if row.seen_closing is not None and row.time >= row.seen_closing + needed + margin:
+            self.world.judge.seen["waits that a witness has ended"] += 1
+            return True
         return self.clocks.waited(self._closing_seen) >= needed or not self.on("wait")
 
     def _may_evaluate(self, post: Post, row: Row) -> bool:
@@ -200,15 +209,23 @@ class Instance:
         self._fresh = flight.sent if self.on("age_from_sending") else self.clocks.now()
         if self._last.epoch == reply.identity:
             self._settle(flight, is_unchanged=not reply.rows)
+        elif reply.is_read_only and (self._last.version >= self._shown_version or not self.on("last_row_seen")):
+            self._answer_reads(flight, "reads while an epoch is due")
         self.world.later(self.world.random.uniform(0, 0.1), self, self.send)
 
     def _settle(self, flight: Flight, *, is_unchanged: bool) -> None:
         if is_unchanged or not self.on("refusal_confirmed"):
             for id in flight.refusals:
                 self._tell(id, Answer.REFUSED)
+        self._answer_reads(flight, "reads that asked")
+
+    def _answer_reads(self, flight: Flight, source: str) -> None:
+        if self._last.epoch != self._identity:
+            self.world.judge.shows(self._last.version, self._shown_version)
+        self._shown_version = self._last.version
         count = flight.reads if self.on("own_statement") else len(self._reads)
         for began in self._reads[:count]:
-            self.world.judge.read(began, self._last.value, "reads that asked")
+            self.world.judge.read(began, self._last.value, source)
         del self._reads[:count]
 
     def _apply(self, row: Row) -> None:

@@ -108,6 +108,11 @@ class Judge:
         if value not in self._values_since(began):
             raise Fault(f"stale read: {value} among the {source}")
 
+    def shows(self, version: int, before: int) -> None:
+        """An instance answers a read. Its watchers and snapshots rely on versions that only rise."""
+        if version < before:
+            raise Fault(f"went back: version {version} after {before}")
+
     def told(self, id: int, answer: Answer) -> None:
         call = self.calls[id]
         if answer is Answer.DONE:

@@ -11,7 +11,7 @@ Answer = Enum("Answer", "DONE REFUSED TIMEOUT")
 
 
 class Identity(NamedTuple):
-    """A failover changes both numbers, a restart only the second."""
+    """A failover changes both numbers, a restart only the second, and a restore only the first."""
 
     timeline: int = 0
     start: int = 0
@@ -41,6 +41,7 @@ class Row(NamedTuple):
     prefix: Prefix = Prefix.OPEN
     closed_by: int = 0  # the hash of the latest closing row
     closed_at: float = 0.0  # when it was made, by the wall clock; only a broken rule reads it
+    seen_closing: float | None = None  # the time of a row whose author had seen that row committed
     holder: int = 0  # the id of the request that took the lock
     lock_ends: float = 0.0
     answers: tuple[tuple[int, Answer], ...] = ()
@@ -76,3 +77,4 @@ class Reply(NamedTuple):
     identity: Identity
     clock: float
     mistimed: bool  # the row was refused for its time
+    is_read_only: bool

@@ -36,13 +36,22 @@ class World:
         self._stepped_at = -BETWEEN_STEPS
         pick = self.random.choice
         self._loss, self._lateness = pick((0, 0, 0.05, 0.2)), pick((0, 0.02, 0.1, 0.25))
+        self._has_slow_commits = seed % 5 == 0  # of closing rows; readers see the lease until then
         self.database = Database(self)
         self.instances = [Instance(self) for _ in range(3)]
         for place in range(3):
             self._repeat(pick((0.03, 0.2, 3)), partial(self._call, place, Instance.read))
             self._repeat(pick((0.3, 3, 20)), partial(self._call, place, self._write))
             self._repeat(pick((0.05, 0.05, 3, 100)), partial(self._call, place, Instance.use_lock))
-        for fault in (self._freeze, self._replace, self._cut, self.database.restart, self._fail_over, self._step):
+        of_database = (
+            self._cut,
+            self.database.restart,
+            self._fail_over,
+            self._restore,
+            self._refuse_writes,
+            self._step,
+        )
+        for fault in (self._freeze, self._replace, *of_database):
             if self.random.random() < 0.4:
                 self._repeat(pick((1, 5)), fault)
 
@@ -74,8 +83,12 @@ class World:
     # ---- the network
 
     def transmit(self, instance: Instance, statement: Statement) -> None:
-        def arrive() -> None:
-            reply = self.database.execute(statement)
+        def arrive(checked: float | None = None) -> None:
+            is_closing = statement.row is not None and statement.row.closed_by == statement.row.hash
+            if is_closing and self._has_slow_commits and checked is None and not statement.row.answers:
+                self.later(self.random.uniform(0, 3), None, partial(arrive, self.database.clock()))
+                return
+            reply = self.database.execute(statement, checked)
             if self.random.random() >= self._loss:
                 self.later(self._delay(), instance, partial(instance.receive, statement, reply))
 
@@ -110,6 +123,12 @@ class World:
 
     def _fail_over(self) -> None:
         self.database.fail_over(lost=self.random.choice((0, 1, 2, 5, 20)))
+
+    def _restore(self) -> None:
+        self.database.restore(lost=self.random.choice((1, 5, 20)), is_seen=self.on("restore_is_seen"))
+
+    def _refuse_writes(self) -> None:
+        self.database.read_only_until = self.now + self.random.uniform(0, 1.5)
 
     def _step(self) -> None:
         if self.now - self._stepped_at >= BETWEEN_STEPS:
