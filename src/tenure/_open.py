@@ -47,6 +47,8 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
     name: str | None = None,
     read_mostly: Iterable[str | bytes] | None = None,
     failover_pause_s: Duration | None = None,
+    create: bool = True,
+    poll_interval: Duration | None = None,
 ) -> Store:
     """Open a store: in a directory, as the member that a settings file describes, or at a URL.
 
@@ -76,9 +78,12 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
             once no process with the old ones is left. See docs/workers.md. A URL of members needs no sharing, and
             accepts it. Over PostgreSQL, the processes share one copy and one connection.
         name: which of the stores in a PostgreSQL database; None: "default". Other kinds of stores ignore this argument
-            and the next two, so that one program runs with all. See docs/postgresql.md.
+            and the next four, so that one program runs with all. See docs/postgresql.md.
         read_mostly: prefixes of keys whose plain reads come from memory. A write there may wait 1.1 s.
         failover_pause_s: for how long no lock is granted after the database's primary has changed; None: 12 s.
+        create: whether a store that the database lacks is created. With False, `open` raises `InvalidArgument`.
+        poll_interval: how often watches, settings and schedules ask the database for changes; None: about twice a
+            second. A long interval lets a database sleep.
 
     Raises:
         InvalidArgument: an argument has no valid value, or names another member than the shared one.
@@ -107,7 +112,8 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
     if isinstance(location, MembersUrl):
         return open_members_url(location, arguments)
     if isinstance(location, PostgresqlUrl):
-        settings = {"name": name, "read_mostly": read_mostly, "failover_pause_s": failover_pause_s}
+        settings: dict[str, Any] = {"name": name, "read_mostly": read_mostly, "failover_pause_s": failover_pause_s}
+        settings |= {"create": create, "poll_interval": poll_interval}
         return open_postgresql_url(location, arguments, settings, shared=shared)
     require_compiled_core()
     from tenure._configuration.members import member_of

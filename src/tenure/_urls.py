@@ -10,6 +10,7 @@ import dataclasses
 import difflib
 import math
 import re
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote, unquote
 
@@ -29,7 +30,7 @@ POSTGRESQL = re.compile(r"(postgres|postgresql|postgis|pgsql|psql)(\+\w+)?")  # 
 REDIS_PORT = 6379
 OF_MEMBERS = ("password", "password_file", "ca_file", "timeout_s", "shared")
 ALIASES = {"ssl_ca_certs": "ca_file", "timeout": "timeout_s"}  # the first is redis-py's
-OF_POSTGRESQL = ("name", "read_mostly", "failover_pause_s", "shared", "password_file")
+OF_POSTGRESQL = ("name", "read_mostly", "failover_pause_s", "shared", "password_file", "create", "poll_interval")
 # Where the query surely has begun. An @ before that ends the password, whatever else the password has.
 QUERY = re.compile(
     rf"[?&](?:{'|'.join((*OF_MEMBERS, *OF_POSTGRESQL))}|user|host|dbname|options|application_name|passfile|ssl\w+)="
@@ -57,6 +58,7 @@ class PostgresqlUrl:
 
     Attributes:
         database: the URL for libpq, with the password of `password_file`; or a function that returns a connection.
+        password_file: its absolute path, for later connections.
     """
 
     database: str | Callable[[], Any] = dataclasses.field(repr=False)
@@ -64,6 +66,9 @@ class PostgresqlUrl:
     read_mostly: tuple[str, ...] = ()
     failover_pause_s: float | None = None
     shared: bool | None = None
+    password_file: str | None = None
+    create: bool | None = None
+    poll_interval: float | None = None
 
 
 class Parts(NamedTuple):
@@ -203,6 +208,9 @@ def postgresql_url(parts: Parts) -> PostgresqlUrl:
         tuple(map(decoded, prefixes)),
         seconds("failover_pause_s", own["failover_pause_s"]) if "failover_pause_s" in own else None,
         boolean("shared", own["shared"]) if "shared" in own else None,
+        None if from_file is None else str(Path(own["password_file"]).absolute()),
+        boolean("create", own["create"]) if "create" in own else None,
+        seconds("poll_interval", own["poll_interval"]) if "poll_interval" in own else None,
     )
 
 

@@ -77,6 +77,7 @@ class Backend(ABC):
         clock_may_stop: whether a freeze of its processes may stop the lease clock. The wall clock then counts, too.
         is_polled: whether its replica follows the group only while reads ask for that.
         write_pause_s: between two writes that nobody waits for, where each one costs all processes something.
+        poll_interval_s: the least time between two questions that no caller waits for. 0: each has its own default.
     """
 
     lease_source: tuple[Any, Any] = (None, None)
@@ -84,6 +85,7 @@ class Backend(ABC):
     clock_may_stop = False
     is_polled = False
     write_pause_s = 0.0
+    poll_interval_s = 0.0
 
     @abstractmethod
     def check(self) -> None:

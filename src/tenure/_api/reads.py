@@ -15,9 +15,10 @@ from tenure._api import commands, spans
 from tenure._api.checked_state import NEWEST_VERSION, CheckedState, checked_range_async
 from tenure._api.codec import UNDECIDED, LeaseReads, pin
 from tenure._api.commands import deadline_of, left_of
+from tenure._api.unconfirmed_state import UnconfirmedState
 from tenure._api.views import ReadView
 from tenure.config import timeout_seconds
-from tenure.errors import InvalidArgument, OutcomeUnknown, Timeout
+from tenure.errors import DiskFull, InvalidArgument, OutcomeUnknown, Refused, TenureError, Timeout, Unauthorized
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -102,8 +103,11 @@ def newest_state(backend: Backend, timeout: Duration | None, database: int = 0) 
     if view is not None:
         if (state := pin(view)).is_settled(database):
             return state
-        with as_a_read():
-            spans.send(backend, commands.confirm_expiries(database), left_of(deadline))
+        try:
+            with as_a_read():
+                spans.send(backend, commands.confirm_expiries(database), left_of(deadline))
+        except (Refused, DiskFull) as refusal:
+            return unconfirmed(backend, state, view, database, refusal)
         if (view := backend.fence(deadline)) is not None:
             return pin(view)
     backend.check()
@@ -116,14 +120,24 @@ async def newest_state_async(backend: Backend, timeout: Duration | None, databas
     if view is not None:
         if (state := pin(view)).is_settled(database):
             return state
-        with as_a_read():
-            await spans.send_async(backend, commands.confirm_expiries(database), left_of(deadline))
+        try:
+            with as_a_read():
+                await spans.send_async(backend, commands.confirm_expiries(database), left_of(deadline))
+        except (Refused, DiskFull) as refusal:
+            return unconfirmed(backend, state, view, database, refusal)
         if (view := await backend.fence_async(deadline)) is not None:
             return pin(view)
     if not backend.may_block_a_loop:
         raise InvalidArgument(USE_RUN, field="snapshot")
     await backend.query_async(NEWEST_VERSION, left_of(deadline))  # so that an outage does not block the loop
     return CheckedState(backend, timeout_seconds(timeout))
+
+
+def unconfirmed(backend: Backend, state: PinnedState, view: View, database: int, refusal: TenureError) -> PinnedState:
+    """Return what can be read of a fenced state although PostgreSQL takes no writes. Any other refusal is raised."""
+    if not backend.is_polled or database or type(refusal) not in {Refused, DiskFull, Unauthorized}:
+        raise refusal
+    return UnconfirmedState(state, view, refusal)
 
 
 async def range_async(

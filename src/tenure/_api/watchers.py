@@ -31,12 +31,13 @@ if TYPE_CHECKING:
     from tenure._api.backend import Backend
     from tenure._api.changes import Change, Place
 
-__all__ = ["WHOLE", "Subscription", "Watchers"]
+__all__ = ["POLLS_PER_AGE", "WHOLE", "Subscription", "Watchers"]
 
 WHOLE = 0xFFFFFFFF  # in a cursor: after all changes of its version
 QUEUE_BYTES = 8 << 20  # beyond this, a subscription continues from the journal once its queue is empty
 CHANGE_BYTES = 200  # of the objects around a key and its value
 CONFIRM_S = 2.0  # between two checks that a replica still follows the leader
+POLLS_PER_AGE = 2.5  # so that this check causes no poll besides those of `poll_interval`
 RETRY_S = 0.05
 PASSING = (Timeout, Overloaded, OutcomeUnknown)  # a watcher outlasts any outage
 
@@ -234,13 +235,14 @@ class Watchers:
 
     async def _confirm(self) -> None:
         """The journal of a member that was cut off or removed is as silent as that of an idle group."""
+        max_age_s = max(CONFIRM_S, POLLS_PER_AGE * self._backend.poll_interval_s)
         while True:
             await asyncio.sleep(CONFIRM_S)
             began = now_s()
             # The reader learns of a member's end, and a shared store gets another.
             with contextlib.suppress(TenureError, RuntimeError):
                 try:
-                    if (age_s := await reads.replica_age_async(self._backend, CONFIRM_S)) is not None:
+                    if (age_s := await reads.replica_age_async(self._backend, max_age_s)) is not None:
                         self.confirmed_at = max(self.confirmed_at, began - age_s)
                 except (Timeout, NotLeader):
                     if removal := (await background().aside(self._backend.notices)).get("removed"):

@@ -1,6 +1,6 @@
 """A store whose log is a table in PostgreSQL. Comments cite the rules of docs/internals/design/0020-postgresql.md.
 
-    PostgresStore -> InstanceBackend -> Instance -> Tables -> Connection
+    PostgresStore -> InstanceBackend -> Instance -> Tables -> Session -> Connection
                                            |-> Copy: the store in memory, and the `Ledger` beside it
                                            `-> `drafts`: the next row
 

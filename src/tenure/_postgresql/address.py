@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import os
 import re
 from typing import TYPE_CHECKING, Any
+from urllib.parse import unquote
 
+from tenure._password_files import read_password
 from tenure._postgresql import troubles
 from tenure.config import refuse
-from tenure.errors import InvalidArgument
+from tenure.errors import CredentialsError, InvalidArgument
 
 try:
     import psycopg
     from psycopg.conninfo import conninfo_to_dict
+
+    from tenure._postgresql.logins import diagnose
 except ImportError as error:
     message = f"a store in PostgreSQL needs psycopg 3 ({error}): pip install 'psycopg[binary]'"
     raise InvalidArgument(message, field="url") from error
@@ -41,15 +46,25 @@ class Address:
 
     Attributes:
         parameters: for libpq; None with a function.
+        password_file: is read for each connection, so that its password can be rotated.
     """
 
-    def __init__(self, source: str | Mapping[str, str] | Callable[[], psycopg.Connection[Any]], name: str) -> None:
+    def __init__(
+        self,
+        source: str | Mapping[str, str] | Callable[[], psycopg.Connection[Any]],
+        name: str,
+        password_file: str | None = None,
+    ) -> None:
+        self.password_file = password_file
+        self._has_connected = False
         self.name = name
         self.schema = schema_of(name)
         self._function = source if callable(source) else None
         self.parameters = (
             None if callable(source) else parameters_of(source) if isinstance(source, str) else dict(source)
         )
+        if password_file is not None and self.parameters is not None:
+            self.parameters.pop("password", None)
 
     def __str__(self) -> str:
         if (given := self.parameters) is None:
@@ -58,12 +73,21 @@ class Address:
         server = f"{f'{user}@' if user else ''}{given.get('host', '')}{f':{port}' if port else ''}"
         return f"the store {self.name!r} in postgresql://{server}/{given.get('dbname', '')}"
 
-    def connect(self) -> psycopg.Connection[Any]:
+    def connect_timeout_s(self, factor: int) -> int:
+        """The time for each host: the user's own, or else the default multiplied by `factor`."""
+        own = self._own_timeout() or ""
+        return int(own) if own.isdecimal() and int(own) else CONNECT_S * factor
+
+    def _own_timeout(self) -> str | None:
+        return (self.parameters or {}).get("connect_timeout", os.environ.get("PGCONNECT_TIMEOUT"))
+
+    def connect(self, factor: int = 1) -> psycopg.Connection[Any]:
         """Make a connection. It blocks, and may run the application's code. Raises `Trouble`."""
+        parameters = None if self.parameters is None else self._completed(self.parameters, factor)
         try:
-            connection = self._connect()
+            connection = self._connect(parameters)
         except psycopg.Error as error:
-            raise troubles.of_connecting(str(error)) from None  # its attributes have the password
+            raise self._trouble_of(error, parameters) from None  # its attributes have the password
         except Exception as error:  # noqa: BLE001 - as a service for passwords may be out of reach
             raise troubles.Trouble(f"the function that connects has raised {error!r}") from None
         if not isinstance(connection, psycopg.Connection):
@@ -71,19 +95,38 @@ class Address:
                 f"the function that connects has returned a {type(connection).__name__}: return `psycopg.connect(...)`"
             )
             raise troubles.Trouble(text, InvalidArgument)
+        self._has_connected = True
         return connection
 
-    def _connect(self) -> object:
-        if self._function is not None:
-            if isinstance(connection := self._function(), psycopg.Connection):
-                connection.commit()  # its settings, if it has made any
-            return connection
-        assert self.parameters is not None
-        defaults: dict[str, Any] = {"connect_timeout": CONNECT_S, "fallback_application_name": "tenure"}
-        if "," in self.parameters.get("host", "") and psycopg.pq.version() >= 140000:
-            defaults["target_session_attrs"] = "primary"
-        defaults |= self.parameters
-        return psycopg.connect(**defaults)
+    def _completed(self, given: Mapping[str, str], factor: int) -> dict[str, Any]:
+        parameters: dict[str, Any] = {"fallback_application_name": "tenure"}
+        if self._own_timeout() is None:
+            parameters["connect_timeout"] = CONNECT_S * factor
+        if "," in given.get("host", "") and psycopg.pq.version() >= 140000 and "PGTARGETSESSIONATTRS" not in os.environ:
+            parameters["target_session_attrs"] = "primary"
+        if self.password_file is not None:
+            try:
+                parameters["password"] = read_password(self.password_file, "password_file")
+            except CredentialsError as error:
+                raise troubles.Trouble(str(error)) from None
+        return parameters | dict(given)
+
+    def _connect(self, parameters: dict[str, Any] | None) -> object:
+        if parameters is not None:
+            return psycopg.connect(**parameters)
+        assert self._function is not None
+        if isinstance(connection := self._function(), psycopg.Connection):
+            connection.commit()  # its settings, if it has made any
+        return connection
+
+    def _trouble_of(self, error: psycopg.Error, parameters: dict[str, Any] | None) -> troubles.Trouble:
+        trouble = troubles.of_connecting(text := str(error))
+        if isinstance(error, psycopg.errors.ConnectionTimeout):
+            return troubles.Silence(str(trouble))
+        # Only `open` needs to know whether the cause lasts, so a running instance spares the server the second login.
+        if trouble.error is not None or parameters is None or error.pgconn is None or self._has_connected:
+            return trouble
+        return diagnose(text, parameters, CONNECT_S)
 
 
 def parameters_of(url: str) -> dict[str, str]:
@@ -92,6 +135,7 @@ def parameters_of(url: str) -> dict[str, str]:
         found = {name: str(value) for name, value in conninfo_to_dict(url.strip()).items()}
     except (psycopg.Error, ValueError):
         found = None
+        refuse_unknown_parameter(url)
     # With an unescaped character in the password, a part of it would appear as the host, the port or the database.
     if (
         found is None
@@ -100,3 +144,15 @@ def parameters_of(url: str) -> dict[str, str]:
     ):
         raise refuse("url", NOT_A_URL)
     return found
+
+
+def refuse_unknown_parameter(url: str) -> None:
+    """Name a parameter that libpq does not know, unless it may be a part of a password."""
+    known = {one.keyword.decode() for one in psycopg.pq.Conninfo.get_defaults()} | {"ssl", "requiressl"}
+    for pair in url.partition("?")[2].split("&"):
+        name = unquote(pair.partition("=")[0])
+        if "password" in name or not re.fullmatch(r"[A-Za-z_]+", name):
+            return
+        if name not in known:
+            remedy = "poolers need no setting here" if name == "pgbouncer" else "it may be meant for another client"
+            raise refuse("url", f"libpq does not know its parameter {name!r}: remove it; {remedy}")

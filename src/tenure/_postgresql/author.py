@@ -113,7 +113,8 @@ class Author:
         row.answers = {call.id: Answer(Status.TIMEOUT) for call in own if call.id not in posts}
         draft = self._draft(ledger, row, posts, tends=tends)
         is_known = {call.id: call.is_sent for call in own}  # to others; so are all of their requests
-        needs_row = row.effects or row.prefixes or any(is_known.get(request, True) for request in row.answers)
+        needs_row = row.effects or row.prefixes or row.seen_ms
+        needs_row = needs_row or any(is_known.get(request, True) for request in row.answers)
         needs_row = needs_row or (tends and self._has_duty(ledger, row))
         sent = [
             (topic, posts[call.id]) for call in own if (topic := self._schedule(call, draft, needs_row)) is not None
@@ -150,7 +151,7 @@ class Author:
             others = {post.id: post for post in self._posts if copy.may_evaluate(post, now_ms)}
             posts = sorted([*others.values(), *posts], key=ARRIVAL)
         size = sum([len(post.request) for post in posts])
-        draft = Draft(copy, row, size, self._time.grace_ms(size))
+        draft = Draft(copy, row, size, self._time)
         is_writing = any(self._calls.writes[request].waits_since == math.inf for request in own)
         collects = copy.driver.due_ms <= now_ms - (0 if is_writing else OVERDUE_MS)
         offset_ms = row.skew_ms if self._is_date_wrong(ledger, now_ms) else None

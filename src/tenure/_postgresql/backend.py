@@ -15,7 +15,7 @@ from tenure._postgresql import report
 from tenure._postgresql.asking import CLOSING_S, ask, ask_async, end
 from tenure._postgresql.calls import MAX_REQUEST_BYTES, late_error, too_large
 from tenure._postgresql.instance import Instance
-from tenure._postgresql.refresher import Refresher
+from tenure._postgresql.refresher import Refresher, watched_age_s
 from tenure._process import ending
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
@@ -33,9 +33,8 @@ if TYPE_CHECKING:
     from tenure._postgresql.instance import Terms
     from tenure._store.reading import View
 
-__all__ = ["WATCHED_AGE_S", "WRITE_PAUSE_S", "InstanceBackend"]
+__all__ = ["WRITE_PAUSE_S", "InstanceBackend"]
 
-WATCHED_AGE_S = 1.0
 WRITE_PAUSE_S = 1.0  # rule 25
 
 
@@ -55,6 +54,7 @@ class InstanceBackend(Backend):
 
     def __init__(self, terms: Terms, timeout_s: float) -> None:
         self._terms, self._timeout_s = terms, timeout_s
+        self.poll_interval_s = terms.poll_interval_s
         self._is_closed = False
         self._cell = CopyCell(terms.prefixes)
         self.lease_source = (None, self._cell)
@@ -174,7 +174,7 @@ class InstanceBackend(Backend):
         """See `Backend`."""
         local = self._local()
         local.instance.check()
-        self._cell.use.accept(WATCHED_AGE_S)
+        self._cell.use.accept(watched_age_s(self.poll_interval_s))
         local.refresher.notice()
         return local.view
 

@@ -44,16 +44,18 @@ class GroupTime:
     Attributes:
         skew_ms: for its next row.
         is_known: whether the other calls may be used.
+        asked_ns: by the lease clock, when the statement left that has made the last reading.
     """
 
     def __init__(self) -> None:
         self.skew_ms = 0
         self.is_known = False
+        self.asked_ns = 0
         self._logged_skew_ms: int | None = None
         self._clock_ms = 0  # the database's last reading
         self._arrived = Instant(0, 0)  # of that reading
         self._round_trips: collections.deque[int] = collections.deque(maxlen=8)
-        self._doublings = 0
+        self._doublings = self._queued_ms = 0
 
     def forget(self) -> None:
         """The copy was replaced."""
@@ -81,6 +83,7 @@ class GroupTime:
                 problems.log(logger, logging.WARNING, text, step_ms / 1000)
         self.skew_ms = min(self.skew_ms, clock_ms - last.time_ms)  # the group's time never goes back
         self._clock_ms, self._arrived, self.is_known = clock_ms, arrived, True
+        self.asked_ns = sent.lease_ns
 
     def _step_ms(self, clock_ms: int, sent: Instant, last: Row) -> int:
         """By how much the database's clock may have moved further than this machine's clocks."""
@@ -114,12 +117,14 @@ class GroupTime:
 
     def slack_ms(self, size: int) -> int:
         """By how much a row's time may lag the database's clock, if its requests have this size."""
-        return min((SLACK_MS + self._travel_ms()) << self._doublings, MAX_SLACK_MS) + size // BYTES_PER_MS
+        usual_ms = min((SLACK_MS + self._travel_ms()) << self._doublings, MAX_SLACK_MS)
+        return usual_ms + self._queued_ms + size // BYTES_PER_MS
 
     def grace_ms(self, size: int) -> int:
         """By how much a lock must last longer, for that lag and for a step that passes unnoticed."""
         return self.slack_ms(size) + self._unnoticed_ms()
 
-    def note_append(self, *, was_in_time: bool) -> None:
-        """Adjust the slack."""
+    def note_append(self, took_s: float, *, was_in_time: bool) -> None:
+        """Adjust the slack. Two slow statements in a row mean a queue, as in a pooler; one may be a freeze."""
         self._doublings = 0 if was_in_time else min(self._doublings + 1, 5)
+        self._queued_ms = 0 if was_in_time else 3 * min(int(took_s * 1000), self._round_trips[-1])

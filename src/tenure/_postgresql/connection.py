@@ -1,7 +1,7 @@
 """`Connection`: one statement at a time, as a simple Query message, without blocking the event loop.
 
 It keeps no state in the session, so a pooler in transaction mode works. It cancels nothing: a statement whose answer
-does not come loses its connection, and its fate stays unknown.
+does not come loses its connection, and its fate stays unknown. The server ends it by `statement_timeout`.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import psycopg
 from psycopg.pq import ConnStatus, DiagnosticField, ExecStatus
 
 from tenure._postgresql.naps import Nap
-from tenure._postgresql.troubles import UNREACHABLE, Trouble, of_statement, one_line
+from tenure._postgresql.troubles import UNREACHABLE, Silence, Trouble, of_statement, one_line
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import this_process
@@ -26,9 +26,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Connection"]
 
-SILENCE_S = 3.0  # after which a statement is given up
-BYTES_PER_S = 2 << 20  # a large statement gets more time
-CONNECTING_S = 30.0
+CONNECTING_S = 30.0  # besides libpq's own timeout, for several hosts, for DNS, or for a function
 TUPLES, FAILED = int(ExecStatus.TUPLES_OK), int(ExecStatus.FATAL_ERROR)
 
 
@@ -54,15 +52,25 @@ class Connection:
         this_process().let_go_in_children(self, self._socket, close_copy)
 
     @classmethod
-    async def to(cls, address: Address) -> Connection:
-        """Connect in another thread, since resolving a name blocks."""
+    async def to(cls, address: Address, factor: int) -> Connection:
+        """Connect in another thread, since resolving a name blocks. `factor` lengthens the default timeouts."""
+        limit_s, is_awaited = CONNECTING_S + 2 * address.connect_timeout_s(factor), True
+
+        def connect() -> psycopg.Connection[Any]:
+            connection = address.connect(factor)
+            if not is_awaited:
+                connection.close()
+            return connection
+
         try:
-            async with asyncio.timeout(CONNECTING_S):
-                return cls(await background().aside(address.connect))
+            async with asyncio.timeout(limit_s):
+                return cls(await background().aside(connect))
         except TimeoutError:
-            raise Trouble(f"no connection was made in {CONNECTING_S:g} s: {UNREACHABLE}") from None
+            raise Silence(f"no connection was made in {limit_s:g} s: {UNREACHABLE}") from None
         except RuntimeError as error:
             raise Trouble(f"no thread can be started to connect ({error}): raise the process's limits") from None
+        finally:
+            is_awaited = False
 
     def close(self) -> None:
         """It may be repeated."""
@@ -72,11 +80,11 @@ class Connection:
             self._loop.remove_reader(self._socket)
             self._connection.close()
 
-    async def run(self, text: bytes, silence_s: float = SILENCE_S) -> PGresult | None:
-        """Return the last result that has rows."""
+    async def run(self, text: bytes, silence_s: float) -> PGresult | None:
+        """Return the last result that has rows. It gives up if nothing arrives for `silence_s`."""
         self._is_busy = True
         try:
-            found, failure = await self._results(text, silence_s + len(text) / BYTES_PER_S)
+            found, failure = await self._results(text, silence_s)
         except BaseException as error:
             self.close()
             if isinstance(error, psycopg.Error):
@@ -110,7 +118,7 @@ class Connection:
 
     async def _wait(self, silence_s: float) -> None:
         if not await self._nap.take(silence_s):
-            raise Trouble(f"the server has not answered for {silence_s:.0f} s: {UNREACHABLE}")
+            raise Silence(f"the server has not answered for {silence_s:.0f} s: {UNREACHABLE}")
         self._pq.consume_input()
 
     def _notice(self) -> None:

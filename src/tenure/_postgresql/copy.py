@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from tenure._postgresql.calls import MAX_VALUE_BYTES
 from tenure._postgresql.leases import Leases
 from tenure._postgresql.ledger import Ledger
-from tenure._postgresql.rows import Epoch, Row, Unknown, chained
+from tenure._postgresql.rows import Row, Unknown, chained
 from tenure._store.driver import Driver
 from tenure._store.machine import KeyValueMachine
 
@@ -36,20 +36,23 @@ class Copy:
         shown: drives the machine that readers use.
         driver: drives the machine that follows the rows.
         ledger: None while there is no copy.
+        left: the ledger of what readers see, while the log does not have its last row.
     """
 
     def __init__(self, machine: KeyValueMachine, prefixes: tuple[bytes, ...]) -> None:
         self.shown = self.driver = Driver(machine, MAX_VALUE_BYTES)
         self.ledger: Ledger | None = None
+        self.left: Ledger | None = None
         self.leases = Leases(prefixes)
-        self._continued: tuple[Epoch, int] | None = None  # the last row of a copy that was only left behind
+        self._was_cut = False  # so that `left` may only be behind
         self._answered: collections.OrderedDict[int, int] = collections.OrderedDict()  # the number of each one's row
         self._seen_after = 0  # all answers of later rows are known
 
     async def load(self, number: int, row_hash: bytes, summary: bytes, pieces: AsyncIterable[bytes] | None) -> None:
         """Begin with a snapshot. The first one of a store has no summary and no pieces."""
         ledger = Ledger(number, row_hash, Row.decode(summary) if summary else Row(0, 0, 0))
-        is_later = self._continued is not None and self._continued[0] == ledger.epoch and self._continued[1] < number
+        left = self.left if self._was_cut else None
+        is_later = left is not None and left.epoch[:3] == ledger.epoch[:3] and left.number < number
         is_direct = is_later or self.shown.version == 0
         self.driver = driver = self.shown if is_direct else Driver(KeyValueMachine(), MAX_VALUE_BYTES)
         if pieces is not None:
@@ -60,16 +63,26 @@ class Copy:
                 driver.adopt(loading)
             except ValueError:
                 raise Unknown("a snapshot that is damaged, or of a later format") from None
-        self.ledger, self._seen_after = ledger, number
+        self.left = None if is_direct else self.left
+        self._begin(ledger)
+
+    def _begin(self, ledger: Ledger) -> None:
+        self.ledger, self._seen_after = ledger, ledger.number
         self._answered.clear()
         self.leases.begin(ledger)
 
     def drop(self, *, is_lost: bool) -> None:
         """The log no longer has the last row: it was cut, or has lost rows."""
-        is_left_behind = self.driver is self.shown and not is_lost
-        self._continued = (self.ledger.epoch, self.ledger.number) if self.ledger and is_left_behind else None
+        self._was_cut = self.driver is self.shown and not is_lost
+        self.left = self.left or self.ledger
         self.ledger, self.driver = None, self.shown
         self.doubt()
+
+    def resume(self) -> None:
+        """Undo `drop`, since another server may have the last row."""
+        if self.left is not None:
+            self._begin(self.left)
+            self.left, self.driver = None, self.shown
 
     def doubt(self) -> None:
         """End all reads from memory, until the next `confirm`."""
@@ -111,7 +124,7 @@ class Copy:
             loading.feed(piece)
             await asyncio.sleep(0)
         self.shown.adopt(loading)
-        self.driver = self.shown
+        self.left, self.driver = None, self.shown
 
     def confirm(self, sent: Instant) -> None:
         """A statement that left at this instant has found no further row (rule 12)."""

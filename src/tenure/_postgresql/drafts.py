@@ -13,6 +13,7 @@ from tenure._store import locks, transaction
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from tenure._postgresql.clock import GroupTime
     from tenure._postgresql.copy import Copy
     from tenure._postgresql.rows import Post, Row
 
@@ -41,18 +42,20 @@ class Draft:
         size: of all its requests.
         waiting: the topic of each request that waits for a lock, by its id.
         held: for how many seconds each request waits that would write below a prefix that is not open.
+            With `math.inf`, it waits for the next statement.
         topics: the locks whose takers or releasers it answers.
         heeded: those that the row takes or frees, so that their waiters come first.
     """
 
-    def __init__(self, copy: Copy, row: Row, size: int, grace_ms: int) -> None:
+    def __init__(self, copy: Copy, row: Row, size: int, time: GroupTime) -> None:
         assert copy.ledger is not None
         self.row, self.size = row, size
         self.waiting: dict[int, int] = {}
         self.held: dict[int, float] = {}
         self.topics: set[int] = set()
         self.heeded: set[int] = set()
-        self._copy, self._ledger, self._grace_ms = copy, copy.ledger, grace_ms
+        self._copy, self._ledger, self._grace_ms = copy, copy.ledger, time.grace_ms(size)
+        self._clock_asked_ns = time.asked_ns
         self._prefixes = tuple(copy.ledger.prefixes)
 
     def fill(self, posts: Sequence[Post], *, collects: bool, offset_ms: int | None = None) -> None:
@@ -99,10 +102,16 @@ class Draft:
     def _close(self, prefix: bytes) -> float:
         """Begin to close a prefix. Returns how long a write below it must wait (rule 15)."""
         record = self._ledger.prefixes[prefix]
-        if record.state is State.CLOSING:
-            return self._copy.leases.closes_in_s(prefix, record)
-        self.row.prefixes[prefix] = record._replace(state=State.CLOSING)
-        return math.inf
+        if record.state is not State.CLOSING:
+            self.row.prefixes[prefix] = record._replace(state=State.CLOSING)
+            return math.inf
+        leases, seen_ms = self._copy.leases, self._ledger.seen_ms.get(prefix)
+        passed_ms = 0 if seen_ms is None else self.row.time_ms - seen_ms - self._grace_ms
+        if (wait_s := leases.closes_in_s(prefix, record, passed_ms)) and seen_ms is None:
+            if not leases.saw_closing_before(prefix, self._clock_asked_ns):
+                return math.inf  # the next poll reads the clock
+            self.row.seen_ms[prefix] = self.row.time_ms
+        return wait_s
 
     def _evaluate(self, ticket: int, post: Post) -> Answer | None:
         driver, now_ms, epoch = self._copy.driver, self.row.time_ms, self._ledger.epoch

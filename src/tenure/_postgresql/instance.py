@@ -17,11 +17,12 @@ from tenure._postgresql import clock
 from tenure._postgresql.author import Author, chance
 from tenure._postgresql.calls import Calls, new_id
 from tenure._postgresql.copy import Copy
+from tenure._postgresql.installer import Installer
 from tenure._postgresql.naps import Nap
-from tenure._postgresql.rows import FORMAT, Unknown
+from tenure._postgresql.rows import FORMAT, Epoch, Unknown
 from tenure._postgresql.servers import Servers
 from tenure._postgresql.tables import Tables
-from tenure._postgresql.troubles import STANDBY, Trouble
+from tenure._postgresql.troubles import MISSING, READ_ONLY, STANDBY, Trouble
 from tenure._postgresql.upkeep import Upkeep
 from tenure._process.background import background
 from tenure._process.clock import now_s
@@ -44,6 +45,14 @@ logger = logging.getLogger("tenure.postgresql")
 
 FIRST_RETRY_S, LAST_RETRY_S = 0.02, 1.0
 BACK_OFF_S = 0.2  # after an append that the server has not taken
+DUTY_BACK_OFF_S = 2.0  # the same for rows that no caller waits for; longer than a retry, so that reads get their turn
+NO_EPOCH = (
+    "the server lacks rows that this instance has seen, and takes no writes: point the address at the primary, "
+    "make it writable, or restart this process"
+)
+LEASE_WAIT = (
+    "a write below a prefix of read_mostly, or after the server has changed, waits 1.1 s: give it a timeout of 2 s"
+)
 REMEMBERED_S = 1.0  # for which a trouble explains timeouts although statements succeed
 
 
@@ -53,6 +62,8 @@ class Terms(NamedTuple):
     address: Address
     prefixes: tuple[bytes, ...]
     failover_pause_s: float
+    may_create: bool = True
+    poll_interval_s: float = 0.0
 
 
 class Instance:
@@ -72,6 +83,7 @@ class Instance:
         self.terms = terms
         self.copy = Copy(machine, terms.prefixes)
         self.tables = Tables(terms.address)
+        self.installer = Installer(self.tables, terms.address, may_create=terms.may_create)
         self.upkeep = Upkeep(self.tables)
         self.calls = Calls()
         self.trouble: Trouble | None = None
@@ -81,13 +93,14 @@ class Instance:
         self.index = self.copy_bytes = 0
         self._time = clock.GroupTime()
         self.author = Author(self.copy, self.calls, self._time, self.upkeep)
-        self._servers = Servers()
+        self.servers = Servers()
+        self._lost_row: int | None = None  # until it is known whether the server is only a former primary
         self._id = new_id()
         self._has_reached_end = False  # on this connection
         self._end: Callable[[], TenureError] | None = None  # makes the error for all further calls
         self._last_trouble: tuple[float, str] = (-math.inf, "")
         self._failures = 0  # in a row
-        self._retry_at = self._append_at = 0.0
+        self._retry_at = self._append_at = self._duty_at = 0.0
         self._task: asyncio.Task[None] | None = None
         self._nap = Nap()
 
@@ -123,7 +136,7 @@ class Instance:
         if self.trouble is None and now_s() > noted_at + REMEMBERED_S:
             ledger = self.copy.ledger
             if ledger is not None and not all(one.is_leased for one in ledger.prefixes.copy().values()):
-                text = "a write below a prefix of read_mostly, or after the server has changed, waits 1.1 s: allow more"
+                text = LEASE_WAIT
             else:
                 text = (
                     "the server is slow or silent"
@@ -145,7 +158,7 @@ class Instance:
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait([self._task])
-        self.tables.disconnect()
+        self.tables.session.disconnect()
 
     def _stop(self, error: Callable[[], TenureError]) -> None:
         self._end = error
@@ -168,7 +181,7 @@ class Instance:
                 due_at = await self._try_step()
                 if (pause_s := due_at - now_s()) <= 0:
                     continue
-                if due_at == math.inf and not (pause_s := self.tables.usable_for_s()):
+                if due_at == math.inf and not (pause_s := self.tables.session.usable_for_s()):
                     return
                 if self.copy.shown.tidy():
                     pause_s = 0
@@ -176,7 +189,7 @@ class Instance:
         finally:
             self._task = None
             self._nap.close()
-            self.tables.disconnect()
+            self.tables.session.disconnect()
 
     async def _try_step(self) -> float:
         try:
@@ -198,6 +211,10 @@ class Instance:
             problems.log(logger, logging.WARNING, "%s: %s", self.terms.address, trouble)
         self.trouble, self._last_trouble = trouble.with_traceback(None), (now_s(), str(trouble))
         self._has_reached_end = False
+        if trouble.state in MISSING:
+            self.installer.doubt()
+        elif trouble.state == READ_ONLY:  # as after a switchover
+            self.tables.session.renew_soon()
         self._retry_at = now_s() + min(
             FIRST_RETRY_S * (2 ** min(self._failures, 10) - 1), LAST_RETRY_S
         ) * chance.uniform(0.5, 1)
@@ -208,7 +225,7 @@ class Instance:
         own, due_at = self.calls.front()
         if now_s() < self._retry_at:
             return max(due_at, self._retry_at)
-        if not self.tables.usable_for_s() or self.copy.ledger is None:
+        if not self.tables.session.usable_for_s() or self.copy.ledger is None or self.installer.is_due:
             if due_at > now_s() and not (self.upkeep.is_busy and self.copy.ledger is not None):
                 return due_at
             await self._prepare()
@@ -226,38 +243,41 @@ class Instance:
         return 0.0 if is_due else due_at
 
     def _offer(self, own: list[Call]) -> Offer | None:
+        if not own and not self._may_write_unasked():
+            return None
         if now_s() < self._append_at:
             for call in own:
                 call.due_at = self._append_at
             return None
         if self._needs_epoch():
             return (
-                self.author.epoch(self._servers.present, int(self.terms.failover_pause_s * 1000))
+                self.author.epoch(self.servers.present, int(self.terms.failover_pause_s * 1000))
                 if own or self.calls.reads
                 else None
             )
         return self.author.offer(own)
 
+    def _may_write_unasked(self) -> bool:
+        """Whether to offer an epoch, a lease or an expiry although no write waits."""
+        return self.installer.is_writable and now_s() >= self._duty_at
+
     def _needs_epoch(self) -> bool:
         assert self.copy.ledger is not None
-        return self.copy.ledger.epoch.server[:2] != self._servers.present[:2] or self.copy.has_gone_back
+        return self.copy.ledger.epoch.server[:2] != self.servers.present[:2] or self.copy.has_gone_back
 
     # --------------------------------------------------------------------------------------------------------- loading
 
     async def _prepare(self) -> None:
         """Connect, and load a copy if there is none."""
         self._has_reached_end = False
-        if not self.tables.usable_for_s():
-            await self.tables.connect()
-            self.counts["connections"] += 1
+        if not self.tables.session.usable_for_s():
+            await self.tables.session.connect()
+        if self.copy.ledger is not None and self.installer.is_due:
+            await self.installer.check(is_new_server=False)
+        elif self.copy.ledger is None:
+            await self._meet_server()
         if self.copy.ledger is not None:
             return
-        sent = clock.now()
-        exists = await self.tables.exist()
-        self._time.note_round_trip(sent, clock.now())
-        if not exists and not self.counts["loads"]:
-            await self.tables.create()
-        await self._meet_server()
         snapshot = await self.tables.newest_snapshot()
         await self.copy.load(*snapshot[:2], snapshot.summary, self._pieces(snapshot) if snapshot.pieces else None)
         self._time.forget()
@@ -269,11 +289,42 @@ class Instance:
             self.counts["pieces"] += 1
 
     async def _meet_server(self) -> None:
+        await self.installer.check(is_new_server=True)
+        sent, before = clock.now(), self.servers.present
+        server = await self.tables.server()
+        self._time.note_round_trip(sent, clock.now())
+        known = self.copy.left or self.copy.ledger
         try:
-            self._servers.accept(await self.tables.server())
+            self.servers.accept(server, Epoch() if known is None else known.epoch)
         except Trouble:
-            self.tables.disconnect()
+            self.tables.session.disconnect()
             raise
+        if server.identity != before.identity:
+            self._resume()
+
+    def _resume(self) -> None:
+        """Go on from what readers see, if the copy was dropped for another server's log."""
+        if self.copy.left is not None:
+            self.copy.resume()
+            self._time.forget()
+            self._lost_row = None
+
+    def _judge_server(self) -> None:
+        """Rules 20 and 21. A copy that was loaded again has reached the end of the log."""
+        if self.copy.left is not None and self.copy.ledger is not None:
+            try:
+                self.servers.compare(self.copy.ledger.epoch, self.copy.left.epoch)
+            except Trouble:
+                self._resume()
+                self.tables.session.disconnect()
+                raise
+        if self._lost_row is not None:
+            self.counts["losses"] += 1
+            text = (
+                "%s has gone back: PostgreSQL has lost row %d and perhaps earlier ones, with their acknowledged writes"
+            )
+            problems.log(logger, logging.ERROR, text, self.terms.address, self._lost_row)
+            self._lost_row = None
 
     # --------------------------------------------------------------------------------------------------- one statement
 
@@ -291,30 +342,42 @@ class Instance:
             if offer is None:
                 reply = await self.tables.tail(ledger.number, ledger.hash)
             else:
-                reply = await self.tables.exchange(ledger.number, ledger.hash, self._servers.present, self._id, offer)
+                reply = await self.tables.exchange(ledger.number, ledger.hash, self.servers.present, self._id, offer)
         except Trouble as trouble:
             if offer is not None and trouble.state is not None:
+                if offer.row is not None and offer.row.epoch is not None:  # all writes wait for that row
+                    first = [call for call in writes.values() if not call.is_sent]
                 self._note_refusal(trouble, first)
             raise
         arrived = clock.now()
+        took_s = (arrived.lease_ns - sent.lease_ns) / 1e9
         if offer is not None:
-            self._note_fate(offer, reply, first)
-        self.author.hear(offer, reply, (arrived.lease_ns - sent.lease_ns) / 1e9)
-        if await self._follow(offer, reply):
-            self._time.learn(reply.clock_ms, sent, arrived, ledger.last)
-            self._has_reached_end = True
-            if not self._needs_epoch():
-                await self._confirm(sent, fenced)
+            self._note_fate(offer, reply, first, took_s)
+        self.author.hear(offer, reply, took_s)
+        if not await self._follow(offer, reply):
+            return
+        self._judge_server()
+        self._time.learn(reply.clock_ms, sent, arrived, ledger.last)
+        self._has_reached_end = True
+        if not self._needs_epoch():
+            await self._confirm(sent, fenced, has_epoch=True)
+        elif not self._may_write_unasked():  # rule 17
+            if not self.copy.has_gone_back:
+                await self._confirm(sent, fenced, has_epoch=False)
+            elif not writes:
+                self.tables.session.renew_soon()
+                raise Trouble(NO_EPOCH)
 
     def _note_refusal(self, trouble: Trouble, first: list[Call]) -> None:
         """The server has rolled the statement back. Reads go on meanwhile."""
         self._append_at = now_s() + BACK_OFF_S * chance.uniform(0.25, 1)
+        self._duty_at = now_s() + DUTY_BACK_OFF_S
         for call in first:
             call.mark_unsent()
             if trouble.error is not None:
                 self.calls.end(call, trouble.error(f"{self.terms.address}: {trouble}"))
 
-    def _note_fate(self, offer: Offer, reply: Reply, first: list[Call]) -> None:
+    def _note_fate(self, offer: Offer, reply: Reply, first: list[Call], took_s: float) -> None:
         has_lost, is_heard = reply.has_lost, reply.outcome in {b"end", b"more"}
         posted = {post.id for topic, post in offer.posts if is_heard and (topic or has_lost)}
         for request in offer.requests():
@@ -329,15 +392,17 @@ class Instance:
         if offer.body:
             self.counts["appends" if reply.has_won else "conflicts"] += 1
             if reply.has_won or reply.fate == b"mistimed":
-                self._time.note_append(was_in_time=reply.has_won)
+                self._time.note_append(took_s, was_in_time=reply.has_won)
+            if reply.has_won:
+                self.installer.is_writable, self._duty_at = True, 0.0
 
     async def _follow(self, offer: Offer | None, reply: Reply) -> bool:
         """Apply the rows of a reply. Returns whether they end the log."""
         self._has_reached_end = False
         if reply.outcome == b"standby":
-            self.tables.disconnect()
+            self.tables.session.disconnect()
             raise Trouble(STANDBY)
-        if reply.identity != self._servers.present.identity:
+        if reply.identity != self.servers.present.identity:
             await self._meet_server()
             return False
         if reply.outcome in {b"cut", b"lost"}:
@@ -368,15 +433,16 @@ class Instance:
         if self.on_change is not None:
             self.on_change()
 
-    async def _confirm(self, sent: clock.Instant, fenced: list[Call]) -> None:
-        """The copy has all rows that were committed before `sent`."""
+    async def _confirm(self, sent: clock.Instant, fenced: list[Call], *, has_epoch: bool) -> None:
+        """The copy has all rows that were committed before `sent`. Without an epoch, no later read may rely on that."""
         copy = self.copy
         if copy.driver is not copy.shown:
             await copy.show()
             self._publish()
         if self._time.is_known:
             copy.shown.set_clock(self._time.ahead_of_lease_ns)
-        copy.confirm(sent)
+        if has_epoch:
+            copy.confirm(sent)
         self.confirmed_at = sent.lease_ns / 1e9
         if self.trouble is not None and self._failures > 1:
             problems.log(logger, logging.INFO, "%s is reached again", self.terms.address)
@@ -392,12 +458,8 @@ class Instance:
     def _drop_copy(self, *, is_lost: bool) -> None:
         """Rule 20. A lock's request may be evaluated twice, so it goes on."""
         assert self.copy.ledger is not None
-        if is_lost:
-            self.counts["losses"] += 1
-            text = (
-                "%s has gone back: PostgreSQL has lost row %d and perhaps earlier ones, with their acknowledged writes"
-            )
-            problems.log(logger, logging.ERROR, text, self.terms.address, self.copy.ledger.number)
+        if is_lost and self._lost_row is None:
+            self._lost_row = self.copy.ledger.number
         self.copy.drop(is_lost=is_lost)
         for call in list(self.calls.writes.values()):
             call.is_fenced, call.due_at, call.posted_at = False, 0.0, -math.inf

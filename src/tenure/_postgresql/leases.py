@@ -1,6 +1,7 @@
 """`Leases`: when an instance may lease a prefix, rely on its lease, and open it for a write (rules 13 to 16).
 
-Rows change the states. The waits count from when this instance has seen a row committed, by its lease clock alone.
+Rows change the states. The waits count from when this instance has seen a row committed, by its lease clock. A writer
+may also count from the group's time at which another instance had seen that.
 """
 
 from __future__ import annotations
@@ -86,9 +87,17 @@ class Leases:
         """Readers want the prefixes of these numbers leased."""
         self._wanted_ns |= {prefix: now_ns() for number, prefix in enumerate(self._own) if bits >> number & 1}
 
-    def closes_in_s(self, prefix: bytes, record: Prefix, leases: float = 1 + DRIFT) -> float:
-        """How long a closing prefix may still be read from memory somewhere. At 0, it may be opened (rule 15)."""
-        return max(0, self._closing_seen_ns[prefix] + record.lease_ms * leases * 1e6 - now_ns()) / 1e9
+    def closes_in_s(self, prefix: bytes, record: Prefix, passed_ms: int = 0, leases: float = 1 + DRIFT) -> float:
+        """How long a closing prefix may still be read from memory somewhere. At 0, it may be opened (rule 15).
+
+        `passed_ms` are known to have passed since another instance saw the closing row.
+        """
+        passed_ns = max(now_ns() - self._closing_seen_ns[prefix], passed_ms * 1_000_000)
+        return max(0, record.lease_ms * leases * 1e6 - passed_ns) / 1e9
+
+    def saw_closing_before(self, prefix: bytes, lease_ns: int) -> bool:
+        """Whether this instance had seen the prefix's closing row committed before an instant."""
+        return self._closing_seen_ns[prefix] < lease_ns
 
     def lacks_any(self, ledger: Ledger) -> bool:
         """Whether a prefix that readers have ever wanted is not leased."""
@@ -108,7 +117,7 @@ class Leases:
             closing = {
                 key: one for key, one in ledger.prefixes.items() if one.state is CLOSING and overlap(key, prefix)
             }
-            if any(self.closes_in_s(key, one, ABANDONED) for key, one in closing.items()):
+            if any(self.closes_in_s(key, one, 0, ABANDONED) for key, one in closing.items()):
                 continue
             if prefix in self._with_ttl or driver.has_ttl_below(prefix):
                 self._with_ttl.add(prefix)

@@ -16,6 +16,7 @@ class Ledger:
         last: that row.
         kinds: the highest kind of effect that may be written (rule 24).
         prefixes: those that are not open.
+        seen_ms: see `Row`.
         unsaved_bytes: of the rows since the last attempt at a snapshot.
         attempt: the row and the time of that attempt, until an instance has checked it.
     """
@@ -25,6 +26,7 @@ class Ledger:
         self.epoch = Epoch()
         self.kinds = 0
         self.prefixes: dict[bytes, Prefix] = {}
+        self.seen_ms: dict[bytes, int] = {}
         self.unsaved_bytes = 0
         self.attempt: tuple[int, int] | None = None
         self.add(summary, row_hash, 0)
@@ -37,8 +39,10 @@ class Ledger:
         self.kinds = row.kinds or self.kinds
         for prefix, change in row.prefixes.items():
             self.prefixes[prefix] = change
+            self.seen_ms.pop(prefix, None)
             if change.state is State.OPEN:
                 del self.prefixes[prefix]
+        self.seen_ms |= row.seen_ms
         if row.attempt:
             self.attempt, self.unsaved_bytes = (self.number, row.time_ms), 0
         elif row.attempt is not None:
@@ -47,5 +51,7 @@ class Ledger:
     def summary(self) -> Row:
         """Return what a snapshot of the last row stores."""
         last = self.last
-        prefixes = dict(self.prefixes)
-        return Row(last.time_ms, last.skew_ms, last.ahead_ms, b"", {}, prefixes, self.epoch, self.kinds, last.attempt)
+        return Row(
+            last.time_ms, last.skew_ms, last.ahead_ms, prefixes=dict(self.prefixes), epoch=self.epoch, kinds=self.kinds,
+            attempt=last.attempt, seen_ms=dict(self.seen_ms),
+        )  # fmt: skip

@@ -16,19 +16,25 @@ if TYPE_CHECKING:
 
     from tenure._store.copy_reads import CopyCell
 
-__all__ = ["Refresher"]
+__all__ = ["Refresher", "watched_age_s"]
 
 LEASED_AGE_S = 1.0  # the age up to which a lease of a prefix holds
-SHORTEST_S, LONGEST_S = 0.01, 3600.0  # between two polls
+WATCHED_AGE_S = 1.0  # of a copy that is watched, by default
+SHORTEST_S, LONGEST_S = 0.01, 86400.0  # between two polls
 LINGER_POLLS, LINGER_S = 10, 10.0  # it goes on after the last read, for whichever is less
 ATTEMPT_S = 5.0
 CLOCK = 7 / 8  # an age allows for a slow clock
 
 
+def watched_age_s(poll_interval_s: float) -> float:
+    """The `max_age` that makes the copy poll at this interval; 0 stands for the default."""
+    return 2 * poll_interval_s / CLOCK or WATCHED_AGE_S
+
+
 def period_of(max_age_s: float, prefixes: int) -> float:
     """Two polls in each `max_age`; `math.inf` if no read needs any."""
     period_s = min(max_age_s, LEASED_AGE_S if prefixes else math.inf) * CLOCK / 2
-    return max(period_s, SHORTEST_S) if period_s <= LONGEST_S else math.inf
+    return max(period_s, SHORTEST_S) if period_s <= LONGEST_S + 1 else math.inf
 
 
 class Refresher:

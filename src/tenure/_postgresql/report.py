@@ -75,7 +75,7 @@ def overview_of(instance: Instance) -> Overview:
     if ledger is not None and math.isfinite(values["copy_age_seconds"]):
         facts += [
             ("Copy", "{copy_bytes:,} bytes, complete as of {copy_age_seconds:.1f} s ago".format_map(values)),
-            ("Server", server_text(ledger)),
+            ("Server", server_text(instance)),
             ("Prefixes", prefixes_text(ledger)),
         ]
     if "log_rows" in values:
@@ -93,12 +93,12 @@ def overview_of(instance: Instance) -> Overview:
     return Overview("The store is working", facts)
 
 
-def server_text(ledger: Ledger) -> str:
-    server = ledger.epoch.server
+def server_text(instance: Instance) -> str:
+    server = instance.servers.present
     started = datetime.datetime.fromtimestamp(server.started_us // 10**6, datetime.UTC)
-    return f"running since {started:%Y-%m-%d %H:%M:%S} UTC" + (
-        f", timeline {server.timeline}" if server.timeline else ""
-    )
+    timeline = f", timeline {server.timeline}" if server.timeline else ""
+    access = "" if instance.installer.is_writable else ", read-only for this role"
+    return f"running since {started:%Y-%m-%d %H:%M:%S} UTC{timeline}{access}"
 
 
 def prefixes_text(ledger: Ledger) -> str:

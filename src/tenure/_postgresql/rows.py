@@ -18,7 +18,7 @@ from typing import NamedTuple
 __all__ = ["RELEASE", "Answer", "Epoch", "Post", "Prefix", "Row", "Server", "State", "Status", "Unknown", "chained"]
 
 FORMAT = 1
-RELEASE = 1  # of the requests. It rises when the store sends one that an earlier release would refuse or misread.
+RELEASE = 2  # of the requests. It rises when the store sends one that an earlier release would refuse or misread.
 OPTIONAL = 128
 
 HEAD = struct.Struct("!Bqqq")
@@ -26,6 +26,7 @@ RECORD = struct.Struct("!BI")
 ANSWER = struct.Struct("!qB")
 EPOCH = struct.Struct("!QqqIqI")
 PREFIX = struct.Struct("!BI")
+INSTANT = struct.Struct("!q")
 POST = struct.Struct("!HqQqqq")
 
 
@@ -38,6 +39,8 @@ class Record:
     PREFIX = 4  # state u8, length of its lease u32, the prefix
     KINDS = 5  # u8: the highest kind of effect that may be written
     ATTEMPT = 6  # u8: 1 if the row's author writes a snapshot of it, 0 if it checks the last attempt
+    ARRIVAL = 128  # i64, after an epoch: see `Epoch.arrival`
+    SEEN = 129  # time i64, a prefix: its closing row had been seen committed before that time
 
 
 class Status:
@@ -81,11 +84,21 @@ class Server(NamedTuple):
 
 
 class Epoch(NamedTuple):
-    """The rows of one server. It is known by the store's version at its beginning."""
+    """The rows of one server. It is known by the store's version at its beginning.
+
+    Attributes:
+        arrival: the version of the first epoch on this server, if only restarts have followed it. Otherwise 0.
+    """
 
     version: int = 0
     grants_from_ms: int = 0
     server: Server = Server()
+    arrival: int = 0
+
+    @property
+    def first_version(self) -> int:
+        """The version at which the store came to this server."""
+        return self.arrival or self.version
 
 
 class State(enum.IntEnum):
@@ -116,6 +129,7 @@ class Row:
         time_ms: the group's time.
         skew_ms: the database's clock minus the group's time.
         ahead_ms: the database's clock minus the wall clock of the row's author, or a little less.
+        seen_ms: for closing prefixes, a time from which any instance may count its wait (rule 15).
     """
 
     time_ms: int
@@ -127,6 +141,7 @@ class Row:
     epoch: Epoch | None = None
     kinds: int | None = None
     attempt: bool | None = None
+    seen_ms: dict[bytes, int] = field(default_factory=dict)
 
     def encode(self) -> bytes:
         """Return the stored form."""
@@ -136,6 +151,10 @@ class Row:
         records += [(Record.PREFIX, PREFIX.pack(*one) + prefix) for prefix, one in self.prefixes.items()]
         if self.epoch is not None:
             records.append((Record.EPOCH, EPOCH.pack(*self.epoch[:2], *self.epoch.server)))
+            if self.epoch.arrival:
+                records.append((Record.ARRIVAL, INSTANT.pack(self.epoch.arrival)))
+        if self.seen_ms:
+            records += [(Record.SEEN, INSTANT.pack(at_ms) + prefix) for prefix, at_ms in self.seen_ms.items()]
         if self.kinds is not None:
             records.append((Record.KINDS, bytes([self.kinds])))
         if self.attempt is not None:
@@ -180,6 +199,10 @@ class Row:
             self.kinds = content[0]
         elif kind == Record.ATTEMPT:
             self.attempt = bool(content[0])
+        elif kind == Record.ARRIVAL and self.epoch is not None:
+            self.epoch = self.epoch._replace(arrival=INSTANT.unpack_from(content)[0])
+        elif kind == Record.SEEN:
+            self.seen_ms[content[INSTANT.size :]] = INSTANT.unpack_from(content)[0]
         elif kind < OPTIONAL:
             raise Unknown(f"a record of kind {kind}")
 
@@ -189,6 +212,11 @@ def chained(previous: bytes, body: bytes) -> bytes:
     digest = hashlib.sha256(previous)
     digest.update(body)
     return digest.digest()[:16]
+
+
+def release_of(request: bytes) -> int:
+    """The first `RELEASE` that understands a request. Earlier ones go on serving all other posts."""
+    return 2 if b"TENURE.EVICTABLE" in request[:64] else 1
 
 
 class Post(NamedTuple):
@@ -208,7 +236,7 @@ class Post(NamedTuple):
 
     def encode(self) -> bytes:
         """Return the stored form."""
-        return POST.pack(RELEASE, *self[:-1]) + self.request
+        return POST.pack(release_of(self.request), *self[:-1]) + self.request
 
     @classmethod
     def decode(cls, body: bytes) -> Post | None:

@@ -19,7 +19,7 @@ REPLACED = (
 
 
 class Servers:
-    """Those that an instance has met.
+    """The log says which of two servers is newer. The order in which an instance meets them says nothing.
 
     Attributes:
         present: the last one that it has accepted.
@@ -27,17 +27,33 @@ class Servers:
 
     def __init__(self) -> None:
         self.present = Server()
-        self._replaced: set[bytes] = set()
-        self._timelines: dict[int, int] = {}  # the newest of each system
+        self._refused: tuple[bytes, int] | None = None  # so that its store is not loaded again at each attempt
 
-    def accept(self, server: Server) -> None:
-        """Raises `Trouble` for a server that another one has replaced."""
-        if server.identity in self._replaced or 0 < server.timeline < self._timelines.get(server.system, 0):
+    def accept(self, server: Server, own: Epoch) -> None:
+        """Raises `Trouble` for a server that is known to precede the epoch of the instance's copy."""
+        is_older_timeline = server.system == own.server.system and 0 < server.timeline < own.server.timeline
+        if is_older_timeline or self._refused == (server.identity, own.first_version):
             raise Trouble(REPLACED)
-        if server.identity != self.present.identity:
-            self._replaced.add(self.present.identity)
-            self.present = server
-            self._timelines[server.system] = server.timeline or self._timelines.get(server.system, 0)
+        self.present = server
+
+    def compare(self, found: Epoch, own: Epoch) -> None:
+        """The present server lacks the copy's last row, and its log ends in the epoch `found`. Raises `Trouble`.
+
+        A promoted or restored server has an epoch that was written elsewhere, or a later one. A former primary still
+        has its own.
+        """
+        server = self.present
+        if (
+            is_same(server, found.server)
+            and not is_same(server, own.server)
+            and found.first_version < own.first_version
+        ):
+            self.present, self._refused = Server(), (server.identity, own.first_version)
+            raise Trouble(REPLACED)
+
+
+def is_same(server: Server, former: Server) -> bool:
+    return server.identity == former.identity or server.continues(former)
 
 
 def next_epoch(copy: Copy, server: Server, clock_ms: int, pause_ends_ms: int) -> Epoch:
@@ -49,4 +65,5 @@ def next_epoch(copy: Copy, server: Server, clock_ms: int, pause_ends_ms: int) ->
     former, highest = copy.ledger.epoch, max(copy.shown.version, copy.driver.version)
     version = clock_ms * 1000 if clock_ms * 1000 > highest else highest + LEAP
     has_all_locks = not copy.has_gone_back and (former.version == 0 or server.continues(former.server))
-    return Epoch(version, former.grants_from_ms if has_all_locks else max(former.grants_from_ms, pause_ends_ms), server)
+    grants_from_ms = former.grants_from_ms if has_all_locks else max(former.grants_from_ms, pause_ends_ms)
+    return Epoch(version, grants_from_ms, server, former.first_version if has_all_locks else 0)

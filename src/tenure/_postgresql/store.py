@@ -21,7 +21,8 @@ if TYPE_CHECKING:
 
 __all__ = ["PostgresStore", "WithoutMember", "terms_of"]
 
-MAX_PAUSE_S = 86400
+MAX_PAUSE_S = MAX_POLL_INTERVAL_S = 86400
+MIN_POLL_INTERVAL_S = 0.05
 FAILOVER_PAUSE_S = 12.0  # covers the default TTL of a lock
 NO_MEMBER = "a store in PostgreSQL has no `{}`, since it has no members"
 
@@ -32,14 +33,25 @@ def terms_of(
     name: str | None = None,
     read_mostly: Iterable[Key] | None = None,
     failover_pause_s: Duration | None = None,
+    create: bool = True,
+    poll_interval: Duration | None = None,
 ) -> Terms:
-    """Check the arguments of `tenure.open`. The URL's name and pause come first, and its prefixes are added."""
+    """Check the arguments of `tenure.open`. The URL's values come first, and its prefixes are added."""
     given_s = FAILOVER_PAUSE_S if failover_pause_s is None else as_seconds("failover_pause_s", failover_pause_s)
     if not 0 <= (pause_s := given_s if url.failover_pause_s is None else url.failover_pause_s) <= MAX_PAUSE_S:
         raise refuse("failover_pause_s", f"{pause_s!r} is not from 0 to {MAX_PAUSE_S} seconds")
-    address = Address(url.database, url.name or ("default" if name is None else name))
+    address = Address(url.database, url.name or ("default" if name is None else name), url.password_file)
     prefixes = checked_prefixes(() if read_mostly is None else read_mostly)
-    return Terms(address, checked_prefixes([*prefixes, *url.read_mostly]), pause_s)
+    if type(create) is not bool:
+        raise refuse("create", f"{create!r} is neither True nor False")
+    interval = poll_interval if url.poll_interval is None else url.poll_interval
+    interval_s = 0.0 if interval is None else as_seconds("poll_interval", interval)
+    if interval is not None and not MIN_POLL_INTERVAL_S <= interval_s <= MAX_POLL_INTERVAL_S:
+        raise refuse(
+            "poll_interval", f"{interval_s!r} is not from {MIN_POLL_INTERVAL_S} to {MAX_POLL_INTERVAL_S} seconds"
+        )
+    may_create = create if url.create is None else url.create
+    return Terms(address, checked_prefixes([*prefixes, *url.read_mostly]), pause_s, may_create, interval_s)
 
 
 class WithoutMember(Store):

@@ -10,9 +10,9 @@ from importlib import resources
 from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._postgresql.address import schema_of
-from tenure._postgresql.connection import SILENCE_S, Connection
 from tenure._postgresql.rows import Post, Server
-from tenure._postgresql.troubles import STANDBY, Trouble
+from tenure._postgresql.session import GrowingTimeout, Session
+from tenure._postgresql.troubles import BUSY, CANCELLED, Trouble
 from tenure._process.clock import now_s
 
 if TYPE_CHECKING:
@@ -21,20 +21,31 @@ if TYPE_CHECKING:
     from tenure._postgresql.address import Address
     from tenure._postgresql.rows import Row
 
-__all__ = ["Offer", "Reply", "Snapshot", "Tables", "script"]
+__all__ = ["Findings", "Offer", "Reply", "Snapshot", "Tables", "script"]
 
-RENEWAL_S = 60.0  # of the connection, so that it follows DNS (rule 21)
-UPKEEP_S = 30.0  # for a statement that moves or deletes much
+REVISION = 2  # of the functions in `schema.sql`
+RECENT_S = 1.0  # for which the schema is taken to be there, after a statement
 KEPT_MS = 60_000  # rows stay for at least this long, so that a slow instance need not load everything again
 CUT_ROWS = 5000  # in one statement
 WRITING = b"SET TRANSACTION ISOLATION LEVEL READ COMMITTED;"
+# A statement that uses several tables gives way, before the server ends a deadlock with an administrator's statement.
+YIELDING = b"SET LOCAL lock_timeout = 500;"
+UPKEEP = WRITING + YIELDING + b"SET LOCAL synchronous_commit = local;"  # a wait for a standby has no timeout
+INSPECTION = (
+    b"SELECT pg_is_in_recovery() OR EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = log), log IS NOT NULL,"
+    b" EXISTS (SELECT FROM pg_index WHERE indrelid = log AND indisprimary),"
+    b" has_table_privilege(log, 'INSERT') AND current_setting('transaction_read_only') = 'off',"
+    b" coalesce(substring(prosrc FROM 'revision ([0-9]+)')::int, 1) < %d,"
+    b" pg_has_role(proowner, 'USAGE') AND has_schema_privilege(pronamespace, 'CREATE')"
+    b" FROM to_regclass('@.log') AS log LEFT JOIN pg_proc ON pg_proc.oid = to_regproc('@.exchange_1')" % REVISION
+)
 
 
 def script(name: str, role: str | None = None) -> str:
     """Return the SQL that creates a store. It also gives `role` all that an instance needs."""
     plain = schema_of(name)
     text = resources.files(__package__).joinpath("schema.sql").read_text()
-    text = text.replace("{schema}", f'"{plain}"').replace("{name}", plain)
+    text = text.replace("{schema}", f'"{plain}"').replace("{name}", plain).replace("{revision}", str(REVISION))
     if role is not None:
         quoted = '"' + role.replace('"', '""') + '"'
         text += f'GRANT USAGE ON SCHEMA "{plain}" TO {quoted};\n'
@@ -45,6 +56,18 @@ def script(name: str, role: str | None = None) -> str:
 
 def text_of(data: bytes) -> bytes:
     return b2a_base64(data, newline=False)
+
+
+def unlogged(statement: bytes) -> bytes:
+    """Wrap a statement of PL/pgSQL that has stored values, so that the server logs no error with its text (rule 27).
+
+    The result is the variable `reply`.
+    """
+    return (
+        b"DO $$DECLARE reply text := ''; BEGIN BEGIN %b; EXCEPTION WHEN OTHERS OR query_canceled THEN"
+        b" reply := concat_ws(' ', 'failed', SQLSTATE, SQLERRM); END; PERFORM set_config('tenure.reply', reply, true);"
+        b" END$$; SELECT current_setting('tenure.reply')" % statement
+    )
 
 
 def list_of(numbers: Iterable[int]) -> bytes:
@@ -127,43 +150,44 @@ class Snapshot(NamedTuple):
     summary: bytes
 
 
-class Tables:
-    """For one task at a time. The calls raise `Trouble`.
+class Findings(NamedTuple):
+    """What the catalog says about a store.
 
     Attributes:
-        statements: how many were sent.
+        is_standby: the server is a standby, or a logical subscriber of the log.
+        is_outdated: the functions are of an earlier revision.
+        is_owner: this role may replace them.
     """
 
+    is_standby: bool
+    exists: bool
+    has_key: bool
+    is_writable: bool
+    is_outdated: bool
+    is_owner: bool
+
+
+class Tables:
+    """For one task at a time. The calls raise `Trouble`."""
+
     def __init__(self, address: Address) -> None:
-        self.statements = 0
+        self.session = Session(address)
         self._address = address
         self._schema = b'"%b"' % address.schema.encode()
-        self._connection: Connection | None = None
+        self._bulk = GrowingTimeout()  # for statements that move or delete much
+        self._is_outdated = True
+        self._answered_at = 0.0
 
-    def usable_for_s(self) -> float:
-        """How long the connection may still be used. Without one, it is 0."""
-        connection = self._connection
-        return 0 if connection is None or not connection.is_open else max(0, connection.made_at + RENEWAL_S - now_s())
+    @property
+    def statements(self) -> int:
+        """How many were sent."""
+        return self.session.statements
 
-    async def connect(self) -> None:
-        """Replace the connection."""
-        self.disconnect()
-        self._connection = await Connection.to(self._address)
-
-    def disconnect(self) -> None:
-        """Close the connection, if there is one."""
-        if self._connection is not None:
-            self._connection.close()
-
-    async def _row(self, text: bytes, silence_s: float = SILENCE_S) -> list[bytes]:
-        """Return the fields of the first row, with empty ones for NULL. `@` stands for the schema."""
-        if self._connection is None or not self._connection.is_open:
-            raise Trouble("the server has closed the connection")
-        self.statements += 1
-        result = await self._connection.run(text.replace(b"@", self._schema), silence_s)
-        if result is None or not result.ntuples:
-            return []
-        return [result.get_value(0, column) or b"" for column in range(result.nfields)]
+    async def _row(self, text: bytes, growth: GrowingTimeout | None = None) -> list[bytes]:
+        """See `Session.row`. `@` stands for the schema."""
+        fields = await self.session.row(text.replace(b"@", self._schema), growth)
+        self._answered_at = now_s()
+        return fields
 
     # --------------------------------------------------------------------------------------------------------- the log
 
@@ -179,32 +203,37 @@ class Tables:
             b"%d %d %d %b" % (topic, post.arrived_ms, post.id, text_of(post.encode()))
             for topic, post in sorted(offer.posts, reverse=True)  # the function looks at the first topic
         ])  # fmt: skip
-        (text,) = await self._row(
-            b"%bSELECT @.exchange_1(%d,'%b','%b',%d,%d,'%b','%b',%d,'{%b}','{%b}','{%b}','%b',%d)"
-            % (WRITING, after, text_of(row_hash), server.identity, offer.from_ms, offer.to_ms, text_of(offer.hash),
-               text_of(offer.body), author, list_of(offer.answered), list_of(offer.topics), list_of(offer.heeded),
+        call = (
+            b"@.exchange_1(%d,'%b','%b',%d,%d,'%b','%b',%d,'{%b}','{%b}','{%b}','%b',%d)"
+            % (after, text_of(row_hash), server.identity, offer.from_ms, offer.to_ms, text_of(offer.hash),
+               text_of(offer.body), ~author, list_of(offer.answered), list_of(offer.topics), list_of(offer.heeded),
                posts, offer.rivals)
         )  # fmt: skip
+        # The function catches its own errors, which is faster. But it may be outdated, or have been dropped.
+        is_trusted = not self._is_outdated and now_s() < self._answered_at + RECENT_S
+        (text,) = await self._row(WRITING + (b"SELECT " + call if is_trusted else unlogged(b"reply := " + call)))
         fate, posted, outcome, clock_ms, identity, tail = text.split(b" ")
         return Reply(fate, posted, outcome, int(clock_ms), identity, tail)
 
     # ------------------------------------------------------------------------------------------------------ the server
 
-    async def exist(self) -> bool:
-        """Whether the primary has the store."""
-        is_standby, exists = await self._row(b"SELECT pg_is_in_recovery(), to_regclass('@.log') IS NOT NULL")
-        if is_standby == b"t":
-            self.disconnect()
-            raise Trouble(STANDBY)
-        return exists == b"t"
+    async def inspect(self) -> Findings:
+        """It needs no permission on the tables, and waits for none of their locks."""
+        found = Findings(*(field == b"t" for field in await self._row(INSPECTION)))
+        self._is_outdated = found.is_outdated
+        return found
 
-    async def create(self) -> None:
-        """Create the store, unless another instance is faster (rule 23)."""
-        await self._row(WRITING + script(self._address.name).encode(), UPKEEP_S)
+    async def has_rows(self) -> bool:
+        """Whether the store lists a snapshot. A schema-only copy does not, and a restore brings that table last."""
+        return await self._row(b"SELECT EXISTS (SELECT FROM @.snapshots)") == [b"t"]
+
+    async def install(self) -> None:
+        """Create or upgrade the store, unless another instance is faster (rule 23)."""
+        await self.session.row(WRITING + script(self._address.name).encode(), self._bulk)
 
     async def drop(self) -> None:
         """Delete the store with all its data."""
-        await self._row(b"DROP SCHEMA @ CASCADE", UPKEEP_S)
+        await self._row(b"DROP SCHEMA @ CASCADE", self._bulk)
 
     async def server(self) -> Server:
         """Some hosted servers do not tell their timeline."""
@@ -214,7 +243,7 @@ class Tables:
                 b" FROM pg_control_system()"
             )
         except Trouble as trouble:
-            if trouble.state is None:
+            if trouble.state in {None, BUSY, CANCELLED}:
                 raise
             (identity,), system, timeline = await self._row(b"SELECT @.identity()"), b"0", b"0"
         started_us, table = identity.split(b"/")
@@ -227,7 +256,7 @@ class Tables:
     async def size(self) -> tuple[int, int]:
         """The number of rows in the log, and the bytes that the store takes on the server's disk."""
         rows, size = await self._row(
-            b"SELECT (SELECT coalesce(max(n) - min(n) + 1, 0) FROM @.log), sum(pg_total_relation_size('@.' || name))"
+            YIELDING + b"SELECT (SELECT coalesce(max(n) - min(n) + 1, 0) FROM @.log), sum(pg_total_relation_size('@.' || name))"
             b" FROM unnest('{log,pieces,snapshots,posts}'::text[]) AS name"
         )
         return int(rows), int(size)
@@ -237,7 +266,7 @@ class Tables:
     async def newest_snapshot(self) -> Snapshot:
         """A store has at least one."""
         found = await self._row(
-            b"SELECT n, encode(hash, 'base64'), id, pieces, encode(summary, 'base64')"
+            YIELDING + b"SELECT n, encode(hash, 'base64'), id, pieces, encode(summary, 'base64')"
             b" FROM @.snapshots JOIN @.log USING (n) ORDER BY n DESC LIMIT 1"
         )
         if not found:
@@ -248,19 +277,19 @@ class Tables:
     async def piece(self, snapshot: Snapshot, number: int) -> bytes:
         """Read a piece of a dump."""
         text = b"SELECT encode(body, 'base64') FROM @.pieces WHERE id = %d AND piece = %d" % (snapshot.id, number)
-        if not (found := await self._row(text, UPKEEP_S)):
+        if not (found := await self._row(text, self._bulk)):
             raise Trouble("a piece of the newest snapshot is missing: if that lasts, restore all of the store's tables")
         return a2b_base64(found[0])
 
     async def add_piece(self, snapshot: Snapshot, piece: bytes) -> Snapshot:
         """Write the next piece, and return the snapshot with it."""
         values = b"%d, %d, %d, decode('%b', 'base64')" % (snapshot.id, snapshot.pieces, snapshot.number, text_of(piece))
-        await self._row(WRITING + b"INSERT INTO @.pieces VALUES (%b)" % values, UPKEEP_S)
+        await self._row(UPKEEP + unlogged(b"INSERT INTO @.pieces VALUES (%b)" % values), self._bulk)
         return snapshot._replace(pieces=snapshot.pieces + 1)
 
     async def add_snapshot(self, snapshot: Snapshot) -> None:
         """List a snapshot, if its row and all its pieces are still there."""
-        await self._row(WRITING + listing(snapshot), UPKEEP_S)
+        await self._row(UPKEEP + listing(snapshot), self._bulk)
 
     async def begin_with(self, snapshot: Snapshot) -> None:
         """Make a snapshot of row 1 the beginning of a store that no instance has used."""
@@ -269,7 +298,7 @@ class Tables:
             WRITING + b"SET LOCAL synchronous_commit = on; INSERT INTO @.log VALUES (%b);" % values + listing(snapshot)
             + b"; SELECT 1 / count(*) FROM @.snapshots WHERE id = %d;" % snapshot.id  # an error undoes everything
             + b"DELETE FROM @.snapshots WHERE n = 0; DELETE FROM @.log WHERE n = 0",
-            UPKEEP_S,
+            self._bulk,
         )  # fmt: skip
 
     # ---------------------------------------------------------------------------------------------------------- upkeep
@@ -277,25 +306,27 @@ class Tables:
     async def drop_old_snapshots(self) -> None:
         """Rule 22. Each deletion finds its own bounds, since the server may change between two statements."""
         await self._row(
-            WRITING + b"DELETE FROM @.snapshots WHERE n < (SELECT n FROM @.snapshots ORDER BY n DESC OFFSET 1 LIMIT 1)"
+            UPKEEP + b"DELETE FROM @.snapshots WHERE n < (SELECT n FROM @.snapshots ORDER BY n DESC OFFSET 1 LIMIT 1)"
             b" AND n < (SELECT max(n) FROM @.snapshots WHERE abs(@.clock_ms() - made_ms) >= %d);"
             b"DELETE FROM @.pieces WHERE n < (SELECT max(n) FROM @.snapshots)"
             b" AND id NOT IN (SELECT id FROM @.snapshots)" % KEPT_MS,
-            UPKEEP_S,
+            self._bulk,
         )
 
     async def cut_log(self) -> bool:
         """Delete some rows before the oldest snapshot. Returns whether there may be more."""
         (count,) = await self._row(
-            WRITING + b"WITH gone AS (DELETE FROM @.log WHERE n < (SELECT min(n) FROM @.snapshots)"
+            UPKEEP + b"WITH gone AS (DELETE FROM @.log WHERE n < (SELECT min(n) FROM @.snapshots)"
             b" AND n < (SELECT min(n) + %d FROM @.log) RETURNING 1) SELECT count(*) FROM gone" % CUT_ROWS,
-            UPKEEP_S,
+            self._bulk,
         )
         return int(count) == CUT_ROWS
 
     async def drop_posts(self, from_ms: int, to_ms: int) -> None:
         """Delete the posts that have ended in this interval of the database's clock."""
-        await self._row(WRITING + b"DELETE FROM @.posts WHERE until_ms BETWEEN %d AND %d" % (from_ms, to_ms), UPKEEP_S)
+        await self._row(
+            WRITING + b"DELETE FROM @.posts WHERE until_ms BETWEEN %d AND %d" % (from_ms, to_ms), self._bulk
+        )
 
 
 def listing(snapshot: Snapshot) -> bytes:

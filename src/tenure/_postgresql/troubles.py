@@ -12,20 +12,45 @@ if TYPE_CHECKING:
 
     from tenure.errors import TenureError
 
-__all__ = ["BUSY", "MISSING", "STANDBY", "Trouble", "of_connecting", "of_statement"]
+__all__ = [
+    "BUSY",
+    "CANCELLED",
+    "MISSING",
+    "NO_KEY",
+    "READ_ONLY",
+    "STANDBY",
+    "Silence",
+    "Trouble",
+    "of_connecting",
+    "of_statement",
+]
 
 BUSY = "55P03"  # lock_not_available
-NO_KEY = "42P10"  # no unique index fits an ON CONFLICT clause
+CANCELLED = "57014"  # as by statement_timeout
+READ_ONLY = "25006"
+NO_KEY = "the store's tables have no primary key: wait for their restore to end"
 MISSING = {"3F000", "42P01", "42883"}  # no such schema, table or function
-STANDBY = "the server is a standby: give the address of the primary"
+STANDBY = (
+    "the server is a standby: give the address of the primary. A logical subscriber counts as one until its "
+    "subscription is dropped"
+)
 UNREACHABLE = "check that it runs, and that this machine can reach it"
-GRANT = "have its owner run what `tenure postgresql schema --role ROLE` prints"
+GRANT = "have its owner run what `tenure postgresql schema --role ROLE` prints, with a role that all your logins are in"
 
 REFUSED_LOGIN = re.compile(
     r"authentication failed|no password supplied|role .* (does not exist|is not permitted)|no such user"
 )
 REFUSED_ACCESS = re.compile(r"no pg_hba\.conf entry|pg_hba\.conf rejects|permission denied for database")
 NO_DATABASE = re.compile(r"database .* does not exist|no such database")
+WRONG_OPTION = re.compile(
+    r"invalid [\w ]*value|bad value for|could not match \d+|unrecognized configuration parameter|definition of service"
+    r"|invalid command-line argument|unsupported startup parameter"
+)
+WRONG_TLS = re.compile(
+    r"server does not support SSL|certificate file .* does not exist|could not (read|load) .*(certificate|key) file"
+    r"|certificate verify failed|does not match host name|private key file .* has group or world access"
+)
+WRONG_OPTION_STATES = {"42704", "42601", "22023", "55P02"}  # of a setting in `options`
 
 
 class Trouble(Exception):
@@ -47,24 +72,39 @@ class Trouble(Exception):
         return self.error in {Unauthorized, InvalidArgument}
 
 
+class Silence(Trouble):
+    """An answer has not come in time. The server may only be slow."""
+
+
 def one_line(text: str) -> str:
     return " ".join(text.strip().partition("\n")[0].split()).removesuffix(".")
 
 
-def of_connecting(text: str) -> Trouble:
-    """Interpret libpq's message, which has no code."""
+def of_connecting(text: str, state: str = "") -> Trouble:
+    """Interpret libpq's message. The server's part may be in any language, so `state` is its code, if that is known."""
     said = one_line(text).removeprefix("connection failed: ")
-    if REFUSED_LOGIN.search(text):
-        return Trouble(f"the login was refused ({said}): correct the user or the password", Unauthorized)
-    if REFUSED_ACCESS.search(text):
+    if REFUSED_ACCESS.search(text) or state == "42501":
         return Trouble(f"the login was refused ({said}): allow this role to connect from here", Unauthorized)
-    if NO_DATABASE.search(text):
+    if REFUSED_LOGIN.search(text) or state.startswith("28"):
+        return Trouble(f"the login was refused ({said}): correct the user or the password", Unauthorized)
+    if NO_DATABASE.search(text) or state == "3D000":
         return Trouble(f"the database is missing ({said}): create it, or correct its name", InvalidArgument)
-    if "too many" in text or "connection slots" in text or "no more connections" in text:
+    if WRONG_OPTION.search(text) or state in WRONG_OPTION_STATES:
+        return wrong_option(said)
+    if WRONG_TLS.search(text):
+        return Trouble(f"TLS cannot be used as asked ({said}): correct sslmode or the certificates", InvalidArgument)
+    if "too many" in text or "connection slots" in text or "no more connections" in text or state == "53300":
         return Trouble(f"the server has no free connection ({said}): use shared=True, or a pooler")
     if "hot standby mode" in text:
         return Trouble(STANDBY)
     return Trouble(f"the server cannot be reached ({said}): {UNREACHABLE}")
+
+
+def wrong_option(said: str) -> Trouble:
+    """The trouble for a parameter of the connection that libpq or the server does not accept."""
+    return Trouble(
+        f"a parameter is wrong ({said}): correct the URL, or the variable that begins with PG", InvalidArgument
+    )
 
 
 def of_statement(state: str, text: str, *, is_rolled_back: bool) -> Trouble:
@@ -74,17 +114,19 @@ def of_statement(state: str, text: str, *, is_rolled_back: bool) -> Trouble:
         return Trouble(f"the server's disk is full ({said}): make room there", DiskFull, known)
     if state == "42501":
         return Trouble(f"a permission is missing ({said}): {GRANT}", Unauthorized, known)
-    if state == "25006":
+    if state == READ_ONLY:
         return Trouble(f"the database is read-only ({said}): make it writable", Refused, known)
     if state == BUSY:
-        return Trouble(
-            "another instance's write takes long to commit: check the server's disk and standbys", None, known
-        )
-    if state == NO_KEY:
-        return Trouble("the store's tables have no primary key: wait for their restore to end", None, known)
+        text = "another instance's write takes long to commit, or the tables are locked"
+        return Trouble(f"{text}: check the server's disk, its standbys and pg_locks", None, known)
+    if state == CANCELLED:
+        return Silence(f"a statement took too long ({said}): check the server's load and pg_locks", None, known)
+    if state == "42P10":  # no unique index fits an ON CONFLICT clause
+        return Trouble(NO_KEY, None, known)
     if state in MISSING:
         remedy = "restore it, or restart this process for an empty store"
         return Trouble(f"the store's schema has disappeared ({said}): {remedy}", None, known)
-    if NO_DATABASE.search(text) or REFUSED_LOGIN.search(text):  # a pooler logs in with the first statement
-        return of_connecting(text)
+    # A pooler logs in with the first statement.
+    if NO_DATABASE.search(text) or REFUSED_LOGIN.search(text) or state.startswith(("28", "3D")):
+        return of_connecting(text, state)
     return Trouble(f"the server has failed a statement ({said}): see its log", None, known)

@@ -155,9 +155,9 @@ def duration(seconds: float | None) -> str:
 async def drop(address: Address) -> None:
     tables = Tables(address)
     try:
-        await tables.connect()
+        await tables.session.connect()
         await tables.drop()
     except Trouble as trouble:
         click.echo(f"tenure: drop the schema {address.schema} yourself, since {trouble}", err=True)
     finally:
-        tables.disconnect()
+        tables.session.disconnect()

@@ -29,7 +29,7 @@ def postgresql() -> None:
 @click.option("--name", default="default", show_default=True, help="The name of the store.")
 @click.option("--role", metavar="ROLE", help="Also grant this role all that instances need.")
 def schema(name: str, role: str | None) -> None:
-    """Print the SQL that creates a store, for instances whose role may not create a schema."""
+    """Print the SQL that creates a store or upgrades its functions, for instances whose role may not do that."""
 
     def script() -> str:
         from tenure._postgresql.tables import script

@@ -14,7 +14,7 @@ from tenure._postgresql.calls import MAX_VALUE_BYTES, new_id
 from tenure._postgresql.rows import Row
 from tenure._postgresql.store import PostgresStore
 from tenure._postgresql.tables import Snapshot, Tables
-from tenure._postgresql.troubles import Trouble
+from tenure._postgresql.troubles import STANDBY, Trouble
 from tenure._process.background import background
 from tenure._storage import records
 from tenure._storage.snapshot_file import SnapshotFolder
@@ -87,9 +87,10 @@ def loaded(file: IO[bytes], manifest: Manifest) -> Driver:
 
 async def fill(tables: Tables, driver: Driver, in_use: str) -> None:
     try:
-        await tables.connect()
-        if not await tables.exist():
-            await tables.create()
+        await tables.session.connect()
+        if (await tables.inspect()).is_standby:
+            raise Trouble(STANDBY)
+        await tables.install()
         if (await tables.size())[0] > 1 or (await tables.newest_snapshot()).number:
             raise MigrationError(in_use)
         # The date is the database's clock from now on, so the time since the backup counts for TTLs.
@@ -105,4 +106,4 @@ async def fill(tables: Tables, driver: Driver, in_use: str) -> None:
             raise MigrationError(in_use) from None
         raise
     finally:
-        tables.disconnect()
+        tables.session.disconnect()

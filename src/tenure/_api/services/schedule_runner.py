@@ -145,7 +145,7 @@ class Runner:
                 pause_s, is_blocked = RETRY_S, True
             if pause_s > 0 and not self._was_woken and self.is_wanted():
                 self._sleep = asyncio.get_running_loop().create_future()
-                await asyncio.wait([self._sleep], timeout=min(pause_s, MAX_SLEEP_S))
+                await asyncio.wait([self._sleep], timeout=min(pause_s, self._backend.poll_interval_s or MAX_SLEEP_S))
             else:
                 await asyncio.sleep(0)
         problems.resolve(self._backend, "schedule_blocked", self.plan.name.encode())

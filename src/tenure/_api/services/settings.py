@@ -20,7 +20,7 @@ from tenure._api.services.settings_models import Builder, Unfit
 from tenure._api.services.settings_proxy import proxy_of
 from tenure._api.snapshots import span
 from tenure._api.views import ReadView
-from tenure._api.watchers import WHOLE, Subscription
+from tenure._api.watchers import POLLS_PER_AGE, WHOLE, Subscription
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
 from tenure._process.forks import NOWHERE, PerProcess, this_process
@@ -402,7 +402,10 @@ class LiveSettings:
         subscription = follower.subscription
         watchers = None if subscription is None else subscription.watchers
         heard_at = max(follower.read_at, -math.inf if watchers is None else watchers.confirmed_at)
-        return now_s() - heard_at < STALE_S and not self._backend.is_closed()
+        return (
+            now_s() - heard_at < STALE_S + POLLS_PER_AGE * self._backend.poll_interval_s
+            and not self._backend.is_closed()
+        )
 
     def _report_stale(
         self, follower: Follower, cause: str, unexpected: Exception | None = None, for_s: float = 0.0

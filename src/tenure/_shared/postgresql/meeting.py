@@ -33,7 +33,7 @@ class CopyArguments(NamedTuple):
 
     def plain(self) -> dict[str, Any]:
         """Return them as data that means the same in any process and working directory."""
-        address, prefixes, pause_s = self.terms
+        address, prefixes, pause_s, may_create, _ = self.terms  # each process polls for itself
         if address.parameters is None:
             raise refuse("shared", NO_FUNCTION)
         parameters = dict(address.parameters)
@@ -42,13 +42,18 @@ class CopyArguments(NamedTuple):
                 parameters[name] = os.path.abspath(parameters[name])  # noqa: PTH100 - a renewal replaces links
         secrets = {ours: parameters.pop(theirs, "") for theirs, ours in SECRETS.items()}
         settings = {"name": address.name, "read_mostly": list(prefixes), "failover_pause_s": pause_s}
+        if address.password_file is not None:
+            settings["postgresql_password_file"] = address.password_file
+        if not may_create:
+            settings["create"] = False
         return {"postgresql": parameters, **secrets, **settings, "timeout_s": self.timeout_s}
 
     @classmethod
     def from_plain(cls, given: Mapping[str, Any]) -> CopyArguments:
         """The reverse of `plain`."""
         parameters = given["postgresql"] | {theirs: given[ours] for theirs, ours in SECRETS.items() if given[ours]}
-        terms = Terms(Address(parameters, given["name"]), tuple(given["read_mostly"]), given["failover_pause_s"])
+        address = Address(parameters, given["name"], given.get("postgresql_password_file"))
+        terms = Terms(address, tuple(given["read_mostly"]), given["failover_pause_s"], given.get("create", True))
         return cls(terms, given["timeout_s"])
 
     def digest(self) -> str:
@@ -56,6 +61,8 @@ class CopyArguments(NamedTuple):
         given = self.plain()
         variables = sorted(one for one in os.environ.items() if one[0].startswith("PG") and one[0] != "PGPASSWORD")
         text = ascii((sorted(given["postgresql"].items()), variables, given["name"], given["read_mostly"]))
+        # A holder of release 01a181e4 would ignore these two.
+        text += "".join(ascii(given[name]) for name in ("postgresql_password_file", "create") if name in given)
         return hashlib.sha256(text.encode()).hexdigest()[:32]
 
 

@@ -6,9 +6,9 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from tenure._api.backend import Metric, Overview
-from tenure._postgresql.backend import WATCHED_AGE_S, WRITE_PAUSE_S
+from tenure._postgresql.backend import WRITE_PAUSE_S
 from tenure._postgresql.calls import late_error
-from tenure._postgresql.refresher import Refresher
+from tenure._postgresql.refresher import Refresher, watched_age_s
 from tenure._postgresql.store import WithoutMember
 from tenure._process.forks import PerProcess
 from tenure._shared.descriptors import fill_standard_streams
@@ -39,6 +39,7 @@ class SharedCopyBackend(MappedBackend):
     write_pause_s = WRITE_PAUSE_S
 
     def __init__(self, arguments: CopyArguments) -> None:
+        self.poll_interval_s = arguments.terms.poll_interval_s
         self._copy = CopyCell(arguments.terms.prefixes)
         self._refreshers = PerProcess(lambda: Refresher(self._copy, self._refresh))
         super().__init__(MeetingPlace(arguments.digest()), arguments, cell=self._copy)
@@ -75,7 +76,7 @@ class SharedCopyBackend(MappedBackend):
 
     def watched_view(self) -> Reader | None:
         """See `Backend`."""
-        self._copy.use.accept(WATCHED_AGE_S)
+        self._copy.use.accept(watched_age_s(self.poll_interval_s))
         self._refreshers.get().notice()
         return super().watched_view()
 

@@ -1,0 +1,96 @@
+"""`Installer`: checks that a connection leads to a whole store in a primary, and creates or upgrades it (rule 23)."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from tenure._api import problems
+from tenure._postgresql.troubles import NO_KEY, STANDBY, Trouble
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from tenure._postgresql.address import Address
+    from tenure._postgresql.tables import Findings, Tables
+
+__all__ = ["Installer"]
+
+logger = logging.getLogger("tenure.postgresql")
+
+CREATED = "%s was created, and is empty. If you meant to restore it, drop the schema %s first, and use create=False"
+FORBIDDEN = "it does not exist, and create=False forbids creating it: restore it, or run what `{}` prints"
+GONE = "the store's schema has disappeared: restore it, or restart this process for an empty store"
+EMPTY = "the store's tables are empty: wait for their restore to end, or run what `{}` prints"
+OUTDATED = (
+    "%s has the functions of an earlier release, with which a restore can give a lock's token twice. "
+    "Have its owner run what `%s` prints; instances may keep running%s"
+)
+
+
+class Installer:
+    """For the instance's task. The calls raise `Trouble`.
+
+    Attributes:
+        is_writable: whether this role could append when it last looked, or has appended since.
+    """
+
+    def __init__(self, tables: Tables, address: Address, *, may_create: bool) -> None:
+        self._may_create = may_create
+        self.is_writable = False
+        self._tables, self._address = tables, address
+        self._command = f"tenure postgresql schema --name {address.name}"
+        self._checked = 0  # the number of the connection
+        self._has_seen_store = self._has_warned = False
+
+    @property
+    def is_due(self) -> bool:
+        """Whether the present connection was not checked yet."""
+        return self._checked != self._tables.session.connections
+
+    def doubt(self) -> None:
+        """Have the present connection checked again."""
+        self._checked = 0
+
+    async def check(self, *, is_new_server: bool) -> None:
+        """Check the present connection. On a new server, or before a load, the tables must have their rows, too."""
+        self.doubt()
+        number, found = self._tables.session.connections, await self._tables.inspect()
+        if found.is_standby:
+            self._tables.session.disconnect()
+            raise Trouble(STANDBY)
+        if found.exists and not found.has_key:
+            raise Trouble(NO_KEY)
+        if not found.exists or ((is_new_server or found.is_outdated) and not await self._tables.has_rows()):
+            found = await self._create(exists=found.exists)
+        if found.is_outdated:
+            await self._upgrade(found)
+        self._checked, self._has_seen_store, self.is_writable = number, True, found.is_writable
+
+    async def _create(self, *, exists: bool) -> Findings:
+        if self._has_seen_store:
+            raise Trouble(EMPTY.format(self._command) if exists else GONE)
+        if not self._may_create:
+            raise Trouble(FORBIDDEN.format(self._command), InvalidArgument)
+        await self._tables.install()
+        if not await self._tables.has_rows():  # only the log has rows
+            raise Trouble(EMPTY.format(self._command))
+        problems.log(logger, logging.WARNING, CREATED, self._address, self._address.schema)
+        return await self._tables.inspect()
+
+    async def _upgrade(self, found: Findings) -> None:
+        """Outdated functions still work, so a failure stops nothing."""
+        cause = ""
+        if found.is_owner and found.is_writable:
+            try:
+                await self._tables.install()
+            except Trouble as trouble:
+                if trouble.state is None:
+                    raise
+                cause = f". This instance could not do it: {trouble}"
+            else:
+                problems.log(logger, logging.INFO, "%s has got the functions of this release", self._address)
+                await self._tables.inspect()
+                return
+        if not self._has_warned:
+            self._has_warned = True
+            problems.log(logger, logging.WARNING, OUTDATED, self._address, self._command, cause)

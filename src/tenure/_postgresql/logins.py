@@ -1,0 +1,70 @@
+"""Why a login has failed, in whatever language the server speaks.
+
+libpq puts the server's SQLSTATE into its message only if the connection is verbose, and psycopg cannot make it so
+before the login. So a failure that no English text explains is repeated once, with libpq's own calls.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import re
+import select
+import sys
+from typing import TYPE_CHECKING, Any
+
+from psycopg import pq
+from psycopg.conninfo import make_conninfo
+
+from tenure._postgresql.troubles import of_connecting, one_line, wrong_option
+from tenure._process.clock import now_s
+from tenure._process.greenlets import unpatched
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from psycopg.pq.abc import PGconn
+
+    from tenure._postgresql.troubles import Trouble
+
+__all__ = ["diagnose"]
+
+VERBOSE = 2  # PQERRORS_VERBOSE
+STATE = re.compile(rb": +([0-9][0-9A-Z]{4}): ")
+EVENTS = {int(pq.PollingStatus.READING): select.POLLIN, int(pq.PollingStatus.WRITING): select.POLLOUT}
+new_poll = unpatched("select", "poll")
+
+
+def diagnose(text: str, parameters: Mapping[str, Any], limit_s: float) -> Trouble:
+    """Interpret the message of a failed login with these parameters. It blocks for about `limit_s` at most."""
+    conninfo = make_conninfo("", **parameters).encode()
+    connection = pq.PGconn.connect_start(conninfo)
+    try:
+        if connection.status == pq.ConnStatus.BAD:
+            is_wrong = pq.PGconn.ping(conninfo) == pq.Ping.NO_ATTEMPT
+            return wrong_option(one_line(text)) if is_wrong else of_connecting(text)
+        found = STATE.search(refusal_of(connection, now_s() + limit_s)) if make_verbose(connection) else None
+        return of_connecting(text, found[1].decode() if found else "")
+    finally:
+        connection.finish()
+
+
+def make_verbose(connection: PGconn) -> bool:
+    """Returns False if the libpq that psycopg has loaded cannot be found."""
+    module = sys.modules[pq.PGconn.__module__]
+    try:
+        library = module.impl.pq if pq.__impl__ == "python" else ctypes.CDLL(module.__file__)
+        library.PQsetErrorVerbosity(ctypes.c_void_p(connection.pgconn_ptr), VERBOSE)  # type: ignore[attr-defined]
+    except (AttributeError, OSError):
+        return False
+    return True
+
+
+def refusal_of(connection: PGconn, deadline: float) -> bytes:
+    status = int(pq.PollingStatus.WRITING)
+    while status in EVENTS:
+        waiting = new_poll()
+        waiting.register(connection.socket, EVENTS[status])
+        if not waiting.poll(max(0, deadline - now_s()) * 1000):
+            return b""
+        status = connection.connect_poll()
+    return connection.error_message

@@ -1,0 +1,158 @@
+"""`Session`: an instance's connection, its replacement, and the time that a statement may take (rule 26).
+
+There is one connection, and a second one only until it replaces the first. The server ends each statement shortly
+before the instance would give it up, so no abandoned statement keeps a third.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING
+
+from tenure._postgresql.connection import Connection
+from tenure._postgresql.troubles import Silence, Trouble, of_statement
+from tenure._process.background import background
+from tenure._process.clock import now_s
+
+if TYPE_CHECKING:
+    import asyncio
+
+    from tenure._postgresql.address import Address
+
+__all__ = ["GrowingTimeout", "Session"]
+
+RENEWAL_S = 60.0  # of the connection, so that it follows DNS (rule 21); an unused one is closed after as long
+NEXT_ATTEMPT_S = 2.0  # at a renewal
+SILENCE_S = 3.0  # after which a statement is given up, at first
+BYTES_PER_S = 2 << 20  # a large statement gets more time
+SERVERS_SHARE = 0.8  # of that time, after which the server ends the statement
+MAX_FACTOR = 32
+MEMORY_S = 30.0
+FAILED = b"failed "  # begins an error that was caught, to keep the statement out of the server's log (rule 27)
+
+
+class GrowingTimeout:
+    """The factor of a timeout. It doubles when the server is too slow, and is 1 again after `memory_s` without that."""
+
+    def __init__(self, memory_s: float = math.inf) -> None:
+        self._memory_s = memory_s
+        self._factor, self._until = 1, 0.0
+
+    @property
+    def factor(self) -> int:
+        """For the next attempt."""
+        return self._factor if now_s() < self._until else 1
+
+    def grow(self) -> None:
+        """An attempt has run out of time."""
+        self._factor, self._until = min(2 * self.factor, MAX_FACTOR), now_s() + self._memory_s
+
+    def keep(self) -> None:
+        """An attempt has needed more than half of the shortest timeout."""
+        self._factor, self._until = max(self.factor, 2), now_s() + self._memory_s
+
+
+class Session:
+    """For one task at a time. The calls raise `Trouble`.
+
+    Attributes:
+        statements: how many were sent.
+        connections: how many were used.
+    """
+
+    def __init__(self, address: Address) -> None:
+        self.statements = self.connections = 0
+        self._address = address
+        self._connection: Connection | None = None
+        self._successor: Connection | None = None  # it waits for the end of a statement
+        self._connecting: asyncio.Task[Trouble | None] | None = None
+        self._is_busy = False
+        self._used_at = self._renew_at = 0.0
+        self._statement_timeout, self._connect_timeout = GrowingTimeout(MEMORY_S), GrowingTimeout(MEMORY_S)
+
+    def usable_for_s(self) -> float:
+        """How long the connection is kept without a statement. Without one, it is 0."""
+        connection = self._connection
+        return 0 if connection is None or not connection.is_open else max(0, self._used_at + RENEWAL_S - now_s())
+
+    async def connect(self) -> None:
+        """Get a connection in place of one that is no longer usable."""
+        if self._connection is not None:
+            self._connection.close()
+        if (trouble := await self._start_connecting()) is not None:
+            raise trouble
+
+    def renew_soon(self) -> None:
+        """The address may lead to a better server by now."""
+        if self._connection is not None and now_s() >= self._connection.made_at + NEXT_ATTEMPT_S:
+            self._renew_at = min(self._renew_at, now_s())
+
+    def disconnect(self) -> None:
+        """Close all connections."""
+        if self._connecting is not None:
+            self._connecting.cancel()
+        for connection in (self._connection, self._successor):
+            if connection is not None:
+                connection.close()
+        self._connecting = self._successor = None
+
+    def _start_connecting(self) -> asyncio.Task[Trouble | None]:
+        if self._connecting is None or self._connecting.done():
+            self._connecting = background().spawn(self._connect())
+        return self._connecting
+
+    async def _connect(self) -> Trouble | None:
+        """If a renewal fails, the present connection goes on."""
+        try:
+            self._successor = await Connection.to(self._address, self._connect_timeout.factor)
+        except Trouble as trouble:
+            if isinstance(trouble, Silence):
+                self._connect_timeout.grow()
+            self._renew_at = now_s() + NEXT_ATTEMPT_S
+            return trouble
+        if not self._is_busy:
+            self._switch()
+        return None
+
+    def _switch(self) -> None:
+        if self._connection is not None:
+            self._connection.close()
+        self._connection, self._successor = self._successor, None
+        self._used_at, self._renew_at = now_s(), now_s() + RENEWAL_S
+        self.connections += 1
+
+    async def row(self, text: bytes, growth: GrowingTimeout | None = None) -> list[bytes]:
+        """Run a statement, and return the fields of its first row, with empty ones for NULL.
+
+        Statements that may be slow by their nature have a `growth` of their own.
+        """
+        if self._connection is None or not self._connection.is_open:
+            raise Trouble("the server has closed the connection")
+        began, growth = now_s(), growth or self._statement_timeout
+        if began >= self._renew_at:
+            self._start_connecting()
+        shortest_s = SILENCE_S + len(text) / BYTES_PER_S
+        limit_s = shortest_s * growth.factor
+        self.statements += 1
+        self._is_busy = True
+        try:
+            text = b"SET LOCAL statement_timeout=%d;%b" % (limit_s * SERVERS_SHARE * 1000, text)
+            result = await self._connection.run(text, limit_s)
+        except Silence:
+            growth.grow()
+            raise
+        finally:
+            self._is_busy, self._used_at = False, now_s()
+            if self._successor is not None:
+                self._switch()
+        if self._used_at - began > shortest_s / 2:
+            growth.keep()
+        if result is None or not result.ntuples:
+            return []
+        fields = [result.get_value(0, column) or b"" for column in range(result.nfields)]
+        if fields[0].startswith(FAILED):
+            _, state, message = fields[0].decode(errors="replace").split(" ", 2)
+            if isinstance(trouble := of_statement(state, message, is_rolled_back=True), Silence):
+                growth.grow()
+            raise trouble
+        return fields
