@@ -470,4 +470,4 @@ class Instance:
                     call, OutcomeUnknown(f"the rows that may have answered the request are gone: {ANY_FATE}")
                 )
         if is_lost:
-            raise Trouble("its log has gone back, and is loaded again; if that repeats, it is damaged: restore it")
+            raise Trouble("its log lacks this copy's last row, and is loaded again; if that repeats, restore it")

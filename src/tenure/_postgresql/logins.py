@@ -53,7 +53,7 @@ def make_verbose(connection: PGconn) -> bool:
     module = sys.modules[pq.PGconn.__module__]
     try:
         library = module.impl.pq if pq.__impl__ == "python" else ctypes.CDLL(module.__file__)
-        library.PQsetErrorVerbosity(ctypes.c_void_p(connection.pgconn_ptr), VERBOSE)  # type: ignore[attr-defined]
+        library.PQsetErrorVerbosity(ctypes.c_void_p(connection.pgconn_ptr), VERBOSE)
     except (AttributeError, OSError):
         return False
     return True

@@ -66,7 +66,11 @@ class Answer(NamedTuple):
 
 
 class Server(NamedTuple):
-    """A running PostgreSQL, with a store's table. The last two fields are 0 where they cannot be read."""
+    """A running PostgreSQL, with a store's table. The last two fields are 0 where they cannot be read.
+
+    Attributes:
+        table: the second number of the function `identity`, which each restore changes.
+    """
 
     started_us: int = 0
     table: int = 0

@@ -62,15 +62,17 @@ IF is_new OR is_outdated AND may_replace THEN
 -- A marker is a row of `pieces` with the id -1. VACUUM FULL, a restart and a physical standby all keep its xmin.
 -- The caller may have a lock on the log. The timeout ends a deadlock before the server chooses an administrator as its victim.
 CREATE OR REPLACE FUNCTION {schema}.identity() RETURNS text LANGUAGE plpgsql SET lock_timeout = 500 AS $$
+DECLARE
+    markers bigint;
+    restores bigint;
 BEGIN
-    RETURN (SELECT ((date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint + 1)::text || '/'
-        || (('{schema}.log'::regclass::oid::bigint
-             + coalesce(sum((xmin::text::bigint - n) & 4294967295)::bigint + count(*) * 1000003
-                            * (SELECT oid::bigint FROM pg_database WHERE datname = current_database()),
-                        pg_relation_filenode('{schema}.log')::bigint + 1000003
-                            * (SELECT oid::bigint FROM pg_database WHERE datname = current_database()))
-            ) & 4294967295)::text
-      FROM {schema}.pieces WHERE id = -1);
+    SELECT count(*), sum((xmin::text::bigint - n) & 4294967295) INTO markers, restores
+      FROM {schema}.pieces WHERE id = -1;
+    -- The file's path has the database's OID, and costs less than a query of pg_database.
+    RETURN ((date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint + 1)::text || '/' || ((
+        '{schema}.log'::regclass::oid::bigint + coalesce(restores, pg_relation_filenode('{schema}.log')::bigint)
+        + greatest(markers, 1) * 1000003 * reverse(split_part(reverse(pg_relation_filepath('{schema}.log')), '/', 2))::bigint
+    ) & 4294967295)::text;
 END $$;
 
 -- Returns the outcome, the clock, the identity, and the rows after a row, with spaces between them. Bytes are in base64.
@@ -86,7 +88,7 @@ DECLARE
     outcome text := 'end';
 BEGIN
     SELECT n, hash INTO last_n, last_hash FROM {schema}.log ORDER BY n DESC LIMIT 1;
-    IF pg_is_in_recovery() OR EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = '{schema}.log'::regclass) THEN
+    IF pg_is_in_recovery() THEN
         outcome := 'standby';
     ELSIF (last_n = after AND last_hash = wanted) IS NOT TRUE THEN
         SELECT bool_or(n = after AND hash = wanted) AND count(*) = max(n) - after + 1, max(n),
@@ -124,9 +126,12 @@ DECLARE
     posted_bytes bigint := 0;
     open_posts int := 0;
 BEGIN -- revision {revision}
-    IF server <> {schema}.identity() OR pg_is_in_recovery()
-            OR EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = '{schema}.log'::regclass) THEN
+    IF server <> {schema}.identity() OR pg_is_in_recovery() THEN
         RETURN 'none  ' || {schema}.tail_1(after, previous);
+    END IF;
+    PERFORM FROM pg_subscription_rel WHERE srrelid = '{schema}.log'::regclass;
+    IF FOUND THEN
+        RETURN concat_ws(' ', 'none', '', 'standby', now_ms, server, '');
     ELSIF new_body = '' THEN
         fate := 'none';
     ELSIF now_ms NOT BETWEEN from_ms AND to_ms THEN

@@ -6,9 +6,11 @@ before the instance would give it up, so no abandoned statement keeps a third.
 
 from __future__ import annotations
 
+import logging
 import math
 from typing import TYPE_CHECKING
 
+from tenure._api import problems
 from tenure._postgresql.connection import Connection
 from tenure._postgresql.troubles import Silence, Trouble, of_statement
 from tenure._process.background import background
@@ -21,8 +23,10 @@ if TYPE_CHECKING:
 
 __all__ = ["GrowingTimeout", "Session"]
 
+logger = logging.getLogger("tenure.postgresql")
+
 RENEWAL_S = 60.0  # of the connection, so that it follows DNS (rule 21); an unused one is closed after as long
-NEXT_ATTEMPT_S = 2.0  # at a renewal
+NEXT_ATTEMPT_S = 2.0  # after a renewal has failed, at first
 SILENCE_S = 3.0  # after which a statement is given up, at first
 BYTES_PER_S = 2 << 20  # a large statement gets more time
 SERVERS_SHARE = 0.8  # of that time, after which the server ends the statement
@@ -67,6 +71,7 @@ class Session:
         self._successor: Connection | None = None  # it waits for the end of a statement
         self._connecting: asyncio.Task[Trouble | None] | None = None
         self._is_busy = False
+        self._failed_renewals = 0
         self._used_at = self._renew_at = 0.0
         self._statement_timeout, self._connect_timeout = GrowingTimeout(MEMORY_S), GrowingTimeout(MEMORY_S)
 
@@ -84,8 +89,8 @@ class Session:
 
     def renew_soon(self) -> None:
         """The address may lead to a better server by now."""
-        if self._connection is not None and now_s() >= self._connection.made_at + NEXT_ATTEMPT_S:
-            self._renew_at = min(self._renew_at, now_s())
+        if self._connection is not None and not self._failed_renewals:
+            self._renew_at = min(self._renew_at, self._connection.made_at + NEXT_ATTEMPT_S)
 
     def disconnect(self) -> None:
         """Close all connections."""
@@ -108,7 +113,11 @@ class Session:
         except Trouble as trouble:
             if isinstance(trouble, Silence):
                 self._connect_timeout.grow()
-            self._renew_at = now_s() + NEXT_ATTEMPT_S
+            if self.usable_for_s() and not self._failed_renewals:
+                text = "%s: the present connection is kept, since no new one can be made: %s"
+                problems.log(logger, logging.WARNING, text, self._address, trouble)
+            self._renew_at = now_s() + min(NEXT_ATTEMPT_S * 2 ** min(self._failed_renewals, 10), RENEWAL_S)
+            self._failed_renewals += 1
             return trouble
         if not self._is_busy:
             self._switch()
@@ -119,6 +128,7 @@ class Session:
             self._connection.close()
         self._connection, self._successor = self._successor, None
         self._used_at, self._renew_at = now_s(), now_s() + RENEWAL_S
+        self._failed_renewals = 0
         self.connections += 1
 
     async def row(self, text: bytes, growth: GrowingTimeout | None = None) -> list[bytes]:

@@ -256,7 +256,8 @@ class Tables:
     async def size(self) -> tuple[int, int]:
         """The number of rows in the log, and the bytes that the store takes on the server's disk."""
         rows, size = await self._row(
-            YIELDING + b"SELECT (SELECT coalesce(max(n) - min(n) + 1, 0) FROM @.log), sum(pg_total_relation_size('@.' || name))"
+            YIELDING + b"SELECT (SELECT coalesce(max(n) - min(n) + 1, 0) FROM @.log),"
+            b" sum(pg_total_relation_size('@.' || name))"
             b" FROM unnest('{log,pieces,snapshots,posts}'::text[]) AS name"
         )
         return int(rows), int(size)
