@@ -18,6 +18,8 @@ def test_every_answer_is_explained_after_each_kind_of_fault(tmp_path):
     assert report.operations["answered"] >= 1000
     assert report.operations["grants"]
     assert all(report.faults[kind] for kind in ("kills", "freezes", "crashes", "promotions", "bad networks"))
+    assert all(report.faults[kind] for kind in ("rebuilds", "read only times", "rotations", "moves", "restores"))
+    assert report.operations["statements of the application"]
 
 
 def test_the_judge_finds_a_write_that_was_done_twice_and_a_second_holder(tmp_path):

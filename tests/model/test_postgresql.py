@@ -6,13 +6,13 @@ import pytest
 from tests.model.postgresql.rules import NOT_REACHED, RULES
 from tests.model.postgresql.world import first_fault
 
-# The first schedule that fails without the rule, as `python -m tests.model.postgresql` prints it.
+# A schedule that fails without the rule, as `python -m tests.model.postgresql` prints it.
 SEEDS = {
-    "hash": 0, "predecessor": 2, "answered": 1, "all_rows_seen": 7, "post_ends": 171, "refusal_by_row": 4,
-    "timeout_by_row": 0, "refusal_confirmed": 1, "slack": 81, "step": 2, "step_when_new": 80, "age_from_sending": 125,
-    "age_by_wall": 3, "hold_from_before": 3, "own_statement": 1, "only_if_leased": 0, "wait": 8, "wait_for_drift": 1218,
-    "wait_for_latest": 13, "no_lease_with_ttl": 22, "epoch_closes": 18, "epoch_jumps": 4, "clock_first": 365,
-    "epoch_pauses": 4,
+    "hash": 2, "predecessor": 208, "answered": 1, "all_rows_seen": 13, "post_ends": 171, "refusal_by_row": 29,
+    "timeout_by_row": 1, "refusal_confirmed": 1, "slack": 1466, "step": 94, "step_when_new": 33, "age_from_sending": 3,
+    "age_by_wall": 3, "hold_from_before": 3, "own_statement": 1, "only_if_leased": 0, "wait": 1, "wait_for_latest": 14,
+    "no_lease_with_ttl": 22, "restore_is_seen": 2, "last_row_seen": 6, "epoch_closes": 29, "epoch_jumps": 4,
+    "clock_first": 184, "epoch_pauses": 2, "wait_for_drift": 316, "witness_has_seen": 165, "wait_from_seeing": 410,
 }  # fmt: skip
 
 

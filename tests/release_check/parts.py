@@ -52,9 +52,13 @@ def mixed() -> list[Step]:
     first, *later = releases()
     converted = (*PYTEST, "tests/faults/test_first_version.py")
     beside = (*PYTEST, "tests/faults/test_mixed_versions.py")
+    also = {"01a181e4": ("tests/faults/test_mixed_postgresql.py",)}
     return [
         Step(f"upgrade from {first}", converted, variables={"TENURE_FAULTS_ROUNDS": "2"}),
-        *(Step(f"beside {release}", beside, variables={"TENURE_FAULTS_PREVIOUS": release}) for release in later),
+        *(
+            Step(f"beside {release}", (*beside, *also.get(release, ())), variables={"TENURE_FAULTS_PREVIOUS": release})
+            for release in later
+        ),
     ]
 
 

@@ -17,12 +17,12 @@ def _long_time_limits():
     if importlib.util.find_spec("psycopg") is None:
         yield
         return
-    from tenure._postgresql import asking, tables
+    from tenure._postgresql import asking, session
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(asking, "OPENING_S", HANG_S)
-        patch.setattr(tables, "RENEWAL_S", ENDLESS_S)
-        patch.setattr(tables.Tables._row, "__defaults__", (ENDLESS_S,))
+        patch.setattr(session, "RENEWAL_S", ENDLESS_S)
+        patch.setattr(session, "SILENCE_S", ENDLESS_S)
         yield
 
 

@@ -40,7 +40,7 @@ class Place:
     def worker(self, via=None, launcher=(), arguments=""):
         worker = self.stack.enter_context(Worker(self.url(via), launcher))
         self.stack.callback(worker.kill)
-        worker.do(f"from tenure._postgresql.tables import Tables; Tables._row.__defaults__ = ({ENDLESS_S},)")
+        worker.do(f"from tenure._postgresql import session; session.SILENCE_S = {ENDLESS_S}")
         config = f"tenure.Config(call_timeout_s={HANG_S})"
         assert worker.do(f"store = tenure.open(directory, config={config}, {arguments})") is None
         return worker
@@ -50,7 +50,8 @@ class Place:
         return self.server.sql(text.replace("@", self.schema), *values)
 
     def count(self, table):
-        return self.sql(f"SELECT count(*) FROM @.{table}")[0][0]
+        """Without the marker that shows restores."""
+        return self.sql(f"SELECT count(*) FROM @.{table}" + " WHERE id <> -1" * (table == "pieces"))[0][0]
 
     def rewrite(self, function, old, new):
         """Change the text of one of the schema's functions."""
@@ -71,6 +72,10 @@ class Place:
 
 def statements(store):
     return store._backend.instance.tables.statements
+
+
+def connections(store):
+    return store._backend.instance.tables.session.connections
 
 
 def counts(store):
@@ -124,6 +129,11 @@ def timed(call, *arguments, **named):
     began = time.monotonic()
     call(*arguments, **named)
     return time.monotonic() - began
+
+
+def token_of(store, name):
+    with store.lock(name, ttl=ENDLESS_S, timeout=HANG_S) as held:
+        return held.token
 
 
 def is_free(store, name):

@@ -17,6 +17,7 @@ from tests.integration.postgresql.places import (
     counts,
     is_free,
     is_stale,
+    token_of,
 )
 
 from tenure.errors import Conflict, Timeout
@@ -40,11 +41,6 @@ def without_jump(monkeypatch):
         return servers.next_epoch(copy, *arguments)._replace(version=copy.driver.version + 1)
 
     monkeypatch.setattr(author, "next_epoch", next_epoch)
-
-
-def token_of(store, name):
-    with store.lock(name, ttl=ENDLESS_S, timeout=HANG_S) as held:
-        return held.token
 
 
 def test_p12_no_token_is_given_twice_and_the_loss_is_an_error_in_the_log(own_place, monkeypatch, caplog, broken):
@@ -138,7 +134,8 @@ def test_p11_a_write_waits_for_leases_that_lost_rows_may_have_given(own_place, m
 @pytest.mark.parametrize("has_met_it", [True, False])
 def test_p14_an_instance_does_not_return_to_a_replaced_primary(own_place, monkeypatch, broken, has_met_it):
     if broken:
-        monkeypatch.setattr(servers.Servers, "accept", lambda self, server: setattr(self, "present", server))
+        monkeypatch.setattr(servers.Servers, "accept", lambda self, server, _: setattr(self, "present", server))
+        monkeypatch.setattr(servers.Servers, "compare", lambda *_: None)
     name = own_place.network()
     own_place.open()["key"] = b"old"
     store = own_place.open(name) if has_met_it else None

@@ -79,7 +79,7 @@ def test_a_later_author_repeats_a_snapshot_that_has_failed(place, monkeypatch):
     wait_until(
         lambda: (
             place.count("snapshots") == 2
-            and place.sql("SELECT id FROM @.pieces") == place.sql("SELECT id FROM @.snapshots WHERE n > 0")
+            and place.sql("SELECT id FROM @.pieces WHERE id > 0") == place.sql("SELECT id FROM @.snapshots WHERE n > 0")
         )
     )
 

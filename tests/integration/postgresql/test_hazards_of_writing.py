@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -13,7 +14,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.postgresql.places import (
     ENDLESS_S,
     await_lease,
-    counts,
+    connections,
     error_of,
     errors_until,
     is_stale,
@@ -52,7 +53,7 @@ def test_p01_a_stopped_writer_holds_up_no_other(place):
         store.increment("ours")
         stopped.send_signal(signal.SIGCONT)
     assert store["ours"] == b"10"
-    assert counts(store)["connections"] == 1
+    assert connections(store) == 1
 
 
 @pytest.mark.usefixtures("no_late_rows")
@@ -73,7 +74,7 @@ def test_p01_nor_does_one_that_stops_inside_a_statement_with_megabytes_of_posts(
         wait_until(lambda: "takes long to commit" in str(error_of(store.set, "key", b"other")))
     else:
         store["key"] = b"other"
-    assert counts(store)["connections"] == 1
+    assert connections(store) == 1
 
 
 @pytest.mark.parametrize("size", [10, 100_000])
@@ -199,6 +200,24 @@ def test_p10_the_wait_begins_once_the_closing_row_is_committed(place):
         "fate := 'won'; IF answered = '{}' AND length(new_body) < 70 THEN PERFORM pg_sleep(0.5); END IF;",
     )
     assert timed(writer.set, "flags/a", b"new") > 0.5 + 1.125
+
+
+def test_p20_a_new_process_goes_on_with_the_wait_of_an_earlier_one(place, monkeypatch, broken):
+    with place.open(read_mostly=["flags/"]) as reader:
+        await_lease(reader, "flags/a")
+    if broken:
+        monkeypatch.setattr(leases.Leases, "saw_closing_before", lambda *_: False)
+    monkeypatch.setattr(leases, "now_ns", lambda: 0)  # no instance's own wait ever ends
+
+    def passes():
+        with place.open() as store, contextlib.suppress(Timeout, OutcomeUnknown):
+            return store.increment("flags/a", timeout=0.4)
+        return False
+
+    if broken:
+        assert not any(passes() for _ in range(5))
+    else:
+        assert timed(wait_until, passes) > 1.125
 
 
 def test_p17_thirty_readers_do_not_starve_a_writer(place, monkeypatch, broken):

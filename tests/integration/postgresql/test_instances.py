@@ -19,7 +19,7 @@ from tests.integration.postgresql.places import (
     ENDLESS_S,
     await_lease,
     await_timeout,
-    counts,
+    connections,
     is_free,
     statements,
     timed,
@@ -234,7 +234,7 @@ def test_a_forked_child_has_an_instance_of_its_own(place):
 store["before"] = b"1"
 if (child := os.fork()) == 0:
     os._exit(store.increment("before", 40) + int(store.get("before", max_age=60) == b"41"))
-os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), store["before"], store._backend.instance.counts["connections"]
+os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), store["before"], store._backend.instance.tables.session.connections
 """
     assert worker.do(fork) == (42, b"41", 1)
 
@@ -268,7 +268,7 @@ def test_a_function_makes_each_connection(place):
         store["key"] = b"1"
         network.point(place.server.port)
         assert store.increment("key") == 2
-        assert len(made) == counts(store)["connections"] == 2
+        assert len(made) == connections(store) == 2
     with pytest.raises(InvalidArgument, match="give a URL"):
         tenure.open(lambda: None, shared=True)
 

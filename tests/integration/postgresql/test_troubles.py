@@ -56,9 +56,7 @@ def test_an_unreachable_server_is_an_outage(place, shared):
 
 
 def test_a_silent_server_costs_a_connection_and_no_write(place, monkeypatch):
-    from tenure._postgresql import tables
-
-    monkeypatch.setattr(tables.Tables._row, "__defaults__", (tables.SILENCE_S,))
+    monkeypatch.setattr("tenure._postgresql.session.SILENCE_S", 3)
     network = place.network()
     store = place.open(network)
     network.once("deaf")

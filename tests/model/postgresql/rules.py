@@ -54,4 +54,4 @@ RULES = {
     "clock_first": Rule("They jump 2^32 above the last known version only if the clock is below it.", "token"),
     "epoch_pauses": Rule("After a failover, no lock is granted for the length of a TTL.", "early end"),
 }
-NOT_REACHED = {"wait_from_seeing", "longer_by_slack", "never_catch_up"}  # no schedule has failed without these
+NOT_REACHED = {"witness_margin", "longer_by_slack", "never_catch_up"}  # no schedule has failed without these

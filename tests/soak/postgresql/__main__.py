@@ -1,7 +1,9 @@
 """Faults against a store in PostgreSQL: `python -m tests.soak.postgresql --operations 100000 --seed 1`.
 
 Eight instances read, write, count and lock. They are killed and frozen. The server crashes, its synchronous standby is
-promoted, and statements and replies are lost or late. Every answer must be explained, and no lock may have two holders.
+promoted, and statements and replies are lost or late. An administrator rebuilds, restores and moves the database,
+makes it read-only, and rotates the password. An application uses the same server, which has two connections for each
+instance. Every answer must be explained, no token may be given twice, and no statement of the application may fail.
 """
 
 from __future__ import annotations

@@ -2,34 +2,53 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import sys
 import time
 
+from tests.harness import postgresql_operations as operations
 from tests.harness.campaign import Campaign
 from tests.harness.postgresql_proxy import PostgresqlProxy
-from tests.harness.postgresql_server import Server
+from tests.harness.postgresql_server import PASSWORD, Server, url_of
 from tests.harness.processes import Process
 from tests.harness.tree import ROOT
 from tests.harness.waiting import HANG_S, wait_until
+from tests.soak.postgresql.application import CONNECTIONS, Application
 from tests.soak.postgresql.judge import judge
+
+import tenure
 
 INSTANCES = 8
 ANSWERS_BETWEEN_FAULTS = 200
+SCHEMA = "tenure_default"
+SETTINGS = {
+    "fsync": "off",
+    "wal_level": "logical",
+    "wal_retrieve_retry_interval": 100,
+    "superuser_reserved_connections": 3,  # for the campaign itself
+    "max_connections": 2 * INSTANCES + CONNECTIONS + 3,
+}
 IN_STEP = "SELECT FROM pg_stat_replication WHERE sync_state = 'sync' AND flush_lsn >= %s"
 
 
 class FaultsOfPostgresql(Campaign):
     def start(self):
         self.numbers = itertools.count()
-        self.primary = self.stack.enter_context(Server(fsync="off"))
+        self.primary = self.stack.enter_context(Server(**SETTINGS))
+        self.primary.sql("SET ROLE app; CREATE TABLE orders (id int PRIMARY KEY)")
+        tenure.open(self.primary.url).close()
         self.add_standby()
         self.network = self.stack.enter_context(PostgresqlProxy(self.primary.port))
+        self.password, self.undone = self.folder / "password", []
+        self.password.write_text(PASSWORD)
         self.instances = [self.new_instance() for _ in range(INSTANCES)]
+        self.application = Application(self)
+        self.in_background(self.application.run)
 
     def add_standby(self):
-        self.standby = self.stack.enter_context(Server(self.primary, fsync="off"))
-        self.primary.set("synchronous_standby_names", "*")
+        self.standby = self.stack.enter_context(Server(self.primary, **SETTINGS))
+        self.primary.set("synchronous_standby_names", "walreceiver")  # and no subscriber
         self.await_standby()
 
     def await_standby(self):
@@ -41,7 +60,7 @@ class FaultsOfPostgresql(Campaign):
 
     def new_instance(self):
         name = f"i{next(self.numbers)}"
-        url = self.network.url
+        url = f"{url_of(self.network.port, 'guarded')}&password_file={self.password}"
         command = [sys.executable, "-m", "tests.soak.postgresql.instance", url, self.folder / f"{name}.diary", name]
         return self.stack.enter_context(Process(command, log=self.folder / f"{name}.log", cwd=ROOT))
 
@@ -59,16 +78,18 @@ class FaultsOfPostgresql(Campaign):
             one.resume()
 
     def crashes(self):
-        self.primary.crash()
-        self.primary.start()
+        with self.application.paused():
+            self.primary.crash()
+            self.primary.start()
         self.await_standby()
 
     def promotions(self):
-        self.primary.close()
-        self.standby.sql("ALTER SYSTEM RESET synchronous_standby_names")
-        self.standby.sql("SELECT pg_reload_conf()")
-        self.standby.promote()
-        self.primary = self.standby
+        with self.application.paused():
+            self.primary.close()
+            self.standby.sql("ALTER SYSTEM RESET synchronous_standby_names")
+            self.standby.sql("SELECT pg_reload_conf()")
+            self.standby.promote()
+            self.primary = self.standby
         self.network.point(self.primary.port)
         self.add_standby()
 
@@ -79,14 +100,69 @@ class FaultsOfPostgresql(Campaign):
             self.report.faults["lost or late messages"] += 1
             return self.random.choice(("lose", "unheard", "unheard", 0.05, 0.2, 1.0, 2.5))
 
-        self.network.fault = fault
-        time.sleep(3)
-        self.network.fault = lambda _: None
+        with self.application.paused():  # the proxy keeps the connections of late statements
+            self.network.fault = fault
+            time.sleep(3)
+            self.network.fault = lambda _: None
+            self.primary.sql("SELECT pg_sleep(3)")
+
+    def rebuilds(self):
+        """The lock stands for the time that large tables would take."""
+        tables = ", ".join(f"{SCHEMA}.{table}" for table in self.random.sample(operations.TABLES, 4))
+        self.primary.sql(f"LOCK {tables}; SELECT pg_sleep({self.random.choice((1, 12)) if self.has_had_round else 1})")
+        self.primary.sql(self.random.choice((f"VACUUM FULL {tables}", f"REINDEX SCHEMA {SCHEMA}")))
+
+    def restores(self):
+        kind, began_ns = self.random.choice(operations.RESTORES), time.monotonic_ns()
+        with contextlib.ExitStack() as stack:
+            if kind is operations.template:
+                stack.enter_context(self.application.paused())
+            with kind(self.primary, SCHEMA):
+                self.recover()
+        # A copy may answer from memory until its lease ends.
+        self.undone.append((began_ns, time.monotonic_ns() + 10**9))
+        self.report.faults[f"restores by {kind.__name__}"] += 1
+
+    def read_only_times(self):
+        with self.application.paused():
+            operations.set_read_only(self.primary, True)
+            self.primary.crash()
+            self.primary.start()
+            self.recover()
+            operations.set_read_only(self.primary, False)
+        self.await_standby()
+
+    def rotations(self):
+        password = f"secret-{self.random.random()}"
+        self.primary.sql(f"ALTER ROLE guarded PASSWORD '{password}'")
+        (fresh := self.folder / "fresh").write_text(password)
+        fresh.replace(self.password)
+        self.network.hang_up()
+
+    def moves(self):
+        """Blue-green, by logical replication. The name leads to the subscriber once, too early."""
+        blue, green = self.primary, self.stack.enter_context(Server(**SETTINGS))
+        green.sql(f"ALTER ROLE guarded PASSWORD '{self.password.read_text()}'")
+        operations.subscribe(blue, green)
+        self.network.point(green.port)
+        time.sleep(1)
+        self.network.point(blue.port)
+        self.recover()
+        with self.application.paused():
+            operations.cut_over(blue, green, SCHEMA)
+            self.primary = green
+        self.standby.close()
+        blue.close()
+        self.network.point(green.port)
+        self.add_standby()
 
     def faults(self):
         """After the first round, instances suffer twice as often as servers."""
-        of_instances = [self.kills, self.freezes] * (2 if self.report.faults else 1)
-        return [*of_instances, self.crashes, self.promotions, self.bad_networks]
+        self.has_had_round = bool(self.report.faults)
+        of_instances = [self.kills, self.freezes] * (2 if self.has_had_round else 1)
+        of_administrators = [self.rebuilds, self.read_only_times, self.rotations, self.moves, self.restores]
+        of_administrators += [self.restores] * self.has_had_round
+        return [*of_instances, self.crashes, self.promotions, self.bad_networks, *of_administrators]
 
     def recover(self):
         goal = self.count() + self.random.randint(ANSWERS_BETWEEN_FAULTS, 5 * ANSWERS_BETWEEN_FAULTS)
@@ -101,4 +177,5 @@ class FaultsOfPostgresql(Campaign):
             instance.end()
 
     def check(self):
-        return judge(self.folder, self.report.operations)
+        self.report.operations["statements of the application"] = self.application.statements
+        return [*judge(self.folder, self.report.operations, self.undone), *self.application.errors]

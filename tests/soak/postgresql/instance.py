@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import json
 import logging
@@ -12,8 +13,8 @@ import threading
 import time
 
 import tenure
-from tenure._postgresql import tables, upkeep
-from tenure.errors import OutcomeUnknown, Refused
+from tenure._postgresql import session, tables, upkeep
+from tenure.errors import InvalidArgument, OutcomeUnknown, Refused, Unauthorized
 
 TTL_S = 1.5
 KEYS_S = 5  # after which all clients take new keys, so that unknown outcomes do not pile up on one
@@ -46,7 +47,7 @@ class Client:
         key, new = f"plain/{round_}/{chance.randrange(3)}", f"{self.name}:{next(self.numbers)}"
         kind = chance.choice(("flag", "flag", "get", "get", "set", "cas", "del", "incr", "incr", "count"))
         if kind == "flag":
-            key = f"flags/{chance.randrange(2)}"
+            key = f"flags/{round_ // 4}/{chance.randrange(2)}"
             kind = "set" if chance.random() < FLAG_WRITES else "get"
             self.note(is_leased=store._backend.leased_view(b"flags/") is not None)
         if kind in {"incr", "count"}:
@@ -92,11 +93,24 @@ class Client:
             os._exit(1)
 
 
+def open_store(url):
+    """During a restore or a rotation, `open` raises, and a supervisor would start the process again."""
+    for _ in range(300):
+        with contextlib.suppress(InvalidArgument, Unauthorized):
+            return tenure.open(url, read_mostly=["flags/"], failover_pause_s=TTL_S, create=False)
+        time.sleep(0.2)
+    raise SystemExit("the store cannot be opened")
+
+
 def main(url, path, name):
     tables.KEPT_MS, upkeep.SNAPSHOT_BYTES = 1500, 200_000  # so that frozen instances meet cuts
-    store = tenure.open(url, read_mostly=["flags/"], failover_pause_s=TTL_S)
+    session.RENEWAL_S = 7
+    store = open_store(url)
     diary = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
     first, second, third = (Client(store, diary, f"{name}.{number}") for number in range(3))
+    losses = logging.Handler(logging.ERROR)
+    losses.emit = lambda record: "has gone back" in record.getMessage() and first.note(lost_ns=time.monotonic_ns())
+    logging.basicConfig(handlers=[logging.StreamHandler(), losses])
     threading.Thread(target=second.repeat, args=(second.use_key,)).start()
     threading.Thread(target=third.repeat, args=(third.use_lock,)).start()
     first.repeat(first.use_key)

@@ -1,0 +1,61 @@
+"""Instances of release 01a181e4 and of this build use one store in PostgreSQL, which that release has made."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+
+import pytest
+from tests.faults.previous import full_name, previous_packages
+from tests.harness import postgresql_operations as operations
+from tests.harness.postgresql_server import Server
+from tests.harness.waiting import HANG_S
+from tests.integration.postgresql.places import ENDLESS_S, Place, await_lease, counts, is_free, token_of
+from tests.integration.sharing.workers import Worker
+
+pytestmark = pytest.mark.skipif(
+    "TENURE_FAULTS_PREVIOUS" not in os.environ, reason="compiles another commit: make mixed"
+)
+TOKEN = f"with store.lock('gate', timeout={HANG_S}) as gate: pass\ngate.token"
+
+
+def former_instance(place):
+    packages = previous_packages(full_name("01a181e4"))
+    worker = place.stack.enter_context(Worker(place.url(), ["env", f"PYTHONPATH={packages}"]))
+    place.stack.callback(worker.kill)
+    assert worker.do("tenure.__file__").startswith(str(packages))
+    config = f"tenure.Config(call_timeout_s={HANG_S})"
+    worker.do(f"store = tenure.open(directory, config={config}, read_mostly=['flags/'], failover_pause_s=1)")
+    return worker
+
+
+@pytest.mark.timeout(900)
+def test_the_upgrade_and_every_restore_beside_the_former_release():
+    with contextlib.ExitStack() as stack:
+        place = Place(stack.enter_context(Server(fsync="off")), stack)
+        old = former_instance(place)
+        old.do(f"held = store.lock('door', ttl={ENDLESS_S}).acquire()")
+        old.order("[store.increment('count') for _ in range(300)][-1]")
+        new = place.open(read_mostly=["flags/"], failover_pause_s=1)
+        last = [new.increment("count") for _ in range(300)][-1]
+        assert max(last, old.answer()) == 600
+        assert counts(new)["epochs"] == 2, "the releases begin no epochs in turn"
+        assert not is_free(new, "door")
+        assert old.do("held.lost.is_set()") is False
+
+        place.server.crash()
+        place.server.start()
+        await_lease(new, "flags/a")
+        new["flags/a"] = b"1"  # these rows have both of the optional records
+        assert old.do("store['flags/a']") == former_instance(place).do("store['flags/a']") == b"1"
+
+        tokens = []
+        for restore in operations.RESTORES:
+            with restore(place.server, place.schema), place.open() as passing:
+                tokens.append(token_of(passing, "gate"))
+            tokens += [old.do(TOKEN), token_of(new, "gate")]
+        assert tokens == sorted(set(tokens))
+        assert counts(new)["epochs"] == 3 + len(operations.RESTORES)
+
+        place.sql("ALTER TABLE @.log DROP CONSTRAINT log_pkey")
+        assert isinstance(old.do("store.increment('count', timeout=1)"), str)

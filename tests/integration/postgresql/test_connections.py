@@ -1,0 +1,234 @@
+"""An instance is a good guest of the server: its connections, its secrets, its timeouts and the server's log."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import os
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from tests.harness import postgresql_server
+from tests.harness.postgresql_server import Server, bouncer, new_folder, url_of
+from tests.harness.waiting import wait_until
+from tests.integration.postgresql.places import Place, await_timeout, connections, counts, error_of
+
+import tenure
+from tenure.errors import DiskFull, InvalidArgument, Refused, Unauthorized
+
+psycopg = pytest.importorskip("psycopg")
+
+from tenure._postgresql import address, session, tables, upkeep  # noqa: E402
+from tenure._postgresql.troubles import Silence  # noqa: E402
+
+SECRET = b"the-session-of-ada-lovelace"
+
+
+def backends(place, condition="true"):
+    return len(place.sql(f"SELECT FROM pg_stat_activity WHERE application_name = %s AND {condition}", place.name))
+
+
+def named(place, url=None):
+    return f"{url or place.server.url}&application_name={place.name}"
+
+
+def test_statements_that_wait_for_locked_tables_end_on_the_server(place, monkeypatch):
+    store = place.open(named(place))
+    monkeypatch.setattr(session, "SILENCE_S", 0.1)
+    monkeypatch.setattr(session, "MAX_FACTOR", 2)
+    with psycopg.connect(place.server.url) as maintenance:
+        maintenance.execute(f"LOCK {place.schema}.log")
+        wait_until(lambda: error_of(store.get, "key") and counts(store)["failures"] >= 5)
+        wait_until(lambda: backends(place) <= 2)
+    assert store.increment("key") == 1
+
+
+def test_timeouts_grow_until_a_slow_server_is_answered(place, monkeypatch):
+    network = place.network()
+    store = place.open(network)
+    monkeypatch.setattr(session, "SILENCE_S", 0.1)
+    monkeypatch.setattr("tenure._postgresql.clock.MAX_SLACK_MS", 100)
+    network.requests.delay_s = 0.25
+    assert store.increment("key") == 1
+
+
+def test_an_instance_keeps_its_place_in_a_pooler_s_queue(place, stack, monkeypatch):
+    url = stack.enter_context(bouncer(place.server, size=1))
+    store = place.open(url)
+    monkeypatch.setattr(session, "SILENCE_S", 0.1)
+
+    def application():
+        with psycopg.connect(url, autocommit=True, prepare_threshold=None) as connection:
+            while not is_over:
+                connection.execute("SELECT pg_sleep(0.1)")
+
+    is_over = False
+    with ThreadPoolExecutor(4) as pool:
+        try:
+            for _ in range(4):
+                pool.submit(application)
+            wait_until(lambda: place.sql("SELECT FROM pg_stat_activity WHERE query = 'SELECT pg_sleep(0.1)'"))
+            assert [store.increment("key"), store["key"]] == [1, b"1"]
+        finally:
+            is_over = True
+
+
+def test_a_connection_that_goes_silent_under_a_snapshot_is_given_up_like_any_other(place, monkeypatch):
+    monkeypatch.setattr(upkeep, "SNAPSHOT_BYTES", 1000)
+    network = place.network()
+    store = place.open(network)
+    monkeypatch.setattr(session, "SILENCE_S", 0.3)
+    happened = network.once("deaf", b".pieces VALUES")
+    wait_until(lambda: store.set("key", bytes(5000)) or happened.is_set())
+    store.set("key", b"", timeout=25)
+
+
+def test_the_user_s_own_connect_timeout_counts_and_the_default_grows(place, monkeypatch):
+    given = []
+
+    def connect(**parameters):
+        given.append(parameters.get("connect_timeout"))
+        raise psycopg.errors.ConnectionTimeout
+
+    monkeypatch.setattr(psycopg, "connect", connect)
+    store = place.open()
+    wait_until(lambda: error_of(store.get, "key") and len(given) >= 3)
+    store.close()
+    assert given[:3] == [3, 6, 12]
+    monkeypatch.setenv("PGCONNECT_TIMEOUT", "50")
+    with pytest.raises(Silence):
+        (target := address.Address(place.server.url, place.name)).connect()
+    assert (given[-1], target.connect_timeout_s(1)) == (None, 50)
+
+
+def test_a_working_connection_serves_until_its_successor_is_there(place, monkeypatch):
+    network = place.network()
+    store = place.open(named(place, network.url))
+    monkeypatch.setattr(session, "NEXT_ATTEMPT_S", 0.01)
+    network.targets = ()
+    for number in range(1, 30):
+        store._backend.instance.tables.session.renew_soon()
+        assert store.increment("key") == number
+    assert (connections(store), counts(store)["failures"]) == (1, 0)
+    network.targets = (place.server.port,)
+    wait_until(lambda: store.increment("key") and connections(store) == 2)
+    wait_until(lambda: backends(place) == 1)
+
+
+def test_an_instance_that_is_told_read_only_connects_anew(place, monkeypatch):
+    monkeypatch.setattr(session, "NEXT_ATTEMPT_S", 0.01)
+    place.open()
+    options = ["-c default_transaction_read_only=on"]  # of the first connection only
+
+    def connect():
+        return psycopg.connect(place.server.url, options=options.pop() if options else "")
+
+    with tenure.open(connect, name=place.name) as store:
+        assert wait_until(lambda: store.increment("key"), ignoring=Refused) == 1
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_a_rotated_password_is_read_for_the_next_connection(own_place, tmp_path, monkeypatch, shared):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "password").write_text(postgresql_server.PASSWORD)
+    store = own_place.open(f"{url_of(own_place.server.port, 'guarded')}&password_file=password", shared=shared)
+    monkeypatch.chdir("/")
+    own_place.sql("ALTER ROLE guarded PASSWORD 'second'")
+    (tmp_path / "password").write_text("second\n")
+    own_place.sql("SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity WHERE usename = 'guarded'")
+    assert store.get("key") is None
+
+
+@pytest.mark.parametrize("owns_database", [True, False])
+def test_logins_that_rotate_share_the_store_through_their_common_role(place, owns_database):
+    common = "app" if owns_database else f"{place.name}_all"
+    if not owns_database:
+        place.sql(f"CREATE ROLE {common}; GRANT CREATE ON DATABASE app TO {common}")
+    for number in (1, 2):
+        place.sql(f"CREATE ROLE {(login := f'{place.name}_{number}')} LOGIN IN ROLE {common}")
+        with place.open(url_of(place.server.port, login)) as store:
+            assert store.increment("key") == number
+        place.sql(f"DROP ROLE {login}")  # it owns nothing
+
+
+def test_a_store_that_one_login_owns_is_shared_after_reassign_owned(place):
+    first, second = (f"{place.name}_{number}" for number in (1, 2))
+    place.sql(f"CREATE ROLE {first} LOGIN IN ROLE app; CREATE ROLE {second} LOGIN IN ROLE app")
+    place.sql(f"CREATE SCHEMA @ AUTHORIZATION {first}")
+    place.open(url_of(place.server.port, first))["key"] = b"1"
+    with pytest.raises(Unauthorized, match="a role that all your logins are in"):
+        place.open(url_of(place.server.port, second))
+    place.sql(f"REASSIGN OWNED BY {first} TO app")
+    assert place.open(url_of(place.server.port, second)).increment("key") == 2
+
+
+def test_failed_writes_put_no_value_into_the_server_s_log(place, monkeypatch):
+    store, instance = place.open(), place.open()._backend.instance
+    with psycopg.connect(place.server.url) as slow_commit:
+        slow_commit.execute(f"INSERT INTO {place.schema}.log SELECT max(n) + 1, '', '' FROM {place.schema}.log")
+        await_timeout("takes long to commit", store.set, "key", SECRET, may_be_sent=True)
+        slow_commit.rollback()
+    place.sql("CREATE FUNCTION @.refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END'")
+    for table in ("log", "pieces"):
+        place.sql(f"CREATE TRIGGER refuse BEFORE INSERT ON @.{table} EXECUTE FUNCTION @.refuse()")
+    with pytest.raises(DiskFull):
+        store["key"] = SECRET
+    with pytest.raises(Exception, match="disk is full"):
+        tenure._process.background.background().run(
+            lambda: instance.tables.add_piece(tables.Snapshot(1, b"", 1, 0, b""), SECRET)
+        )
+    store.get("key")
+    monkeypatch.setattr(tables, "RECENT_S", 0)
+    place.sql("DROP SCHEMA @ CASCADE")
+    await_timeout("schema has disappeared", store.set, "key", SECRET, may_be_sent=True)
+    log = place.server.log.read_bytes()
+    assert not [at for at in range(3) if base64.b64encode(SECRET[at : at + 21]) in log]
+
+
+def test_a_commit_waits_for_the_standby_s_disk_whatever_the_server_defaults_to(place):
+    store = place.open(f"{place.server.url}&options=-c%20synchronous_commit%3Dremote_write")
+    place.rewrite("exchange_1", "fate := 'won';", "fate := 'won'; ASSERT current_setting('synchronous_commit') = 'on';")
+    assert store.increment("key") == 1
+    assert "md5" not in tables.script("any"), "a server in FIPS mode refuses it"
+
+
+@pytest.mark.parametrize(
+    ("query", "complaint"),
+    [
+        ("sslmode=requird", "invalid sslmode"),
+        ("target_session_attrs=master", "target_session_attrs"),
+        ("connect_timeout=soon", "connect_timeout"),
+        ("sslmode=require", "TLS cannot be used"),
+        ("options=-c%20no_such%3D1", "no_such"),
+        ("pgbouncer=true", "'pgbouncer': remove it"),
+        ("schema=public", "'schema': remove it"),
+        ("password=s3&cret=1", "^(?!.*cret)"),
+    ],
+)
+def test_a_lasting_mistake_raises_in_open(place, query, complaint):
+    with pytest.raises(InvalidArgument, match=complaint):
+        place.open(f"{place.server.url}&{query}")
+
+
+def test_so_it_does_if_the_server_speaks_german(stack, monkeypatch):
+    locales = new_folder()
+    stack.callback(subprocess.run, ["rm", "-r", locales], check=True)
+    with contextlib.suppress(FileNotFoundError):
+        subprocess.run(["localedef", "-i", "de_DE", "-f", "UTF-8", locales / "de_DE.UTF-8"], check=False)
+    if not (locales / "de_DE.UTF-8" / "LC_MESSAGES").exists():
+        pytest.skip("the German locale cannot be built: apt-get install locales")
+    postgresql_server.empty_data()
+    environment = {"PATH": os.environ["PATH"], "LOCPATH": str(locales)}
+    monkeypatch.setattr(postgresql_server, "environment", lambda: environment)
+    place = Place(stack.enter_context(Server(lc_messages="de_DE.UTF-8")), stack)
+    port = place.server.port
+    with pytest.raises(Unauthorized) as refused:
+        place.open(url_of(port, "guarded:wrong"))
+    if "Passwort" not in str(refused.value):
+        pytest.skip("this server has no translations")
+    for url in (url_of(port, database="other"), f"{place.server.url}&options=-c%20no_such%3D1"):
+        with pytest.raises(InvalidArgument):
+            place.open(url)
+    place.sql("ALTER ROLE app CONNECTION LIMIT 0")
+    await_timeout("no free connection", place.open().get, "key")

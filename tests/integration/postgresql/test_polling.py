@@ -1,0 +1,55 @@
+"""`poll_interval` decides how often an idle process asks the database."""
+
+from __future__ import annotations
+
+import dataclasses
+import time
+
+import pytest
+from tests.harness.waiting import wait_until
+from tests.integration.postgresql.places import ENDLESS_S, statements
+
+import tenure
+from tenure.errors import InvalidArgument
+
+
+@dataclasses.dataclass
+class Flags:
+    size: int = 0
+
+
+def test_with_a_long_interval_an_idle_process_sends_nothing(place, monkeypatch):
+    """All timers that would ask the database run twenty times as fast."""
+    for name in (
+        "watchers.CONFIRM_S", "services.settings.STALE_S", "services.schedules.REQUESTS_S",
+        "services.schedule_runner.MAX_SLEEP_S", "services.schedule_runner.SETTLING_S",
+        "services.settings_catalog.REVIEW_S", "services.settings_catalog.SETTLING_S",
+    ):  # fmt: skip
+        monkeypatch.setattr(f"tenure._api.{name}", 0.1)
+    store = place.open(poll_interval=ENDLESS_S)
+    flags = store.settings("flags/", Flags)
+    store.every(86400, name="report")(lambda: None)
+
+    def is_silent():
+        before = statements(store)
+        time.sleep(1.2)  # longer than the default interval
+        return statements(store) == before
+
+    wait_until(is_silent)
+    assert tenure.feed_of(flags).is_current
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_settings_and_requested_runs_arrive_at_the_interval(place, shared):
+    store, other, runs = place.open(f"{place.server.url}&poll_interval=0.1", shared=shared), place.open(), []
+    flags = store.settings("flags/", Flags)
+    store.every(86400, name="report")(lambda: runs.append(1))
+    other.json["flags/size"] = 3
+    other.every(86400, name="report", take_part=False)(lambda: None).run_now()
+    wait_until(lambda: flags.size == 3 and runs)
+
+
+@pytest.mark.parametrize("arguments", [{"poll_interval": 0}, {"poll_interval": 1e6}, {"create": "no"}])
+def test_wrong_values_are_refused(place, arguments):
+    with pytest.raises(InvalidArgument, match=next(iter(arguments))):
+        place.open(**arguments)

@@ -1,0 +1,99 @@
+"""A read needs no write: not in a read-only database, not with a reading role, and not with a full disk."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import json
+
+import pytest
+from tests.harness import postgresql_operations as operations
+from tests.harness.postgresql_server import Server, url_of
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.cli.processes import tenure as command
+from tests.integration.postgresql.places import ENDLESS_S, Place, await_lease, await_timeout, statements
+
+from tenure.errors import DiskFull, Refused, Unauthorized
+
+
+@dataclasses.dataclass
+class Flags:
+    size: int = 0
+
+
+def read_only_database(place):
+    place.sql(f'CREATE ROLE "{place.name}" LOGIN IN ROLE app')
+    place.sql(f'ALTER ROLE "{place.name}" SET default_transaction_read_only = on')
+    return url_of(place.server.port, place.name), Refused
+
+
+def reading_role(place):
+    place.sql(f'CREATE ROLE "{place.name}" LOGIN IN ROLE pg_read_all_data')
+    return url_of(place.server.port, place.name), Unauthorized
+
+
+def full_disk(place):
+    place.sql("CREATE FUNCTION @.refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END'")
+    place.sql("CREATE TRIGGER refuse BEFORE INSERT ON @.log EXECUTE FUNCTION @.refuse()")
+    return place.server.url, DiskFull
+
+
+@pytest.mark.parametrize("obstacle", [read_only_database, reading_role, full_disk])
+def test_reads_status_and_backup_work_while_an_epoch_and_an_expiry_are_due(place, tmp_path, obstacle):
+    with place.open() as writer:
+        writer.json["flags/size"] = 3
+        writer.lock("door", ttl=0.2).acquire()
+        writer.set("sessions/ada", b"", ex=0.2)
+    place.sql("SELECT pg_sleep(0.3)")
+    place.rewrite("identity", "+ 1)", "+ 2)")  # as a restart does
+    url, refusal = obstacle(place)
+    rows = place.count("log")
+    shared = obstacle is reading_role
+    store = place.open(url, read_mostly=["flags/"], shared=shared)
+    assert store.json["flags/size"] == 3
+    assert dict(store.items("flags/")) == {b"flags/size": b"3"}
+    assert asyncio.run(store.aio.get("flags/size")) == b"3"
+    assert store.settings("flags/", Flags).size == 3
+    assert store._backend.leased_view(b"flags/") is None
+    for call in (
+        lambda: store.get("sessions/ada"),
+        lambda: list(store.items("sessions/")),
+        lambda: store.set("a", b""),
+    ):
+        with pytest.raises(refusal):
+            call()
+    status = command("status", "--json", place.url(url), timeout=2 * HANG_S)
+    assert (status.returncode, json.loads(status.stdout)["error"]) == (0, None), status.stderr
+    assert "keys" in json.loads(status.stdout)
+    backup = command("backup", str(tmp_path / "file"), "--url", place.url(url), timeout=2 * HANG_S)
+    assert backup.returncode == 0, backup.stderr
+    assert place.count("log") == rows
+
+
+def test_after_a_restart_each_read_asks_until_the_database_is_writable(stack):
+    place = Place(stack.enter_context(Server(fsync="off")), stack)
+    store = place.open(read_mostly=["flags/"])
+    store["flags/a"] = b"1"
+    await_lease(store, "flags/a")
+    operations.set_read_only(place.server, True)
+    place.server.crash()
+    place.server.start()
+    wait_until(lambda: store.get("other") or store._backend.leased_view(b"flags/") is None)
+    before = statements(store)
+    assert [store["flags/a"] for _ in range(10)] == [b"1"] * 10
+    assert statements(store) >= before + 10
+    operations.set_read_only(place.server, False)
+    await_lease(store, "flags/a")
+
+
+def test_without_an_epoch_an_instance_requires_the_last_row_that_it_saw(place):
+    url, _ = reading_role(place)
+    with place.open() as writer:
+        writer["key"] = b"old"
+    with operations.data_after_truncate(place.server, place.schema), place.open() as writer:
+        writer["key"] = b"new"
+        reader = place.open(url)
+        assert reader["key"] == b"new"
+    await_timeout("lacks rows that this instance has seen", reader.get, "key")
+    place.open(failover_pause_s=ENDLESS_S)  # it begins the epoch
+    assert reader["key"] == b"old"

@@ -1,0 +1,38 @@
+"""The application that owns the database. It connects for each statement, and none may fail because of tenure."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+
+import psycopg
+
+CONNECTIONS = 2  # the server may not have released the last one yet
+
+
+class Application:
+    """It inserts five orders a second.
+
+    Attributes:
+        errors: of statements that no fault of the campaign explains.
+    """
+
+    def __init__(self, campaign):
+        self.errors, self.statements = [], 0
+        self._campaign, self._turn = campaign, threading.Lock()
+
+    @contextlib.contextmanager
+    def paused(self):
+        """For faults that take the database or its connections from the application, too."""
+        with self._turn:
+            yield
+
+    def run(self):
+        while not self._campaign.over.wait(0.2):
+            with self._turn:
+                try:
+                    with psycopg.connect(self._campaign.primary.url, autocommit=True) as connection:
+                        connection.execute("INSERT INTO orders VALUES (%s)", [self.statements + len(self.errors)])
+                    self.statements += 1
+                except psycopg.Error as error:
+                    self.errors.append(f"a statement of the application has failed: {error}")
