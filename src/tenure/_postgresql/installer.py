@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from tenure._postgresql.address import Address
     from tenure._postgresql.tables import Findings, Tables
 
-__all__ = ["Installer"]
+__all__ = ["CREATED", "Installer"]
 
 logger = logging.getLogger("tenure.postgresql")
 

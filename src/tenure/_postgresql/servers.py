@@ -31,7 +31,7 @@ class Servers:
 
     def accept(self, server: Server, own: Epoch) -> None:
         """Raises `Trouble` for a server that is known to precede the epoch of the instance's copy."""
-        # Servers that were made from one image have the same system. Only physical copies share the table's number, too.
+        # Servers made from one image have the same system. Only physical copies also share the table's number.
         is_related = (server.system, server.table) == (own.server.system, own.server.table)
         is_older_timeline = is_related and 0 < server.timeline < own.server.timeline
         if is_older_timeline or self._refused == (server.identity, own.first_version):

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+import logging
 import os
 import sys
 import threading
 import time
 
 import tenure
+from tenure._postgresql.installer import CREATED
 
 __all__: list[str] = []
 
@@ -20,6 +22,7 @@ class Service:
     """What a service would do with its store."""
 
     def __init__(self, url: str, name: str, rate: float) -> None:
+        logging.getLogger("tenure.postgresql").addFilter(lambda record: record.msg != CREATED)  # it is meant to be new
         self.store = tenure.open(url, name=name, read_mostly=["flags/"])
         self.is_chief, self.counted = False, 0
         self.write_s: float | None = None

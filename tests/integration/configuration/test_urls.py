@@ -54,7 +54,7 @@ def test_tenures_own_settings_leave_the_url_of_postgresql():
     query = "name=b&read_mostly=flags/,a%2Cb&sslmode=require&read_mostly=c&failover_pause_s=2.5&shared=1"
     found = location_of(f"postgresql://app@db/shop?{query}&password_file=password")
     url = "postgresql://app@db/shop?sslmode=require&password=se%2Fsame"
-    assert found == PostgresqlUrl(url, "b", ("flags/", "a,b", "c"), 2.5, True)
+    assert found == PostgresqlUrl(url, "b", ("flags/", "a,b", "c"), 2.5, True, str(Path("password").absolute()))
     assert "same" not in repr(found)
     assert location_of(print) == PostgresqlUrl(print)
 
