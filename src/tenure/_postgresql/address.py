@@ -135,6 +135,7 @@ def parameters_of(url: str) -> dict[str, str]:
         found = {name: str(value) for name, value in conninfo_to_dict(url.strip()).items()}
     except (psycopg.Error, ValueError):
         found = None
+    if found is None:
         refuse_unknown_parameter(url)
     # With an unescaped character in the password, a part of it would appear as the host, the port or the database.
     if (

@@ -60,8 +60,13 @@ class Installer:
             raise Trouble(STANDBY)
         if found.exists and not found.has_key:
             raise Trouble(NO_KEY)
-        if not found.exists or ((is_new_server or found.is_outdated) and not await self._tables.has_rows()):
+        has_snapshot = has_marker = found.exists
+        if found.exists and (is_new_server or found.is_outdated):
+            has_snapshot, has_marker = await self._tables.contents()
+        if not has_snapshot:
             found = await self._create(exists=found.exists)
+        elif not has_marker and not found.is_outdated and found.is_writable:
+            await self._add_marker()
         if found.is_outdated:
             await self._upgrade(found)
         self._checked, self._has_seen_store, self.is_writable = number, True, found.is_writable
@@ -72,10 +77,18 @@ class Installer:
         if not self._may_create:
             raise Trouble(FORBIDDEN.format(self._command), InvalidArgument)
         await self._tables.install()
-        if not await self._tables.has_rows():  # only the log has rows
+        if not (await self._tables.contents())[0]:  # only the log has rows
             raise Trouble(EMPTY.format(self._command))
         problems.log(logger, logging.WARNING, CREATED, self._address, self._address.schema)
         return await self._tables.inspect()
+
+    async def _add_marker(self) -> None:
+        """The store works without one, as with a full disk."""
+        try:
+            await self._tables.install()
+        except Trouble as trouble:
+            if trouble.state is None:
+                raise
 
     async def _upgrade(self, found: Findings) -> None:
         """Outdated functions still work, so a failure stops nothing."""

@@ -209,12 +209,14 @@ IF NOT EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = to_regclass('{sch
     IF NOT EXISTS (SELECT FROM {schema}.log) AND NOT EXISTS (SELECT FROM {schema}.snapshots) THEN
         INSERT INTO {schema}.log VALUES (0, substr(sha256((random()::text || clock_timestamp()::text)::bytea), 1, 16), '');
         INSERT INTO {schema}.snapshots VALUES (0, 0, 0, {schema}.clock_ms(), '');
-        -- Its `n` is above that of all snapshots, so no release deletes a marker.
-        INSERT INTO {schema}.pieces VALUES (-1, (random() * 2e9)::int, 1::bigint << 62, '');
     ELSIF is_outdated AND may_replace THEN
         -- This marker leaves the second number as it was, so that an upgrade pauses no lock.
         INSERT INTO {schema}.pieces SELECT -1, (random() * 2e9)::int, (1::bigint << 62) + txid_current() + 1000003 * oid::bigint, ''
           FROM pg_database WHERE datname = current_database();
+    END IF;
+    -- Its `n` is above that of all snapshots, so no release deletes a marker.
+    IF (is_new OR may_replace OR NOT is_outdated) AND NOT EXISTS (SELECT FROM {schema}.pieces WHERE id = -1) THEN
+        INSERT INTO {schema}.pieces VALUES (-1, (random() * 2e9)::int, 1::bigint << 62, '');
     END IF;
 END IF;
 PERFORM set_config('role', former_role, true);

@@ -223,9 +223,14 @@ class Tables:
         self._is_outdated = found.is_outdated
         return found
 
-    async def has_rows(self) -> bool:
-        """Whether the store lists a snapshot. A schema-only copy does not, and a restore brings that table last."""
-        return await self._row(b"SELECT EXISTS (SELECT FROM @.snapshots)") == [b"t"]
+    async def contents(self) -> tuple[bool, bool]:
+        """Whether the store lists a snapshot, and whether it has a marker.
+
+        A schema-only copy has neither. A restore brings the snapshots last, and no marker if its dump is old.
+        """
+        text = b"SELECT EXISTS (SELECT FROM @.snapshots), EXISTS (SELECT FROM @.pieces WHERE id = -1)"
+        has_snapshot, has_marker = await self._row(YIELDING + text)
+        return has_snapshot == b"t", has_marker == b"t"
 
     async def install(self) -> None:
         """Create or upgrade the store, unless another instance is faster (rule 23)."""

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import base64
-import contextlib
 import os
-import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.harness import postgresql_server
-from tests.harness.postgresql_server import Server, bouncer, new_folder, url_of
+from tests.harness.postgresql_server import Server, bouncer, url_of
 from tests.harness.waiting import wait_until
 from tests.integration.postgresql.places import Place, await_timeout, connections, counts, error_of
 
@@ -212,21 +210,14 @@ def test_a_lasting_mistake_raises_in_open(place, query, complaint):
 
 
 def test_so_it_does_if_the_server_speaks_german(stack, monkeypatch):
-    locales = new_folder()
-    stack.callback(subprocess.run, ["rm", "-r", locales], check=True)
-    with contextlib.suppress(FileNotFoundError):
-        subprocess.run(["localedef", "-i", "de_DE", "-f", "UTF-8", locales / "de_DE.UTF-8"], check=False)
-    if not (locales / "de_DE.UTF-8" / "LC_MESSAGES").exists():
-        pytest.skip("the German locale cannot be built: apt-get install locales")
     postgresql_server.empty_data()
-    environment = {"PATH": os.environ["PATH"], "LOCPATH": str(locales)}
-    monkeypatch.setattr(postgresql_server, "environment", lambda: environment)
-    place = Place(stack.enter_context(Server(lc_messages="de_DE.UTF-8")), stack)
+    monkeypatch.setattr(postgresql_server, "environment", lambda: {"PATH": os.environ["PATH"], "LANGUAGE": "de"})
+    place = Place(stack.enter_context(Server(lc_messages="C.UTF-8", fsync="off")), stack)
     port = place.server.port
     with pytest.raises(Unauthorized) as refused:
         place.open(url_of(port, "guarded:wrong"))
     if "Passwort" not in str(refused.value):
-        pytest.skip("this server has no translations")
+        pytest.skip("this server has no translations, or this libc does not use them in the locale C.UTF-8")
     for url in (url_of(port, database="other"), f"{place.server.url}&options=-c%20no_such%3D1"):
         with pytest.raises(InvalidArgument):
             place.open(url)

@@ -57,6 +57,7 @@ def test_a_dump_from_before_the_upgrade_can_be_restored(place, first, restore):
         owner.close()
     assert token_of(place.open(failover_pause_s=0), "gate") > lost
     assert is_upgraded(place)
+    assert place.sql("SELECT FROM @.pieces WHERE id = -1"), "the next restore needs a marker"
 
 
 def test_only_posts_that_the_first_release_would_refuse_are_kept_from_it():

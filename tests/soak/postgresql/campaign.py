@@ -40,6 +40,7 @@ class FaultsOfPostgresql(Campaign):
         tenure.open(self.primary.url).close()
         self.add_standby()
         self.network = self.stack.enter_context(PostgresqlProxy(self.primary.port))
+        self.kinds_of_restore = itertools.cycle(self.random.sample(operations.RESTORES, len(operations.RESTORES)))
         self.password, self.undone = self.folder / "password", []
         self.password.write_text(PASSWORD)
         self.instances = [self.new_instance() for _ in range(INSTANCES)]
@@ -113,7 +114,7 @@ class FaultsOfPostgresql(Campaign):
         self.primary.sql(self.random.choice((f"VACUUM FULL {tables}", f"REINDEX SCHEMA {SCHEMA}")))
 
     def restores(self):
-        kind, began_ns = self.random.choice(operations.RESTORES), time.monotonic_ns()
+        kind, began_ns = next(self.kinds_of_restore), time.monotonic_ns()
         with contextlib.ExitStack() as stack:
             if kind is operations.template:
                 stack.enter_context(self.application.paused())
@@ -161,7 +162,7 @@ class FaultsOfPostgresql(Campaign):
         self.has_had_round = bool(self.report.faults)
         of_instances = [self.kills, self.freezes] * (2 if self.has_had_round else 1)
         of_administrators = [self.rebuilds, self.read_only_times, self.rotations, self.moves, self.restores]
-        of_administrators += [self.restores] * self.has_had_round
+        of_administrators += [self.restores] * 3 * self.has_had_round
         return [*of_instances, self.crashes, self.promotions, self.bad_networks, *of_administrators]
 
     def recover(self):
