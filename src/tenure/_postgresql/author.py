@@ -113,7 +113,7 @@ class Author:
         row.answers = {call.id: Answer(Status.TIMEOUT) for call in own if call.id not in posts}
         draft = self._draft(ledger, row, posts, tends=tends)
         is_known = {call.id: call.is_sent for call in own}  # to others; so are all of their requests
-        needs_row = row.effects or row.prefixes or row.seen_ms
+        needs_row = bool(row.effects or row.prefixes or row.seen_ms)
         needs_row = needs_row or any(is_known.get(request, True) for request in row.answers)
         needs_row = needs_row or (tends and self._has_duty(ledger, row))
         sent = [
