@@ -10,13 +10,19 @@ from tests.faults.previous import full_name, previous_packages
 from tests.harness import postgresql_operations as operations
 from tests.harness.postgresql_server import Server
 from tests.harness.waiting import HANG_S
-from tests.integration.postgresql.places import ENDLESS_S, Place, await_lease, counts, is_free, token_of
+from tests.integration.postgresql.places import ENDLESS_S, Place, await_lease, is_free, token_of
 from tests.integration.sharing.workers import Worker
+
+from tenure._postgresql.rows import Row
 
 pytestmark = pytest.mark.skipif(
     "TENURE_FAULTS_PREVIOUS" not in os.environ, reason="compiles another commit: make mixed"
 )
 TOKEN = f"with store.lock('gate', timeout={HANG_S}) as gate: pass\ngate.token"
+
+
+def epochs(place):
+    return sum(Row.decode(body).epoch is not None for (body,) in place.sql("SELECT body FROM @.log WHERE n > 0"))
 
 
 def former_instance(place):
@@ -39,7 +45,7 @@ def test_the_upgrade_and_every_restore_beside_the_former_release():
         new = place.open(read_mostly=["flags/"], failover_pause_s=1)
         last = [new.increment("count") for _ in range(300)][-1]
         assert max(last, old.answer()) == 600
-        assert counts(new)["epochs"] == 2, "the releases begin no epochs in turn"
+        assert epochs(place) == 2, "the releases begin no epochs in turn"
         assert not is_free(new, "door")
         assert old.do("held.lost.is_set()") is False
 
@@ -55,7 +61,7 @@ def test_the_upgrade_and_every_restore_beside_the_former_release():
                 tokens.append(token_of(passing, "gate"))
             tokens += [old.do(TOKEN), token_of(new, "gate")]
         assert tokens == sorted(set(tokens))
-        assert counts(new)["epochs"] == 3 + len(operations.RESTORES)
+        assert epochs(place) == 3 + len(operations.RESTORES)
 
         place.sql("ALTER TABLE @.log DROP CONSTRAINT log_pkey")
         assert isinstance(old.do("store.increment('count', timeout=1)"), str)
