@@ -44,10 +44,14 @@ RULES = {
     "wait_for_drift": Rule("That wait allows for a fast clock.", "stale read"),
     "wait_from_seeing": Rule("It counts from when the instance saw the closing row committed.", "stale read"),
     "wait_for_latest": Rule("It begins again with each closing row.", "stale read"),
+    "witness_has_seen": Rule("Others count from a row whose author read the clock after seeing that.", "stale read"),
+    "witness_margin": Rule("That count allows for a step of the clock that passes unnoticed.", "stale read"),
     "no_lease_with_ttl": Rule("A prefix with a TTL in it is not leased.", "stale read"),
+    "restore_is_seen": Rule("A restore changes the server's identity, although the server runs on.", "token"),
+    "last_row_seen": Rule("While an epoch is due, only a copy that has not gone back answers reads.", "went back"),
     "epoch_closes": Rule("An epoch closes the prefix, which lost rows may have leased.", "stale read"),
     "epoch_jumps": Rule("With an epoch, versions jump to the database's clock.", "token"),
     "clock_first": Rule("They jump 2^32 above the last known version only if the clock is below it.", "token"),
     "epoch_pauses": Rule("After a failover, no lock is granted for the length of a TTL.", "early end"),
 }
-NOT_REACHED = {"wait_from_seeing", "longer_by_slack", "never_catch_up"}  # no schedule has failed without these
+NOT_REACHED = {"witness_margin", "longer_by_slack", "never_catch_up"}  # no schedule has failed without these
