@@ -121,7 +121,7 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
     if isinstance(location, PostgresqlUrl):
         settings: dict[str, Any] = {"name": name, "read_mostly": read_mostly, "failover_pause_s": failover_pause_s}
         settings |= {"create": create, "poll_interval": poll_interval}
-        return open_postgresql_url(location, arguments, settings, shared=shared)
+        return open_postgresql_url(location, arguments, settings, shared=shared, keeper=keeper)
     require_compiled_core()
     from tenure._configuration.members import member_of
 
@@ -152,7 +152,9 @@ def open_members_url(url: MembersUrl, given: MemberArguments) -> Store:
     )
 
 
-def open_postgresql_url(url: PostgresqlUrl, given: MemberArguments, settings: dict[str, Any], *, shared: bool) -> Store:
+def open_postgresql_url(
+    url: PostgresqlUrl, given: MemberArguments, settings: dict[str, Any], *, shared: bool, keeper: bool | None
+) -> Store:
     """Open a store in PostgreSQL. Of `config`, only the timeout of calls concerns an instance."""
     refuse_member_arguments(given, but=("config",))
     require_compiled_core()
@@ -163,7 +165,7 @@ def open_postgresql_url(url: PostgresqlUrl, given: MemberArguments, settings: di
         return PostgresStore(terms, timeout_s)
     from tenure._shared.postgresql.store import SharedPostgresStore
 
-    return SharedPostgresStore(terms, timeout_s)
+    return SharedPostgresStore(terms, timeout_s, keeper=keeper)
 
 
 def refuse_member_arguments(given: MemberArguments, *, but: tuple[str, ...]) -> None:

@@ -21,6 +21,19 @@ def connections(place):
     return len(place.sql("SELECT FROM pg_stat_activity WHERE application_name = %s", place.name))
 
 
+def test_the_keeper_may_come_first(place):
+    first = place.worker(url_of(place.server.port), arguments="shared=True, keeper=True")
+    folder = Path(first.do("str(store._backend._link.directory.path)"))
+    (keeper,) = keepers(folder)
+    try:
+        second = place.worker(url_of(place.server.port), arguments="shared=True")
+        assert second.do("store.increment('count')") == 1
+        first.kill()
+        assert second.do("store.increment('count'), store.holder_pid") == (2, keeper)
+    finally:
+        os.kill(keeper, signal.SIGTERM)  # or it would wait for further workers
+
+
 def test_workers_share_one_copy_and_count_each_write_once_while_holders_die(place):
     url = f"{url_of(place.server.port, f'guarded:{PASSWORD}')}&application_name={place.name}"
     judge = place.open()

@@ -38,11 +38,11 @@ class SharedCopyBackend(MappedBackend):
     clock_may_stop = is_polled = True
     write_pause_s = WRITE_PAUSE_S
 
-    def __init__(self, arguments: CopyArguments) -> None:
+    def __init__(self, arguments: CopyArguments, *, keeper: bool | None) -> None:
         self.poll_interval_s = arguments.terms.poll_interval_s
         self._copy = CopyCell(arguments.terms.prefixes)
         self._refreshers = PerProcess(lambda: Refresher(self._copy, self._refresh))
-        super().__init__(MeetingPlace(arguments.digest()), arguments, cell=self._copy)
+        super().__init__(MeetingPlace(arguments.digest()), arguments, keeper=keeper, cell=self._copy)
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """See `Backend`."""
@@ -110,10 +110,10 @@ class SharedPostgresStore(WithoutMember):
 
     _backend: SharedCopyBackend
 
-    def __init__(self, terms: Terms, timeout_s: float) -> None:
+    def __init__(self, terms: Terms, timeout_s: float, *, keeper: bool | None = None) -> None:
         fill_standard_streams()
         self._address = terms.address
-        self._own(SharedCopyBackend(CopyArguments(terms, timeout_s)))
+        self._own(SharedCopyBackend(CopyArguments(terms, timeout_s), keeper=keeper))
 
     @property
     def holder_pid(self) -> int:
