@@ -10,6 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from tenure._api import stand_in
+from tenure._configuration.unused import report_for_url
 from tenure._configuration.values import location_of
 from tenure._configuration.variables import client_password, variable
 from tenure._installation import require_compiled_core
@@ -23,11 +24,11 @@ if TYPE_CHECKING:
     import uuid
     from collections.abc import Iterable, Mapping, Sequence
 
-    from tenure._configuration.values import Value
+    from tenure._configuration.values import Location, Value
     from tenure.config import Config, Duration
     from tenure.engine._network.front_ends import FrontEndFactory
 
-__all__ = ["open", "open_member"]
+__all__ = ["check_options", "open", "open_member"]
 
 
 def open(  # noqa: A001 - as in shelve, dbm and gzip
@@ -107,9 +108,8 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
         admin_token=admin_token,
         config=config,
     )
-    if keeper is not None and not isinstance(keeper, bool):
-        raise refuse("keeper", f"expected True, False or None, not {keeper!r}")
     location = location_of(directory)
+    check_options(location, arguments, shared=shared, keeper=keeper)
     if isinstance(location, MembersUrl):
         return open_members_url(location, arguments)
     if isinstance(location, PostgresqlUrl):
@@ -120,19 +120,30 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
 
     path, arguments = member_of(location, arguments)
     if not shared:
-        if keeper:
-            raise refuse("keeper", "only a shared store can have one: pass shared=True as well")
         return open_member(path, arguments)
     from tenure._shared.store import SharedStore
 
     return SharedStore(path, arguments, keeper=keeper)
 
 
+def check_options(location: Location, given: MemberArguments, *, shared: bool, keeper: object) -> None:
+    """Refuse the arguments that do not suit this kind of store, and report the variables that a URL ignores."""
+    if keeper is not None and not isinstance(keeper, bool):
+        raise refuse("keeper", f"expected True, False or None, not {keeper!r}")
+    checked_config(given.config)
+    if isinstance(location, MembersUrl | PostgresqlUrl):
+        refuse_member_arguments(
+            given, but=("config", "redis_password") if isinstance(location, MembersUrl) else ("config",)
+        )
+        report_for_url(location, given)
+    elif keeper and not shared:
+        raise refuse("keeper", "only a shared store can have one: pass shared=True as well")
+
+
 def open_members_url(url: MembersUrl, given: MemberArguments) -> Store:
     """Connect to members that run elsewhere. Of `config`, only the timeout of calls concerns a client."""
     from tenure._remote.store import connect
 
-    refuse_member_arguments(given, but=("config", "redis_password"))
     return connect(
         url.addresses,
         password=given.redis_password or url.password or client_password(),
@@ -143,7 +154,6 @@ def open_members_url(url: MembersUrl, given: MemberArguments) -> Store:
 
 def open_postgresql_url(url: PostgresqlUrl, given: MemberArguments, settings: dict[str, Any], *, shared: bool) -> Store:
     """Open a store in PostgreSQL. Of `config`, only the timeout of calls concerns an instance."""
-    refuse_member_arguments(given, but=("config",))
     require_compiled_core()
     from tenure._postgresql.store import PostgresStore, terms_of
 

@@ -25,6 +25,7 @@ from tenure._api.snapshots import Snapshot
 from tenure._api.views import ReadView, WriteBuffer
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
+from tenure._process.time_limits import time_limit
 from tenure.config import MAX_SECONDS
 from tenure.errors import Conflict, SpansGroups, StoreFull, Timeout
 
@@ -316,7 +317,7 @@ class Transactions:
         name = (id(asyncio.get_running_loop()), hash(conflict.key) % TURNS)
         turn = self._awaited_turns.setdefault(name, asyncio.Lock())
         try:
-            async with asyncio.timeout(timeout_s):
+            async with time_limit(timeout_s):
                 await turn.acquire()
         except TimeoutError:
             raise Timeout(NEVER_ITS_TURN) from conflict

@@ -6,28 +6,34 @@ import dataclasses
 import logging
 import os
 import re
+import uuid
 from typing import TYPE_CHECKING, Any
 
-from tenure._configuration import variables
+from tenure._configuration import doubts, unused, variables
 from tenure._configuration.values import Directory
 from tenure._configuration.variables import variable
+from tenure._storage.directory import identity_of
 from tenure.config import CREDENTIAL_FILES, Config, checked_config, refuse
 from tenure.engine._arguments import MemberArguments
+from tenure.engine._directory import members_file
+from tenure.engine._directory.cluster_name import UNNAMED, called, cluster_uuid
 from tenure.engine._directory.names import directory_named
-from tenure.errors import InvalidArgument
+from tenure.errors import InvalidArgument, StorageError, TenureError
 
 if TYPE_CHECKING:
     from tenure._configuration.settings_file import Settings
     from tenure._configuration.values import SettingsFile
 
-__all__ = ["listen_flags", "member_of", "settings_table"]
-
-logger = logging.getLogger("tenure.engine")
+__all__ = ["fits_directory", "listen_flags", "member_of", "settings_table"]
 
 ANY_PORT = "127.0.0.1:0"  # stands in for the address of a member that has no peers
 BETWEEN_MEMBERS = re.compile(r"[\s,;]+(?=\d+=)")
 AS_IN_THE_FILE = ("cluster", "redis_password_file", "admin_token_file")
-BOOLEANS = {"true": True, "1": True, "yes": True, "false": False, "0": False, "no": False}
+BOOLEANS = dict.fromkeys(("1", "true", "yes", "on"), True) | dict.fromkeys(("0", "false", "no", "off"), False)
+HOW_TO_JOIN = (
+    "To form one group, keep one machine's store and add the others with empty directories; see \"A store that was "
+    'founded alone" in docs/configuration.md'
+)
 
 
 def member_of(location: Directory | SettingsFile, given: MemberArguments) -> tuple[str, MemberArguments]:
@@ -36,14 +42,67 @@ def member_of(location: Directory | SettingsFile, given: MemberArguments) -> tup
     Raises:
         InvalidArgument: a setting is missing, unknown or invalid; the message names it.
     """
-    has_variables = any(map(variable, (*variables.MEMBER, *variables.SETTINGS)))
-    if isinstance(location, Directory) and not (location.takes_variables and has_variables):
-        if variable("members") and not variable("url") and given.members is None:
-            logger.warning(
-                "TENURE_MEMBERS is ignored, so the store in %s is this machine's own: set TENURE_URL to that directory",
-                location.name,
-            )
-        return directory_named(location.name), given
+    for name, value in vars(given).items():
+        doubts.check_text(f"the argument {name}", value.secret if isinstance(value, Config) else value)
+    if not isinstance(location, Directory):
+        unused.report_ignored(unused.not_used(["url"]), "the program opens another settings file")
+        return described_member(location, given)
+    if not location.takes_variables:
+        unused.report_for_other_store(location.name)
+    elif not any(map(variable, unused.OF_A_MEMBER)):
+        unused.report_for_member(MemberArguments(), given, ())
+    elif location.is_respelled:
+        return respelled_member(location, given)
+    else:
+        return described_member(location, given)
+    return directory_named(location.name), given
+
+
+def respelled_member(location: Directory, given: MemberArguments) -> tuple[str, MemberArguments]:
+    """A store that was founded while the variables were ignored opens as before, if they do not suit it."""
+    directory = directory_named(location.name)
+    if (owner := owner_of(directory)) is None or not fits_directory(directory, given):
+        return described_member(location, given)
+    try:
+        _, arguments = described_member(location, given)
+    except TenureError as error:
+        why = f"they are invalid ({error})"
+    else:
+        if fits_directory(directory, arguments):
+            if len(arguments.members or ()) > 1 and was_always_alone(directory):
+                message = f"the store in {directory} was founded alone, and has none of TENURE_MEMBERS. {HOW_TO_JOIN}"
+                doubts.report(message, logging.ERROR)
+            return directory, arguments
+        why = f"it is member {owner[1]} of the cluster {called(owner[0])}"
+    names = ", ".join(variables.full_name(name) for name in unused.OF_A_MEMBER if variable(name))
+    doubts.report(
+        f"the store in {directory} was founded without {names}, and opens without them, since {why}. It shares no data "
+        f"and no locks with the group that they describe. {HOW_TO_JOIN}",
+        logging.ERROR,
+    )
+    return directory, given
+
+
+def owner_of(directory: str) -> tuple[uuid.UUID, int] | None:
+    """Return the cluster and the id that a directory was founded with; None if it is empty, or cannot be read."""
+    try:
+        identity = identity_of(directory)
+    except (StorageError, InvalidArgument):  # opening it reports the cause
+        return None
+    return None if identity is None else (uuid.UUID(bytes=identity[0]), identity[1])
+
+
+def fits_directory(directory: str, given: MemberArguments) -> bool:
+    """Whether the directory belongs to no other member than the one of these arguments."""
+    return owner_of(directory) in (None, (cluster_uuid(given.cluster or UNNAMED), given.member_id or 1))
+
+
+def was_always_alone(directory: str) -> bool:
+    roster = members_file.read(directory)
+    return roster is not None and len(roster.base_voters) == 1 and not any(one.index for one in roster.entries)
+
+
+def described_member(location: Directory | SettingsFile, given: MemberArguments) -> tuple[str, MemberArguments]:
     from tenure._configuration.settings_file import parse_settings  # it loads the admin server
 
     table = settings_table(location, given.member_id)
@@ -53,8 +112,11 @@ def member_of(location: Directory | SettingsFile, given: MemberArguments) -> tup
         table["members"] = {str(table.setdefault("id", 1)): {"peer": ANY_PORT}}
     if given.cluster is not None or not lists_members:
         table.setdefault("cluster", "unused")
+    overridden = []
     if given.config is not None:
-        table["config"] = table.get("config", {}) | changed_settings(checked_config(given.config))
+        described, chosen = table.get("config", {}), changed_settings(checked_config(given.config))
+        overridden = [name for name, value in chosen.items() if described.get(name) != value]
+        table["config"] = described | chosen
     settings = parse_settings(table, token=os.environ.get("TENURE_ADMIN_TOKEN") or None, **listen_flags())
     found = arguments_of(settings, given)
     found = dataclasses.replace(
@@ -64,6 +126,8 @@ def member_of(location: Directory | SettingsFile, given: MemberArguments) -> tup
         members=found.members if lists_members else None,
         config=found.config if "config" in table or found.config != Config() else None,
     )
+    unused.note_use(unused.OF_A_MEMBER)
+    unused.report_for_member(found, given, overridden)
     explicit = {name: value for name, value in vars(given).items() if value is not None and name != "config"}
     return str(settings.directory), dataclasses.replace(found, **explicit)
 

@@ -35,6 +35,8 @@ from fractions import Fraction
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from tenure._configuration.doubts import check_text
+from tenure._configuration.sizes import size_in_bytes
 from tenure._password_files import password_in, token_in
 from tenure.adapters.dynamodb.access_keys import read_access_keys
 from tenure.admin.address import split_address
@@ -143,6 +145,8 @@ def load(path: Path) -> dict[str, Any]:
         raise InvalidArgument(f"{path} is not UTF-8 text: save it in that encoding", field="file") from error
     except tomllib.TOMLDecodeError as error:
         raise InvalidArgument(f"{path} is not TOML: {error}", field="file") from error
+    for name, value in table.items():
+        check_text(f"{path}: {name}", value)
     return anchored(table, path.parent) if path.is_file() else table  # a pipe has no folder of its own
 
 
@@ -383,6 +387,11 @@ def parse_config(table: Any, overrides: dict[str, str]) -> Config:
     known = {field.name for field in dataclasses.fields(Config)}
     if unknown := sorted(set(values) - known):
         raise InvalidArgument(f"config: {named_unknown(unknown, known)}", field=f"config.{unknown[0]}")
+    values |= {
+        name: size_in_bytes(name, text)
+        for name, text in values.items()
+        if name.endswith("_bytes") and isinstance(text, str)
+    }
     rate = values.get("clock_rate_bound")
     if isinstance(rate, int | float | str) and not isinstance(rate, bool):
         try:

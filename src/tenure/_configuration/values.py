@@ -13,7 +13,9 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from tenure._configuration.variables import unquoted, warn_of_typos
+from tenure._configuration.doubts import check_text, report
+from tenure._configuration.unused import note_use
+from tenure._configuration.variables import check_variables, unquoted
 from tenure._installation import has_compiled_core
 from tenure._urls import SCHEME, MembersUrl, PostgresqlUrl, parse_url
 from tenure.config import refuse
@@ -21,12 +23,24 @@ from tenure.config import refuse
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-__all__ = ["URL_VARIABLE", "Directory", "Location", "SettingsFile", "Value", "location_of"]
+__all__ = [
+    "ADDRESS",
+    "URL_VARIABLE",
+    "AnchoredPath",
+    "Directory",
+    "Location",
+    "SettingsFile",
+    "Value",
+    "anchors_variable",
+    "holds_data",
+    "location_of",
+]
 
 Value: TypeAlias = "str | os.PathLike[str] | Callable[[], Any]"
 Location: TypeAlias = "Directory | SettingsFile | MembersUrl | PostgresqlUrl"
 
 URL_VARIABLE = "TENURE_URL"
+ADDRESS = re.compile(r"([^/]*@)?([\w.-]+|\[[0-9a-fA-F:]+\]):[0-9]{2,5}([,;/?].*)?")
 ALWAYS_WRONG = (
     (r"(export )?\w+=\W?[\w+]+://.*", "begins with a name and =: give only what follows the ="),
     (r"(?=.*\b(host|dbname)=)\w+=\S*(\s+\w+=\S*)+", "is a connection string: write postgresql://user@host/database"),
@@ -41,14 +55,26 @@ WRONG_IN_THE_VARIABLE = (
     (r"(?i)(tenures?|rediss?|postgres(ql)?)(:|//).*", "has a mistyped scheme: write :// after it"),
     (r".*\?\w+=.*", "is a path with a query: set variables such as TENURE_MEMBER_ID instead"),
 )
+JOINED_URL = "is a URL, but the program has joined it to a folder: pass the value to tenure as it is"
 
 
 @dataclasses.dataclass(frozen=True)
 class Directory:
-    """A member's directory. Variables describe only the member of `TENURE_URL`, since a program may open others."""
+    """A member's directory. Variables describe only the member of `TENURE_URL`, since a program may open others.
+
+    `is_respelled`: the program names the variable's directory by another text. Release 01a181e4 ignored the variables
+    then, so the directory may hold a store that was founded without them.
+    """
 
     name: str
     takes_variables: bool
+    is_respelled: bool = False
+
+
+class AnchoredPath(str):
+    """A relative `TENURE_URL` that was joined to a project's folder. It is the variable's in any working directory."""
+
+    __slots__ = ()
 
 
 @dataclasses.dataclass(frozen=True)
@@ -77,23 +103,45 @@ def location_of(value: Value | None) -> Location:
     given = os.fsdecode(value)
     text = unquoted(given)
     is_variable = in_variable is not None and text == unquoted(in_variable)
-    if is_variable:
-        warn_of_typos()
+    is_respelled = not is_variable and (isinstance(value, AnchoredPath) or anchors_variable(given, os.curdir))
+    check_variables()
+    if is_variable or is_respelled:
+        note_use(["url"])
+    else:
+        check_text("the store's directory or URL", given)
+    is_joined_url = is_respelled and SCHEME.match(unquoted(in_variable or "")) and not SCHEME.match(text)
     if holds_data(given):
-        return Directory(given, is_variable)
+        if is_joined_url:
+            report(f"{URL_VARIABLE} {JOINED_URL}. Until then, the store in the folder of that name stays in use")
+        return Directory(given, is_variable or is_respelled, is_respelled)
     if SCHEME.match(text):
         return parse_url(text)
+    if is_joined_url:
+        raise refuse(URL_VARIABLE, JOINED_URL)
     if is_variable and not text:
         raise refuse(URL_VARIABLE, "is empty: set it to a directory or a URL")
     for pattern, why in (*ALWAYS_WRONG, *(WRONG_IN_THE_VARIABLE if is_variable else ())):
         if re.fullmatch(pattern, text, re.DOTALL) and not os.path.isdir(text):  # noqa: PTH112 - see `holds_data`
             raise refuse(URL_VARIABLE if is_variable else "directory", why)
-    if text.endswith(".toml") and not os.path.isdir(text):  # noqa: PTH112
+    if text.lower().endswith(".toml") and not os.path.isdir(text):  # noqa: PTH112
         return SettingsFile(Path(os.path.expanduser(text)))  # noqa: PTH111 - `Path` raises for an unknown user
-    return Directory(text if is_variable else given, is_variable)
+    return Directory(text if is_variable else given, is_variable or is_respelled, is_respelled)
+
+
+def anchors_variable(path: str | os.PathLike[str], folder: object) -> bool:
+    """Whether `path` is spelled differently from `TENURE_URL`, but leads where that leads from `folder`."""
+    typed, given = os.environ.get(URL_VARIABLE, ""), os.fsdecode(path)
+    if not unquoted(typed) or unquoted(given) == unquoted(typed) or not isinstance(folder, str | os.PathLike):
+        return False
+    spellings = (typed, unquoted(typed), os.path.expanduser(unquoted(typed)))  # noqa: PTH111 - as above
+    try:
+        return os.path.realpath(os.path.expanduser(given)) in {os.path.realpath(Path(folder, one)) for one in spellings}  # noqa: PTH111
+    except (OSError, ValueError):  # the working directory is gone, or the text is no path
+        return False
 
 
 def holds_data(name: str) -> bool:
+    """Whether a member has data in the directory of this name."""
     if not os.path.isdir(name) or not has_compiled_core():  # noqa: PTH112 - `Path` raises for a name that is too long
         return False
     from tenure.engine._directory.names import holds_member

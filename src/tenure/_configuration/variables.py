@@ -7,15 +7,14 @@ from __future__ import annotations
 
 import dataclasses
 import difflib
-import logging
 import os
+import re
 
+from tenure._configuration.doubts import check_text, report
 from tenure._password_files import read_password
 from tenure.config import Config, refuse
 
-__all__ = ["MEMBER", "SETTINGS", "client_password", "member_id", "unquoted", "variable", "warn_of_typos"]
-
-logger = logging.getLogger("tenure.engine")
+__all__ = ["MEMBER", "SETTINGS", "check_variables", "client_password", "full_name", "member_id", "unquoted", "variable"]
 
 PREFIX = "TENURE_"
 QUOTES = ('""', "''", "\u201c\u201d")  # the last ones come from pages that text was copied from
@@ -26,6 +25,10 @@ MEMBER = (
     *("redis_password", "redis_password_file", "admin_token", "admin_token_file"),
 )
 OTHERS = ("url", "ca", "redis", "admin", "schedules", "allow_empty")
+NOT_OF_A_STORE = re.compile(  # the shell's completion, tenure's build and its tests read these
+    r"COMPLETE|ABI3|CLIENT_ONLY|JOBS|ONLY|PROOF|SANITIZED?|WITHOUT_EXPIRY_CHECK|CONFORMANCE|(FAULTS|SIZES)_\w+|"
+    r"MIGRATION_KEYS|MOD_WSGI|PICTURES|POSTGRESQL|PROGRAMS|QUICK|REDIS_SERVERS|SEED|STORAGE_FAULTS|STRESS|UWSGI"
+)
 
 
 def unquoted(text: str) -> str:
@@ -34,9 +37,14 @@ def unquoted(text: str) -> str:
     return text[1:-1].strip() if len(text) > 1 and text[0] + text[-1] in QUOTES else text
 
 
+def full_name(name: str) -> str:
+    """Return the variable's name for a name such as "member_id"."""
+    return PREFIX + name.upper()
+
+
 def variable(name: str) -> str | None:
     """Return the variable for a name such as "member_id"."""
-    return unquoted(os.environ.get(PREFIX + name.upper(), "")) or None
+    return unquoted(os.environ.get(full_name(name), "")) or None
 
 
 def client_password() -> str | None:
@@ -55,12 +63,22 @@ def member_id() -> int | None:
     return int(text)
 
 
-def warn_of_typos() -> None:
-    """Log what is probably a mistake. It is no error: programs have variables of their own, and passwords are free."""
+def check_variables() -> None:
+    """Report what is probably a mistake. It is no error: programs have their own variables, and any password."""
     known = [name.upper() for name in (*SETTINGS, *MEMBER, *OTHERS)]
-    for name in [name.removeprefix(PREFIX) for name in os.environ if name.startswith(PREFIX)]:
-        if name not in known and (like := difflib.get_close_matches(name, known, 1, 0.85)):
-            logger.warning("tenure does not read the variable %s%s: did you mean %s%s?", PREFIX, name, PREFIX, like[0])
+    unknown = []
+    for whole in sorted(name for name in os.environ if name.upper().startswith(PREFIX) and os.environ.get(name)):
+        name = whole[len(PREFIX) :].upper()
+        if name in known and whole.isupper():
+            check_text(whole, os.environ.get(whole))
+        elif NOT_OF_A_STORE.fullmatch(name):
+            continue
+        elif like := difflib.get_close_matches(name, known, 1, 0.75):
+            report(f"tenure does not read the variable {whole}: did you mean {PREFIX}{like[0]}?")
+        else:
+            unknown.append(whole)
+    if unknown:
+        report(f"tenure does not read {', '.join(unknown)}: docs/configuration.md lists its variables")
     for name in ("TENURE_REDIS_PASSWORD", "TENURE_ADMIN_TOKEN"):
         if (text := os.environ.get(name, "")) != unquoted(text):
-            logger.warning("%s has quotes or spaces around it, which count as a part of it: remove them", name)
+            report(f"{name} has quotes or spaces around it, which count as a part of it: remove them")

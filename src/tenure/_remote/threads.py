@@ -13,6 +13,7 @@ from weakref import WeakValueDictionary
 
 from tenure._api.commands import left_of
 from tenure._process.forks import PerProcess, is_uwsgi_master
+from tenure._process.time_limits import time_limit
 from tenure._process.waiting import Bell
 from tenure._remote.backend import has_gone
 from tenure.errors import Timeout
@@ -50,7 +51,7 @@ async def in_thread(function: Callable[[], T], deadline: float | None) -> T:
     thread = threading.Thread(target=carry_out, name="tenure-connect", daemon=True)
     turn = turns.get().setdefault(id(asyncio.get_running_loop()), asyncio.Semaphore(MAX_THREADS))
     try:
-        async with asyncio.timeout(left_of(deadline)):
+        async with time_limit(left_of(deadline)):
             await turn.acquire()
     except TimeoutError:
         raise Timeout(f"{MAX_THREADS} other transactions of this event loop have not ended in time") from None

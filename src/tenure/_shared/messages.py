@@ -7,6 +7,7 @@ message runs no code of the sender's choice.
 from __future__ import annotations
 
 import array
+import enum
 import io
 import pickle
 import socket
@@ -47,9 +48,18 @@ ALLOWED = {(one.__module__, one.__name__): one for one in KNOWN}
 
 class Unpickler(pickle.Unpickler):
     def find_class(self, module: str, name: str) -> Any:
+        if (module, name) == ("builtins", "getattr"):
+            return enum_member
         if (module, name) not in ALLOWED:
             raise errors.InvalidArgument(f"{module}.{name} cannot be passed between processes: use a built-in type")
         return ALLOWED[module, name]
+
+
+def enum_member(kind: object, name: str) -> object:
+    """Early releases of Python 3.11 pickle a member of an enum as `getattr(kind, name)`. Only that use is allowed."""
+    if not isinstance(kind, enum.EnumType) or name not in kind.__members__:
+        raise errors.InvalidArgument("builtins.getattr cannot be passed between processes: use a built-in type")
+    return kind.__members__[name]
 
 
 def send_descriptors(connection: socket.socket, data: bytes, numbers: Sequence[int], flags: int = 0) -> int:

@@ -25,7 +25,8 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
 import click
 
-from tenure._configuration.variables import variable
+from tenure._configuration.unused import OF_A_MEMBER, report_ignored
+from tenure._configuration.variables import check_variables, variable
 from tenure._core.clock import now_ns
 from tenure.errors import InvalidArgument, TenureError, Timeout
 
@@ -195,6 +196,8 @@ def serve(
     try:
         takes_variables = file is None and not (members or peer or join) and variable("url") is not None
         table = table_of_variables() if takes_variables else {} if file is None else load(file)
+        if not takes_variables:
+            report_ignored_variables()
         flags: dict[str, Any] = {
             "member_id": member_id,
             "cluster": cluster,
@@ -240,6 +243,15 @@ def table_of_variables() -> dict[str, Any]:
     if not isinstance(location := location_of(None), Directory | SettingsFile):
         raise InvalidArgument("TENURE_URL: is a URL, but a member needs a directory or a settings file", field="file")
     return settings_table(location)
+
+
+def report_ignored_variables() -> None:
+    """With a file or flags, only the Redis password and the admin token come from variables."""
+    check_variables()
+    report_ignored(
+        (name for name in OF_A_MEMBER if name not in ("redis_password", "admin_token")),
+        "`tenure serve` reads a member's variables only with TENURE_URL, and without FILE, --member, --peer or --join",
+    )
 
 
 def pair(text: str) -> tuple[str, str]:

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 
 store: Store
-"""The project's store, shared by all its processes on a machine. It is opened when it is first imported."""
+"""The project's store, shared by all its processes on a machine. A command opens it at its first use."""
 
 __all__ = ["store"]
 
@@ -19,6 +19,6 @@ if not TYPE_CHECKING:
         """A command that never uses the store must not open it: `collectstatic` runs while an image is built."""
         if name != "store":
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from tenure.django._stores import store_of
+        from tenure.django._stores import imported_store
 
-        return store_of(None)
+        return imported_store()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from django.conf import settings
 from django.core import checks
@@ -12,50 +12,100 @@ from django.core.exceptions import ImproperlyConfigured
 
 import tenure
 from tenure._api import stand_in
+from tenure._configuration import doubts
 from tenure._configuration.values import Directory, SettingsFile, location_of
 from tenure._installation import require_compiled_core
-from tenure.django._stores import options, project_value
+from tenure._open import check_options
+from tenure._urls import PostgresqlUrl
+from tenure.django._stores import options, project_value, refuse_address
 from tenure.django.cache import configured_caches, has_sessions
 from tenure.engine._arguments import MemberArguments, fields_of
 from tenure.errors import TenureError
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from tenure._configuration.values import Value
 
 __all__ = ["check_caches", "check_deployment", "check_store"]
 
 CACHED_SESSIONS = ("django.contrib.sessions.backends.cache", "django.contrib.sessions.backends.cached_db")
 
 
-def member() -> tuple[str, MemberArguments] | None:
-    """Return the project's directory and its member's arguments; None for a URL. It raises as `tenure.open` would."""
-    inspect.signature(tenure.open).bind(None, **options())
-    if not isinstance(location := location_of(project_value()), Directory | SettingsFile):
+def member(value: Value | None, given: Mapping[str, Any]) -> tuple[str, MemberArguments] | None:
+    """Return a store's directory and its member's arguments; None for a URL. It raises as `tenure.open` would."""
+    inspect.signature(tenure.open).bind(None, **given)
+    refuse_address(value)
+    location, arguments = location_of(value), MemberArguments(**fields_of(MemberArguments, given))
+    check_options(location, arguments, shared=given["shared"], keeper=given.get("keeper"))
+    if isinstance(location, PostgresqlUrl):
+        require_compiled_core()
+        from tenure._postgresql.store import terms_of
+
+        terms_of(location, **{name: given.get(name) for name in ("name", "read_mostly", "failover_pause_s")})
+    if not isinstance(location, Directory | SettingsFile):
         return None
     require_compiled_core()
     from tenure._configuration.members import member_of
+    from tenure._configuration.validation import check_arguments
 
-    return member_of(location, MemberArguments(**fields_of(MemberArguments, options())))
+    directory, arguments = member_of(location, arguments)
+    check_arguments(arguments)
+    return directory, arguments
+
+
+def warnings_of(found: tuple[str, MemberArguments] | None, subject: str) -> list[Any]:
+    """What depends on the machine is no error, since that would stop `migrate` in a container without the files."""
+    if found is None:
+        return []
+    from tenure._configuration.validation import check_machine
+
+    warnings = []
+    if not Path(found[0]).is_absolute():
+        message = f"{subject} has the relative directory {found[0]}, so a command that runs elsewhere finds another."
+        warnings.append(
+            checks.Warning(message, hint='Give the whole path, such as BASE_DIR / "data".', id="tenure.W001")
+        )
+    try:
+        check_machine(*found)
+    except TenureError as error:
+        warnings.append(checks.Warning(f"{subject} cannot be opened on this machine: {error}", id="tenure.W006"))
+    return warnings
 
 
 def check_store(**_: object) -> list[Any]:
-    """Check `TENURE_URL` and `TENURE_OPTIONS`. Tests use neither."""
+    """Check `TENURE_URL`, `TENURE_OPTIONS` and the variables. Tests use none of them."""
     if stand_in.is_installed():
         return []
+    with doubts.collected() as messages:
+        try:
+            found = warnings_of(member(project_value(), options()), "The store")
+        except (TenureError, ImportError) as error:
+            hint = 'In the settings: TENURE_URL = os.environ.get("TENURE_URL", BASE_DIR / "data")'
+            is_about_value = getattr(error, "details", {}).get("field") == "TENURE_URL"
+            found = [
+                checks.Error(f"The store cannot be opened: {error}", hint if is_about_value else None, id="tenure.E001")
+            ]
+        except TypeError as error:
+            found = [checks.Error(f"TENURE_OPTIONS must hold arguments of tenure.open: {error}", id="tenure.E002")]
+    return found + [checks.Warning(message, id="tenure.W005") for message in messages]
+
+
+def check_location(alias: str, location: Value) -> list[Any]:
+    """Check a cache's own store. The variables are meant for the project's, whose check reports on them."""
     try:
-        found = member()
+        with doubts.collected():
+            return warnings_of(member(location, {"shared": True}), f"The store of the cache {alias!r}")
     except (TenureError, ImportError) as error:
-        hint = 'In the settings: TENURE_URL = os.environ.get("TENURE_URL", BASE_DIR / "data")'
-        return [checks.Error(f"The store cannot be opened: {error}", hint=hint, id="tenure.E001")]
-    except TypeError as error:
-        return [checks.Error(f"TENURE_OPTIONS must hold arguments of tenure.open: {error}", id="tenure.E002")]
-    if found is not None and not Path(found[0]).is_absolute():
-        message = f"The store's directory {found[0]} is relative, so a command that runs elsewhere finds another store."
-        return [checks.Warning(message, hint='Give the whole path, such as BASE_DIR / "data".', id="tenure.W001")]
-    return []
+        hint = "Without a LOCATION, the cache is in the project's store. Its database is an item of OPTIONS."
+        return [checks.Error(f"The cache {alias!r} has an invalid LOCATION: {error}", hint=hint, id="tenure.E003")]
 
 
 def check_deployment(**_: object) -> list[Any]:
     """For `check --deploy`."""
     try:
-        found = member()
+        with doubts.collected():
+            found = member(project_value(), options())
     except (TenureError, ImportError, TypeError):  # `check_store` reports it
         return []
     if found is None or len(found[1].members or ()) > 1:
@@ -75,7 +125,9 @@ def check_caches(**_: object) -> list[Any]:
         except ImproperlyConfigured as error:
             found.append(checks.Error(f"The cache {alias!r} is invalid: {error}", id="tenure.E003"))
             continue
-        if (owner := owners.setdefault((params.get("LOCATION") or None, cache.database), alias)) != alias:
+        if cache._location is not None and not stand_in.is_installed():
+            found += check_location(alias, cache._location)
+        if (owner := owners.setdefault((cache._location, cache.database), alias)) != alias:
             message = f"The caches {owner!r} and {alias!r} share database {cache.database}, so clear() empties both."
             found.append(checks.Warning(message, hint='Give one another "database" in OPTIONS.', id="tenure.W003"))
         reads_sessions = settings.SESSION_ENGINE in CACHED_SESSIONS and alias == settings.SESSION_CACHE_ALIAS

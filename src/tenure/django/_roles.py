@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from tenure._api.services.participation import switch
 from tenure._process.hosts import stack_of
+from tenure.django._commands import is_short_command
 
 if TYPE_CHECKING:
     from types import FrameType
@@ -21,7 +22,10 @@ SERVERS = (
     *("celery.bin.worker", "celery.apps.worker"),
 )
 EMBEDDING = ("uwsgi", "mod_wsgi")
-TEST_RUNNERS = ("_pytest", "django.test.runner")
+TEST_RUNNERS = (
+    *("_pytest", "django.test.runner", "doctest", "behave.runner", "nose", "nose2", "twisted.trial"),
+    *("unittest.case", "unittest.loader", "unittest.main", "unittest.suite"),  # `unittest.mock` also serves scripts
+)
 WORKER_COMMANDS = {"db_worker", "qcluster", "rqworker", "run_huey", "rundramatiq", "runworker"}
 
 
@@ -43,7 +47,7 @@ def role_of_process() -> Role:
     if command and command[0].startswith("runserver"):
         is_reloader = "--noreload" not in command and not {"RUN_MAIN", "WERKZEUG_RUN_MAIN"} & os.environ.keys()
         return Role.COMMAND if is_reloader else Role.SERVER
-    if switch():
+    if switch() and not is_short_command(command):
         return Role.SERVER
     if command:
         return Role.SERVER if command[0] in WORKER_COMMANDS else Role.COMMAND

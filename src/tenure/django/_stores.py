@@ -1,39 +1,75 @@
-"""The stores that a project's settings name. Each is opened once in a process, and forked workers inherit it."""
+"""The stores that a project's settings name, and when they open. Each is opened once, and forked workers inherit it."""
 
 from __future__ import annotations
 
+import dataclasses
+import os
+import sys
 import threading
 from typing import TYPE_CHECKING, Any
 
 from django.conf import settings
+from django.core.signals import request_started
 from django.views.decorators.debug import sensitive_variables
 
 import tenure
+from tenure._api import stand_in
+from tenure._configuration.values import ADDRESS, AnchoredPath, anchors_variable, holds_data
 from tenure._process.forks import PerProcess
-from tenure._urls import without_password
+from tenure._process.hosts import stack_of
+from tenure.config import refuse
+from tenure.django._commands import refuse_empty_member
+from tenure.django._deferred import DeferredStore
+from tenure.django._roles import TEST_RUNNERS, Role, is_called_by
+from tenure.testing._isolation import isolate
 
 if TYPE_CHECKING:
+    from types import FrameType
+
     from tenure._configuration.values import Value
     from tenure.store import Store
 
-__all__ = ["hide_password", "opened", "options", "project_value", "store_of"]
+__all__ = ["imported_store", "note_role", "opened", "options", "project_value", "refuse_address", "store_of"]
 
+COMMANDS = ("django.core.management",)
+TEST_MODULES = ("unittest", "doctest", "pytest", "django.test")
+
+
+@dataclasses.dataclass
+class Process:
+    """`role` is None without the app. `deferred` is the project's store, if it was imported but is not open yet."""
+
+    role: Role | None = None
+    deferred: DeferredStore | None = None
+
+
+process = Process()
 opened: dict[object, Store] = {}
 opening = PerProcess(threading.RLock).get
 
 
-class Url(str):
-    """Django's error pages and mails show the `repr` of every setting whose name does not sound secret."""
+def note_role(role: Role) -> None:
+    """The app calls this before any model is imported."""
+    process.role = role
+    if role in (Role.COMMAND, Role.UNKNOWN):
+        request_started.connect(note_request)
 
-    __slots__ = ()
 
-    def __repr__(self) -> str:
-        return repr(without_password(str(self)))
+def note_request(sender: object, **_: object) -> None:
+    """A process that serves a request is a server, whatever has started it. The other machines need its member."""
+    if not getattr(sender, "__module__", "").startswith("django.test."):
+        process.role = Role.SERVER
+        if process.deferred is not None:
+            store_of(None)
+        request_started.disconnect(note_request)
 
 
 def project_value() -> Value | None:
     """The setting `TENURE_URL`; None: `tenure.open` reads the variable."""
-    return getattr(settings, "TENURE_URL", None)
+    value = getattr(settings, "TENURE_URL", None)
+    if isinstance(value, str | os.PathLike) and anchors_variable(value, getattr(settings, "BASE_DIR", None)):
+        return AnchoredPath(value)
+    return value
 
 
 def options() -> dict[str, Any]:
@@ -41,16 +77,62 @@ def options() -> dict[str, Any]:
     return {"shared": True, **getattr(settings, "TENURE_OPTIONS", {})}
 
 
-def hide_password() -> None:
-    """Keep the password of the setting's URL out of error reports."""
-    if isinstance(value := project_value(), str) and without_password(value) != value:
-        settings.TENURE_URL = Url(value)
+def refuse_address(value: object) -> None:
+    """Other caches take lists, and "host:port". As a directory, that would give each machine a store of its own."""
+    if isinstance(value, list | tuple):
+        raise refuse("directory", "is a list: write one URL, such as tenure://HOST:PORT,HOST:PORT")
+    if isinstance(value, str) and ADDRESS.fullmatch(value) and not holds_data(value):
+        raise refuse("directory", "is an address without a scheme: begin with tenure:// or postgresql://")
+
+
+def imported_store() -> Store:
+    """Return the project's store for an import. Where the import does not tell that it is needed, it opens later."""
+    with opening():
+        if None in opened or stand_in.is_installed() or is_testing() or not (is_command() or may_run_tests()):
+            store: Store = store_of(None)
+            return store
+        if process.deferred is None:
+            process.deferred = DeferredStore(lambda: store_of(None))
+        return process.deferred
 
 
 @sensitive_variables()
 def store_of(value: Value | None) -> Store:
-    """Return the store of a value; None: the project's."""
+    """Return the open store of a value; None: the project's."""
+    if is_testing():
+        isolate()  # it raises if the real store is open already
     with opening():
         if value not in opened:
-            opened[value] = tenure.open(value, shared=True) if value else tenure.open(project_value(), **options())
+            opened[value] = open_store(value, {"shared": True}) if value else open_store(project_value(), options())
+            if value is None and (deferred := process.deferred) is not None:
+                process.deferred = None
+                deferred.become(opened[value])
         return opened[value]
+
+
+def open_store(value: Value | None, arguments: dict[str, Any]) -> Store:
+    if not stand_in.is_installed():
+        refuse_address(value)
+        if is_command():
+            refuse_empty_member(value, arguments)
+    return tenure.open(value, **arguments)
+
+
+def callers() -> list[FrameType]:
+    """The frames of this thread, and those of the main thread, which may have started it."""
+    return stack_of(sys._getframe()) + stack_of(sys._current_frames().get(threading.main_thread().ident or 0))
+
+
+def is_command() -> bool:
+    return process.role is Role.COMMAND or (process.role is Role.UNKNOWN and is_called_by(callers(), COMMANDS))
+
+
+def is_testing() -> bool:
+    """A script or a command may start a test runner after it has set Django up."""
+    return process.role in (Role.COMMAND, Role.UNKNOWN) and is_called_by(callers(), TEST_RUNNERS)
+
+
+def may_run_tests() -> bool:
+    """Whether the program is a script that imports a test framework, as a file that ends in `unittest.main()` does."""
+    names = [name for one in callers() if one.f_globals.get("__name__") == "__main__" for name in one.f_code.co_names]
+    return process.role is Role.UNKNOWN and any(name.startswith(TEST_MODULES) for name in names)

@@ -14,8 +14,9 @@ from django.utils.module_loading import autodiscover_modules
 
 from tenure._api.services import participation
 from tenure.django import _checks
+from tenure.django._passwords import hide_passwords
 from tenure.django._roles import Role, role_of_process
-from tenure.django._stores import hide_password, store_of
+from tenure.django._stores import note_role, store_of
 from tenure.testing._isolation import isolate
 
 if TYPE_CHECKING:
@@ -38,8 +39,9 @@ class TenureConfig(AppConfig):
     def __init__(self, app_name: str, app_module: object) -> None:
         """Models are imported before `ready`, and may use the store."""
         super().__init__(app_name, app_module)
-        hide_password()
+        hide_passwords()
         self._role = role_of_process()
+        note_role(self._role)
         if self._role is Role.TESTS:
             isolate()
         if self._role is not Role.SERVER:

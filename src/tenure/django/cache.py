@@ -91,6 +91,8 @@ class TenureCache(BaseCache):
         except (InvalidArgument, ImportError) as error:
             raise ImproperlyConfigured(str(error)) from None
         self._serializer = serializer() if callable(serializer) else serializer
+        if isinstance(location, list | tuple):  # as for `RedisCache`; several are refused when the store is opened
+            location = location[0] if len(location) == 1 else tuple(location)
         self._location = location or None
         self.evictable = bool(options["evictable"]) if "evictable" in options else None
 

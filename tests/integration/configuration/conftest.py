@@ -4,6 +4,7 @@ import os
 
 import pytest
 
+from tenure._configuration import unused
 from tenure._configuration.variables import MEMBER, OTHERS, SETTINGS
 
 
@@ -11,6 +12,7 @@ from tenure._configuration.variables import MEMBER, OTHERS, SETTINGS
 def variables(tmp_path, monkeypatch):
     """`variables(url="data")` sets `TENURE_URL`."""
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(unused, "used", set())
     for name in {f"TENURE_{name.upper()}" for name in (*MEMBER, *OTHERS, *SETTINGS)} & set(os.environ):
         monkeypatch.delenv(name)
 

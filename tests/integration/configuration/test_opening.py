@@ -183,7 +183,7 @@ def test_members_without_the_url_cause_a_warning(variables, caplog):
     variables(members="1=127.0.0.1:1,2=127.0.0.1:2", member_id=2)
     with tenure.open("data") as store:
         assert store.engine.member_id == 1
-    assert "TENURE_MEMBERS is ignored" in caplog.text
+    assert "TENURE_MEMBER_ID, TENURE_MEMBERS are ignored" in caplog.text
 
 
 def test_a_mistyped_variable_causes_a_warning(variables, caplog):

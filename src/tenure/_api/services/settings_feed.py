@@ -10,6 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from tenure._api.services.settings import LiveSettings
+from tenure._api.services.settings_deferred import DeferredFeed
 from tenure._api.services.settings_proxy import source_of
 from tenure._process.forks import this_process
 from tenure.config import as_seconds
@@ -31,7 +32,7 @@ class Feed:
 
     def __init__(self, settings: object) -> None:
         source = source_of(settings)
-        if not isinstance(source, LiveSettings):
+        if not isinstance(source, LiveSettings | DeferredFeed):
             raise InvalidArgument("settings: expected what `store.settings` returns, and not a copy", field="settings")
         self._live = source
 

@@ -29,8 +29,11 @@ SHALLOW = ("model_copy", "copy")  # pydantic's methods whose result shares the l
 class Source(Protocol):
     """A `LiveSettings`. Unless `here[0]` is true, `current` is up to date only after `resume`."""
 
-    current: Any
-    here: Mark
+    @property
+    def current(self) -> Any: ...
+
+    @property
+    def here(self) -> Mark: ...
 
     def resume(self) -> None: ...
 

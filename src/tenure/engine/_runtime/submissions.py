@@ -124,6 +124,8 @@ class Submissions:
         """Close without blocking the running event loop."""
         import asyncio  # here, so that a keeper starts without it
 
+        from tenure._process.time_limits import time_limit
+
         lifecycle = self._lifecycle
         if lifecycle.forked:
             return
@@ -138,12 +140,12 @@ class Submissions:
         lifecycle.begin(graceful=graceful, limit_s=grace_s)
         lifecycle.at_end(tell)
         try:
-            async with asyncio.timeout(grace_s):
+            async with time_limit(grace_s):
                 await ended.wait()
         except TimeoutError:
             lifecycle.begin(graceful=False)
             try:
-                async with asyncio.timeout(LAST_CALL_S):
+                async with time_limit(LAST_CALL_S):
                     await ended.wait()
             except TimeoutError:
                 raise lifecycle.stuck() from None

@@ -1,0 +1,98 @@
+"""`DeferredFeed`: the source of a settings object whose store is not open yet. Reading a field opens the store."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any, cast
+
+from tenure._api.services.settings_models import Builder
+from tenure._api.services.settings_proxy import proxy_of, source_of
+from tenure._process.forks import NOWHERE
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure._api.services.settings import LiveSettings
+    from tenure._process.forks import Mark
+
+__all__ = ["DeferredFeed"]
+
+
+class DeferredFeed:
+    """It has what the proxy and `Feed` use of `LiveSettings`. Any thread."""
+
+    def __init__(
+        self, model: type, declare: Callable[[], object], when_open: Callable[[Callable[[], object]], None]
+    ) -> None:
+        """`declare` opens the store and returns its settings object. `when_open` postpones a call until it is open."""
+        Builder(model)  # refuses a wrong model now
+        self._declare = declare
+        self._when_open = when_open
+        self._live: LiveSettings | None = None
+        self._unread = unread_instance(model, self._feed)
+        self.proxy = proxy_of(self, model)
+
+    def _feed(self) -> LiveSettings:
+        if self._live is None:
+            self._live = cast("LiveSettings", source_of(self._declare()))
+        return self._live
+
+    @property
+    def prefix(self) -> bytes:
+        """See `LiveSettings`."""
+        return self._feed().prefix
+
+    @property
+    def here(self) -> Mark:
+        """See `LiveSettings`."""
+        return NOWHERE if self._live is None else self._live.here
+
+    @property
+    def current(self) -> Any:
+        """See `LiveSettings`."""
+        return self._unread if self._live is None else self._live.current
+
+    def resume(self) -> None:
+        """See `LiveSettings`."""
+        if not (feed := self._feed()).here[0]:
+            feed.resume()
+
+    def is_current(self) -> bool:
+        """See `Feed`."""
+        return self._feed().is_current()
+
+    def errors(self) -> dict[str, str]:
+        """See `Feed`."""
+        return self._feed().errors()
+
+    def wait(self, limit_s: float) -> bool:
+        """See `Feed`."""
+        return self._feed().wait(limit_s)
+
+    async def wait_async(self, limit_s: float) -> bool:
+        """See `Feed`."""
+        return await (self._live or await asyncio.to_thread(self._feed)).wait_async(limit_s)
+
+    def add_callback(self, callback: Callable[[Any, Any], object]) -> None:
+        """Callbacks are added at import, so that is no use of the store."""
+        self._when_open(lambda: self._feed().add_callback(callback))
+
+
+def unread_instance(model: type, feed: Callable[[], LiveSettings]) -> object:
+    """Return what `isinstance`, `repr` and `dir` see before the first read."""
+    takes_extras = getattr(model, "model_config", {}).get("extra") == "allow"
+
+    class Unread:
+        __class__ = model
+
+        def __getattr__(self, name: str) -> Any:
+            if takes_extras and not name.startswith("_") and name != "model_extra":  # only the store knows their names
+                return getattr(feed().current, name)
+            if name.startswith("__") and name != "__dict__":
+                return getattr(model, name)
+            raise AttributeError(f"{model.__name__!r} object has no attribute {name!r}")
+
+        def __repr__(self) -> str:
+            return f"<{model.__name__}, not read yet>"
+
+    return Unread()

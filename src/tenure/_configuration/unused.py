@@ -1,0 +1,110 @@
+"""Says which `TENURE_` variables have no effect on the store that is being opened, and why."""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+from typing import TYPE_CHECKING
+
+from tenure._configuration import variables
+from tenure._configuration.doubts import report
+from tenure._configuration.variables import full_name, variable
+from tenure._urls import MembersUrl
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from tenure._urls import PostgresqlUrl
+    from tenure.engine._arguments import MemberArguments
+
+__all__ = [
+    "OF_A_MEMBER",
+    "not_used",
+    "note_use",
+    "report_for_member",
+    "report_for_other_store",
+    "report_for_url",
+    "report_ignored",
+]
+
+OF_A_MEMBER = (*variables.MEMBER, *variables.SETTINGS)
+PASSWORDS = ("redis_password", "redis_password_file")
+TOKENS = ("admin_token", "admin_token_file")
+
+# The values that the variables had when a store took them. A program's further stores then cause no warning.
+used: set[tuple[str, str | None]] = set()
+
+
+def note_use(names: Iterable[str]) -> None:
+    """Remember that a store of this process has taken these variables."""
+    used.update((name, variable(name)) for name in names)
+
+
+def report_ignored(names: Iterable[str], why: str) -> None:
+    """Report those of the variables that are set."""
+    if ignored := [full_name(name) for name in names if variable(name)]:
+        report(f"{', '.join(ignored)} {'is' if len(ignored) == 1 else 'are'} ignored, since {why}")
+
+
+def not_used(names: Iterable[str]) -> list[str]:
+    """Return those of the variables that no store of this process has taken."""
+    return [name for name in names if (name, variable(name)) not in used]
+
+
+def report_for_other_store(directory: str) -> None:
+    """For a directory that `TENURE_URL` does not name."""
+    report_ignored(
+        not_used(("url", *OF_A_MEMBER)),
+        f"the program opens the directory {os.path.abspath(directory)}, which TENURE_URL does not name: "  # noqa: PTH100
+        "set TENURE_URL to that directory, or have the program open the value of TENURE_URL",
+    )
+
+
+def report_for_url(url: MembersUrl | PostgresqlUrl, given: MemberArguments) -> None:
+    """For a store whose members run elsewhere, or that has none."""
+    report_ignored(not_used(["url"]), "the program opens another URL")
+    taken: tuple[str, ...] = ()
+    if isinstance(url, MembersUrl):
+        taken = PASSWORDS
+        if given.redis_password or url.password:
+            report_ignored(not_used(PASSWORDS), "the URL or an argument has a password")
+        else:
+            report_second_source(PASSWORDS[0], PASSWORDS[1])
+    if not isinstance(url, MembersUrl) or not url.uses_tls or url.ca_file:
+        report_ignored(["ca"], "only a tenures:// URL without a ca_file needs it")
+    report_ignored(
+        not_used(name for name in OF_A_MEMBER if name not in taken),
+        "the store is at a URL, and has no member in this process: configure the members where they run",
+    )
+
+
+def report_for_member(found: MemberArguments, given: MemberArguments, overridden: Iterable[str]) -> None:
+    """For a member that takes the variables.
+
+    Args:
+        found: its arguments, without those of the program.
+        given: those of the program.
+        overridden: the settings that the program's `config` changes from their variables.
+    """
+    differing = [
+        field.name
+        for field in dataclasses.fields(given)
+        if field.name in variables.MEMBER and getattr(given, field.name) not in (None, getattr(found, field.name))
+    ]
+    if given.member_id not in (None, variables.member_id()) and "member_id" not in differing:
+        differing.append("member_id")
+    differing += [f"{name}_file" for name in ("redis_password", "admin_token") if name in differing]
+    report_ignored([*differing, *overridden], "an argument of the program has another value")
+    if found.redis is None and given.redis is None:
+        report_ignored((*PASSWORDS, "redis"), "the member has no address for Redis clients: set TENURE_REDIS_LISTEN")
+    else:
+        report_second_source(PASSWORDS[0], PASSWORDS[1])
+    if found.admin is None and given.admin is None:
+        report_ignored((*TOKENS, "admin"), "the member has no admin address: set TENURE_ADMIN_LISTEN")
+    else:
+        report_second_source(TOKENS[1], TOKENS[0])
+
+
+def report_second_source(loser: str, winner: str) -> None:
+    if variable(winner):
+        report_ignored([loser], f"{full_name(winner)} is set too: remove one")

@@ -1,0 +1,92 @@
+"""Finds what would keep a member from starting, without opening its directory or a port."""
+
+from __future__ import annotations
+
+import ipaddress
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from tenure._configuration.members import fits_directory
+from tenure.admin.server import check_token
+from tenure.config import check_listen_address, checked_config, refuse
+from tenure.engine._directory.cluster_name import cluster_uuid
+from tenure.engine._membership.placement import member_addresses
+from tenure.engine._network.addresses import resolve_listen_address, split
+from tenure.engine._network.credentials import Credentials
+from tenure.engine._runtime.submissions import check_member_id
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tenure.engine._arguments import MemberArguments
+
+__all__ = ["check_arguments", "check_machine"]
+
+
+def check_arguments(given: MemberArguments) -> None:
+    """Raise `InvalidArgument` for arguments that work on no machine."""
+    config = checked_config(given.config)
+    member_id = 1 if given.member_id is None else check_member_id("member_id", given.member_id)
+    if given.cluster is not None:
+        cluster_uuid(given.cluster)
+    if given.members is not None:
+        if given.cluster is None:
+            raise refuse("cluster", 'a name that all its members share is needed: cluster="shop"')
+        addresses = member_addresses(given.members, insecure=config.insecure)
+        if member_id not in addresses:
+            raise refuse("members", f"this member, {member_id}, is not among them")
+        with_ports = [one for one in addresses.values() if one[1]]
+        if len(set(with_ports)) < len(with_ports):
+            raise refuse("members", "two of them have the same address")
+    if given.redis_password == "" and (given.redis or given.redis_listen):
+        raise refuse("redis_password", "is empty: pass None for no password")
+    if given.admin is not None and given.admin_token is not None:
+        check_token(given.admin_token)
+    owners: dict[tuple[str, int], str] = {}
+    for name, address, lacking in listeners(given):
+        host, port = split(name, address)
+        if port and owners.setdefault((host, port), name) != name:
+            raise refuse(name, f"{address} is also used for {owners[host, port]}: each needs a port of its own")
+        if is_numeric(host):
+            check_listen_address(host, insecure=config.insecure, lacking=lacking)
+
+
+def check_machine(directory: str, given: MemberArguments) -> None:
+    """Raise a `TenureError` if this machine's files or names do not suit arguments that are valid."""
+    config = checked_config(given.config)
+    Credentials(config)  # reads the secret and the certificates
+    for name, address, lacking in listeners(given):
+        check_listen_address(resolve_listen_address(name, address)[0], insecure=config.insecure, lacking=lacking)
+    path = Path(directory).absolute()
+    nearest = next(one for one in (path, *path.parents) if os.path.lexists(one))
+    if not os.path.isdir(nearest) or not os.access(nearest, os.W_OK | os.X_OK):  # noqa: PTH112 - `Path` may raise
+        raise refuse("directory", f"{nearest} is not a directory that this user may write to")
+    if not fits_directory(directory, given):
+        raise refuse("directory", f"{path} belongs to another cluster or member: compare the name and the id")
+
+
+def listeners(given: MemberArguments) -> Iterator[tuple[str, str, list[str]]]:
+    """Yield the name and the address of each port, and what it lacks to face other machines."""
+    config, member_id = checked_config(given.config), given.member_id or 1
+    admin = given.admin.get(member_id) if isinstance(given.admin, Mapping) else given.admin
+    if given.admin is not None and not isinstance(admin, str):
+        raise refuse("admin", 'must be "host:port", or such addresses by member id, including this member')
+    tls = {"a certificate_file with its key_file": config.certificate_file}
+    ports: list[tuple[str, str | None, Mapping[str, object]]] = [
+        ("listen", given.listen or (given.members or {}).get(member_id), {"a secret_file": config.members_are_known}),
+        ("redis", given.redis_listen or given.redis, {**tls, "a redis_password": given.redis_password}),
+        ("admin", admin and (given.admin_listen or admin), {**tls, "an admin_token": given.admin_token}),
+    ]
+    for name, address, needed in ports:
+        if address is not None:
+            yield name, address, [what for what, value in needed.items() if not value]
+
+
+def is_numeric(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True

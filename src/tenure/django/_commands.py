@@ -1,0 +1,55 @@
+"""What a management command may do to the group: it must never take the place of the server's member."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from django.core import management
+
+from tenure._configuration import doubts
+from tenure._configuration.values import Directory, SettingsFile, holds_data, location_of
+from tenure._installation import require_compiled_core
+from tenure.config import refuse
+from tenure.engine._arguments import MemberArguments, fields_of
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from tenure._configuration.values import Value
+
+__all__ = ["is_short_command", "refuse_empty_member"]
+
+OF_CONTRIB = (
+    *("changepassword", "clearsessions", "collectstatic", "createsuperuser", "findstatic"),
+    "remove_stale_contenttypes",
+)
+MAY_STAY = ("runserver", "shell", "testserver")
+
+
+def is_short_command(command: list[str]) -> bool:
+    """Whether it is one of Django's own that end by themselves. A deployment gives them the server's variables."""
+    own = (*management.find_commands(str(Path(management.__file__).parent)), *OF_CONTRIB, "help", "version")
+    return bool(command) and command[0] in own and command[0] not in MAY_STAY
+
+
+def refuse_empty_member(value: Value | None, options: Mapping[str, Any]) -> None:
+    """Raise `InvalidArgument` if `tenure.open` would start a member of a larger group without its data.
+
+    The leader would take that for a lost disk and replace the member, and then refuse the one that has the data.
+    """
+    with doubts.collected():  # `tenure.open` logs them
+        if not isinstance(location := location_of(value), Directory | SettingsFile):
+            return
+        require_compiled_core()
+        from tenure._configuration.members import member_of
+
+        directory, arguments = member_of(location, MemberArguments(**fields_of(MemberArguments, options)))
+    if len(arguments.members or ()) > 1 and not holds_data(directory):
+        raise refuse(
+            "directory",
+            f"{directory} has no data of member {arguments.member_id or 1}, and a management command does not start a "
+            "member without its data, since the group would replace the real one. Run the command with the server's "
+            "volume, after the server's first start, or set TENURE_URL to the members' Redis addresses, "
+            "tenure://HOST:PORT. If this command is the machine's service, set TENURE_SCHEDULES=on",
+        )

@@ -1,0 +1,165 @@
+"""`DeferredStore`: what a command imports as `store`. The first use opens the real store.
+
+Declaring is no use: modules declare settings, schedules and locks at import, and every command imports them for its
+checks. Once the store is open, the deferred one becomes a second name of it, with the same class and state.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import TYPE_CHECKING, Any, cast
+
+from tenure._api.backend import Backend
+from tenure._api.codec import LeaseReads
+from tenure._api.services.schedules import Schedule
+from tenure._api.services.settings_deferred import DeferredFeed
+from tenure.errors import Closed
+from tenure.store import Store
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure._api.services.registry import Services
+    from tenure._api.services.schedule_plans import Plan
+    from tenure._api.services.schedules import Scheduler
+    from tenure._core.read_source import ReadHandle
+
+__all__ = ["DeferredStore"]
+
+
+@Backend.register
+class DeferredBackend:
+    """Passes each call on to the real backend. Locks and `aio` that were made before the first use keep it."""
+
+    lease_source = (None, None)
+
+    def __init__(self, open_store: Callable[[], Store]) -> None:
+        self._open_store = open_store
+        self._is_closed = False
+        self._declarations: deque[Callable[[], object]] = deque()
+        self.opened: Store | None = None
+
+    def store(self) -> Store:
+        """Return the real store, and open it if necessary."""
+        if self.opened is not None:
+            return self.opened
+        self.check()
+        return self._open_store()
+
+    def when_open(self, declare: Callable[[], object]) -> None:
+        """Call `declare` once the store is open."""
+        self._declarations.append(declare)
+        self.declare_if_open()
+
+    def declare_if_open(self) -> None:
+        """Make the postponed declarations. Of two threads, only one gets each."""
+        while self.opened is not None:
+            try:
+                declare = self._declarations.popleft()
+            except IndexError:
+                return
+            declare()
+
+    def check(self) -> None:
+        if self.opened is not None:
+            self.opened._backend.check()
+        elif self._is_closed:
+            raise Closed("the store is closed")
+
+    def check_async(self) -> None:
+        if self.opened is not None:
+            self.opened._backend.check_async()
+
+    def is_closed(self) -> bool:
+        return self._is_closed if self.opened is None else self.opened._backend.is_closed()
+
+    def close(self, **_: object) -> None:
+        """Only a store that was never opened calls this."""
+        self._is_closed = True
+
+    async def close_async(self) -> None:
+        self.close()
+
+    def __getattr__(self, name: str) -> Any:
+        if self.opened is None and (name.startswith("_") or not hasattr(Backend, name)):
+            raise AttributeError(name)  # a debugger or gevent is looking
+        return getattr(self.store()._backend, name)
+
+    def __eq__(self, other: object) -> bool:
+        """Closing a store releases the locks whose backend equals its own."""
+        return other is self or (self.opened is not None and other is self.opened._backend)
+
+    __hash__ = object.__hash__
+
+
+class DeferredServices:
+    """Stands in for `Services`."""
+
+    def __init__(self, backend: DeferredBackend) -> None:
+        self._backend = backend
+
+    def _real(self) -> Services:
+        return self._backend.store()._services()
+
+    def _get_scheduler(self) -> Scheduler:
+        return self._real()._scheduler.get()
+
+    def schedule(self, plan: Plan, function: Callable[..., Any], *, on_loop: bool, take_part: bool) -> Any:
+        def declare() -> object:
+            return self._real().schedule(plan, function, on_loop=on_loop, take_part=take_part)
+
+        if on_loop:  # it needs the event loop that is running now
+            return declare()
+        schedule = Schedule(self._get_scheduler, plan, function, on_loop=False)
+        self._backend.when_open(declare)
+        return schedule
+
+    def settings(self, prefix: bytes, model: type, timeout: Any, *, strict: bool) -> Any:
+        def declare() -> object:
+            return self._real().settings(prefix, model, timeout, strict=strict)
+
+        return DeferredFeed(model, declare, self._backend.when_open).proxy
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._real(), name)
+
+
+class DeferredStore(Store):
+    """Any thread."""
+
+    def __init__(self, open_store: Callable[[], Store]) -> None:
+        """`open_store` must call `become` before it returns."""
+        self._own(cast("Backend", DeferredBackend(open_store)))
+
+    def become(self, store: Store) -> None:
+        """Turn into a second name of `store`, so that no later call is slower, and make the postponed declarations."""
+        backend = cast("DeferredBackend", self._backend)
+        backend.opened = store
+        self.__dict__, self.__class__ = store.__dict__, type(store)  # type: ignore[assignment]
+        LeaseReads.__init__(self, *store._backend.lease_source)
+        backend.declare_if_open()
+
+    def _real(self) -> Store:
+        return backend.store() if isinstance(backend := self._backend, DeferredBackend) else self
+
+    def _services(self) -> Services:
+        if isinstance(backend := self._backend, DeferredBackend):
+            return cast("Services", DeferredServices(backend))
+        return Store._services(self)  # another thread has just opened the store
+
+    engine = property(lambda self: self._real().engine)
+    coordinator = property(lambda self: self._real().coordinator)
+
+    @property
+    def holder_pid(self) -> int:
+        """See `Store`."""
+        return self._real().holder_pid
+
+    def _read_handle(self) -> ReadHandle:
+        return self._real()._read_handle()
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return self._real().__reduce__()
+
+    def __repr__(self) -> str:
+        return "<Store that opens at its first use>"

@@ -1,0 +1,44 @@
+"""Keeps the passwords of URLs out of Django's error pages and mails."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from django.conf import settings
+from django.core.signals import request_started
+
+from tenure._configuration.values import URL_VARIABLE
+from tenure._urls import without_password
+
+__all__ = ["hide_passwords"]
+
+
+class Url(str):
+    """Error reports show the `repr` of every setting whose name does not sound secret."""
+
+    __slots__ = ()
+
+    def __repr__(self) -> str:
+        return repr(without_password(str(self)))
+
+
+def hidden(value: Any) -> Any:
+    if type(value) in (list, tuple):
+        return type(value)(map(hidden, value))
+    return Url(value) if isinstance(value, str) and without_password(value) != value else value
+
+
+def hide_passwords() -> None:
+    """Replace the URLs in the settings by equal ones that do not show their passwords."""
+    if isinstance(value := hidden(getattr(settings, URL_VARIABLE, None)), Url):
+        settings.TENURE_URL = value
+    for params in settings.CACHES.values():
+        if isinstance(params, dict) and "LOCATION" in params:
+            params["LOCATION"] = hidden(params["LOCATION"])
+    request_started.connect(hide_in_request)
+
+
+def hide_in_request(environ: dict[str, Any] | None = None, **_: object) -> None:
+    """`runserver` copies all variables into `request.META`, which the reports show too."""
+    if environ is not None and URL_VARIABLE in environ:
+        environ[URL_VARIABLE] = hidden(environ[URL_VARIABLE])
