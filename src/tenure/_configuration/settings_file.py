@@ -392,6 +392,9 @@ def parse_config(table: Any, overrides: dict[str, str]) -> Config:
         for name, text in values.items()
         if name.endswith("_bytes") and isinstance(text, str)
     }
+    values |= {  # templates put quotes around every value
+        name: setting_value(text) for name, text in values.items() if name.endswith("_s") and isinstance(text, str)
+    }
     rate = values.get("clock_rate_bound")
     if isinstance(rate, int | float | str) and not isinstance(rate, bool):
         try:

@@ -26,12 +26,13 @@ def override(store: Store, settings: object, values: Mapping[str, object]) -> No
     """See `Sandbox.override`."""
     feed = Feed(settings)
     live = feed._live
+    prefix = live.prefix  # first, since it makes the first read of settings that were declared before the store opened
     keys, pairs = keys_by_name(live.current), dict[bytes, bytes | None]()
     for name, value in values.items():
         if name not in keys:
             raise refuse(name, f"{type(live.current).__name__} has no such field")
         try:
-            pairs[live.prefix + keys[name].encode()] = json.dumps(plain(value)).encode()
+            pairs[prefix + keys[name].encode()] = json.dumps(plain(value)).encode()
         except (TypeError, ValueError, RecursionError) as error:
             raise refuse(name, f"the value cannot be stored as JSON: {error}") from error
     former = dict(zip(pairs, store.get_many(list(pairs)), strict=True))

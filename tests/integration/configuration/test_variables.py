@@ -149,6 +149,11 @@ def test_sizes_in_a_file_and_in_a_variable(text, size, variables):
     assert resolved()[0].config.max_memory_bytes == size
 
 
+def test_seconds_in_quotes_are_a_number():
+    Path("a.toml").write_text(FILE.format("shop", 'election_timeout_s = "1.5"'))
+    assert resolved("a.toml")[0].config.election_timeout_s == 1.5
+
+
 @pytest.mark.parametrize("text", ["1,5GB", "half", "-1MB", "0MB", "5iB"])
 def test_a_wrong_size_is_refused(text, variables):
     variables(url="data", max_memory_bytes=text)

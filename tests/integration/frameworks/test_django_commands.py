@@ -53,11 +53,14 @@ import django
 django.setup()
 import unittest
 from django.core.cache import cache
-from urls import store
+from tenure.testing import sandbox
+from urls import flags, store
 
 class Orders(unittest.TestCase):
     def test_none(self):
         store.delete("orders")
+        sandbox().override(flags, banner="test")
+        assert flags.banner == "test"
         cache.clear()
         assert "sandbox" in repr(store)
 
