@@ -123,6 +123,7 @@ def test_tenure_exports_every_class_that_a_call_returns():
     from tenure import coordinator
 
     assert set(coordinator.__all__) - set(tenure.__all__) == {
+        "AsyncCoordinator",
         "Coordinator",
         "KeyValueMachine",
         "ShardedCoordinator",
