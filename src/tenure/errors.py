@@ -343,8 +343,8 @@ class ForkedProcess(Refused):
 class MemberFailed(Refused):
     """The member has stopped.
 
-    Remove the cause, then restart the process. `cause` is the code of the error that stopped the member. After a full
-    disk, an I/O error, or a lack of memory or descriptors, `tenure.open` needs no restart: it opens the member again.
+    Remove the cause, which `cause` names by its error's code. After a full disk, an I/O error, or a lack of memory or
+    descriptors, `tenure.open` then opens the member again by itself. Otherwise, restart the process.
     """
 
     code = "member_failed"
@@ -416,7 +416,8 @@ class AddressUnavailable(Refused):
 class StorageError(TenureError):
     """The directory, the log or the disk cannot be relied on.
 
-    Correct what the message names, then restart the member. `path` and `errno` say where and why, if known.
+    Correct what the message names. `path` and `errno` say where and why, if known. If a running member has failed in
+    this way, see `MemberFailed`.
     """
 
     code = "storage"
@@ -506,7 +507,7 @@ class OlderFormat(StorageError):
 class DiskFull(StorageError):
     """The disk has no space left for the log. Acknowledged writes are safe.
 
-    Free some space, then restart the member. A store in PostgreSQL goes on by itself.
+    Free some space. A store of `tenure.open` then goes on by itself. Start an engine or `tenure serve` again.
     """
 
     code = "disk_full"

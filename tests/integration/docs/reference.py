@@ -72,10 +72,11 @@ def headline_figures() -> str:
     """Rows of the tables in `docs/benchmarks.md`."""
     text = (ROOT / "docs" / "benchmarks.md").read_text(encoding="utf-8")
     lines = ([cell.strip() for cell in line.split("|")] for line in text.splitlines() if line.startswith("| "))
-    found = {cells[1]: cells[2:4] for cells in lines}
+    found = {cells[1]: cells[2:5] for cells in lines}
     rows = [(meaning, *found[name]) for name, meaning in HEADLINES.items()]
-    failover = ("failover: from killing the leader to the next write, median", found[FAILOVER][0], "")
-    text = table(("", "tenure", "for comparison"), [*rows, failover])
+    failover = ("failover: from killing the leader to the next write, median", found[FAILOVER][0], "", "")
+    peer = re.findall(r"redis-server \d+(?:\.\d+)+", text)[0]
+    text = table(("", "tenure", "for comparison", "ratio"), [*rows, failover]).replace("stand-alone server", peer)
     return text.replace("(skeleton)", "(the same messages and disk syncs without Raft)")
 
 
