@@ -154,6 +154,30 @@ def test_the_time_of_waiting_is_not_taken_from_the_ttl(store, is_async, monkeypa
 
 
 @both_faces
+def test_a_kept_answer_is_not_taken_for_a_renewal(store, is_async, monkeypatch):
+    """The leader answers all copies of a repeated request with one token, also after the lock has gone to another."""
+
+    def fail_over(request):
+        kind = locks.kind_of(request)
+        if kind == locks.TAKE and not waited[0]:
+            waited[0] = 2000
+            return as_repetition(request)
+        if kind == locks.KEEP and not tokens:
+            send(locks.encode(locks.GIVE_BACK, b"till", holder_in(request)), HANG_S)  # as if it had expired
+            tokens.append(locks.decode(send(locks.encode(locks.TAKE, b"till", 1, 1), HANG_S)))
+            raise Timeout("there is no leader")
+        return request
+
+    def holder_in(request):
+        return next(one.holder for one in renewals.renewals().claims.copy() if one.request(locks.KEEP) == request)
+
+    waited, tokens, send = [0], [], store._backend.send
+    monkeypatch.setattr(claims, "now_s", lambda: clock.now_s() + waited[0])
+    with changed_requests(store, fail_over):
+        assert hold(store, is_async, lambda lock: lock.token, ttl=3600) > tokens[0]
+
+
+@both_faces
 def test_a_block_ends_in_an_outage_and_its_lock_is_released_afterwards(cluster, proxy, is_async, monkeypatch):
     monkeypatch.setattr(faces, "LEAVING_S", 0.1)
     with tenure.connect(proxy.address, timeout=ENDLESS_S) as store:

@@ -148,6 +148,7 @@ class Claim:
 
     def _steps(self, deadline: float) -> Steps:
         note, is_in_doubt, ends_at = own_note() + ASKS_AGAIN, False, max(deadline, now_s()) + GRACE_S
+        granted_to, granted, asked_on = -1, 0.0, 0.0
         self.release_on_death(is_wanted=True)
         while True:
             asked = self.ask()
@@ -174,10 +175,11 @@ class Claim:
             if not self._note(answer):
                 self.may_be_held = False
                 raise self.terms.held()
-            if now_s() < asked + self.terms.pause_s:
-                break
+            if granted_to != self.holder:  # a second answer may be the kept first one, which has renewed nothing
+                if now_s() < asked + self.terms.pause_s:
+                    break
+                granted_to, granted, asked_on = self.holder, asked, self._asked_on
             is_in_doubt = True
-            granted, asked_on = asked, self._asked_on
             asked = self.ask()  # the grant time is unknown, so only a renewal shows how long it is held
             answer = yield self.request(locks.KEEP), min(ends_at - asked, max(GRACE_S, self.terms.certain_s))
             if isinstance(answer, TenureError):
