@@ -21,7 +21,7 @@ from tenure._api.locks import claims, faces, renewals
 from tenure._api.repetitions import as_repetition
 from tenure._api.services import calls
 from tenure._process import clock
-from tenure.errors import LockHeld, Timeout
+from tenure.errors import LockHeld, OutcomeUnknown, Timeout
 
 from .programs import run_program
 
@@ -175,6 +175,22 @@ def test_a_kept_answer_is_not_taken_for_a_renewal(store, is_async, monkeypatch):
     monkeypatch.setattr(claims, "now_s", lambda: clock.now_s() + waited[0])
     with changed_requests(store, fail_over):
         assert hold(store, is_async, lambda lock: lock.token, ttl=3600) > tokens[0]
+
+
+@both_faces
+def test_a_wait_ends_with_lock_held_although_the_group_is_too_slow_for_one_more_attempt(store, is_async, monkeypatch):
+    def answer_late(request):
+        if locks.kind_of(request) == locks.TAKE:
+            waited[0] = 100
+            raise OutcomeUnknown("the answer is on its way")
+        return request
+
+    waited = [0]
+    monkeypatch.setattr(claims, "now_s", lambda: clock.now_s() + waited[0])
+    monkeypatch.setattr(claims, "GRACE_S", HANG_S + 100)
+    with store.lock("till", ttl=ENDLESS_S), ThreadPoolExecutor(1) as pool, changed_requests(store, answer_late):
+        error = pool.submit(hold, store, is_async, bool, timeout=100).exception(HANG_S)
+    assert type(error) is LockHeld
 
 
 @both_faces

@@ -149,6 +149,7 @@ class Claim:
     def _steps(self, deadline: float) -> Steps:
         note, is_in_doubt, ends_at = own_note() + ASKS_AGAIN, False, max(deadline, now_s()) + GRACE_S
         granted_to, granted, asked_on = -1, 0.0, 0.0
+        has_waited_in_vain = False
         self.release_on_death(is_wanted=True)
         while True:
             asked = self.ask()
@@ -165,9 +166,12 @@ class Claim:
                 if is_long and isinstance(answer, Timeout | OutcomeUnknown) and now_s() >= deadline:
                     released = yield self.request(locks.GIVE_BACK), ends_at - now_s()
                     if isinstance(released, bytes):
+                        has_waited_in_vain = not locks.decode(released)
                         self._change_holder()
                         continue
                 self.may_be_held = is_in_doubt
+                if has_waited_in_vain and isinstance(answer, Timeout | OutcomeUnknown):  # the group is only slow
+                    raise self.terms.held() from answer
                 raise answer
             if answer == DISMISSED:
                 self._change_holder()
