@@ -21,7 +21,7 @@ from tenure._api.locks import claims, faces, renewals
 from tenure._api.repetitions import as_repetition
 from tenure._api.services import calls
 from tenure._process import clock
-from tenure.errors import LockHeld, Timeout
+from tenure.errors import LockHeld, OutcomeUnknown, Timeout
 
 from .programs import run_program
 
@@ -151,6 +151,46 @@ def test_the_time_of_waiting_is_not_taken_from_the_ttl(store, is_async, monkeypa
     with changed_requests(store, wait_long):
         left_s = hold(store, is_async, lambda lock: lock.lost.claim.until - claims.now_s(), ttl=3600)
     assert 2800 - HANG_S < left_s <= 2800
+
+
+@both_faces
+def test_a_kept_answer_is_not_taken_for_a_renewal(store, is_async, monkeypatch):
+    """The leader answers all copies of a repeated request with one token, also after the lock has gone to another."""
+
+    def fail_over(request):
+        kind = locks.kind_of(request)
+        if kind == locks.TAKE and not waited[0]:
+            waited[0] = 2000
+            return as_repetition(request)
+        if kind == locks.KEEP and not tokens:
+            send(locks.encode(locks.GIVE_BACK, b"till", holder_in(request)), HANG_S)  # as if it had expired
+            tokens.append(locks.decode(send(locks.encode(locks.TAKE, b"till", 1, 1), HANG_S)))
+            raise Timeout("there is no leader")
+        return request
+
+    def holder_in(request):
+        return next(one.holder for one in renewals.renewals().claims.copy() if one.request(locks.KEEP) == request)
+
+    waited, tokens, send = [0], [], store._backend.send
+    monkeypatch.setattr(claims, "now_s", lambda: clock.now_s() + waited[0])
+    with changed_requests(store, fail_over):
+        assert hold(store, is_async, lambda lock: lock.token, ttl=3600) > tokens[0]
+
+
+@both_faces
+def test_a_wait_ends_with_lock_held_although_the_group_is_too_slow_for_one_more_attempt(store, is_async, monkeypatch):
+    def answer_late(request):
+        if locks.kind_of(request) == locks.TAKE:
+            waited[0] = 100
+            raise OutcomeUnknown("the answer is on its way")
+        return request
+
+    waited = [0]
+    monkeypatch.setattr(claims, "now_s", lambda: clock.now_s() + waited[0])
+    monkeypatch.setattr(claims, "GRACE_S", HANG_S + 100)
+    with store.lock("till", ttl=ENDLESS_S), ThreadPoolExecutor(1) as pool, changed_requests(store, answer_late):
+        error = pool.submit(hold, store, is_async, bool, timeout=100).exception(HANG_S)
+    assert type(error) is LockHeld
 
 
 @both_faces

@@ -148,6 +148,8 @@ class Claim:
 
     def _steps(self, deadline: float) -> Steps:
         note, is_in_doubt, ends_at = own_note() + ASKS_AGAIN, False, max(deadline, now_s()) + GRACE_S
+        granted_to, granted, asked_on = -1, 0.0, 0.0
+        has_waited_in_vain = False
         self.release_on_death(is_wanted=True)
         while True:
             asked = self.ask()
@@ -164,9 +166,12 @@ class Claim:
                 if is_long and isinstance(answer, Timeout | OutcomeUnknown) and now_s() >= deadline:
                     released = yield self.request(locks.GIVE_BACK), ends_at - now_s()
                     if isinstance(released, bytes):
+                        has_waited_in_vain = not locks.decode(released)
                         self._change_holder()
                         continue
                 self.may_be_held = is_in_doubt
+                if has_waited_in_vain and isinstance(answer, Timeout | OutcomeUnknown):  # the group is only slow
+                    raise self.terms.held() from answer
                 raise answer
             if answer == DISMISSED:
                 self._change_holder()
@@ -174,10 +179,11 @@ class Claim:
             if not self._note(answer):
                 self.may_be_held = False
                 raise self.terms.held()
-            if now_s() < asked + self.terms.pause_s:
-                break
+            if granted_to != self.holder:  # a second answer may be the kept first one, which has renewed nothing
+                if now_s() < asked + self.terms.pause_s:
+                    break
+                granted_to, granted, asked_on = self.holder, asked, self._asked_on
             is_in_doubt = True
-            granted, asked_on = asked, self._asked_on
             asked = self.ask()  # the grant time is unknown, so only a renewal shows how long it is held
             answer = yield self.request(locks.KEEP), min(ends_at - asked, max(GRACE_S, self.terms.certain_s))
             if isinstance(answer, TenureError):
