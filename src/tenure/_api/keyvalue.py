@@ -308,8 +308,9 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
             name: the name of the lock, which is not a key.
             ttl: seconds until the lock expires if its holder disappears.
             timeout: seconds to wait for the lock; 0: do not wait; None: wait without a limit.
-            release_on_death: in a shared store, pass the lock on as soon as this process has died. Its subprocesses
-                and SQL statements may still be running then. In other kinds of store, the `ttl` applies.
+            release_on_death: pass the lock on as soon as this process has died. Its subprocesses and SQL statements
+                may still be running then. It needs a shared member that another process holds, such as the keeper.
+                Otherwise the `ttl` applies.
 
         Raises:
             LockHeld: when the block is entered: another client still has the lock. It is a `Timeout`.

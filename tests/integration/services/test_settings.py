@@ -423,6 +423,17 @@ class NestedValidated(pydantic.BaseModel, extra="allow"):
     recipients: list[str] = []
 
 
+@pytest.mark.parametrize(("kind", "warnings"), [(set, 1), (frozenset, 0)])
+def test_a_large_collection_that_each_read_copies_is_reported_once(connect, caplog, kind, warnings):
+    store = connect()
+    store.json["app/ids"] = list(range(20_000))
+    settings = store.settings("app/", make_dataclass("Allowed", [("ids", kind[int])]))
+    assert 5 in settings.ids
+    store.json["app/ids"] = list(range(6, 20_000))
+    wait_until(lambda: 5 not in settings.ids)
+    assert caplog.text.count("Allowed has 20") == caplog.text.count("which each read copies") == warnings
+
+
 @pytest.mark.parametrize("model", [Nested, NestedValidated])
 def test_a_reader_cannot_change_the_settings_for_the_next(connect, model):
     def spoil(before, after):
@@ -454,6 +465,7 @@ def test_a_reader_cannot_change_the_settings_for_the_next(connect, model):
     ("hint", "stored", "expected"),
     [
         (Decimal, b"0.10000000000000000001", Decimal("0.10000000000000000001")),
+        (Decimal, b"10.0", Decimal("10.0")),
         (Annotated[Decimal, pydantic.Field(strict=True)] | None, b"5.00", Decimal("5.00")),
         (dict[str, list[Decimal]], b'{"a": [2.50, 3]}', {"a": [Decimal("2.50"), Decimal(3)]}),
         (tuple[float, Decimal], b"[2.50, 2.50]", (2.5, Decimal("2.50"))),

@@ -37,7 +37,7 @@ RETRY_S = 0.01
 LATE_S = (0.1, 2.0)  # after these pauses, a claim that was abandoned before its answer is given back again
 RELEASE_AGAIN_S = 0.25  # after a release has failed
 BLOCKS_S = 1.0  # for which closing waits for blocks in other threads, and at least again for the group
-RELEASES_S = 10.0  # the longest that closing waits for the group to free a lock; a takeover or an election fits in
+RELEASES_S = 5.0  # that closing waits for the group: a takeover or an election fits in, and so does a container's grace
 
 
 class Renewals:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-__all__ = ["Copiers", "copiers_of", "own_copy"]
+__all__ = ["Copiers", "copied_items", "copiers_of", "own_copy"]
 
 Copier: TypeAlias = "Callable[[Any], Any]"
 Copiers: TypeAlias = "dict[int, tuple[object, Copier | None]]"  # by id: a value, and None if it needs no copy
@@ -30,6 +30,12 @@ def copiers_of(instance: object) -> Copiers:
     if hasattr(instance, "__dict__"):
         search.copier_of(vars(instance), 0)
     return search.found
+
+
+def copied_items(copiers: Copiers) -> int:
+    """Return how many items the copies of all mutable containers have."""
+    containers = (set, dict, list, collections.deque)
+    return sum(len(value) for value, copier in copiers.values() if copier and isinstance(value, containers))
 
 
 def own_copy(instance: Any) -> Any:

@@ -64,7 +64,8 @@ def with_decimals(hint: Any, value: Any) -> Any:
     """Return parsed JSON in which each `Number` for a `Decimal` is text. Pydantic would pass it through a float."""
     hints = alternatives_of(hint)
     if isinstance(value, Number):
-        return value.text if Decimal in hints and float not in hints and repr(value) != value.text else value
+        loses_digits = repr(value) != value.text or value.is_integer()  # pydantic reads 10.0 as 10
+        return value.text if loses_digits and Decimal in hints and float not in hints else value
     for one in hints:
         arguments = [argument for argument in get_args(one) if argument is not ...]
         if getattr(one, "__pydantic_root_model__", False):

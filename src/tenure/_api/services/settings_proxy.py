@@ -10,9 +10,11 @@ from __future__ import annotations
 
 import copy
 import dataclasses
+import logging
 from typing import TYPE_CHECKING, Any, NoReturn, Protocol
 
-from tenure._api.services.settings_copies import copiers_of
+from tenure._api import problems
+from tenure._api.services.settings_copies import copied_items, copiers_of
 
 if TYPE_CHECKING:
     from tenure._api.services.settings_copies import Copiers
@@ -20,6 +22,12 @@ if TYPE_CHECKING:
 
 __all__ = ["proxy_of", "source_of"]
 
+logger = logging.getLogger("tenure.settings")
+
+MANY_ITEMS = 10_000  # copying so many costs about as much as a small request
+SLOW_COPIES = (
+    "%s has %d items in lists, sets or dicts, which each read copies: declare large ones as frozenset or tuple"
+)
 SCALARS = frozenset({bool, int, float, str, type(None)})
 # With these, `vars`, `pickle`, `copy.deepcopy` and pydantic read all values.
 WHOLE = ("__dict__", "__getstate__", "__reduce__", "__reduce_ex__", "__deepcopy__", "__pydantic_extra__")
@@ -44,11 +52,15 @@ def proxy_of(source: Source, model: type) -> Any:
     names = {name for name in (*dir(model), *fields) if not name.startswith("__")}.union(WHOLE)
     shallow = SHALLOW if hasattr(model, "model_copy") else ()
     examined: tuple[object, Copiers] = (None, {})
+    has_warned = False
 
     def for_reader(instance: object, value: Any) -> Any:
-        nonlocal examined
+        nonlocal examined, has_warned
         if (known := examined)[0] is not instance:
             examined = known = (instance, copiers_of(instance))
+            if not has_warned and (items := copied_items(known[1])) > MANY_ITEMS:
+                has_warned = True
+                problems.log(logger, logging.WARNING, SLOW_COPIES, model.__name__, items)
         _, copier = known[1].get(id(value), (None, None))
         return value if copier is None else copier(value)
 
