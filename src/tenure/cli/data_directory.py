@@ -16,6 +16,7 @@ from tenure._shared.store import SharedStore
 from tenure._storage.directory import identity_of
 from tenure.engine._arguments import MemberArguments
 from tenure.engine._directory import members_file
+from tenure.engine._directory.machine_file import has_python_machine
 from tenure.engine._opening import open_engine
 from tenure.errors import AddressUnavailable, DirectoryLocked, InvalidArgument, StorageError
 
@@ -84,6 +85,12 @@ def recorded(directory: Path) -> tuple[MemberArguments, int]:
     if identity is None or roster is None:
         raise StorageError(
             f"{directory} holds no store: give the directory that the service passes to `tenure.open`",
+            path=str(directory),
+        )
+    if has_python_machine(directory):
+        raise StorageError(
+            f"{directory} belongs to a state machine of your own, which only your program can run. For a backup, "
+            "pass its coordinator to `tenure.admin.serve`, and use `tenure backup --admin`",
             path=str(directory),
         )
     cluster, member_id = uuid.UUID(bytes=identity[0]), identity[1]

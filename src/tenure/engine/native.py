@@ -20,6 +20,7 @@ from tenure._host.python.machine_edge import MachineEdge
 from tenure.config import Config, checked_config, refuse
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.engine._directory.conversion import convert_former
+from tenure.engine._directory.machine_file import note_machine
 from tenure.engine._directory.members_file import make_parents
 from tenure.engine._directory.names import directory_named
 from tenure.engine._directory.version_file import note_build
@@ -239,6 +240,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         try:
             self._host.start()
             self._run(events, None if edge is None or machine is None else self._begin(edge, machine))
+            note_machine(self._directory, in_python=machine is not None, sync=self._config.fsync != "never")
             if self._credentials.can_change:
                 follow = partial(self._credentials.follow, self._host, self._lifecycle)
                 self._lifecycle.pump("tenure-credentials", follow)

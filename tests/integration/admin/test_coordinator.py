@@ -139,3 +139,16 @@ def test_each_consistent_dynamodb_read_is_one_hit_or_one_miss(id, expected):
         client.get_item(TableName="texts", Key={"id": {"S": "a"}})
         hits, misses = lease_reads(endpoint, "dynamodb")
         assert (hits - before[0], misses - before[1]) == expected
+
+
+@pytest.mark.parametrize("text", [b"", b"one line"])
+def test_commands_leave_the_directory_of_ones_own_machine_alone(tmp_path, text):
+    with LocalCluster(1, machine=Journal, directory=tmp_path) as cluster:
+        if text:
+            cluster.engines[1].propose(text)
+    for command in (["backup", f"{tmp_path}/saved"], ["set", "key", "value"]):
+        done = CliRunner().invoke(app, [*command, "--url", f"{tmp_path}/1"])
+        assert done.exit_code == 1
+        assert "a state machine of your own" in done.output
+    with LocalCluster(1, machine=Journal, directory=tmp_path) as cluster:
+        assert Coordinator(cluster.engines[1]).read(lambda journal: journal.text) == text

@@ -328,7 +328,7 @@ def log_is_newer(_: Mapping[str, int]) -> MemberFailed:
     """The error of a member whose version is too old for its group's log."""
     return MemberFailed(
         "this member has stopped for good: the log has a kind of change that this version of tenure does not know; "
-        "its data is intact: start it with a newer version",
+        "its data is intact: start it with a newer version, or with your own state machine if one wrote the log",
         cause=NewerFormat.code,
     )
 

@@ -1,0 +1,34 @@
+"""The file `machine` in a data directory, which says that a state machine written in Python ran there last.
+
+Commands open a directory with the key-value store. That would write entries and snapshots that the machine refuses.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from pathlib import Path
+
+from tenure.engine._directory.members_file import replace_file
+
+__all__ = ["has_python_machine", "note_machine"]
+
+FILE_NAME = "machine"
+
+
+def note_machine(directory: str, *, in_python: bool, sync: bool) -> None:
+    """Record the kind of machine. Only the process that has locked the directory may call this.
+
+    Raises:
+        StorageError: it could not be made durable.
+    """
+    path = Path(directory) / FILE_NAME
+    if not in_python:
+        with contextlib.suppress(OSError):
+            path.unlink()
+    elif not path.exists():
+        replace_file(path, "python\n", sync=sync)
+
+
+def has_python_machine(directory: Path) -> bool:
+    """False, too, if no build that writes the file has started there since a restore, a recovery or an upgrade."""
+    return (directory / FILE_NAME).exists()
