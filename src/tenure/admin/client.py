@@ -177,6 +177,8 @@ class AdminClient:
                 return judged(address, status, answer)
             except NotLeader as error:
                 leader = error.details.get("admin")
+                if request is not None and "target" in error.details:  # keeps leaders away from the member asked
+                    request = {**request, "target": error.details["target"]}
                 if not isinstance(leader, str):
                     trouble = error
                     continue

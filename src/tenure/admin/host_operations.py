@@ -49,16 +49,21 @@ class Leaders:
             raise self._ask(*others.most_common(1)[0])
 
     def give_up(self) -> None:
-        """Hand over every group that this host leads. If one other host leads them all, that one is meant."""
+        """Hand over every group that this host leads. If one other host leads them all, that one is meant.
+
+        This host may be about to be paused. So the error names a third one as `target`, for the repeated request.
+        """
         leaders = Counter(self.current())
         if len(leaders) == 1 and self._own_id not in leaders:
-            raise self._ask(*leaders.most_common(1)[0])
+            error = self._ask(*leaders.most_common(1)[0])
+            others = (id for id in self._reached_voters() if id != self._own_id and id not in leaders)
+            error.details["target"] = next(others, None)
+            raise error
         self._move(dict.fromkeys(self._own_groups()))
 
     def spread(self) -> None:
         """Move as few leaders as it takes until the voters that can be reached differ by at most one group."""
-        reached = {self._own_id, *(peer.id for peer in self._engine.peers() if peer.connected)}
-        voters = [id for id in self._engine.configuration().voters if id in reached]
+        voters = self._reached_voters()
         leaders, targets = self.current(), {}
         counts = Counter(leaders)
         for number in (number for number, leader in enumerate(leaders) if leader == self._own_id):
@@ -71,6 +76,10 @@ class Leaders:
         busiest, count = counts.most_common(1)[0]
         if count - min((counts[id] for id in voters), default=count) > 1:
             raise self._ask(busiest, count)
+
+    def _reached_voters(self) -> list[int]:
+        reached = {self._own_id, *(peer.id for peer in self._engine.peers() if peer.connected)}
+        return [id for id in self._engine.configuration().voters if id in reached]
 
     def _own_groups(self) -> list[int]:
         return [number for number, leader in enumerate(self.current()) if leader == self._own_id]

@@ -189,3 +189,10 @@ def test_what_no_single_member_can_report_is_refused(sharded):
                 take(apart)
         with pytest.raises(InvalidArgument, match="wrap an engine in a Coordinator"):
             tenure.admin.serve(other.engines[1])
+
+
+@pytest.mark.parametrize("paused", [2, 3])
+def test_a_transfer_without_a_target_sends_no_leader_to_the_member_that_was_asked(hosts, paused):
+    for expected in (5 - paused, 1):
+        run("transfer-leader", "--admin", hosts.admins[paused])
+        assert leaders(hosts) == {expected: GROUPS}
