@@ -6,7 +6,7 @@ generation. A conflict, a bad command or a deadline neither ends nor extends the
 
 An engine reports a transfer as a loss, but may lead and confirm reads until the target has won. Such a read must not
 start a lease, since the target does not wait for one to end (H03). So a read counts only in a term for which no loss
-has been reported. Engines commit nothing during a transfer, so a commit shows that the transfer was given up.
+has been reported. An engine must commit nothing while the target can still take over, so a commit shows that it cannot.
 """
 
 from __future__ import annotations

@@ -12,6 +12,7 @@ from click.testing import CliRunner
 from prometheus_client import CollectorRegistry
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import STABLE
+from tests.unit.coordinator.single_process import DurationEngine
 
 import tenure.admin
 from tenure.adapters import dynamodb
@@ -152,3 +153,13 @@ def test_commands_leave_the_directory_of_ones_own_machine_alone(tmp_path, text):
         assert "a state machine of your own" in done.output
     with LocalCluster(1, machine=Journal, directory=tmp_path) as cluster:
         assert Coordinator(cluster.engines[1]).read(lambda journal: journal.text) == text
+
+
+def test_another_engine_has_an_endpoint_and_metrics():
+    coordinator = Coordinator(DurationEngine())
+    assert sampler(coordinator)("tenure_reachable") == 1
+    with tenure.admin.serve(coordinator) as endpoint:
+        assert ask(endpoint, "/health") == (200, {"healthy": True})
+        assert ask(endpoint, "/status")[1]["lease_remaining_ns"] > 0
+        assert ask(endpoint, "/v1/backup", {})[0] == 501
+        assert ask(endpoint, "/v1/transfer-leader", {}) == (200, {"leader": 2})
