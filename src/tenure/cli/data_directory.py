@@ -6,6 +6,7 @@ starts with `shared=True` attaches to it. So the member gets no argument that su
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import uuid
 from functools import partial
@@ -14,6 +15,7 @@ from typing import IO, TYPE_CHECKING, TypeVar
 from tenure._open import open_member
 from tenure._shared.store import SharedStore
 from tenure._storage.directory import identity_of
+from tenure.coordinator.sharded import ShardedCoordinator
 from tenure.engine._arguments import MemberArguments
 from tenure.engine._directory import members_file
 from tenure.engine._directory.machine_file import has_python_machine
@@ -21,9 +23,11 @@ from tenure.engine._opening import open_engine
 from tenure.errors import AddressUnavailable, DirectoryLocked, InvalidArgument, StorageError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
     from pathlib import Path
 
+    from tenure._api.keyvalue import KeyValue
+    from tenure.engine.native import NativeEngine
     from tenure.store import Store
 
 __all__ = ["NO_MAJORITY", "open_directory", "write_backup"]
@@ -36,19 +40,23 @@ NO_MAJORITY = (
 )
 
 
-def open_directory(directory: Path) -> Store:
-    """Return the store in `directory`. It never creates one.
+@contextlib.contextmanager
+def open_directory(directory: Path) -> Iterator[KeyValue]:
+    """Provide the store in `directory`, with all its groups. It never creates one.
 
     Raises:
         TenureError: it cannot be used; the message says what to do.
     """
     stored, groups = recorded(directory)
-    if groups > 1:
-        raise StorageError(
-            f"{directory} has {groups} groups, and this command reaches only one: use the page of "
-            "`tenure.admin.serve`, or a ShardedCoordinator",
-            path=str(directory),
-        )
+    if groups == 1:
+        with open_sole_group(directory, stored) as store:
+            yield store
+    else:
+        with open_groups(directory, stored, groups) as engine:
+            yield ShardedCoordinator.over(engine).kv
+
+
+def open_sole_group(directory: Path, stored: MemberArguments) -> Store:
     try:
         return open_stored(
             directory, stored, partial(SharedStore, directory, is_copy=True), partial(open_member, directory)
@@ -67,16 +75,21 @@ def write_backup(directory: Path, file: IO[bytes], timeout_s: float) -> None:
 
     stored, groups = recorded(directory)
     if groups == 1:
-        with open_directory(directory) as store:
+        with open_sole_group(directory, stored) as store:
             Backup(store.engine, timeout_s, store).write(file)
-        return
+    else:
+        with open_groups(directory, stored, groups) as engine:
+            Backup(engine, timeout_s).write(file)
+
+
+def open_groups(directory: Path, stored: MemberArguments, groups: int) -> NativeEngine:
     start = partial(open_engine, directory, groups=groups)  # a store with several groups is never shared
     try:
-        engine = open_stored(directory, stored, start, start)
+        return open_stored(directory, stored, start, start)
     except DirectoryLocked as error:
-        raise StorageError(f"{error}. A running member sends backups: use --admin", path=str(directory)) from error
-    with engine:
-        Backup(engine, timeout_s).write(file)
+        raise StorageError(
+            f"{error}. While it runs, use --admin for a backup, and its admin page for keys", path=str(directory)
+        ) from error
 
 
 def recorded(directory: Path) -> tuple[MemberArguments, int]:

@@ -8,7 +8,7 @@ import re
 import sys
 import time
 from datetime import UTC, datetime, timedelta
-from itertools import islice
+from itertools import chain, islice
 from typing import TYPE_CHECKING
 
 import click
@@ -22,8 +22,9 @@ from tenure.errors import InvalidArgument, TenureError
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
+    from tenure._api.backend import Backend
     from tenure._api.holders import Held
-    from tenure.store import Store
+    from tenure._api.keyvalue import KeyValue
 
 __all__ = ["delete", "get", "keys", "locks", "set_", "ttl", "watch"]
 
@@ -55,7 +56,7 @@ def json_text(data: bytes | None) -> str | None:
 @click.argument("key")
 @click.option("--raw", is_flag=True, help="Print exactly the stored bytes, without a line break.")
 @with_store
-def get(store: Store, timeout: float, key: str, raw: bool) -> None:
+def get(store: KeyValue, timeout: float, key: str, raw: bool) -> None:
     """Print the value of KEY. The exit code is 1 if the key does not exist."""
     value = store.get(os.fsencode(key), timeout=timeout)
     if value is None:
@@ -71,7 +72,7 @@ def get(store: Store, timeout: float, key: str, raw: bool) -> None:
 @click.argument("value")
 @click.option("--ex", type=click.FloatRange(0, min_open=True), help="Let the key expire after this many seconds.")
 @with_store
-def set_(store: Store, timeout: float, key: str, value: str, ex: float | None) -> None:
+def set_(store: KeyValue, timeout: float, key: str, value: str, ex: float | None) -> None:
     """Set KEY to VALUE, or to standard input if VALUE is `-`. Write `--` before a negative number."""
     store.set(os.fsencode(key), sys.stdin.buffer.read() if value == "-" else os.fsencode(value), ex=ex, timeout=timeout)
     warn_of_rejection(store, [key])
@@ -80,7 +81,7 @@ def set_(store: Store, timeout: float, key: str, value: str, ex: float | None) -
 @click.command("delete")
 @click.argument("keys", metavar="KEY...", nargs=-1, required=True)
 @with_store
-def delete(store: Store, timeout: float, keys: tuple[str, ...]) -> None:
+def delete(store: KeyValue, timeout: float, keys: tuple[str, ...]) -> None:
     """Delete each KEY, all at once, and print how many existed. The exit code is 1 if none did."""
     deleted = store.delete(*map(os.fsencode, keys), timeout=timeout)
     click.echo(deleted)
@@ -89,12 +90,12 @@ def delete(store: Store, timeout: float, keys: tuple[str, ...]) -> None:
     warn_of_rejection(store, keys)
 
 
-def warn_of_rejection(store: Store, keys: Iterable[str]) -> None:
+def warn_of_rejection(store: KeyValue, keys: Iterable[str]) -> None:
     """Give running processes a moment to see a write, and print what their settings objects say against it."""
     time.sleep(REACTION_S)
     written = set(map(os.fsencode, keys))
     with contextlib.suppress(TenureError):  # the write is done; an earlier release knows no problems
-        for one in problems.listed(store._backend, LISTING_S):
+        for one in chain.from_iterable(problems.listed(backend, LISTING_S) for backend in store._groups.backends):
             if one.kind == "setting_invalid" and one.subject in written:
                 warning = f"process {one.pid} on {one.host} rejects this: {one.message}"
                 click.echo(f"tenure: warning: {printable(warning.encode())}", err=True)
@@ -103,7 +104,7 @@ def warn_of_rejection(store: Store, keys: Iterable[str]) -> None:
 @click.command("ttl")
 @click.argument("key")
 @with_store
-def ttl(store: Store, timeout: float, key: str) -> None:
+def ttl(store: KeyValue, timeout: float, key: str) -> None:
     """Print the seconds until KEY expires, or `inf` if it has no TTL. The exit code is 1 if the key does not exist."""
     left_s = store.ttl(os.fsencode(key), timeout=timeout)
     if left_s is None:
@@ -115,24 +116,32 @@ def ttl(store: Store, timeout: float, key: str) -> None:
 @click.argument("prefix", default="")
 @json_lines
 @with_store
-def keys(store: Store, timeout: float, prefix: str, as_json: bool) -> None:
+def keys(store: KeyValue, timeout: float, prefix: str, as_json: bool) -> None:
     """List the keys that begin with PREFIX, including those of Redis collections."""
-    for key in scan(store, os.fsencode(prefix), timeout):
+    scans = [scan(backend, os.fsencode(prefix), timeout) for backend in store._groups.backends]
+    for key in scans[0] if len(scans) == 1 else sorted(set(chain(*scans))):  # a key may have a copy in the first group
         if as_json:
             echo_json({"key": json_text(key)})
         else:
             click.echo(printable(key))
 
 
-def scan(store: Store, prefix: bytes, timeout: float) -> Iterator[bytes]:
+def scan(backend: Backend, prefix: bytes, timeout: float) -> Iterator[bytes]:
     """Unlike `store.keys`, a scan transfers no values and is not disturbed by concurrent writes."""
     pattern = re.sub(rb"[\\*?\[\]]", rb"\\\g<0>", prefix) + b"*"
     cursor = b"0"
     while True:
-        cursor, found = store._backend.query([b"SCAN", cursor, b"MATCH", pattern, b"COUNT", b"1000"], timeout)
+        cursor, found = backend.query([b"SCAN", cursor, b"MATCH", pattern, b"COUNT", b"1000"], timeout)
         yield from found
         if cursor == b"0":
             return
+
+
+def sole_group(store: KeyValue) -> Backend:
+    """Return the backend for a command that cannot work on several groups."""
+    if (count := len(store._groups.backends)) > 1:
+        leave(f"tenure: this command needs one group, but the store has {count}: use `tenure page`", EXIT_REFUSED)
+    return store._groups.backends[0]
 
 
 @click.command("watch")
@@ -140,8 +149,9 @@ def scan(store: Store, prefix: bytes, timeout: float) -> Iterator[bytes]:
 @click.option("--count", type=click.IntRange(1), help="End after this many changes. [default: at Ctrl-C]")
 @json_lines
 @with_store
-def watch(store: Store, timeout: float, prefix: str, count: int | None, as_json: bool) -> None:
+def watch(store: KeyValue, timeout: float, prefix: str, count: int | None, as_json: bool) -> None:
     """Print each change of the keys that begin with PREFIX as it happens."""
+    sole_group(store)
     changes = store.watch(os.fsencode(prefix))
     with contextlib.suppress(KeyboardInterrupt):
         click.echo("tenure: watching for changes", err=True)
@@ -157,11 +167,12 @@ def watch(store: Store, timeout: float, prefix: str, count: int | None, as_json:
 @click.command("locks")
 @json_lines
 @with_store
-def locks(store: Store, timeout: float, as_json: bool) -> None:
+def locks(store: KeyValue, timeout: float, as_json: bool) -> None:
     """List the locks and elected roles that are held, with their holders, fencing tokens and TTLs."""
     from tenure._api.locks.claims import ROLE
 
-    found = [one for one in held_locks(store, timeout) if one.name.startswith(ROLE) or not one.name.startswith(b"\0")]
+    every = chain.from_iterable(held_locks(backend, timeout) for backend in store._groups.backends)
+    found = [one for one in every if one.name.startswith(ROLE) or not one.name.startswith(b"\0")]
     now = datetime.now(UTC)
     rows = [("kind", "token", "expires in", "since", "pid", "host", "name")]
     for held in found:
@@ -178,8 +189,8 @@ def locks(store: Store, timeout: float, as_json: bool) -> None:
         echo_columns(rows if found else [["No lock is held."]])
 
 
-def held_locks(store: Store, timeout: float) -> list[Held]:
+def held_locks(backend: Backend, timeout: float) -> list[Held]:
     try:
-        return [held_from(one) for one in store._backend.query(holders_command(), timeout)]
+        return [held_from(one) for one in backend.query(holders_command(), timeout)]
     except InvalidArgument:  # the leader runs a release that does not know the holders
-        return [held_from([*one, 0, b""]) for one in store._backend.query([b"TENURE.LOCKS"], timeout)]
+        return [held_from([*one, 0, b""]) for one in backend.query([b"TENURE.LOCKS"], timeout)]

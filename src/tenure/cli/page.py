@@ -14,7 +14,7 @@ from tenure.cli.store_options import with_store
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tenure.store import Store
+    from tenure._api.keyvalue import KeyValue
 
 __all__ = ["page"]
 
@@ -25,7 +25,7 @@ __all__ = ["page"]
 )
 @token_option
 @with_store
-def page(store: Store, _timeout_s: float, *, port: int, token_file: Path | None) -> None:
+def page(store: KeyValue, _timeout_s: float, *, port: int, token_file: Path | None) -> None:
     """Serve the page of a store, with /metrics and /health, to this machine."""
     from tenure.admin.serving import serve
 

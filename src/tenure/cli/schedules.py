@@ -12,12 +12,13 @@ from tenure._api.services.run_now import request_run
 from tenure._api.services.schedule_records import RECORDS, Record
 from tenure._api.services.timetables import date_of, every_of, timetable_of, zone_of
 from tenure.cli.admin_options import EXIT_REFUSED, echo_json, leave
-from tenure.cli.keys import echo_columns, json_lines, json_text, printable, scan
+from tenure.cli.keys import echo_columns, json_lines, json_text, printable, scan, sole_group
 from tenure.cli.store_options import with_store
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
-    from tenure.store import Store
+    from tenure._api.backend import Backend
+    from tenure._api.keyvalue import KeyValue
 
 __all__ = ["schedules"]
 
@@ -36,13 +37,14 @@ COLUMNS = {
 @click.option("--run", "name", metavar="NAME", help="Ask for a run of this schedule now, and list nothing.")
 @json_lines
 @with_store
-def schedules(store: Store, timeout: float, name: str | None, as_json: bool) -> None:
+def schedules(store: KeyValue, timeout: float, name: str | None, as_json: bool) -> None:
     """List the schedules with their last and next runs."""
+    backend = sole_group(store)
     if name is not None:
-        ask_for_run(store, name, timeout)
+        ask_for_run(backend, name, timeout)
         return
-    keys = list(scan(store, RECORDS, timeout))
-    values, now_ms = store.get_many(keys, timeout=timeout), store._backend.date_ms()
+    keys = list(scan(backend, RECORDS, timeout))
+    values, now_ms = store.get_many(keys, timeout=timeout), backend.date_ms()
     found = {key.removeprefix(RECORDS): row_of(key, one, now_ms) for key, one in zip(keys, values, strict=True) if one}
     if as_json:
         for key, row in found.items():
@@ -53,8 +55,8 @@ def schedules(store: Store, timeout: float, name: str | None, as_json: bool) -> 
         click.echo("No schedule has been declared.")
 
 
-def ask_for_run(store: Store, name: str, timeout: float) -> None:
-    if not request_run(store._backend, os.fsencode(name), timeout):
+def ask_for_run(backend: Backend, name: str, timeout: float) -> None:
+    if not request_run(backend, os.fsencode(name), timeout):
         leave(f"tenure: no schedule is named {name!r}: `tenure schedules` lists them", EXIT_REFUSED)
     click.echo(f"A run of {name} is requested. One of the processes that take part in it will start it.")
 

@@ -41,11 +41,26 @@ def test_a_backup_of_a_directory_has_all_its_groups(tmp_path):
         assert "use --admin" in refusal
         assert "shared=True" not in refusal
     assert "with 3 groups" in run("backup", tmp_path / "saved", "--url", tmp_path / "old/1", "--timeout", HANG_S)
-    assert "has 3 groups" in run("get", "key 1", "--url", tmp_path / "old/1", exit_code=1)
     run("restore", tmp_path / "saved", tmp_path / "new/1")
     run("backup", tmp_path / "again", "--url", tmp_path / "new/1", "--timeout", HANG_S)
     with LocalCluster(1, groups=3, directory=tmp_path / "new") as cluster:
         assert dict(ShardedCoordinator.over(cluster.engines[1]).kv.items()) == KEYS
+
+
+def test_the_commands_for_keys_reach_every_group(tmp_path):
+    with LocalCluster(1, groups=3, directory=tmp_path, config=SHORT_PROMISES) as cluster:
+        fill(cluster)
+        sharded = ShardedCoordinator.over(cluster.engines[1])
+        key = next(key for key in KEYS if sharded.group_of(key) is sharded.groups[2])
+        sharded.groups[0].kv[key] = b"a Redis client's copy"
+    where = ("--url", tmp_path / "1", "--timeout", HANG_S)
+    assert run("keys", *where).encode().splitlines() == sorted(KEYS)
+    run("set", key.decode(), "new", *where)
+    assert run("get", key.decode(), *where) == "new\n"
+    assert run("delete", *map(bytes.decode, KEYS), *where) == "30\n"
+    assert run("locks", *where) == "No lock is held.\n"
+    for command in ("watch", "schedules"):
+        assert "needs one group, but the store has 3" in run(command, *where, exit_code=1)
 
 
 @pytest.mark.parametrize("members", ["4", "4,5"])
