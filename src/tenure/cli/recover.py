@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import logging
 import sys
+from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
 import click
@@ -46,6 +47,10 @@ EMBED = (
     "NativeEngine(KeyValueMachine(), directory={directory!r}, cluster_id='{cluster}', member_id={id}, "
     "members={{{id}: {address!r}}}, groups={groups})"
 )
+OWN_MACHINE = (
+    "NativeEngine(your_machine, directory={directory!r}, cluster_id='{cluster}', member_id={id}, "
+    "members={{{id}: {address!r}}})"
+)
 
 
 @click.command("recover")
@@ -67,6 +72,7 @@ def recover(directory: str, member_id: int | None, address: str, confirmed: bool
     """Found a new cluster from the DIRECTORY of one member, or from a copy of it. The member must be stopped."""
     from tenure.admin.address import split_address
     from tenure.engine._directory import recovery
+    from tenure.engine._directory.machine_file import has_python_machine
     from tenure.errors import TenureError
 
     logging.basicConfig(level=logging.WARNING, stream=sys.stderr, format="%(levelname)s %(message)s")
@@ -98,7 +104,8 @@ def recover(directory: str, member_id: int | None, address: str, confirmed: bool
         )
     else:
         facts = {"id": made.member_id, "cluster": made.cluster_id, "address": address, "directory": str(directory)}
-        start = (SERVE if made.groups == 1 else EMBED).format(groups=made.groups, **facts)
+        how = OWN_MACHINE if has_python_machine(Path(directory)) else SERVE if made.groups == 1 else EMBED
+        start = how.format(groups=made.groups, **facts)
         click.echo(DONE.format(kept=made.kept, start=start, **facts))
 
 

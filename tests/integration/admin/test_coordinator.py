@@ -163,3 +163,12 @@ def test_another_engine_has_an_endpoint_and_metrics():
         assert ask(endpoint, "/status")[1]["lease_remaining_ns"] > 0
         assert ask(endpoint, "/v1/backup", {})[0] == 501
         assert ask(endpoint, "/v1/transfer-leader", {}) == (200, {"leader": 2})
+
+
+def test_recover_advises_starting_ones_own_machine(tmp_path):
+    with LocalCluster(1, machine=Journal, directory=tmp_path) as cluster:
+        cluster.engines[1].propose(b"one line")
+    command = ["recover", f"{tmp_path}/1", "--address", "127.0.0.1:7101"]
+    printed = CliRunner().invoke(app, command, input="recover member 1\n").output
+    assert "NativeEngine(your_machine, " in printed
+    assert "tenure serve" not in printed

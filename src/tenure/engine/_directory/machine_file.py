@@ -30,5 +30,5 @@ def note_machine(directory: str, *, in_python: bool, sync: bool) -> None:
 
 
 def has_python_machine(directory: Path) -> bool:
-    """False, too, if no build that writes the file has started there since a restore, a recovery or an upgrade."""
+    """False, too, if no build that writes the file has started there since a restore or an upgrade."""
     return (directory / FILE_NAME).exists()

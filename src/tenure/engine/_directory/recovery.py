@@ -28,6 +28,7 @@ from tenure._storage.records import Snapshot
 from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog
 from tenure.engine._directory import members_file, swap
+from tenure.engine._directory.machine_file import has_python_machine, note_machine
 from tenure.engine._directory.members_file import Roster, RosterEntry, sync_directory
 from tenure.engine._network.addresses import format_address, parse_dial_address
 from tenure.errors import CorruptLog, ForeignCluster, InvalidArgument, StorageError
@@ -225,6 +226,7 @@ def build(
         groups=len(found.groups),
     )
     members_file.write(built, roster)
+    note_machine(str(built), in_python=has_python_machine(folder), sync=True)
     about = {"cluster_id": str(new_cluster), "member_id": member_id, "base_index": last_index}
     swap.complete(folder, BUILT, KEPT, about)
 
