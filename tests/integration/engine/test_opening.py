@@ -158,7 +158,7 @@ def test_an_engine_shows_what_is_for_its_users(one):
     own = {
         "aio", "cluster", "config", "directory", "groups", "name_commands", "peers", "port", "redis_address",
         "redis_counters", "redis_threads", "state_machine", "take_snapshot", "wait_for_leader",
-        "certificate_expiries", "history", "try_local_read",
+        "certificate_expiries", "history", "try_local_read", "last_quorum_ack_ns",
     }  # fmt: skip
     earlier = {name for name in dir(EarlierCalls) if not name.startswith("_")}
     assert {name for name in dir(one.engines[1]) if not name.startswith("_")} == promised | own | earlier
