@@ -12,6 +12,7 @@ from click.testing import CliRunner
 from prometheus_client import CollectorRegistry
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import STABLE
+from tests.unit.coordinator.single_process import DurationEngine
 
 import tenure.admin
 from tenure.adapters import dynamodb
@@ -139,3 +140,35 @@ def test_each_consistent_dynamodb_read_is_one_hit_or_one_miss(id, expected):
         client.get_item(TableName="texts", Key={"id": {"S": "a"}})
         hits, misses = lease_reads(endpoint, "dynamodb")
         assert (hits - before[0], misses - before[1]) == expected
+
+
+@pytest.mark.parametrize("text", [b"", b"one line"])
+def test_commands_leave_the_directory_of_ones_own_machine_alone(tmp_path, text):
+    with LocalCluster(1, machine=Journal, directory=tmp_path) as cluster:
+        if text:
+            cluster.engines[1].propose(text)
+    for command in (["backup", f"{tmp_path}/saved"], ["set", "key", "value"]):
+        done = CliRunner().invoke(app, [*command, "--url", f"{tmp_path}/1"])
+        assert done.exit_code == 1
+        assert "a state machine of your own" in done.output
+    with LocalCluster(1, machine=Journal, directory=tmp_path) as cluster:
+        assert Coordinator(cluster.engines[1]).read(lambda journal: journal.text) == text
+
+
+def test_another_engine_has_an_endpoint_and_metrics():
+    coordinator = Coordinator(DurationEngine())
+    assert sampler(coordinator)("tenure_reachable") == 1
+    with tenure.admin.serve(coordinator) as endpoint:
+        assert ask(endpoint, "/health") == (200, {"healthy": True})
+        assert ask(endpoint, "/status")[1]["lease_remaining_ns"] > 0
+        assert ask(endpoint, "/v1/backup", {})[0] == 501
+        assert ask(endpoint, "/v1/transfer-leader", {}) == (200, {"leader": 2})
+
+
+def test_recover_advises_starting_ones_own_machine(tmp_path):
+    with LocalCluster(1, machine=Journal, directory=tmp_path) as cluster:
+        cluster.engines[1].propose(b"one line")
+    command = ["recover", f"{tmp_path}/1", "--address", "127.0.0.1:7101"]
+    printed = CliRunner().invoke(app, command, input="recover member 1\n").output
+    assert "NativeEngine(your_machine, " in printed
+    assert "tenure serve" not in printed
