@@ -76,6 +76,8 @@ class Installer:
             raise Trouble(EMPTY.format(self._command) if exists else GONE)
         if not self._may_create:
             raise Trouble(FORBIDDEN.format(self._command), InvalidArgument)
+        if exists and not await self._tables.is_unused():  # new rows would make a data-only restore fail
+            raise Trouble(EMPTY.format(self._command))
         await self._tables.install()
         if not (await self._tables.contents())[0]:  # only the log has rows
             raise Trouble(EMPTY.format(self._command))

@@ -232,6 +232,14 @@ class Tables:
         has_snapshot, has_marker = await self._row(YIELDING + text)
         return has_snapshot == b"t", has_marker == b"t"
 
+    async def is_unused(self) -> bool:
+        """Whether the log has never had a row. TRUNCATE gives it another file, and DELETE leaves pages in its index."""
+        (found,) = await self._row(
+            YIELDING + b"SELECT pg_relation_filenode(log) = log::oid"
+            b" AND pg_indexes_size(log) <= current_setting('block_size')::int FROM to_regclass('@.log') AS log"
+        )
+        return found == b"t"
+
     async def install(self) -> None:
         """Create or upgrade the store, unless another instance is faster (rule 23)."""
         await self.session.row(WRITING + script(self._address.name).encode(), self._bulk)

@@ -42,6 +42,20 @@ def test_every_kind_of_restore_begins_an_epoch_although_no_instance_saw_the_lost
     assert later._backend.instance.copy.ledger.epoch.grants_from_ms, "a lost lock may still be held"
 
 
+@pytest.mark.parametrize("emptying", ["TRUNCATE @.{}", "DELETE FROM @.{}"])
+def test_an_instance_that_starts_during_a_data_only_restore_waits_for_it(place, emptying):
+    with place.open() as store:
+        store["key"] = b"saved"
+    place.server.tool("pg_dump", "-Fc", "-a", "-n", place.schema, "-f", dump := place.server.folder / place.name)
+    for table in operations.TABLES:
+        place.sql(emptying.format(table))
+    place.sql("VACUUM @.log")
+    early = place.open()
+    await_timeout("tables are empty", early.get, "key")
+    place.server.tool("pg_restore", "--data-only", "--exit-on-error", dump)
+    assert early["key"] == b"saved"
+
+
 def test_rebuilding_the_tables_loses_no_lock_and_pauses_none(place):
     store = place.open(failover_pause_s=ENDLESS_S)
     with store.lock("door", ttl=ENDLESS_S) as held:
