@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import os
 import re
 from typing import TYPE_CHECKING, Any
@@ -57,6 +58,7 @@ class Address:
     ) -> None:
         self.password_file = password_file
         self._has_connected = False
+        self._diagnosis: tuple[str, troubles.Trouble] | None = None  # of the last message that needed one
         self.name = name
         self.schema = schema_of(name)
         self._function = source if callable(source) else None
@@ -126,7 +128,9 @@ class Address:
         # Only `open` needs to know whether the cause lasts, so a running instance spares the server the second login.
         if trouble.error is not None or parameters is None or error.pgconn is None or self._has_connected:
             return trouble
-        return diagnose(text, parameters, CONNECT_S)
+        if self._diagnosis is None or self._diagnosis[0] != text:
+            self._diagnosis = (text, diagnose(text, parameters, CONNECT_S))
+        return copy.copy(self._diagnosis[1])
 
 
 def parameters_of(url: str) -> dict[str, str]:

@@ -10,7 +10,7 @@ import pytest
 from tests.harness import postgresql_server
 from tests.harness.postgresql_server import Server, bouncer, url_of
 from tests.harness.waiting import wait_until
-from tests.integration.postgresql.places import Place, await_timeout, connections, counts, error_of
+from tests.integration.postgresql.places import ENDLESS_S, Place, await_timeout, connections, counts, error_of
 
 import tenure
 from tenure.errors import DiskFull, InvalidArgument, Refused, Unauthorized
@@ -18,7 +18,7 @@ from tenure.errors import DiskFull, InvalidArgument, Refused, Unauthorized
 psycopg = pytest.importorskip("psycopg")
 
 from tenure._postgresql import address, session, tables, upkeep  # noqa: E402
-from tenure._postgresql.troubles import Silence  # noqa: E402
+from tenure._postgresql.troubles import Silence, Trouble  # noqa: E402
 
 SECRET = b"the-session-of-ada-lovelace"
 
@@ -98,6 +98,18 @@ def test_the_user_s_own_connect_timeout_counts_and_the_default_grows(place, monk
     with pytest.raises(Silence):
         (target := address.Address(place.server.url, place.name)).connect()
     assert (given[-1], target.connect_timeout_s(1)) == (None, 50)
+
+
+def test_a_full_server_gets_a_second_login_only_once(place, monkeypatch):
+    logins, diagnose = [], address.diagnose
+    monkeypatch.setattr(address, "diagnose", lambda *given: logins.append(1) or diagnose(*given))
+    monkeypatch.setattr(address, "CONNECT_S", ENDLESS_S)
+    place.sql(f"CREATE ROLE {place.name} LOGIN CONNECTION LIMIT 0")
+    target = address.Address(url_of(place.server.port, place.name), place.name)
+    for _ in range(3):
+        with pytest.raises(Trouble, match="no free connection"):
+            target.connect()
+    assert len(logins) == 1
 
 
 def test_a_working_connection_serves_until_its_successor_is_there(place, monkeypatch):
