@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import contextlib
 import signal
@@ -22,11 +23,13 @@ from tests.integration.postgresql.places import (
 )
 
 from tenure._api import commands
+from tenure._store.driver import KINDS
+from tenure._store.machine import KeyValueMachine
 from tenure.errors import NewerFormat, OutcomeUnknown, Timeout
 
 pytest.importorskip("psycopg")
 
-from tenure._postgresql import calls, copy, leases, rows
+from tenure._postgresql import calls, clock, copy, drafts, leases, rows
 
 NEWER = b"\xff\xff"  # begins a post of a later release
 
@@ -218,6 +221,19 @@ def test_p20_a_new_process_goes_on_with_the_wait_of_an_earlier_one(place, monkey
         assert not any(passes() for _ in range(5))
     else:
         assert timed(wait_until, passes) > 1.125
+
+
+@pytest.mark.parametrize(("passed_ms", "waits"), [(1125 + 250, True), (1125 + 499, True), (1125 + 500, False)])
+def test_p20_a_wait_from_a_witness_allows_for_a_step_of_the_clock(monkeypatch, passed_ms, waits):
+    monkeypatch.setattr(leases, "now_ns", lambda: 0)
+    closing = {b"flags/": rows.Prefix(rows.State.CLOSING, leases.LEASE_MS)}
+    summary = rows.Row(5000, 0, 0, prefixes=closing, kinds=KINDS, seen_ms={b"flags/": 5000})
+    replica, time = copy.Copy(KeyValueMachine(), ()), clock.GroupTime()
+    asyncio.run(replica.load(1, b"", summary.encode(), None))
+    time.note_round_trip(instant := clock.now(), instant)
+    draft = drafts.Draft(replica, rows.Row(5000 + passed_ms, 0, 0), 0, time)
+    draft.fill([rows.Post(7, 0, 1, 0, 10_000, commands.increment("flags/a", 1))], collects=False)
+    assert (7 in draft.held, 7 in draft.row.answers) == (waits, not waits)
 
 
 def test_p17_thirty_readers_do_not_starve_a_writer(place, monkeypatch, broken):
