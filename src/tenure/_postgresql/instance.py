@@ -237,7 +237,7 @@ class Instance:
                 due_at = self.calls.front()[1]
         if is_due := offer is not None or due_at <= now_s():
             await self._exchange(offer)
-        if self.upkeep.is_busy:
+        if self.upkeep.is_busy and not self.installer.is_due:  # a new connection may lead to a subscriber
             await self.upkeep.step()
             return 0.0
         return 0.0 if is_due else due_at

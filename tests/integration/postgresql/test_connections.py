@@ -126,6 +126,25 @@ def test_a_working_connection_serves_until_its_successor_is_there(place, monkeyp
     wait_until(lambda: backends(place) == 1)
 
 
+def test_upkeep_writes_nothing_through_a_connection_that_was_not_checked(place, monkeypatch):
+    """A successor takes over at the end of any statement, and may lead to a logical subscriber."""
+    monkeypatch.setattr(upkeep, "SNAPSHOT_BYTES", 1000)
+    store, unchecked = place.open(), []
+    instance = store._backend.instance
+    exchange, step = instance.tables.exchange, instance.upkeep.step
+
+    async def exchange_and_switch(*given):
+        reply = await exchange(*given)
+        if reply.has_won:
+            await instance.tables.session.connect()
+        return reply
+
+    monkeypatch.setattr(instance.tables, "exchange", exchange_and_switch)
+    monkeypatch.setattr(instance.upkeep, "step", lambda: unchecked.append(instance.installer.is_due) or step())
+    wait_until(lambda: store.set("key", bytes(5000)) or instance.upkeep.snapshots)
+    assert not any(unchecked)
+
+
 def test_an_instance_that_is_told_read_only_connects_anew(place, monkeypatch):
     monkeypatch.setattr(session, "NEXT_ATTEMPT_S", 0.01)
     place.open()
