@@ -13,6 +13,7 @@ from tests.soak.guests.campaign import Guests
 from tests.soak.hosts.campaign import FaultsOfHosts
 from tests.soak.queues.campaign import Queues
 from tests.soak.queues.libraries import WORKERS, lacking
+from tests.soak.site.campaign import Site
 
 pytestmark = pytest.mark.timeout(900)  # a campaign waits for many events, one after the other
 
@@ -72,6 +73,17 @@ def test_workers_outlast_typos_alarms_and_restarts(tmp_path: Path, seed: int) ->
     assert not report.wrong, "\n\n".join(report.wrong)
     assert report.operations["arrivals of flags"] > 100
     fast_enough(not report.slow, "; ".join(report.slow))
+
+
+@pytest.mark.uninstrumented
+def test_the_django_example_outlasts_its_workers_and_finishes_each_run(tmp_path: Path, seed: int) -> None:
+    """Fails when a member is replaced, a request fails in a living worker, or a run is cut short or repeated."""
+    pytest.importorskip("django")
+    pytest.importorskip("gunicorn")
+    report = Site(tmp_path, seed, job_s=2.0, max_requests=15, is_patient=True, loses_volumes=False).run()
+    print(report)
+    assert not report.wrong, "\n\n".join(report.wrong)
+    assert min(report.operations[name] for name in ("recycled workers", "finished runs")) > 0
 
 
 @pytest.mark.uninstrumented

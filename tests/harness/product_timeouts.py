@@ -24,6 +24,7 @@ LONG_TIMEOUTS = [
     ("tenure._api.services.registry", "COUNTS_S", HANG_S),
     ("tenure._api.services.registry", "RUNS_S", HANG_S),
     ("tenure._api.services.registry", "START_S", HANG_S),
+    ("tenure._api.services.schedule_reports", "TOLERANCE_S", HANG_S),
     ("tenure._api.services.settings", "CHILD_WAIT_S", HANG_S),
 ]
 # One line of Python for programs in other processes.

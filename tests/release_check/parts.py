@@ -37,11 +37,14 @@ def long() -> list[Step]:
     elsewhere = ("--ignore-glob", "tests/faults/test_mixed_*", "--ignore", "tests/faults/test_first_version.py")
     campaign = (sys.executable, "-m", "tests.soak.queues", "--seed", str(seed))  # it installs the libraries
     queues = f"{shlex.join(campaign)} && {shlex.join(PYTEST)} tests/faults/test_campaign.py -k queue"
+    example = (sys.executable, "-m", "tests.soak.site", "--seed", str(seed))
+    site = f"{shlex.join(example)} && {shlex.join(PYTEST)} tests/faults/test_campaign.py -k django_example"
     in_apache = (*PYTEST, "tests/integration/hosts", "-k", "mod_wsgi")
     return [
         Step("tests of minutes", (*at_length, "-n", "3", *elsewhere, "--tier", "release")),
         Step("faults at full length", (*at_length, "-n", "3", *elsewhere, "--tier", "system", "tests/faults")),
         Step("job queues", ("sh", "-c", queues)),
+        Step("the Django example", ("sh", "-c", site)),
         Step("properties with a fresh seed", (*PYTEST, "-n", "2", "-m", "hypothesis", f"--hypothesis-seed={seed}")),
         Step("in Apache", in_apache, program=MOD_WSGI, variables={"TENURE_MOD_WSGI": PROGRAM}),
     ]

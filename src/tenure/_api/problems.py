@@ -32,6 +32,7 @@ Kind: TypeAlias = Literal[
     "settings_stale",
     "schedule_blocked",
     "job_overdue",
+    "runs_missed",
     "lock_lost",
     "lock_waits_for_itself",
     "limits_uncounted",

@@ -3,6 +3,9 @@
 When the main thread ends, Python shuts its thread pools, joins the other threads, and then calls `atexit`. Work under
 way may need those pools, so it finishes before all that. What the program holds in the group is given back last, just
 before its members and connections close. While a thread lives that is no daemon, the program has not ended.
+
+A pool's thread may be idle, may work for a run, or may have the program's main loop. Only shutting the pools tells
+which. So work under way finishes first, and new work is taken again if Python still waits for the pools after that.
 """
 
 from __future__ import annotations
@@ -10,23 +13,28 @@ from __future__ import annotations
 import atexit
 import contextlib
 import logging
+import math
 import sys
 import threading
 from typing import TYPE_CHECKING
 
+from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-__all__ = ["finish", "finishing_work", "giving_back", "prepare"]
+__all__ = ["finish", "finishing_work", "giving_back", "pausing_work", "prepare", "take"]
 
 with contextlib.suppress(RuntimeError):  # the main thread has ended already
     import concurrent.futures.thread  # noqa: F401 - the later hook runs first, and this adds that of the pools
 
 logger = logging.getLogger("tenure.background")
 
+IDLE_POOLS_S = 0.5  # in which Python joins the threads of idle pools
+
 # Modules add their steps when they are imported. A step may be called repeatedly, and in a child that has not used it.
+pausing_work: list[Callable[[], object]] = []
 finishing_work: list[Callable[[], object]] = []
 giving_back: list[Callable[[], object]] = []
 
@@ -40,6 +48,7 @@ class Ending:
 
     def __init__(self) -> None:
         self.has_begun = False
+        self._paused_until = 0.0
         with contextlib.suppress(RuntimeError):  # the main thread has ended already
             threading._register_atexit(self._after_main_thread)  # type: ignore[attr-defined]
         atexit.register(finish)
@@ -48,10 +57,21 @@ class Ending:
 
             Finalize(None, self._after_target, exitpriority=-50)  # its forked children skip `atexit`
 
+    def is_pausing(self) -> bool:
+        """Whether no new work may begin, because the program may be about to end."""
+        return now_s() < self._paused_until
+
     def _after_main_thread(self) -> None:
         self.has_begun = True
-        if not goes_on():
+        if goes_on():
+            return
+        if not set(pool_threads()).intersection(threading.enumerate()):
             take(finishing_work)
+            return
+        self._paused_until = math.inf
+        atexit.register(take, finishing_work)  # the latest hook runs first
+        take(pausing_work)
+        self._paused_until = now_s() + IDLE_POOLS_S
 
     def _after_target(self) -> None:
         self.has_begun = True
@@ -59,17 +79,21 @@ class Ending:
             finish()
 
 
-def goes_on() -> bool:
-    """Whether the program has threads that Python waits for, other than those of its pools."""
-    pooled = [
+def pool_threads() -> list[threading.Thread]:
+    return [
         *getattr(sys.modules.get("concurrent.futures.thread"), "_threads_queues", ()),
         *getattr(sys.modules.get("concurrent.futures.process"), "_threads_wakeups", ()),
     ]
-    ours = (threading.current_thread(), threading.main_thread())
+
+
+def goes_on() -> bool:
+    """Whether the program has threads that Python waits for, other than those of its pools."""
+    pooled, ours = pool_threads(), (threading.current_thread(), threading.main_thread())
     return any(not one.daemon and one not in ours and one not in pooled for one in threading.enumerate())
 
 
 def take(steps: list[Callable[[], object]]) -> None:
+    """Call each step, and log its error."""
     for step in steps:
         try:
             step()

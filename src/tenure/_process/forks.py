@@ -15,10 +15,10 @@ import contextlib
 import mmap
 import os
 import sys
-import threading
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 from weakref import WeakKeyDictionary
 
+from tenure._process.mutex import new_mutex
 from tenure._process.signals import under_lock
 
 if TYPE_CHECKING:
@@ -104,7 +104,7 @@ class Process:
 
     def __init__(self) -> None:
         self.here = new_mark()
-        self.making = threading.RLock()
+        self.making = new_mutex()
         self._owners: WeakKeyDictionary[Any, tuple[int, object, Callable[[Any, bool], None]]] = WeakKeyDictionary()
         self._next: dict[None, Process] = {}
 

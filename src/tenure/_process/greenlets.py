@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-__all__ = ["gevent_monkey", "note_hub", "start_like_the_host", "starter", "unpatched"]
+__all__ = ["application_hub", "gevent_monkey", "note_hub", "start_like_the_host", "starter", "unpatched"]
 
 hubs: dict[None, Any] = {}  # the one that runs the application's greenlets
 

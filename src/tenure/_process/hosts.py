@@ -6,10 +6,12 @@ import os
 import signal
 import sys
 import threading
-import traceback
 from typing import TYPE_CHECKING
 
+from tenure._process import celery_pool
 from tenure._process.forks import in_uwsgi_workers, is_uwsgi_master
+from tenure._process.greenlets import gevent_monkey
+from tenure._process.stacks import calls_in, module_of, running_frames, stack_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -25,6 +27,7 @@ __all__ = [
     "loading_module",
     "may_keep_threads",
     "stack_of",
+    "starves_greenlets",
     "still_runs",
     "unblock_signals",
 ]
@@ -34,6 +37,7 @@ UVICORN_WORKER = "uvicorn._subprocess"
 
 for_workers: list[Callable[[], object]] = []
 this_worker: list[object] = []  # gunicorn's object for this process, if it was forked after our import
+main_pids: set[int] = set()  # of gunicorn's main process, once that is known
 
 
 def has_threads() -> bool:
@@ -70,12 +74,17 @@ def is_main_process() -> bool:
     """Whether this is the main process of gunicorn or uWSGI. It reaps every child, so no job must run in it."""
     if is_uwsgi_master():
         return True
-    if ARBITER not in sys.modules:
+    if ARBITER not in sys.modules or this_worker:
         return False
-    frames = sys._current_frames()
-    top = frames.get(threading.main_thread().ident or 0)
-    calls = {frame.f_code.co_name for frame in stack_of(top) if frame.f_globals.get("__name__") == ARBITER}
-    return bool(calls) and "spawn_worker" not in calls
+    if os.getpid() not in main_pids and (calls := calls_in(ARBITER, running_frames())) and "spawn_worker" not in calls:
+        main_pids.add(os.getpid())  # it stays that, also while it spawns a worker
+    return os.getpid() in main_pids
+
+
+def starves_greenlets() -> bool:
+    """Whether threads are greenlets here that will not run: gunicorn's main process waits without yielding."""
+    monkey = gevent_monkey()
+    return monkey is not None and monkey.is_module_patched("threading") and is_main_process()
 
 
 def is_server_worker() -> bool:
@@ -84,12 +93,11 @@ def is_server_worker() -> bool:
         return not is_main_process()
     if UVICORN_WORKER not in sys.modules:
         return False
-    top = sys._current_frames().get(threading.main_thread().ident or 0)
-    return any(frame.f_globals.get("__name__") == UVICORN_WORKER for frame in stack_of(top))
+    return bool(calls_in(UVICORN_WORKER, running_frames()))
 
 
 def in_workers(start: Callable[[], object]) -> None:
-    """Have each worker that gunicorn or uWSGI forks from this process call `start` when it begins. It must not wait."""
+    """Have each worker that gunicorn, uWSGI or Celery forks from here call `start` when it begins. It must not wait."""
     if is_uwsgi_master():
         in_uwsgi_workers(start)
     elif start not in for_workers:
@@ -102,20 +110,24 @@ def is_booting() -> bool:
 
 
 def after_fork() -> None:
-    caller = sys._getframe().f_back
-    if caller is not None and caller.f_code.co_name == "spawn_worker" and caller.f_globals.get("__name__") == ARBITER:
+    callers = (one for one in stack_of(sys._getframe().f_back) if not module_of(one).startswith("gevent."))
+    if (caller := next(callers, None)) is None:
+        return
+    function = (module_of(caller), caller.f_code.co_name)
+    if function == (ARBITER, "spawn_worker"):
         this_worker[:] = [caller.f_locals.get("worker")]
-        for start in for_workers.copy():
-            start()
+        begin_worker()
+    elif function == celery_pool.FORKING and for_workers:
+        celery_pool.prepare_child(begin_worker)
+
+
+def begin_worker() -> None:
+    for start in for_workers.copy():
+        start()
 
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=after_fork)
-
-
-def stack_of(top: FrameType | None) -> list[FrameType]:
-    """Return a frame and its callers."""
-    return [] if top is None else [frame for frame, _ in traceback.walk_stack(top)]
 
 
 def loading_module() -> FrameType | None:

@@ -8,12 +8,12 @@ import logging
 import os
 import select
 import socket
-import threading
 from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 
 from tenure._process.clock import now_s
 from tenure._process.forks import is_uwsgi_master
+from tenure._process.mutex import new_mutex
 from tenure._process.signals import under_lock
 from tenure._shared import deaths
 from tenure._shared.channels import NOT_SENT, AsyncChannel, Channel, CommonChannel
@@ -64,7 +64,7 @@ class Attachment:
         self.releases = deaths.ReleaseSender(connection) if handshake.get(deaths.FEATURE) else None
         self._door = private(lambda: socket.socket(fileno=os.dup(descriptors[0].fileno())))
         self._door.setblocking(False)
-        self._lock = threading.RLock()
+        self._lock = new_mutex()
         self._sockets: WeakSet[socket.socket] = WeakSet()
         self._channels: WeakSet[Channel] = WeakSet()
         self._idle: list[Channel] = []

@@ -9,10 +9,10 @@ from __future__ import annotations
 import contextlib
 import os
 import socket
-import threading
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from tenure._process.forks import OwnsDescriptor, PerProcess, this_process
+from tenure._process.mutex import new_mutex
 from tenure._process.signals import under_lock
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ __all__ = [
 C = TypeVar("C", bound=OwnsDescriptor)
 T = TypeVar("T")
 
-opening = PerProcess(threading.RLock)
+opening = PerProcess(new_mutex)
 
 
 class Descriptor:

@@ -6,7 +6,8 @@ starts the keeper. That happens even if no call is waiting, since the group need
 directory in a process share one link, which reports their arguments to the holder.
 
 uWSGI's master may have no thread, so it can neither hold the member nor wait for the holder's end. It starts the keeper
-at once, and its callers do the thread's work.
+at once, and its callers do the thread's work. gunicorn's main process starts the keeper at once if gevent has patched
+it, since its threads are then greenlets that stop when the application is loaded.
 """
 
 from __future__ import annotations
@@ -26,7 +27,8 @@ from tenure._api.sessions import Session
 from tenure._core.clock import now_ns
 from tenure._process import ending
 from tenure._process.forks import PerProcess, is_uwsgi_master, stays_uwsgi_master, this_process
-from tenure._process.hosts import block_uwsgi_signals, is_server_worker, unblock_signals
+from tenure._process.hosts import block_uwsgi_signals, is_server_worker, starves_greenlets, unblock_signals
+from tenure._process.mutex import new_mutex
 from tenure._shared.attachment import Attachment
 from tenure._shared.descriptors import hang_up
 from tenure._shared.directory import NO_GENERATION
@@ -96,17 +98,18 @@ class Link:
         self._arguments = arguments
         self._requests = [request]
         self._reported: list[Request] = []
-        self._reporting = threading.RLock()
+        self._reporting = new_mutex()
         self._farewell: Mapping[str, Any] = {}
         self._claims_from = 0.0
         self.keeper_first = keeper_first
-        self._wants_keeper = keeper_first or bool(handshake) or is_uwsgi_master()
+        self._is_starved = starves_greenlets()
+        self._wants_keeper = keeper_first or bool(handshake) or is_uwsgi_master() or self._is_starved
         self._releases: set[bytes] = set()  # of locks, for the holder to submit if this process dies
         self._yields_until: float | None = None
         self._holder: Holder | None = None
         self._connection: socket.socket | None = None
         self._how_to_close: dict[str, Any] = {}
-        self._tending = threading.RLock()
+        self._tending = new_mutex()
         self._thread = threading.Thread(target=self._run, name="tenure-link", daemon=True)
         self.has_no_thread = is_uwsgi_master()
         if not self.has_no_thread:
@@ -174,6 +177,8 @@ class Link:
             else:
                 self._try_to_attach()
         self._release()
+        if not self.here[0]:
+            threading.current_thread()  # lists this greenlet again: `threading` raises when an unlisted thread ends
 
     def _try_to_attach(self) -> None:
         try:
@@ -184,7 +189,7 @@ class Link:
         if attachment is None:
             time.sleep(POLL_S)
             return
-        self._mark(None if is_uwsgi_master() else attachment)
+        self._mark(None if is_uwsgi_master() or self._is_starved else attachment)
         self.last_error, self.handshake, self.attachment = None, attachment.handshake, attachment
         self._wants_keeper, self._farewell, self.delay = True, {}, ""
         self._report()
@@ -278,7 +283,8 @@ class Link:
         if pid is not None and not self.delay:
             self.delay = f"{f'process {pid}' if pid else 'another process'}, which holds the member, is busy or stopped"
         self._reported = self._distinct_requests()
-        guest = Guest(not stays_uwsgi_master(), this_build(), this_service(), self._reported, self.session.last_word())
+        listens = not (stays_uwsgi_master() or self._is_starved)
+        guest = Guest(listens, this_build(), this_service(), self._reported, self.session.last_word())
         try:
             asked_ns, limit_s = now_ns(), HANDSHAKE_S if is_uwsgi_master() else math.inf
             attachment = Attachment(
@@ -343,7 +349,7 @@ class Links:
 
     def __init__(self) -> None:
         self._here = this_process().here
-        self.lock = threading.RLock()
+        self.lock = new_mutex()
         self._links: dict[tuple[int, int], Link] = {}
         if (multiprocessing := sys.modules.get("multiprocessing")) and multiprocessing.parent_process():
             from multiprocessing.util import Finalize

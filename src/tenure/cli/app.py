@@ -27,6 +27,7 @@ COMMANDS = {
     "watch": ("tenure.cli.keys:watch", "Print changes of keys as they happen."),
     "locks": ("tenure.cli.keys:locks", "List the locks that are held."),
     "schedules": ("tenure.cli.schedules:schedules", "List the schedules, or ask for a run."),
+    "run-schedules": ("tenure.cli.run_schedules:run_schedules", "Run the schedules that a module declares."),
     "page": ("tenure.cli.page:page", "Serve the page of any store to this machine."),
     "members": ("tenure.cli.members:members", "List, add, replace and remove members of a running cluster."),
     "transfer-leader": ("tenure.cli.leadership:transfer_leader", "Hand leadership to another member."),

@@ -26,7 +26,7 @@ WORKER_COMMANDS = {"db_worker", "qcluster", "rqworker", "run_huey", "rundramatiq
 
 
 class Role(enum.Enum):
-    """A process of an unknown role becomes a server with its first request."""
+    """A command, or a process of an unknown role, becomes a server with its first request."""
 
     SERVER = enum.auto()
     COMMAND = enum.auto()

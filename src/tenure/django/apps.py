@@ -56,16 +56,18 @@ class TenureConfig(AppConfig):
             store_of(None)  # the other machines need this member, whether or not a request comes
         if self._role in (Role.SERVER, Role.TESTS):
             autodiscover_modules(SCHEDULES)
-        elif self._role is Role.UNKNOWN:
+        else:
             request_started.connect(self._become_server)
 
-    def _become_server(self, **_: object) -> None:
+    def _become_server(self, sender: object, **_: object) -> None:
         from tenure._api.services.registry import Services, for_all
 
+        if self._role is Role.COMMAND and getattr(sender, "__module__", None) == "django.test.client":
+            return  # a command that renders pages for itself will not stay
         if request_started.disconnect(self._become_server):
             participation.holds.discard(self.name)
             store_of(None)
-            for_all(Services.resume)
+            for_all(Services.begin_serving)
             autodiscover_modules(SCHEDULES)
 
 

@@ -15,12 +15,12 @@ from __future__ import annotations
 import asyncio
 import itertools
 import math
-import threading
 import time
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tenure._host.python.completions import CompletionInbox
 from tenure._host.python.host_core import DELIVER, PROPOSE, READ, STEP_DOWN, TRANSFER
+from tenure._process.mutex import new_mutex
 from tenure.engine._runtime.outcome import OK, Call, given_up, is_transient, timed_out
 from tenure.engine._runtime.submissions import repetition
 from tenure.engine.protocol import ProposalResult
@@ -121,7 +121,7 @@ class AsyncEngine:
 
     def __init__(self, calls: Submissions) -> None:
         self._calls = calls
-        self._lock = threading.Lock()
+        self._lock = new_mutex()
         self._inboxes: dict[int, LoopInbox] = {}
         self._retired = False
 

@@ -103,5 +103,5 @@ def test_many_problems_are_counted_and_their_text_is_escaped(store, without_toke
     wait_until(lambda: 'tenure_problems{kind="job_overdue"} 13\n' in metrics(without_token))
     assert status_lines(without_token) == [
         *[f"{PROCESS}: [red]:smile:\\n\\x1b[2J"] * 10,
-        "and 3 more times: a job is past its time limit",
+        "and 3 more times: a job is overdue",
     ]

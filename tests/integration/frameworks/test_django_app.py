@@ -7,6 +7,7 @@ import json
 import pytest
 from tests.harness.ports import free_port
 from tests.harness.waiting import wait_until
+from tests.integration.frameworks.instances import ask
 
 import tenure
 
@@ -56,6 +57,20 @@ async def awaited():
 """,
 }
 LINGER = "import app.schedules, time; time.sleep(3)"  # beyond the two seconds in which no process takes a run
+RENDER = 'import django.test; django.test.Client().get("/")'
+SERVE = """
+import sys, app.schedules
+from django.core.management import BaseCommand
+from gunicorn.app.wsgiapp import run
+
+class Command(BaseCommand):
+    def add_arguments(self, parser):
+        parser.add_argument("address")
+
+    def handle(self, address, **options):
+        sys.argv[1:] = ["wsgi", "--bind", address]
+        run()
+"""
 
 
 @pytest.fixture
@@ -83,11 +98,21 @@ def wait_for_runs(project):
         ("django", "python manage.py runserver {}"),
         ("celery", "celery --app tasks worker --concurrency 1"),
         ("django", "env TENURE_SCHEDULES=on python manage.py shell -c 'import signal; signal.pause()'"),
+        ("django", "env TENURE_SCHEDULES=off python manage.py run_schedules"),
     ],
 )
 def test_a_server_starts_the_member_and_its_schedules_without_a_request(project, processes, package, command):
     pytest.importorskip(package)
     processes.start(command.format(free_port()), project, {})
+    wait_for_runs(project)
+
+
+def test_a_command_that_serves_takes_runs_in_its_workers(project, processes):
+    pytest.importorskip("gunicorn")
+    (commands := project / "app" / "management" / "commands").mkdir(parents=True)
+    (commands / "serve.py").write_text(SERVE)
+    processes.start(f"python manage.py serve 127.0.0.1:{(port := free_port())}", project, {})
+    wait_until(lambda: ask(port, "/"), ignoring=ConnectionError)
     wait_for_runs(project)
 
 
@@ -98,7 +123,8 @@ def test_an_unknown_server_takes_runs_from_its_first_request(project, processes)
 
 
 @pytest.mark.parametrize(
-    "command", [f"python manage.py shell -c '{LINGER}'", f"python -c 'import django; django.setup(); {LINGER}'"]
+    "command",
+    [f"python manage.py shell -c '{RENDER}; {LINGER}'", f"python -c 'import django; django.setup(); {LINGER}'"],
 )
 def test_a_command_takes_no_run(project, processes, command):
     processes.run(command, project, {})

@@ -112,9 +112,27 @@ def test_a_program_keeps_its_locks_and_schedules_while_a_thread_lives_that_is_no
     assert said == "held\n"
 
 
-def test_a_run_finishes_before_the_thread_pools_are_shut(member, run):
-    member[KEY] = Record(0, "done", 1, 1).encode()
+def test_a_program_keeps_its_schedules_while_a_pool_works(run):
     said = run("""
+        runs = []
+        store.every(0.1, name="job")(runs.append)
+        def consume():
+            while not tenure._process.ending.prepare().has_begun:
+                time.sleep(0.01)
+            wanted = len(runs) + 3
+            while len(runs) < wanted:
+                time.sleep(0.01)
+            print("they go on")
+        ThreadPoolExecutor().submit(consume)
+    """)
+    assert said == "they go on\n"
+
+
+@pytest.mark.parametrize("before", ["", "(idle := ThreadPoolExecutor()).submit(str).result()"])
+def test_a_run_finishes_before_the_thread_pools_are_shut(member, run, before):
+    member[KEY] = Record(0, "done", 1, 1).encode()
+    said = run(f"""
+        {before}
         @store.every(20_000 * 86_400, name="job")
         def upload(run):
             ready.set()

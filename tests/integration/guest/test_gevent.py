@@ -76,3 +76,66 @@ gevent.spawn(store.lock("stock", ttl=600).acquire).get()"""
     assert (done.returncode, done.stderr) == (0, "")
     with tenure.open(tmp_path) as store:
         assert store.lock("stock").owner() is None
+
+
+def run_patched(body, *arguments):
+    pytest.importorskip("gevent")
+    source = f"{PATCH}; import gevent, sys, tenure\n{LENGTHEN}\n{textwrap.dedent(body)}"
+    command = [sys.executable, "-W", "ignore", "-c", source, *arguments]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=2 * HANG_S, env=environment(), check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_no_object_of_tenure_has_a_lock_of_gevent(tmp_path, is_shared):
+    """The holder's own lock is left out: only greenlets use it."""
+    body = f"""
+        import asyncio, gc, gevent.lock, gevent.thread
+        with tenure.open(sys.argv[1], shared={is_shared}) as store:
+            asyncio.run(store.aio.set("key", b"", timeout={HANG_S}))
+            for one in gc.get_objects():
+                if str(type(one).__module__).startswith("tenure.") and type(one).__name__ != "Holder":
+                    for name, value in getattr(one, "__dict__", {{}}).items():
+                        value = value[1] if name == "_made" and value else value
+                        if isinstance(value, gevent.lock.RLock | gevent.thread.LockType):
+                            print(type(one), name)
+    """
+    assert run_patched(body, tmp_path) == ""
+
+
+def test_a_mutex_excludes_greenlets_and_threads_and_does_not_block_the_hub():
+    body = """
+        from tenure._process.mutex import new_mutex
+        mutex, counts = new_mutex(), [0]
+        def count():
+            for _ in range(20):
+                with mutex, mutex:
+                    seen = counts[0]
+                    gevent.sleep(0.001)
+                    counts[0] = seen + 1
+        threads = [gevent.get_hub().threadpool.spawn(count) for _ in range(2)]
+        for one in [gevent.spawn(count), gevent.spawn(count), *threads]:
+            one.get()
+        print(counts)
+    """
+    assert run_patched(body) == "[80]\n"
+
+
+def test_a_process_whose_hub_is_blocked_takes_no_run(tmp_path):
+    body = """
+        from tenure._api import problems
+        tenure._api.services.schedule_runner.SETTLING_S = 0
+        tenure._api.services.schedule_runner.HUB_S = 0.1
+        reports, ran = [], gevent.event.Event()
+        problems.report = lambda backend, kind, *_, **__: reports.append(kind)
+        with tenure.connect(sys.argv[1]) as store:
+            store.every(0.1, name="job")(lambda: ran.set())
+            while not reports:
+                monkey.get_original("time", "sleep")(0.01)
+            print(reports, ran.is_set())
+            while not ran.wait(1):  # gevent takes a wait without a timeout for a deadlock
+                pass
+    """
+    with tenure.open(tmp_path, redis="127.0.0.1:0", config=STABLE) as member:
+        assert run_patched(body, member.engine.redis_address) == "['schedule_blocked'] False\n"

@@ -70,7 +70,7 @@ def uwsgi(options):
 
 def celery(pool, **facts):
     command = "{python} -m celery -A celery_tasks -b redis://127.0.0.1:{port} worker -c 2 --without-mingle -P "
-    return Host("celery", command + pool, CeleryWorker, reload=None, main_runs_jobs=True, **facts)
+    return Host("celery", command + pool, CeleryWorker, reload=None, **facts)
 
 
 def forking(method):
@@ -106,7 +106,7 @@ HOSTS = {
         recycle=signal.SIGUSR1,
     ),
     "celery-prefork": celery("prefork", exits_in_order=False),
-    "celery-threads": celery("threads", recycle=None, workers=1),
+    "celery-threads": celery("threads", recycle=None, workers=1, main_runs_jobs=True),
     "rq": Host(
         "rq",
         "{python} rq_worker.py worker --url redis://127.0.0.1:{port}",

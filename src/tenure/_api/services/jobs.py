@@ -10,7 +10,7 @@ import math
 import re
 import threading
 from concurrent import futures
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime  # noqa: TC003 - `Run` resolves its annotations
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
@@ -48,12 +48,24 @@ class Run:
     token: int
     lost: threading.Event
     stopping: threading.Event
+    _marks: set[str] = field(default_factory=set, init=False, repr=False, compare=False)
+
+    def mark_interrupted(self) -> None:
+        """Say that the function returns before its work is done, so that the run is started again.
+
+        After `stopping`, that happens however often, and also with `retry=False`. Otherwise the attempt counts as one
+        whose process has died. A run that has raised or exceeded its time limit still fails.
+        """
+        self._marks.add("handed back" if self.stopping.is_set() else "interrupted")
 
 
 class Outcome(NamedTuple):
-    """How a call ended. After "interrupted", the run is left to another attempt, as if its process had died."""
+    """How a call ended. After "interrupted", the run is left to another attempt, as if its process had died.
 
-    state: Literal["done", "failed", "interrupted"]
+    "handed back" is the same for a function that was asked to stop, and has said that it has not finished.
+    """
+
+    state: Literal["done", "failed", "interrupted", "handed back"]
     error: str | None = None
 
 
@@ -63,6 +75,7 @@ class Job:
     Attributes:
         thread: the thread or greenlet that calls the function.
         was_cut_off: whether its coroutine was cancelled at the time limit.
+        paused_at: when the end of the main thread asked it to stop; infinite if it has not.
     """
 
     def __init__(
@@ -71,6 +84,7 @@ class Job:
         self.run = run
         self.thread: int | None = None
         self.was_cut_off = False
+        self.paused_at = math.inf
         self._name = name
         self._call = call
         self._loop = loop
@@ -84,7 +98,10 @@ class Job:
         try:
             with span_of(self._name, self.run):
                 result = self._call(self.run)
-                return Outcome("done" if not inspect.isawaitable(result) or self._await(result) else "interrupted")
+                has_returned = not inspect.isawaitable(result) or self._await(result)
+                if "handed back" in self.run._marks:
+                    return Outcome("handed back")
+                return Outcome("done" if has_returned and not self.run._marks else "interrupted")
         except BaseException as error:  # `sys.exit()` in a job must not end the schedule
             if not self._here[0]:
                 raise  # ... but it does end a child that the job has forked

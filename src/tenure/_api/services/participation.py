@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from tenure._api.services.jobs import Run
 
-__all__ = ["SWITCH", "call_wrapped", "holds", "switch", "takes_part", "wrappers"]
+__all__ = ["SWITCH", "call_wrapped", "dedicate", "holds", "switch", "takes_part", "wrappers"]
 
 SWITCH = "TENURE_SCHEDULES"
 ON, OFF = ("on", "1", "true", "yes"), ("off", "0", "false", "no")
@@ -21,6 +21,7 @@ ON, OFF = ("on", "1", "true", "yes"), ("off", "0", "false", "no")
 # Frameworks that know that this process is no server. The variable would not do, since children inherit it.
 holds: set[str] = set()
 wrappers: list[Callable[[Callable[[Run], Any], Run], Any]] = []  # each calls its first argument with its second
+is_dedicated = False
 
 
 def switch() -> bool | None:
@@ -33,7 +34,14 @@ def switch() -> bool | None:
 
 def takes_part() -> bool:
     """Whether this process may take runs."""
-    return switch() is not False and not holds
+    return (is_dedicated or switch() is not False) and not holds
+
+
+def dedicate() -> None:
+    """Take runs whatever frameworks and the variable say: this process was started for them."""
+    global is_dedicated
+    is_dedicated = True
+    holds.clear()
 
 
 def call_wrapped(call: Callable[[Run], Any], run: Run) -> Any:

@@ -11,7 +11,7 @@ from tenure._api import own_writes
 from tenure._api.services.limits import Limiter
 from tenure._api.services.schedules import Schedule, Scheduler
 from tenure._api.services.settings import LiveSettings
-from tenure._process import ending
+from tenure._process import celery_pool, ending
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
@@ -42,7 +42,11 @@ in_use: set[Services] = set()
 
 
 class Services:
-    """A store makes it on first use. It keeps the store open until `close` or the end of the program. Any thread."""
+    """A store makes it on first use. It keeps the store open until `close` or the end of the program. Any thread.
+
+    Attributes:
+        declared: the latest schedule of each name, whether it takes part or not.
+    """
 
     def __init__(self, groups: Groups, store: object) -> None:
         """`store` is only kept alive."""
@@ -52,6 +56,7 @@ class Services:
         self._scheduler = PerProcess(lambda: Scheduler(groups.only("every"), self._for_workers))
         self._feeds: dict[tuple[bytes, int, bool], LiveSettings] = {}
         self._outage_until = 0.0
+        self.declared: dict[str, Schedule[Any, Any]] = {}
         self.limiter = PerProcess(self._new_limiter)
         self._is_closed = False
 
@@ -71,7 +76,12 @@ class Services:
         serve_workers()
         if take_part:
             schedule.start()
+        self.declared[plan.name] = schedule
         return schedule
+
+    def started_schedules(self) -> list[str]:
+        """See `Scheduler.started`."""
+        return [] if (scheduler := self._scheduler.if_made()) is None else scheduler.started()
 
     def settings(self, prefix: bytes, model: type, timeout: Duration | None, *, strict: bool) -> Any:
         """The settings object for a prefix and a model. Repeated calls share one object."""
@@ -117,14 +127,22 @@ class Services:
 
     def begin_in_worker(self) -> None:
         """Continue the schedules and the callbacks of a server's main process. It returns at once."""
-        if self._for_workers:
-            ending.prepare()
-            self._scheduler.get().add_inherited()
+        self._inherit_schedules()
         if self._scheduler.if_made() or any(feed.has_callbacks() for feed in self._feeds.values()):
             background().start(self._resume_later)
 
+    def begin_serving(self) -> None:
+        """Begin the schedules in a process that has turned out to be a server, or a worker of any server."""
+        self._inherit_schedules()
+        self.resume()
+
+    def _inherit_schedules(self) -> None:
+        if self._for_workers:
+            ending.prepare()
+            self._scheduler.get().add_inherited()
+
     async def _resume_later(self) -> None:
-        await asyncio.sleep(PATCHING_S)
+        await asyncio.sleep(0 if celery_pool.is_child else PATCHING_S)
         while is_booting():  # noqa: ASYNC110 - a thread that gevent patches midway starts greenlets that never run
             await asyncio.sleep(PATCHING_S / 10)
         while True:
@@ -141,6 +159,16 @@ class Services:
             for feed in self._feeds.copy().values():
                 if feed.has_callbacks():
                     feed.resume()
+
+    def pause_runs(self) -> None:
+        """See `Scheduler.pause`."""
+        if (scheduler := self._scheduler.if_made()) is not None:
+            scheduler.pause(RUNS_S)
+
+    def stop_schedules(self) -> None:
+        """See `Scheduler.stop_all`."""
+        if (scheduler := self._scheduler.if_made()) is not None:
+            scheduler.stop_all()
 
     def finish_runs(self, timeout_s: float | None = None) -> None:
         """End the schedules."""
@@ -173,5 +201,6 @@ def serve_workers() -> None:
 
 
 begin_in_worker = partial(for_all, Services.begin_in_worker)
+ending.pausing_work.append(partial(for_all, Services.pause_runs))
 ending.finishing_work.append(partial(for_all, Services.finish_runs))
 ending.giving_back.append(partial(for_all, Services.send_counts))

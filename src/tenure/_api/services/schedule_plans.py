@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from tenure._api.services.schedule_records import Record
     from tenure.config import Duration
 
-__all__ = ["Plan"]
+__all__ = ["LATE_MS", "Plan"]
 
 MAX_ATTEMPTS = 5  # a run that kills its process must not go on killing all the others
 MAX_NAME_BYTES = 200

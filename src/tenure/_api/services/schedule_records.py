@@ -26,7 +26,7 @@ RECORDS = b"tenure:schedule:"
 REQUESTS = b"tenure:schedule-request:"
 MAX_DATE_MS = 253_000_000_000_000  # shortly before the year 10000, where `datetime` ends
 RECORD_BYTES = 416
-OPTIONAL_NUMBERS = ("since_ms", "succeeded_ms", "duration_ms", "failures", "failures_in_a_row")
+OPTIONAL_NUMBERS = ("since_ms", "succeeded_ms", "duration_ms", "failures", "failures_in_a_row", "handed_back")
 RETRY_S = 0.5
 FULL = "its record does not fit, since the store has reached max_memory_bytes: delete keys, or raise the limit"
 
@@ -37,7 +37,8 @@ class Record:
 
     `every` and `tz` describe the timetable, which has held since `since_ms`. The fields after those describe the runs
     that have ended: `succeeded_ms` is the end of the last success or 0, and `duration_ms` is that of the last run.
-    Release 3757888 writes none of them.
+    Release 3757888 writes none of them. `handed_back` counts the attempts of this run that stopped when they were
+    asked to. They do not count against the limit of attempts.
     """
 
     due_ms: int
@@ -52,6 +53,7 @@ class Record:
     duration_ms: int | None = None
     failures: int = 0
     failures_in_a_row: int = 0
+    handed_back: int = 0
 
     @property
     def is_failing(self) -> bool:
@@ -60,7 +62,7 @@ class Record:
 
     def following(self, due_ms: int) -> Record:
         """The record of the first attempt of the following run."""
-        return replace(self, due_ms=due_ms, state="running", attempt=1, token=0, error=None)
+        return replace(self, due_ms=due_ms, state="running", attempt=1, token=0, error=None, handed_back=0)
 
     def ended(self, error: str | None, now_ms: int, duration_ms: int | None) -> Record:
         """The record after this run has succeeded, or has failed with `error`."""
@@ -71,7 +73,8 @@ class Record:
 
     def encode(self) -> bytes:
         """The value of its key."""
-        return json.dumps(asdict(self)).encode().ljust(RECORD_BYTES)
+        fields = {name: value for name, value in asdict(self).items() if value or name != "handed_back"}
+        return json.dumps(fields).encode().ljust(RECORD_BYTES)
 
     def shortened(self, size: int) -> bytes:
         """Like `encode`, but in `size` bytes if less of the error and no timetable make that possible."""

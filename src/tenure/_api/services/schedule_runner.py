@@ -17,6 +17,7 @@ import math
 import secrets
 import threading
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from tenure._api import problems, reads
@@ -26,10 +27,13 @@ from tenure._api.locks.claims import Claim, Loss, Terms
 from tenure._api.locks.renewals import renewals
 from tenure._api.services.jobs import Job, Outcome, Run, logger
 from tenure._api.services.schedule_records import Record, read_record, replace_record
+from tenure._api.services.schedule_reports import Reports
 from tenure._api.services.timetables import date_of
+from tenure._process import celery_pool, ending
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
+from tenure._process.greenlets import gevent_monkey
 from tenure._process.hosts import is_main_process, still_runs
 from tenure._process.waiting import Bell, Flag
 from tenure.errors import Closed, LockHeld, TenureError
@@ -50,6 +54,8 @@ RETRY_S = 0.5  # after an error, and while another process has the lock
 MAX_SLEEP_S = 20.0  # a sleep notices neither a suspend nor a correction of the date
 MAX_OVERDUE = 3  # calls that have not returned after their time limit; each keeps a thread
 INTERRUPTED = "its process ended or lost contact with the group"
+ADVICE = "A long job needs a process that stays, such as `tenure run-schedules`"
+HUB_S = 10.0  # after which a hub of gevent that runs no greenlet is reported
 
 first_declaration = PerProcess(now_s).get
 
@@ -59,6 +65,7 @@ class Runner:
 
     Attributes:
         idle: rung when `is_busy` may have changed.
+        settled_at: before this instant it takes no run.
     """
 
     def __init__(
@@ -68,8 +75,9 @@ class Runner:
         call: Callable[[Run], Any],
         loop: asyncio.AbstractEventLoop | None,
         module: FrameType | None,
+        settled_at: float | None = None,
     ) -> None:
-        """`module` is the frame of the import that declares it."""
+        """`module` is the frame of the import that declares it. A worker has the `settled_at` of its main process."""
         self.plan = plan
         self.idle = Bell()
         self._backend = backend
@@ -77,7 +85,10 @@ class Runner:
         self._loop = loop
         self._module = module
         self._declared_at = now_s()
-        self._settled_at = first_declaration() + SETTLING_S
+        self.settled_at = first_declaration() + SETTLING_S if settled_at is None else settled_at
+        self._is_for_celery_children = loop is None and not celery_pool.has_started()
+        self._reports = Reports(backend, plan)
+        self._probe: asyncio.Task[None] | None = None
         self._admitted_at = math.inf  # since when it may take runs
         self._joined_ms: int | None = None  # the group's date at its declaration
         self._clock_offset_ms = 0.0  # from `now_s` to the group's date, at the latest step
@@ -98,8 +109,25 @@ class Runner:
         """Whether it may have the lock."""
         return self._is_competing
 
-    def can_finish_beside_caller(self) -> bool:
-        """Whether a run under way can finish while the calling thread waits."""
+    def await_run(self, since: float, limit_s: float) -> None:
+        """Wait for a run under way, until `limit_s` after it was asked to stop. That was at `since`, or by `pause`."""
+        if self._can_finish_beside_caller():
+            since = since if (job := self._job) is None else min(since, job.paused_at)
+            self.idle.wait_for(lambda: not self.is_busy(), since + limit_s - now_s())
+
+    def pause(self) -> None:
+        """Ask a run under way to return. Later runs may begin."""
+        if (job := self._job) is not None:
+            job.paused_at = now_s()
+            job.run.stopping.set()
+
+    def warn_if_running(self) -> None:
+        """Log that closing leaves a run behind."""
+        if (job := self._job) is not None and self._can_finish_beside_caller():
+            text = "schedule %r: the run of %s has not returned in time for the end of its process or store. %s"
+            problems.log(logger, logging.WARNING, text, self.plan.name, job.run.due, ADVICE)
+
+    def _can_finish_beside_caller(self) -> bool:
         if self._loop is not None and (self._loop is asyncio._get_running_loop() or not self._loop.is_running()):
             return False
         return (job := self._job) is None or job.thread != threading.get_ident()
@@ -161,15 +189,39 @@ class Runner:
         if self._admitted_at == math.inf:
             if self._module is not None and (not still_runs(self._module) or now > self._declared_at + LOADING_S):
                 self._module = None
-            if self._module is not None or now < self._settled_at:
-                return max(self._settled_at - now, RETRY_S / 5)
+            if self._module is not None or now < self.settled_at:
+                return max(self.settled_at - now, RETRY_S / 5)
             self._admitted_at = now
         return 0.0
+
+    async def _until_able_s(self) -> float:
+        """How long to leave the runs to other processes. 0: this one could make a run now."""
+        if is_main_process():  # the program has started gunicorn after its declarations
+            return MAX_SLEEP_S
+        if ending.prepare().is_pausing() or (self._loop is not None and not self._loop.is_running()):
+            return RETRY_S
+        if self._is_for_celery_children and celery_pool.leaves_runs_to_children():
+            return MAX_SLEEP_S if celery_pool.has_started() else RETRY_S
+        if gevent_monkey() is not None:
+            await self._await_hub()
+        return 0.0
+
+    async def _await_hub(self) -> None:
+        """A job is a greenlet. While the hub is blocked, this process would hold the lock and never begin the run."""
+        if self._probe is None:
+            self._probe = background().create_task(background().hosted("tenure-probe", lambda: None))
+        await asyncio.wait([self._probe], timeout=HUB_S)
+        if not self._probe.done():
+            raise TenureError("gevent's hub runs no greenlet in this process: mend the call that blocks it")
+        probe, self._probe = self._probe, None
+        probe.result()
 
     async def _step(self) -> float:
         """Do what is due. Returns the seconds until the next step."""
         plan, waiting_s = self.plan, self._until_admitted_s()
         if waiting_s and self._has_announced:
+            return waiting_s
+        if self._has_announced and (waiting_s := await self._until_able_s()):
             return waiting_s
         value, _ = await read_record(self._backend, plan.key)
         now_ms = await self._backend.date_ms_async()  # after the read, whose fence has updated this member
@@ -190,20 +242,28 @@ class Runner:
             self._has_announced = True
             return 0.0
         if last.state == "running":
-            return await self._compete(value, replace(last, attempt=last.attempt + 1), None)
+            again = replace(last, attempt=last.attempt + 1)
+            return await self._compete(value, again, None, partial(self._log_repetition, last))
         return await self._start_if_due(value, replace(last, since_ms=since_ms), now_ms)
 
     async def _start_if_due(self, seen: bytes, last: Record, now_ms: int) -> float:
         plan, after_ms = self.plan, max(last.due_ms, last.since_ms)
         admitted_ms = now_ms - int((now_s() - self._admitted_at) * 1000)
         due_ms = plan.due(after_ms, now_ms, (self._joined_ms or admitted_ms, admitted_ms))
+        if due_ms is not None:
+            self._reports.waiting(due_ms, now_ms - max(due_ms, admitted_ms))
+        elif not plan.catch_up:
+            self._reports.skipped(after_ms, plan.timetable(max(after_ms, now_ms)), now_ms)
         is_asked = await reads.read_async(self._backend, reads.TTL_MS, [plan.request_key], None) is not None
         if due_ms is None and not is_asked:
             pause_s = (plan.timetable(max(after_ms, now_ms)) - now_ms) / 1000
             # Where writes are dear, most processes should read that the run has begun, and not compete for it.
             return pause_s + secrets.randbelow(1000) / 1000 * min(self._backend.write_pause_s / 2, pause_s / 10)
         wanted = last.following(max(now_ms, after_ms + 1) if due_ms is None else due_ms)
-        return await self._compete(seen, plan.record(wanted), plan.request_key if is_asked else None)
+        # A new schedule has missed nothing while its first process was starting.
+        skips_from_ms = max(after_ms, admitted_ms) if last.state == "new" else after_ms
+        on_start = partial(self._reports.skipped, skips_from_ms, wanted.due_ms, now_ms)
+        return await self._compete(seen, plan.record(wanted), plan.request_key if is_asked else None, on_start)
 
     async def _begin_again(self, seen: bytes, last: Record, now_ms: int) -> None:
         """Drop a record from the future, which would block all runs until then."""
@@ -212,12 +272,8 @@ class Runner:
             text = "schedule %r begins again: its record is of %s, but the group's date is now %s"
             problems.log(logger, logging.WARNING, text, self.plan.name, *dates)
 
-    async def _compete(self, seen: bytes, wanted: Record, request: bytes | None) -> float:
+    async def _compete(self, seen: bytes, wanted: Record, request: bytes | None, on_start: Callable[[], None]) -> float:
         """Start the attempt `wanted` if the lock is free and the record still equals `seen`."""
-        if is_main_process():  # the program has started gunicorn after its declarations
-            return MAX_SLEEP_S
-        if self._loop is not None and not self._loop.is_running():
-            return RETRY_S  # leave the run to a process that can make it
         if len(self._overdue) >= MAX_OVERDUE:
             raise TenureError(f"{MAX_OVERDUE} runs in this process have not returned: restart it, and mend the job")
         keeper, claim = (
@@ -230,15 +286,15 @@ class Runner:
             await claim.take_async(now_s())
             keeper.keep(claim)
             try:
-                if wanted.attempt > self.plan.attempts:
+                if wanted.attempt - wanted.handed_back > self.plan.attempts:
                     await self._give_up(seen, wanted)
                     return 0.0
-                return await self._attempt(seen, replace(wanted, token=claim.token), request, claim)
+                return await self._attempt(seen, replace(wanted, token=claim.token), request, claim, on_start)
             finally:
                 claim.end()
-                with contextlib.suppress(TenureError):  # it expires anyway
+                with contextlib.suppress(TenureError):  # then `abandon` goes on trying
                     await self._backend.send_async(claim.request(locks.GIVE_BACK), claim.leave_s)
-                claim.may_be_held = False
+                    claim.may_be_held = False
         except LockHeld:
             return RETRY_S
         finally:
@@ -249,28 +305,36 @@ class Runner:
     async def _give_up(self, seen: bytes, wanted: Record) -> None:
         if await self._replace(seen, replace(wanted, attempt=wanted.attempt - 1).ended(INTERRUPTED, 0, None)):
             due = date_of(wanted.due_ms, self.plan.zone)
-            problems.log(
-                logger, logging.ERROR, "schedule %r: the run of %s failed: %s", self.plan.name, due, INTERRUPTED
-            )
+            text = "schedule %r: the run of %s failed: %s. %s"
+            problems.log(logger, logging.ERROR, text, self.plan.name, due, INTERRUPTED, ADVICE)
 
-    async def _attempt(self, seen: bytes, record: Record, request: bytes | None, claim: Claim) -> float:
+    def _log_repetition(self, last: Record) -> None:
+        if last.attempt > 0:  # otherwise no thread could be started for the first one
+            cause = "its function was asked to stop" if last.handed_back == last.attempt else INTERRUPTED
+            text = "schedule %r: starting the run of %s again: %s"
+            problems.log(logger, logging.WARNING, text, self.plan.name, date_of(last.due_ms, self.plan.zone), cause)
+
+    async def _attempt(
+        self, seen: bytes, record: Record, request: bytes | None, claim: Claim, on_start: Callable[[], None]
+    ) -> float:
         plan = self.plan
-        if not self.is_wanted():
+        if not self.is_wanted() or ending.prepare().is_pausing():
             return 0.0
         written = await replace_record(self._backend, plan.key, seen, record, dropping=request)
         if written is None or claim.is_lost():
             return 0.0
         run = Run(date_of(record.due_ms, plan.zone), record.attempt, record.token, Loss(claim.terms, claim), Flag())
-        if run.attempt > 1:
-            text = "schedule %r: starting the run of %s again: %s"
-            problems.log(logger, logging.WARNING, text, plan.name, run.due, INTERRUPTED)
+        on_start()
         began = now_s()
         try:
-            outcome = await self._run(Job(plan.name, self._call, run, self._loop, plan.time_limit_s))
+            with self._reports.running(record.due_ms):
+                outcome = await self._run(Job(plan.name, self._call, run, self._loop, plan.time_limit_s))
         except RuntimeError:  # no thread could be started, so this was no attempt
             await self._replace(written, replace(record, attempt=record.attempt - 1))
             raise
-        if outcome.state == "interrupted":
+        if outcome.state == "handed back":
+            await self._replace(written, replace(record, handed_back=record.handed_back + 1))
+        if outcome.state in ("interrupted", "handed back"):
             return RETRY_S  # its loop is probably closing, and must not get the next attempt
         ended = now_s()
         date_ms = round(self._clock_offset_ms + ended * 1000)
@@ -281,7 +345,7 @@ class Runner:
         limit_s = self.plan.time_limit_s
         self._job = job
         try:
-            if self._is_stopped:
+            if self._is_stopped or ending.prepare().is_pausing():
                 job.run.stopping.set()
             task = background().create_task(background().hosted(f"tenure-schedule-{self.plan.name}", job))
             await asyncio.wait([task], timeout=None if limit_s == math.inf else limit_s)

@@ -112,7 +112,7 @@ class Schedule(Generic[P, R]):
 class Scheduler:
     """Any thread, unless noted."""
 
-    def __init__(self, backend: Backend, for_workers: dict[str, tuple[Plan, Callable[[Run], Any]]]) -> None:
+    def __init__(self, backend: Backend, for_workers: dict[str, tuple[Plan, Callable[[Run], Any], float]]) -> None:
         """`for_workers` has the schedules that a server's workers continue. Forked children inherit it."""
         self.backend = backend
         self._for_workers = for_workers
@@ -132,11 +132,14 @@ class Scheduler:
                 f"name: this process already has a schedule {plan.name!r}: stop it, or choose another name",
                 field="name",
             )
-        if not takes_part():
-            return
-        if loop is None:
-            self._for_workers[plan.name] = (plan, call)
-        self._take_part(runner)
+        if loop is None:  # a worker may take part although this process does not
+            self._for_workers[plan.name] = (plan, call, runner.settled_at)
+        if takes_part():
+            self._take_part(runner)
+
+    def started(self) -> list[str]:
+        """Return the names of the schedules that run here if this process takes part."""
+        return list(self._runners.copy())
 
     def _take_part(self, runner: Runner) -> None:
         if not has_threads():
@@ -149,8 +152,8 @@ class Scheduler:
 
     def add_inherited(self) -> None:
         """In a new worker: declare the schedules of its parent, without touching the store."""
-        for name, (plan, call) in self._for_workers.copy().items():
-            self._runners.setdefault(name, Runner(self.backend, plan, call, None, None))
+        for name, (plan, call, settled_at) in self._for_workers.copy().items():
+            self._runners.setdefault(name, Runner(self.backend, plan, call, None, None, settled_at))
 
     def start_inherited(self) -> None:
         """... and then take part in them."""
@@ -175,14 +178,26 @@ class Scheduler:
 
     def close(self, timeout_s: float) -> None:
         """End all schedules. Waits for runs under way, since other processes would otherwise repeat them."""
-        deadline = now_s() + timeout_s
+        since = now_s()
+        self.stop_all()
+        for runner in self._stopped.copy():
+            runner.await_run(since, timeout_s)
+            runner.warn_if_running()
+            self._stopped.discard(runner)
+
+    def stop_all(self) -> None:
+        """Start no more runs, and ask those under way to return."""
         self._for_workers.clear()
         for runner in self._runners.copy().values():
             self.stop(runner.plan)
-        for runner in self._stopped.copy():
-            if runner.can_finish_beside_caller():
-                runner.idle.wait_for(lambda: not runner.is_busy(), deadline - now_s())  # noqa: B023 - it is called now
-            self._stopped.discard(runner)
+
+    def pause(self, timeout_s: float) -> None:
+        """Ask the runs under way to return, and wait for them. The schedules go on."""
+        since, runners = now_s(), [*self._runners.copy().values(), *self._stopped.copy()]
+        for runner in runners:
+            runner.pause()
+        for runner in runners:
+            runner.await_run(since, timeout_s)
 
     # ------------------------------------------------------------------------------------------- the background thread
 

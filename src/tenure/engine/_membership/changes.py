@@ -8,12 +8,12 @@ first, the log or a peer supplies the change again.
 from __future__ import annotations
 
 import logging
-import threading
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from tenure._host.python.host_core import BOOK_MEMBERS, CHANGE, HostCore
+from tenure._process.mutex import new_mutex
 from tenure.engine._directory import members_file
 from tenure.engine._directory.cluster_name import called
 from tenure.engine._directory.members_file import Roster, RosterEntry
@@ -162,7 +162,7 @@ class GroupMembership:
         self._written: Roster | None = None
         self._sync = sync
         self._settle_ns = round(settle_s * 1e9)
-        self._lock = threading.Lock()
+        self._lock = new_mutex()
         self._seen: Membership | None = None
         self.addresses: dict[int, str] = dict(roster.addresses)
 

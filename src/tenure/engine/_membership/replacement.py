@@ -14,10 +14,10 @@ from __future__ import annotations
 
 import collections
 import logging
-import threading
 import time
 from typing import TYPE_CHECKING, Any, Protocol
 
+from tenure._process.mutex import new_mutex
 from tenure.engine._membership.status import Refusal
 from tenure.engine._runtime.greenlets import new_thread
 from tenure.engine.protocol import Change, MemberChange, Notice
@@ -69,7 +69,7 @@ class Replacer:
         self._configuration = configuration
         self._change = change
         self._by_itself = by_itself
-        self._lock = threading.Lock()
+        self._lock = new_mutex()
         self._running = False
         self._asked: set[int] = set()  # by an operator
         self._given: dict[tuple[int, int], int] = {}  # (voter, instance of its blank process) -> new id

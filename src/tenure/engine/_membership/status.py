@@ -10,11 +10,11 @@ import dataclasses
 import enum
 import logging
 import struct
-import threading
 import time
 from collections import Counter
 from typing import TYPE_CHECKING
 
+from tenure._process.mutex import new_mutex
 from tenure.engine._network.addresses import format_address
 from tenure.engine.protocol import Notice
 from tenure.errors import Refused, TenureError
@@ -293,7 +293,7 @@ class MembershipStatus:
         """`address` returns where others reach this member."""
         self._core = core
         self._address = address
-        self._lock = threading.Lock()
+        self._lock = new_mutex()
         self._majority_note = (0, "")  # until when it holds, and its text
         self.remedies = CALLS
         self.report = NOTHING

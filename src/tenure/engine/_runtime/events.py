@@ -10,10 +10,10 @@ import errno
 import itertools
 import logging
 import os
-import threading
 import time
 from typing import TYPE_CHECKING
 
+from tenure._process.mutex import new_mutex
 from tenure.engine._runtime.memory_limit import Room
 from tenure.engine._runtime.outcome import (
     Code,
@@ -83,7 +83,7 @@ class Leadership:
         self._core = core
         self._lifecycle = lifecycle
         self._follow = follow
-        self._lock = threading.Lock()
+        self._lock = new_mutex()
         self._callbacks: dict[int, Callable[[], None]] = {}
         self._tickets = itertools.count()
         self._led_term = 0  # the term that this member is known to lead; 0 = none

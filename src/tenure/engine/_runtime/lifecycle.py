@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING
 from tenure._process import ending
 from tenure._process.forks import PerProcess, is_uwsgi_master, stays_uwsgi_master, this_process
 from tenure._process.greenlets import gevent_monkey
+from tenure._process.mutex import new_mutex
 from tenure.config import as_seconds
 from tenure.engine._runtime.greenlets import new_thread
 from tenure.errors import Closed, ForkedProcess, Timeout
@@ -47,7 +48,7 @@ LONGEST_S = 1e6  # practically unlimited, but still accepted by the standard lib
 
 # Weak, so that a lifecycle whose start Ctrl-C interrupted disappears. Running ones are held by their threads.
 open_ones = PerProcess(weakref.WeakSet["Lifecycle"])
-open_ones_lock = PerProcess(threading.Lock)
+open_ones_lock = PerProcess(new_mutex)
 
 
 class Flag:

@@ -1,0 +1,75 @@
+"""`run_schedules`: a process that does nothing but scheduled runs, for `tenure run-schedules` and Django's command."""
+
+from __future__ import annotations
+
+import math
+import signal
+from typing import TYPE_CHECKING
+
+from tenure._api.services import participation
+from tenure._api.services.registry import Services, for_all, in_use
+from tenure._process.waiting import Flag
+from tenure.errors import Closed, InvalidArgument
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection
+
+__all__ = ["NAME_HELP", "run_schedules"]
+
+NAME_HELP = "Run only this schedule, even if it is declared with take_part=False. May be repeated."
+SIGNALS = (signal.SIGTERM, signal.SIGINT)
+CHECK_S = 1.0  # between two checks whether a store is still open
+
+
+def run_schedules(declare: Callable[[], object], names: Collection[str], echo: Callable[[str], object]) -> None:
+    """Take runs until SIGTERM or SIGINT, and then wait for those under way. Only the main thread.
+
+    Args:
+        declare: imports the modules that declare the schedules.
+        names: the schedules to run; if empty, all that take part.
+        echo: prints a line for the operator.
+
+    Raises:
+        InvalidArgument: a name is unknown, or there is nothing to run.
+        Closed: the program has closed its stores.
+    """
+    participation.holds.add(__name__)
+    declare()
+    chosen = choose(names)
+    stopping = Flag()
+
+    def stop(*_: object) -> None:
+        stopping.set()
+        for number in SIGNALS:
+            signal.signal(number, signal.SIG_DFL)
+
+    for number in SIGNALS:
+        signal.signal(number, stop)
+    participation.dedicate()
+    for_all(Services.resume)
+    echo(f"Running the schedules {listed(chosen)}. Stop with Ctrl-C or SIGTERM.")
+    while not stopping.wait(CHECK_S):
+        if not in_use:
+            raise Closed("the program has closed its store, so no schedule can run: leave the store open")
+    echo("Waiting for the runs under way. A second signal ends them at once.")
+    for_all(Services.stop_schedules)  # first in all stores, since the runs of one may take long
+    for_all(lambda services: services.finish_runs(math.inf))
+
+
+def choose(names: Collection[str]) -> set[str]:
+    """Start and stop the declared schedules as `names` says. Returns the names of those that will run."""
+    declared = [pair for services in in_use.copy() for pair in services.declared.copy().items()]
+    known = {name for name, _ in declared}
+    if not known:
+        raise InvalidArgument("no schedule is declared: the imported modules must call `store.every`")
+    if unknown := set(names) - known:
+        raise InvalidArgument(f"no schedule is named {listed(unknown)}: choose among {listed(known)}")
+    for name, schedule in declared if names else ():
+        (schedule.start if name in names else schedule.stop)()
+    if not (chosen := {name for services in in_use.copy() for name in services.started_schedules()}):
+        raise InvalidArgument(f"all schedules have take_part=False: choose among {listed(known)} with --name")
+    return chosen
+
+
+def listed(names: Collection[str]) -> str:
+    return ", ".join(map(repr, sorted(names)))

@@ -1,0 +1,97 @@
+"""`Reports`: logs and posts the runs of one schedule that are skipped, late or too long. Only the background thread."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import math
+from typing import TYPE_CHECKING
+
+from tenure._api import problems
+from tenure._api.services.jobs import logger
+from tenure._api.services.schedule_plans import LATE_MS
+from tenure._api.services.timetables import date_of
+from tenure._process.clock import now_s
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tenure._api.backend import Backend
+    from tenure._api.services.schedule_plans import Plan
+
+__all__ = ["Reports"]
+
+TOLERANCE_S = 1.0  # a shorter delay is the machine's jitter, although it can skip runs of a very short interval
+QUIET_S = 60.0  # between two log records of one kind
+
+
+class Reports:
+    """A schedule that is too slow at every run costs a record a minute."""
+
+    def __init__(self, backend: Backend, plan: Plan) -> None:
+        self._backend = backend
+        self._plan = plan
+        self._skipped: tuple[int, int] | None = None  # not logged yet: the first such run, and the run after the last
+        self._skipped_until_ms = 0
+        self._is_quiet = False
+        self._late_ms = 0
+        self._long_run_logged_at = -math.inf
+
+    def skipped(self, after_ms: int, next_ms: int, now_ms: int) -> None:
+        """Report the runs between `after_ms` and `next_ms`, if there are any. No process will make them."""
+        first_ms = self._plan.timetable(max(after_ms, self._skipped_until_ms - 1))
+        if first_ms >= next_ms or now_ms - first_ms < TOLERANCE_S * 1000:
+            return
+        self._skipped_until_ms = next_ms
+        self._skipped = (first_ms if self._skipped is None else self._skipped[0], next_ms)
+        if not self._is_quiet:
+            self._log_skipped()
+
+    def _log_skipped(self) -> None:
+        skipped, self._skipped = self._skipped, None
+        self._is_quiet = skipped is not None
+        if skipped is not None:
+            first, following = (date_of(one, self._plan.zone) for one in skipped)
+            cause = "no process could start them in time, or an earlier run took too long"
+            self._missed(f"has skipped runs, from that of {first} until before that of {following}: {cause}")
+            asyncio.get_running_loop().call_later(QUIET_S, self._log_skipped)
+
+    def waiting(self, due_ms: int, waited_ms: int) -> None:
+        """Report a run that has not begun, if this process has been ready for it too long."""
+        if waited_ms > LATE_MS and due_ms != self._late_ms:
+            self._late_ms = due_ms
+            cause = "an earlier run or another process has kept its lock, or the group was out of reach"
+            self._missed(f"is {waited_ms // 1000} s late for the run of {date_of(due_ms, self._plan.zone)}: {cause}")
+
+    def _missed(self, text: str) -> None:
+        message = f"schedule {self._plan.name!r} {text}"
+        problems.log(logger, logging.WARNING, "%s", message)
+        problems.report(self._backend, "runs_missed", self._plan.name.encode(), message, lasting=False)
+
+    @contextlib.contextmanager
+    def running(self, due_ms: int) -> Iterator[None]:
+        """Report a run without a time limit for as long as it keeps the next one waiting."""
+        plan, is_shown = self._plan, False
+        limit_s = (plan.timetable(due_ms) - due_ms) / 1000 + TOLERANCE_S
+
+        def show() -> None:
+            nonlocal is_shown
+            is_shown = True
+            message = (
+                f"schedule {plan.name!r}: the run of {date_of(due_ms, plan.zone)} has not returned after "
+                f"{limit_s:.0f} s, and no other can begin: mend the job, or give it a time_limit"
+            )
+            problems.report(self._backend, "job_overdue", plan.name.encode(), message, lasting=True)
+            if now_s() >= self._long_run_logged_at + QUIET_S:
+                self._long_run_logged_at = now_s()
+                problems.log(logger, logging.WARNING, "%s", message)
+
+        timer = asyncio.get_running_loop().call_later(limit_s, show) if plan.time_limit_s == math.inf else None
+        try:
+            yield
+        finally:
+            if timer is not None:
+                timer.cancel()
+            if is_shown:
+                problems.resolve(self._backend, "job_overdue", plan.name.encode())

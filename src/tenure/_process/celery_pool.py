@@ -1,0 +1,67 @@
+"""Celery's prefork pool. Its main process forks at any time, and a child would inherit the locks that a job holds.
+
+So the children continue the schedules of the main process, as the workers of gunicorn do. Celery is never imported.
+"""
+
+from __future__ import annotations
+
+import sys
+from typing import TYPE_CHECKING, Any
+
+from tenure._process import ending
+from tenure._process.stacks import calls_in, module_of, running_frames
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from types import FrameType
+
+__all__ = ["FORKING", "has_started", "is_child", "leaves_runs_to_children", "prepare_child"]
+
+FORKING = ("billiard.popen_fork", "_launch")  # the module and the function that fork a child
+WORKER = "celery.worker.worker"
+COMMAND = "celery.bin.celery"
+PREFORK = "celery.concurrency.prefork"
+
+is_child = False
+
+
+def prepare_child(start: Callable[[], object]) -> None:
+    """Right after a fork: if this process becomes a child of the pool, have it call `start` once it is set up."""
+    if (signals := sys.modules.get("celery.signals")) is None:
+        return
+
+    def begin(**_: object) -> None:
+        global is_child
+        is_child = True
+        start()
+
+    def end(**_: object) -> None:
+        ending.take(ending.finishing_work)  # the child skips Python's exit hooks
+
+    signals.worker_process_init.connect(begin, weak=False)
+    signals.worker_process_shutdown.connect(end, weak=False)
+
+
+def started_worker(frames: list[FrameType]) -> Any:
+    """Return Celery's `WorkController` if it has begun to work, else None."""
+    starts = (frame for frame in frames if module_of(frame) == WORKER and frame.f_code.co_name == "start")
+    return next((frame.f_locals.get("self") for frame in starts), None)
+
+
+def has_started() -> bool:
+    """Whether the pool may have forked already. Its children then lack what is declared now."""
+    return WORKER in sys.modules and started_worker(running_frames()) is not None
+
+
+def leaves_runs_to_children() -> bool:
+    """Whether this is the main process of a pool that always has a forked child, or may still become one."""
+    if WORKER not in sys.modules and COMMAND not in sys.modules:
+        return False
+    frames = running_frames()
+    if "_bootstrap" in calls_in("billiard.process", frames):
+        return False
+    if (worker := started_worker(frames)) is None:
+        return bool(calls_in(WORKER, frames) or (calls_in(COMMAND, frames) and "worker" in sys.argv))
+    is_prefork = any(kind.__module__ == PREFORK for kind in getattr(worker.pool_cls, "__mro__", ()))
+    forks = is_prefork and getattr(worker, "pool_start_method", "fork") == "fork"
+    return forks and getattr(worker, "min_concurrency", 1) != 0  # `--autoscale=N,0` has no child while it is idle

@@ -1,0 +1,52 @@
+"""A reentrant lock that the application's greenlets can share with tenure's OS threads.
+
+gevent's locks can lose a wake-up between two OS threads, and the waiter then sleeps for ever. The standard library's
+lock takes all greenlets of a thread for one owner, and blocks all of them while one waits.
+"""
+
+from __future__ import annotations
+
+import sys
+import threading
+from typing import Any, cast
+
+from tenure._process.greenlets import gevent_monkey
+
+__all__ = ["new_mutex"]
+
+POLL_S = 0.001
+
+
+class GreenletMutex:
+    """Its waiters poll, so no wake-up passes between threads. It suits short sections that are rarely contended."""
+
+    __slots__ = ("_holder",)
+
+    def __init__(self) -> None:
+        self._holder: dict[None, list[Any]] = {}  # the greenlet, and how often it has entered
+
+    def acquire(self) -> bool:
+        gevent = sys.modules["gevent"]
+        caller = gevent.getcurrent()
+        while (holder := self._holder.setdefault(None, [caller, 0]))[0] is not caller:
+            gevent.sleep(POLL_S)
+        holder[1] += 1
+        return True
+
+    def release(self) -> None:
+        holder = self._holder.get(None)
+        if holder is None or holder[0] is not sys.modules["gevent"].getcurrent():
+            raise RuntimeError("cannot release un-acquired lock")
+        holder[1] -= 1
+        if holder[1] <= 0:  # below 0 if `acquire` was interrupted
+            del self._holder[None]
+
+    __enter__ = acquire
+
+    def __exit__(self, *_: object) -> None:
+        self.release()
+
+
+def new_mutex() -> threading.RLock:
+    """Return a lock for `with` and `under_lock`. Its `acquire` takes no arguments."""
+    return threading.RLock() if gevent_monkey() is None else cast("threading.RLock", GreenletMutex())

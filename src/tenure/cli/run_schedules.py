@@ -1,0 +1,52 @@
+"""`tenure run-schedules`: imports a service's modules, and makes the runs of their schedules."""
+
+from __future__ import annotations
+
+import importlib
+import logging
+import sys
+from pathlib import Path
+
+import click
+
+from tenure._api.services import dedicated
+from tenure.cli.admin_options import EXIT_REFUSED, leave
+from tenure.errors import TenureError
+
+__all__ = ["run_schedules"]
+
+
+@click.command("run-schedules")
+@click.argument("modules", metavar="MODULE...", nargs=-1, required=True)
+@click.option("--name", "names", metavar="NAME", multiple=True, help=dedicated.NAME_HELP)
+def run_schedules(modules: tuple[str, ...], names: tuple[str, ...]) -> None:
+    """Run the schedules that modules declare, such as shop.jobs, also with TENURE_SCHEDULES=off.
+
+    After SIGTERM or Ctrl-C it waits for the runs under way.
+    """
+
+    def declare() -> None:
+        sys.path.insert(0, str(Path.cwd()))
+        for module in modules:
+            load(module)
+        logging.basicConfig(format="%(asctime)s %(levelname)s %(name)s: %(message)s")  # unless the modules have
+
+    try:
+        dedicated.run_schedules(declare, names, click.echo)
+    except TenureError as error:
+        leave(f"tenure: {error}", EXIT_REFUSED)
+
+
+def load(module: str) -> None:
+    """An error inside the module keeps its traceback."""
+    mistake = click.BadParameter(
+        f"there is no module {module!r} here or on Python's path: give a name such as shop.jobs", param_hint="MODULE"
+    )
+    if not all(module.split(".")) or module.endswith(".py"):
+        raise mistake
+    try:
+        importlib.import_module(module)
+    except ModuleNotFoundError as error:
+        if f"{module}.".startswith(f"{error.name}."):
+            raise mistake from None
+        raise

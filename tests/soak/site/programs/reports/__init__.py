@@ -1,0 +1,1 @@
+"""An app with one long job."""
