@@ -20,8 +20,8 @@ from tenure.errors import CommandFailed, TenureError
 
 ACCOUNTS = 50
 TOTAL = ACCOUNTS * 100
-SNAPSHOT_EVERY = 50
-CALL_S = 0.5  # a call that fails is only repeated
+SNAPSHOT_EVERY = 25
+CALL_S = 2.0  # a call that fails is only repeated
 
 
 class Bank:
@@ -67,7 +67,7 @@ class Load:
     def write(self):
         chance = random.Random(1)
         while not self.is_over:
-            payee = ACCOUNTS if chance.random() < 0.01 else chance.randrange(ACCOUNTS)
+            payee = ACCOUNTS if chance.random() < 0.02 else chance.randrange(ACCOUNTS)
             command = json.dumps([chance.randrange(ACCOUNTS), payee]).encode()
             try:
                 result = self.coordinators[chance.randint(1, 3)].dispatch(command, timeout=CALL_S)
@@ -92,12 +92,29 @@ class Load:
                     self.sums[reader] += 1
             await asyncio.sleep(0.002)
 
-    def wait_for_progress(self, transfers, sums):
-        """Wait for so many more transfers, a failed command, and so many more sums."""
-        goal = (self.known.get("writer", 0) + transfers, self.failed_commands + 1, self.sums.copy().total() + sums)
-        wait_until(lambda: self.known.get("writer", 0) >= goal[0] and self.failed_commands >= goal[1], "writes go on")
-        while (before := self.sums.copy().total()) < goal[2]:
-            wait_until(lambda: self.sums.copy().total() > before, "reads go on")
+    def run_until(self, condition):
+        """It may take long on a slow machine, but writes and reads must go on."""
+        while not condition():
+            self._await_progress(self.known.get("writer", 0), self.sums.copy().total())
+
+    def _await_progress(self, transfers, sums):
+        wait_until(lambda: self.known.get("writer", 0) > transfers, "writes go on")
+        wait_until(lambda: self.sums.copy().total() > sums, "reads go on")
+
+
+def fail_over(cluster, load, sums):
+    """After a failed command and so many sums, kill the leader, and bring it back when it needs a snapshot."""
+    failed_commands, sums = load.failed_commands, load.sums.copy().total() + sums
+    load.run_until(lambda: load.failed_commands > failed_commands and load.sums.copy().total() >= sums)
+    killed = cluster.leader_id()
+    cluster.kill(killed)
+    behind = load.coordinators[killed].engine.applied_index + SNAPSHOT_EVERY
+    cluster.elect()
+    load.run_until(lambda: all(cluster.engines[id].status().first_index > behind for id in cluster.running()))
+    load.coordinators[killed] = Coordinator(engine := cluster.start(killed))
+    wait_until(lambda: engine.status().counters["snapshots_installed"], "it installs a snapshot")
+    before = load.sums[killed, False]
+    wait_until(lambda: load.sums[killed, False] > before, "it is read again")
 
 
 @pytest.mark.parametrize("reads", ["lease", "everywhere"])
@@ -111,15 +128,7 @@ def test_no_sum_is_wrong_or_stale(clusters, reads, rounds, sums):
         running += [pool.submit(asyncio.run, load.read(id, face)) for id in (1, 2, 3) for face in (False, True)]
         try:
             for _ in range(rounds):
-                load.wait_for_progress(1, sums // rounds)
-                cluster.kill(killed := cluster.leader_id())
-                behind = load.coordinators[killed].engine.applied_index + SNAPSHOT_EVERY
-                cluster.elect()
-                wait_until(lambda: all(cluster.engines[id].status().first_index > behind for id in cluster.running()))  # noqa: B023
-                load.coordinators[killed] = Coordinator(engine := cluster.start(killed))
-                wait_until(lambda: engine.status().counters["snapshots_installed"], "it installs a snapshot")
-                before = load.sums[killed, False]
-                wait_until(lambda: load.sums[killed, False] > before, "it is read again")  # noqa: B023
+                fail_over(cluster, load, sums // rounds)
         finally:
             load.is_over = True
         for one in running:

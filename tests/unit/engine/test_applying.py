@@ -5,9 +5,12 @@ import pickle
 
 import pytest
 
+from tenure._core.applied_index import AppliedIndex
 from tenure._host.python.machine_edge import DUMP, ENTRIES, RESTORE
+from tenure.config import Config
 from tenure.engine._runtime import applying
 from tenure.engine._runtime.applying import ApplyPump
+from tenure.engine._runtime.guarded_machine import GuardedMachine
 from tenure.engine._runtime.lifecycle import Lifecycle
 from tenure.engine._runtime.outcome import Code
 from tenure.errors import InvalidArgument, Refused
@@ -61,7 +64,8 @@ def run(machine, *work, applied=0):
     lifecycle = Lifecycle(FakeCore(), 1.0)
     edge = FakeEdge(lifecycle, *work)
     checked = CheckedMachine(machine)
-    ApplyPump(edge, lifecycle, checked, member=1, applied=applied, first=[b"the", b" first"]).run()
+    guard = GuardedMachine(machine, applied, applied=AppliedIndex(), lifecycle=lifecycle, config=Config(), member=1)
+    ApplyPump(edge, lifecycle, checked, guard, member=1, applied=applied, first=[b"the", b" first"]).run()
     lifecycle.close(graceful=False)
     return edge.told
 
