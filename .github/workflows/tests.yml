@@ -1,4 +1,4 @@
-# The linters and the quick tests, for every pull request.
+# The linters, the quick tests, and the examples on macOS and Windows, for every pull request.
 name: tests
 
 on:
@@ -30,3 +30,29 @@ jobs:
       - run: sudo apt-get update -qq && sudo apt-get install -y -qq --no-install-recommends redis-server
       # Without CI, a test whose server or data is missing here is skipped instead of failing.
       - run: env -u CI make lint test
+
+  examples:
+    name: examples on ${{ matrix.os }}, Python ${{ matrix.python }}
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 15
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest]
+        python: ["3.11", "3.14"]
+    env:
+      TENURE_CLIENT_ONLY: "1"
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the version comes from the tags
+          persist-credentials: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version: ${{ matrix.python }}
+      - run: python -m pip wheel --no-deps --wheel-dir wheelhouse .
+      - run: python -m pip install wheelhouse/*.whl django fastapi httpx pytest uvicorn
+      - run: python tests/laptop.py

@@ -14,7 +14,7 @@ from tenure._configuration.unused import report_for_url
 from tenure._configuration.values import location_of
 from tenure._configuration.variables import client_password, variable
 from tenure._installation import require_compiled_core
-from tenure._urls import MembersUrl, PostgresqlUrl
+from tenure._urls import MembersUrl, MemoryUrl, PostgresqlUrl
 from tenure.config import checked_config, refuse
 from tenure.engine._arguments import MemberArguments
 from tenure.errors import DirectoryLocked
@@ -63,8 +63,9 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
 
     Args:
         directory: the directory of this member, which is made if it does not exist; or its settings file, "*.toml"; or
-            a URL of running members, "tenure://host:port,host:port"; or one of PostgreSQL. None: the variable
-            `TENURE_URL`. docs/configuration.md has the forms, and the variables for the other arguments.
+            a URL of running members, "tenure://host:port,host:port"; or one of PostgreSQL; or "memory://", a store for
+            this process that keeps nothing. None: the variable `TENURE_URL`.
+            docs/configuration.md has the forms, and the variables for the other arguments.
         cluster: the cluster's name, the same for all members.
         member_id: the id of this member; None: 1.
         members: the address of every member by id, this one included, as "host:port"; a host may be a name.
@@ -118,6 +119,10 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
     check_options(location, arguments, shared=shared, keeper=keeper)
     if isinstance(location, MembersUrl):
         return open_members_url(location, arguments)
+    if isinstance(location, MemoryUrl):
+        from tenure._memory.store import MemoryStore
+
+        return MemoryStore()
     if isinstance(location, PostgresqlUrl):
         settings: dict[str, Any] = {"name": name, "read_mostly": read_mostly, "failover_pause_s": failover_pause_s}
         settings |= {"create": create, "poll_interval": poll_interval}
@@ -142,7 +147,7 @@ def check_options(location: Location, given: MemberArguments, *, shared: bool, k
     if keeper is not None and not isinstance(keeper, bool):
         raise refuse("keeper", f"expected True, False or None, not {keeper!r}")
     checked_config(given.config)
-    if isinstance(location, MembersUrl | PostgresqlUrl):
+    if isinstance(location, MembersUrl | MemoryUrl | PostgresqlUrl):
         refuse_member_arguments(
             given, but=("config", "redis_password") if isinstance(location, MembersUrl) else ("config",)
         )

@@ -1,4 +1,4 @@
-"""The URLs that name a store: those of members, and those of PostgreSQL.
+"""The URLs that name a store: those of members, those of PostgreSQL, and `memory://`.
 
 A URL may hold a password, and a mistyped one may hold it anywhere. So no error here repeats a part of its URL, and
 other modules show a URL only through `without_password`.
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from tenure.errors import InvalidArgument
 
-__all__ = ["SCHEME", "MembersUrl", "PostgresqlUrl", "names_postgresql", "parse_url", "without_password"]
+__all__ = ["SCHEME", "MembersUrl", "MemoryUrl", "PostgresqlUrl", "names_postgresql", "parse_url", "without_password"]
 
 SCHEME = re.compile(r"([A-Za-z][\w+.:-]+):(?=/)")  # one slash is enough, since `Path` drops the second
 USES_TLS = {"tenure": False, "tenures": True, "redis": False, "rediss": True, "valkey": False, "valkeys": True}
@@ -71,6 +71,11 @@ class PostgresqlUrl:
     poll_interval: float | None = None
 
 
+@dataclasses.dataclass(frozen=True)
+class MemoryUrl:
+    """`memory://`: the store in the memory of this process."""
+
+
 class Parts(NamedTuple):
     """What follows `://`. Nothing is decoded."""
 
@@ -103,7 +108,7 @@ def names_postgresql(text: str) -> bool:
     return scheme is not None and POSTGRESQL.fullmatch(scheme[1].lower()) is not None
 
 
-def parse_url(url: str) -> MembersUrl | PostgresqlUrl:
+def parse_url(url: str) -> MembersUrl | MemoryUrl | PostgresqlUrl:
     """Interpret text that begins with `SCHEME`, and read its password file.
 
     Raises:
@@ -112,16 +117,20 @@ def parse_url(url: str) -> MembersUrl | PostgresqlUrl:
     """
     scheme, _, rest = url.partition(":/")
     scheme = scheme.lower()
-    if scheme not in USES_TLS and not POSTGRESQL.fullmatch(scheme):
+    if scheme not in (*USES_TLS, "memory") and not POSTGRESQL.fullmatch(scheme):
         raise refuse(
             "directory",
             f"{scheme.partition(':')[0]}:... is a URL of a kind that tenure does not know: give the path of a folder, "
-            "or a URL that begins with tenure://, tenures://, redis://, rediss:// or postgresql://",
+            "or a URL that begins with memory://, tenure://, tenures://, redis://, rediss:// or postgresql://",
         )
     if not rest.startswith("/"):
         raise refuse(
             "directory", f"{scheme}:/... is a URL with one slash: write two, and pass it as text, not as a `Path`"
         )
+    if scheme == "memory":
+        if rest != "/":
+            raise malformed("a process has one store in memory, without a name or settings: write only memory://")
+        return MemoryUrl()
     parts = parts_of(rest[1:])
     return members_url(parts, uses_tls=USES_TLS[scheme]) if scheme in USES_TLS else postgresql_url(parts)
 

@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 import sys
+import sysconfig
 import venv
 import zipfile
 
@@ -85,3 +86,48 @@ def test_a_type_checker_and_python_find_the_old_import_paths(installed):
     assert done.returncode == 0, done.stdout
     done = run("venv/bin/python", "earlier.py", cwd=installed)
     assert done.stdout == "True (1, 0) True\n", done.stderr
+
+
+# Python imports this before any program. Without `socketpair`, the module `socket` makes pairs as it does on Windows.
+WITHOUT_LINUX = """
+import _socket, os, posix, select, signal, sys, time
+
+for module, names in {
+    os: "fork forkpty register_at_fork eventfd memfd_create pidfd_open sched_getaffinity",
+    posix: "fork forkpty register_at_fork eventfd",
+    select: "epoll poll",
+    signal: "pthread_sigmask",
+    time: "CLOCK_BOOTTIME clock_gettime clock_gettime_ns",
+    _socket: "AF_UNIX socketpair TCP_KEEPIDLE",
+}.items():
+    for name in names.split():
+        vars(module).pop(name, None)
+sys.modules["fcntl"] = None
+"""
+IS_HIDDEN = """
+import os, socket, sys, tenure
+from tenure._installation import has_compiled_core
+assert tenure.__file__.startswith(sys.prefix) and not has_compiled_core()
+assert not hasattr(os, "fork") and not hasattr(socket, "AF_UNIX")
+tenure.open("data")
+"""
+
+
+def test_both_examples_and_their_tests_run_without_the_names_of_linux(installed, tmp_path):
+    for module in ("django", "fastapi", "httpx", "uvicorn"):
+        pytest.importorskip(module)
+    own = next(installed.glob("venv/lib/*/site-packages"))
+    (tmp_path / "sitecustomize.py").write_text(WITHOUT_LINUX)
+    variables = {
+        "PYTHONPATH": os.pathsep.join(map(str, [tmp_path, own, sysconfig.get_path("purelib")])),
+        "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",  # those of this environment need Linux
+        "PYTEST_ADDOPTS": "-p tenure.testing.fixtures",
+    }
+    python = installed / "venv/bin/python"
+    refused = run(python, "-c", IS_HIDDEN, cwd=tmp_path, **variables)
+    assert "set TENURE_URL=memory://" in refused.stderr  # a directory never falls back to it
+    assert not (tmp_path / "data").exists()
+    done = run(python, ROOT / "tests/laptop.py", cwd=tmp_path, **variables)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "7 passed" in done.stdout
+    assert "Ran 6 tests" in done.stderr

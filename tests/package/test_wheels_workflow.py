@@ -72,6 +72,13 @@ def test_actions_are_pinned_by_major_version(workflow):
     assert [name for name in used if not re.fullmatch(r"[\w./-]+@(release/)?v\d+(\.\d+)?", name)] == []
 
 
+def test_the_examples_run_from_the_client_wheel_on_macos_and_windows():
+    job = yaml.safe_load(WORKFLOW.with_name("tests.yml").read_text())["jobs"]["examples"]
+    assert [name.partition("-")[0] for name in job["strategy"]["matrix"]["os"]] == ["macos", "windows"]
+    assert job["env"]["TENURE_CLIENT_ONLY"] == "1"
+    assert (ROOT / job["steps"][-1]["run"].removeprefix("python ")).is_file()
+
+
 ONLY = """
 import importlib.machinery, importlib.metadata, sys
 HIDDEN = {name for name, owners in importlib.metadata.packages_distributions().items()

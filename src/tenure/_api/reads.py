@@ -8,10 +8,12 @@ that key, takes a second fence, and believes the replica. So no member can show 
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tenure._api import commands, spans
+from tenure._api.backend import Backend
 from tenure._api.checked_state import NEWEST_VERSION, CheckedState, checked_range_async
 from tenure._api.codec import UNDECIDED, LeaseReads, pin
 from tenure._api.commands import deadline_of, left_of
@@ -23,7 +25,6 @@ from tenure.errors import DiskFull, InvalidArgument, OutcomeUnknown, Refused, Te
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from tenure._api.backend import Backend
     from tenure._api.views import PinnedState
     from tenure._store.reading import View
     from tenure.config import Duration
@@ -33,6 +34,7 @@ __all__ = [
     "USE_RUN",
     "VALUE",
     "VALUES",
+    "PinningBackend",
     "Read",
     "as_a_read",
     "newest_state",
@@ -47,6 +49,14 @@ __all__ = [
 
 NO_KEY = -2  # a reply of PTTL
 USE_RUN = "reads over a connection would block the event loop: use `run`, whose function has a thread"
+
+
+class PinningBackend(Backend):
+    """A way without a replica whose store is in this process, so that it can keep a state for a reader."""
+
+    @abstractmethod
+    def pin(self, database: int) -> PinnedState:
+        """Return the newest state of a database. It never waits."""
 
 
 class Read(NamedTuple):
@@ -110,6 +120,8 @@ def newest_state(backend: Backend, timeout: Duration | None, database: int = 0) 
             return unconfirmed(backend, state, view, database, refusal)
         if (view := backend.fence(deadline)) is not None:
             return pin(view)
+    if isinstance(backend, PinningBackend):
+        return backend.pin(database)
     backend.check()
     return CheckedState(backend, timeout_seconds(timeout))
 
@@ -127,6 +139,8 @@ async def newest_state_async(backend: Backend, timeout: Duration | None, databas
             return unconfirmed(backend, state, view, database, refusal)
         if (view := await backend.fence_async(deadline)) is not None:
             return pin(view)
+    if isinstance(backend, PinningBackend):
+        return backend.pin(database)
     if not backend.may_block_a_loop:
         raise InvalidArgument(USE_RUN, field="snapshot")
     await backend.query_async(NEWEST_VERSION, left_of(deadline))  # so that an outage does not block the loop

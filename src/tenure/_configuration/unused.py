@@ -14,7 +14,7 @@ from tenure._urls import MembersUrl
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from tenure._urls import PostgresqlUrl
+    from tenure._urls import MemoryUrl, PostgresqlUrl
     from tenure.engine._arguments import MemberArguments
 
 __all__ = [
@@ -60,7 +60,7 @@ def report_for_other_store(directory: str) -> None:
     )
 
 
-def report_for_url(url: MembersUrl | PostgresqlUrl, given: MemberArguments) -> None:
+def report_for_url(url: MembersUrl | MemoryUrl | PostgresqlUrl, given: MemberArguments) -> None:
     """For a store whose members run elsewhere, or that has none."""
     report_ignored(not_used(["url"]), "the program opens another URL")
     taken: tuple[str, ...] = ()

@@ -17,7 +17,7 @@ from tenure._configuration.doubts import check_text, report
 from tenure._configuration.unused import note_use
 from tenure._configuration.variables import check_variables, unquoted
 from tenure._installation import has_compiled_core
-from tenure._urls import SCHEME, MembersUrl, PostgresqlUrl, parse_url
+from tenure._urls import SCHEME, MembersUrl, MemoryUrl, PostgresqlUrl, parse_url
 from tenure.config import refuse
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ __all__ = [
 ]
 
 Value: TypeAlias = "str | os.PathLike[str] | Callable[[], Any]"
-Location: TypeAlias = "Directory | SettingsFile | MembersUrl | PostgresqlUrl"
+Location: TypeAlias = "Directory | SettingsFile | MembersUrl | MemoryUrl | PostgresqlUrl"
 
 URL_VARIABLE = "TENURE_URL"
 ADDRESS = re.compile(r"([^/]*@)?([\w.-]+|\[[0-9a-fA-F:]+\]):[0-9]{2,5}([,;/?].*)?")
@@ -52,7 +52,7 @@ WRONG_IN_THE_VARIABLE = (
     (r"[\"'].*|.*[\"']", "has a quote without its partner, or text after its quotes"),
     (r".*\s#.*", "ends with a comment: put the comment on a line of its own"),
     (r"[^/]*(:\d+([,/?].*)?|@.*)|[^/]*://.*", "is an address without a scheme: begin with tenure:// or postgresql://"),
-    (r"(?i)(tenures?|rediss?|postgres(ql)?)(:|//).*", "has a mistyped scheme: write :// after it"),
+    (r"(?i)(tenures?|rediss?|postgres(ql)?|memory)(:|//).*", "has a mistyped scheme: write :// after it"),
     (r".*\?\w+=.*", "is a path with a query: set variables such as TENURE_MEMBER_ID instead"),
 )
 JOINED_URL = "is a URL, but the program has joined it to a folder: pass the value to tenure as it is"

@@ -15,7 +15,7 @@ from click.core import ParameterSource
 from tenure._configuration import values
 from tenure._configuration.variables import client_password, variable
 from tenure._password_files import password_in
-from tenure._urls import MembersUrl, PostgresqlUrl
+from tenure._urls import MembersUrl, MemoryUrl, PostgresqlUrl
 from tenure.cli.admin_options import EXIT_REFUSED, EXIT_UNKNOWN, leave, trust
 from tenure.cli.directory_type import Directory
 from tenure.errors import InvalidArgument, OutcomeUnknown, TenureError, Timeout, Unauthorized
@@ -23,9 +23,10 @@ from tenure.errors import InvalidArgument, OutcomeUnknown, TenureError, Timeout,
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from tenure._configuration.values import Location
     from tenure._postgresql.store import PostgresStore
     from tenure.store import Store
+
+    Reachable = values.Directory | values.SettingsFile | MembersUrl | PostgresqlUrl
 
 __all__ = ["database", "described_by", "directory_of", "located", "with_store"]
 
@@ -82,7 +83,7 @@ def with_store(command: Callable[..., None]) -> Callable[..., None]:
         if sum(typed) > 1 or not (any(typed) or addresses or variable("url")):
             raise click.UsageError("Give either --redis or --directory or --url, or set TENURE_URL.")
         if directory is not None:
-            location: Location = values.Directory(str(directory), takes_variables=False)
+            location: Reachable = values.Directory(str(directory), takes_variables=False)
         elif url is None and addresses is not None:
             location = MembersUrl(tuple(addresses.split(",")), uses_tls=ca is not None)
         else:
@@ -110,12 +111,16 @@ def with_store(command: Callable[..., None]) -> Callable[..., None]:
     return run
 
 
-def located(url: str | None) -> Location:
+def located(url: str | None) -> Reachable:
     """Interpret `--url`, or else `TENURE_URL`."""
     try:
-        return values.location_of(url)
+        location = values.location_of(url)
     except TenureError as error:
         raise click.BadParameter(str(error), param_hint="--url") from None
+    if isinstance(location, MemoryUrl):
+        why = "no command can reach memory://, which is inside one process: give a directory, members or PostgreSQL"
+        raise click.BadParameter(why, param_hint="--url")
+    return location
 
 
 def described_by(file: values.SettingsFile) -> values.Directory | MembersUrl:

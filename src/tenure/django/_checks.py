@@ -16,7 +16,7 @@ from tenure._configuration import doubts
 from tenure._configuration.values import Directory, SettingsFile, location_of
 from tenure._installation import require_compiled_core
 from tenure._open import check_options
-from tenure._urls import PostgresqlUrl
+from tenure._urls import MemoryUrl, PostgresqlUrl
 from tenure.django._stores import options, project_value, refuse_address
 from tenure.django.cache import configured_caches, has_sessions
 from tenure.engine._arguments import MemberArguments, fields_of
@@ -106,8 +106,14 @@ def check_deployment(**_: object) -> list[Any]:
     try:
         with doubts.collected():
             found = member(project_value(), options())
+            is_in_memory = isinstance(location_of(project_value()), MemoryUrl)
     except (TenureError, ImportError, TypeError):  # `check_store` reports it
         return []
+    if is_in_memory:
+        message = "The store is memory://. Each process has separate locks, limits and sessions, and keeps nothing."
+        return [
+            checks.Warning(message, hint="Give a directory, or the URL of members or PostgreSQL.", id="tenure.W002")
+        ]
     if found is None or len(found[1].members or ()) > 1:
         return []
     message = "The store has one member. Each machine that runs this project has separate locks, limits and sessions."

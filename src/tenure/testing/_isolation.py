@@ -6,7 +6,6 @@ import threading
 from typing import TYPE_CHECKING
 
 from tenure._api import stand_in
-from tenure._installation import require_compiled_core
 
 if TYPE_CHECKING:
     from tenure.testing._sandbox import Sandbox
@@ -32,7 +31,6 @@ def sandbox() -> Sandbox:
     with making:
         if not made:
             isolate()
-            require_compiled_core()
             from tenure.testing._sandbox import Sandbox
 
             made.append(Sandbox())

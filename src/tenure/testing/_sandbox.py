@@ -7,16 +7,18 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from tenure._api import commands
+from tenure._api import commands, reads
 from tenure._api.codec import encode, locks
 from tenure._api.databases import DATABASES
 from tenure._api.locks.renewals import renewals
 from tenure._api.services.schedules import Schedule
 from tenure._api.views import ReadView
+from tenure._installation import has_compiled_core
+from tenure._memory.backend import PlainBackend, PlainGroup
 from tenure._process import clock
+from tenure._process.forks import PerProcess
 from tenure.config import as_seconds, refuse
 from tenure.testing._jobs import DrivenScheduler
-from tenure.testing._memory import MemoryBackend
 from tenure.testing._overrides import SETTINGS_S, override
 from tenure.testing._store import SandboxStore
 
@@ -24,12 +26,22 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from tenure._api.locks.claims import Claim
+    from tenure._memory.backend import GroupBackend
     from tenure.config import Duration
     from tenure.store import Store
 
 __all__ = ["Sandbox"]
 
 MAX_ADVANCE_S = 100 * 366 * 86_400
+
+
+def new_backend() -> GroupBackend[Any]:
+    """Tests run the code of a member where it is installed."""
+    if not has_compiled_core():
+        return PlainBackend(PerProcess(PlainGroup).get)
+    from tenure.testing._compiled import CompiledBackend
+
+    return CompiledBackend()
 
 
 class Sandbox:
@@ -40,7 +52,7 @@ class Sandbox:
     """
 
     def __init__(self) -> None:
-        self._backend = MemoryBackend()
+        self._backend = new_backend()
         self._scheduler = DrivenScheduler(self._backend)
         self._store = SandboxStore(self._backend, self._scheduler)
         self.store: Store = self._store
@@ -60,10 +72,10 @@ class Sandbox:
             renewals().forget(claim)
         if held := backend.query([b"TENURE.LOCKS"], None):  # they expire; the date does not move
             backend.group().advance(max(left_ms for _, _, left_ms in held) + 1)
-        view = backend.fence(None)
-        for database in filter(view.count, range(1, DATABASES)):
-            backend.send(encode([b"FLUSHDB"], database), None)
-        keys = [key for key, _ in ReadView(backend.group().machine.hold()).items(b"", None)]
+        for database in range(1, DATABASES):
+            if commands.outcome(backend.send(encode([b"DBSIZE"], database), None)):
+                backend.send(encode([b"FLUSHDB"], database), None)
+        keys = [key for key, _ in ReadView(reads.newest_state(backend, None)).items(b"", None)]
         if keys:  # not a flush, which would end the application's watches
             backend.send(commands.delete(keys), None)
         for feed in self._store._background.feeds():

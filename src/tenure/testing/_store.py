@@ -12,12 +12,12 @@ from tenure.store import Store
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from tenure._api.backend import Backend
     from tenure._api.commands import Key
     from tenure._api.groups import Groups
     from tenure._api.locks.blocks import Caller
     from tenure._api.services.schedule_plans import Plan
     from tenure.testing._jobs import DrivenScheduler
-    from tenure.testing._memory import MemoryBackend
 
 __all__ = ["SandboxStore"]
 
@@ -49,7 +49,7 @@ class SandboxStore(Store):
 
     _background: SandboxServices
 
-    def __init__(self, backend: MemoryBackend, scheduler: DrivenScheduler) -> None:
+    def __init__(self, backend: Backend, scheduler: DrivenScheduler) -> None:
         self._own(backend)
         self._background = SandboxServices(self._groups, self, scheduler)
 

@@ -77,6 +77,12 @@ def shared_postgresql(folder):
     wait_until(lambda: not keepers(store._backend._link.directory.path))
 
 
+def plain_sandbox():
+    """The sandbox of an installation without the compiled core."""
+    with mock.patch("tenure.testing._sandbox.has_compiled_core", return_value=False):
+        return Sandbox()
+
+
 @contextlib.contextmanager
 def groups(folder):
     with LocalCluster(1, directory=folder, groups=4) as cluster:
@@ -94,5 +100,7 @@ WAYS = {
     "postgresql": Way(postgresql, {}),
     "shared postgresql": Way(shared_postgresql, {}),
     "sandbox": Way(lambda folder: Sandbox().store, {}, starts_runs=False),
+    "plain sandbox": Way(lambda folder: plain_sandbox().store, {}, starts_runs=False),
+    "memory": Way(lambda folder: tenure.open("memory://"), {}),
     "groups": Way(groups, NEEDS_ONE_GROUP),
 }

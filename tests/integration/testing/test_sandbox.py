@@ -13,6 +13,7 @@ from datetime import timedelta
 import pytest
 from tests.harness.speed import took_less
 from tests.harness.waiting import HANG_S
+from tests.integration.store.ways import plain_sandbox
 
 import tenure
 from tenure.errors import InvalidArgument, LockHeld, Timeout, TooLarge
@@ -31,9 +32,9 @@ class Flags:
     countries: frozenset[str] = frozenset()
 
 
-@pytest.fixture(scope="module")
-def made():
-    return Sandbox()  # not that of `tenure.testing.sandbox`, after which this process could open no real store
+@pytest.fixture(scope="module", params=[Sandbox, plain_sandbox], ids=["compiled", "plain"])
+def made(request):
+    return request.param()  # not that of `tenure.testing.sandbox`, after which this process could open no real store
 
 
 @pytest.fixture

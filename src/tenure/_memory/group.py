@@ -1,0 +1,87 @@
+"""`Group`: a store without a log, a thread or a socket. The caller's thread evaluates each request under one lock."""
+
+from __future__ import annotations
+
+import itertools
+import threading
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
+
+from tenure._process.signals import under_lock
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+__all__ = ["Group", "M", "Machine"]
+
+T = TypeVar("T")
+
+
+class Machine(Protocol):
+    """The plain store or the compiled one. A ticket names a request while it waits for a lock."""
+
+    def now_ms(self) -> int:
+        """Return the group's time."""
+
+    def advance(self, by_ms: int) -> None:
+        """Move the group's time on."""
+
+    def catch_up(self, now_ms: int) -> dict[int, bytes]:
+        """Remove what has expired. Return the answers to the requests whose wait has ended, by ticket."""
+
+    def offer(self, ticket: int, request: bytes, now_ms: int) -> bytes | None:
+        """Evaluate a request, after `catch_up` for the same instant. Return the answer, or None if it waits."""
+
+    def forget(self, ticket: int) -> None:
+        """End the wait of a request, if it still waits."""
+
+
+M = TypeVar("M", bound=Machine)
+
+
+class Group(Generic[M]):
+    """Any thread."""
+
+    def __init__(self, machine: M) -> None:
+        self.machine = machine
+        self.answers: dict[int, bytes] = {}
+        self._lock = threading.RLock()
+        self._tickets = itertools.count(1)
+
+    def look(self, function: Callable[[M], T]) -> T:
+        """Call `function` with the machine as it is now, while no other thread uses it."""
+
+        def caught_up() -> T:
+            self._catch_up(self.machine.now_ms())
+            return function(self.machine)
+
+        return under_lock(self._lock, caught_up)
+
+    def catch_up(self) -> None:
+        """Remove what has expired, and answer the requests whose wait has ended."""
+        self.look(lambda _: None)
+
+    def advance(self, by_ms: int) -> None:
+        """Move the group's time on."""
+        self.look(lambda machine: machine.advance(by_ms))
+        self.catch_up()
+
+    @contextmanager
+    def asking(self, request: bytes) -> Iterator[int]:
+        """Yield the ticket under which `answers` has the answer, now or later."""
+        ticket = next(self._tickets)
+        try:
+            under_lock(self._lock, self._offer, ticket, request)
+            yield ticket
+        finally:
+            under_lock(self._lock, self.machine.forget, ticket)
+            self.answers.pop(ticket, None)
+
+    def _offer(self, ticket: int, request: bytes) -> None:
+        self._catch_up(now_ms := self.machine.now_ms())
+        if (answer := self.machine.offer(ticket, request, now_ms)) is not None:
+            self.answers[ticket] = answer
+        self._catch_up(now_ms)
+
+    def _catch_up(self, now_ms: int) -> None:
+        self.answers.update(self.machine.catch_up(now_ms))

@@ -1,0 +1,151 @@
+"""`State`: the databases, their version, and the journal of their changes. One thread at a time."""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left
+from collections import deque
+from functools import cached_property
+from typing import TYPE_CHECKING, NamedTuple
+
+from tenure._api.changes import Change
+from tenure._api.databases import DATABASES
+from tenure._api.watchers import WHOLE, bytes_of
+
+if TYPE_CHECKING:
+    from tenure._api.changes import Place
+
+__all__ = ["LOCKS", "NEVER", "Item", "Pinned", "State", "keys_between"]
+
+LOCKS = DATABASES  # the database that has the locks, by name
+NEVER = 0  # in place of an expiry
+JOURNAL_BYTES = 16 << 20
+
+
+class Item(NamedTuple):
+    """What a key has. `version` is that of its last change."""
+
+    value: bytes
+    expiry_ms: int
+    version: int
+
+
+def keys_between(items: dict[bytes, Item], first: bytes, end: bytes | None) -> list[bytes]:
+    """Return the keys with first <= key < end, in order. None is no bound."""
+    return sorted(key for key in items if first <= key and (end is None or key < end))
+
+
+class State:
+    """All changes between two calls of `begin` are one atomic write, and share a version.
+
+    Attributes:
+        now_ms: the time of the current write.
+        journal: the latest changes of database 0, each with whether it has replaced the whole value.
+        forgotten: the cursor of the last change that has left the journal.
+    """
+
+    def __init__(self) -> None:
+        self.databases: list[dict[bytes, Item]] = [{} for _ in range(LOCKS + 1)]
+        self.version = self.now_ms = 0
+        self.journal: deque[tuple[Change, bool]] = deque()
+        self.forgotten: Place = (0, WHOLE)
+        self._changes = 0  # of the current write
+        self._written_ms = 0  # the time of the last write that changed something
+        self._journal_bytes = 0
+        self._due_ms: float = math.inf  # no key expires earlier
+
+    def begin(self, now_ms: int) -> None:
+        """Begin an atomic write."""
+        self.now_ms, self._changes = max(self.now_ms, now_ms), 0
+
+    def written_version(self) -> int:
+        """Return the version that the current write has made; 0 if it has changed nothing."""
+        return self.version if self._changes else 0
+
+    def put(self, database: int, key: bytes, value: bytes, expiry_ms: int, *, replaces: bool = True) -> None:
+        """Store a value. An append or a new TTL `replaces` nothing, so watchers may get only a later change."""
+        self._record(database, key, value, replaces=replaces)
+        self._due_ms = min(self._due_ms, expiry_ms or math.inf)
+        self.databases[database][key] = Item(value, expiry_ms, self.version)
+
+    def set_expiry(self, database: int, key: bytes, expiry_ms: int) -> None:
+        """Change when an existing key expires."""
+        if (item := self.databases[database][key]).expiry_ms != expiry_ms:
+            self.put(database, key, item.value, expiry_ms, replaces=False)
+
+    def drop(self, database: int, key: bytes) -> Item | None:
+        """Delete a key, and return what it had."""
+        if key in self.databases[database]:
+            self._record(database, key, None)
+        return self.databases[database].pop(key, None)
+
+    def flush(self, database: int) -> None:
+        """Delete all keys of a database. No watch continues across that."""
+        self._count_change()
+        self.databases[database].clear()
+        if database == 0:
+            self.forgotten = (self.version, self._changes)
+
+    def drop_expired(self) -> list[tuple[int, bytes, Item]]:
+        """Delete the keys that have expired, and return them with their databases."""
+        if self.now_ms < self._due_ms:
+            return []
+        expiring = [
+            (database, item.expiry_ms, key, item)
+            for database, items in enumerate(self.databases)
+            for key, item in items.items()
+            if item.expiry_ms != NEVER
+        ]
+        expired = sorted(one for one in expiring if one[1] <= self.now_ms)
+        for database, _, key, _ in expired:
+            self.drop(database, key)
+        self._due_ms = min((one[1] for one in expiring if one[1] > self.now_ms), default=math.inf)
+        return [(database, key, item) for database, _, key, item in expired]
+
+    def _count_change(self) -> None:
+        if self._changes == 0:
+            self.version += 1
+            self._changes += self._written_ms < self.now_ms  # in a member's cursors, a new time counts as a change
+            self._written_ms = self.now_ms
+        self._changes += 1
+
+    def _record(self, database: int, key: bytes, value: bytes | None, *, replaces: bool = True) -> None:
+        self._count_change()
+        if database == 0:
+            self.journal.append((change := Change(key, value, self.version, self._changes), replaces))
+            self._journal_bytes += bytes_of([change])
+            while self._journal_bytes > JOURNAL_BYTES:
+                oldest, _ = self.journal.popleft()
+                self._journal_bytes -= bytes_of([oldest])
+                self.forgotten = max(self.forgotten, oldest.place)
+
+
+class Pinned:
+    """A `PinnedState` that is a copy of one database. Any thread."""
+
+    def __init__(self, state: State, database: int) -> None:
+        self.version = state.version
+        self._items = state.databases[database].copy()
+
+    @cached_property
+    def _keys(self) -> list[bytes]:
+        return sorted(self._items)
+
+    def _positions(self, first: bytes, end: bytes | None) -> range:
+        return range(bisect_left(self._keys, first), len(self._keys) if end is None else bisect_left(self._keys, end))
+
+    def get(self, key: bytes, database: int = 0) -> bytes | None:
+        """See `PinnedState`."""
+        return self._items[key].value if key in self._items else None
+
+    def count_live(self, first: bytes, end: bytes | None, database: int = 0) -> int:
+        """See `PinnedState`."""
+        return len(self._positions(first, end))
+
+    def page(
+        self, first: bytes, end: bytes | None, backwards: bool = False, most: int = 1000, database: int = 0
+    ) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
+        """See `PinnedState`."""
+        keys = [self._keys[at] for at in self._positions(first, end)[:: -1 if backwards else 1][: most + 1]]
+        bound = None if len(keys) <= most else keys[most] + b"\0" * backwards
+        return [(key, self._items[key].value) for key in keys[:most]], bound

@@ -1,0 +1,73 @@
+"""Transactions, and the size limits of all writes. `_store/transaction.pxd` has the format."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from tenure._api.codec_python import pack, transaction
+from tenure._memory.state import NEVER, keys_between
+from tenure._memory.wire import CommandError
+from tenure.config import Config
+from tenure.errors import TooLarge
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from tenure._memory.state import State
+    from tenure._memory.wire import Reader
+
+__all__ = ["MAX_VALUE_BYTES", "check_sizes", "commit", "first_changed_read"]
+
+MAX_VALUE_BYTES = Config().max_unit_bytes
+MAX_WRITE_BYTES = MAX_VALUE_BYTES + (1 << 20)
+
+
+def check_sizes(pairs: Iterable[tuple[bytes, bytes]]) -> None:
+    """Refuse what a member would refuse. A member also counts a few bytes of its log for each key."""
+    written = 0
+    for key, value in pairs:
+        if len(value) > MAX_VALUE_BYTES:
+            sizes = f"{len(value)} bytes, where {MAX_VALUE_BYTES} are allowed"
+            raise CommandError(f"ERR string exceeds maximum allowed size (max_unit_bytes): {sizes}")
+        if written > MAX_WRITE_BYTES:
+            raise CommandError(
+                f"ERR a command, script or transaction changes at most {MAX_VALUE_BYTES} bytes (max_unit_bytes)"
+            )
+        written += len(key) + len(value)
+
+
+def first_changed_read(state: State, database: int, request: Reader) -> int | None:
+    """Consume a transaction's reads. Return the position of the first that would have another result now."""
+    items, version = state.databases[database], request.number()
+    reads: list[tuple[list[bytes], int]] = []  # the keys that a read finds now, and how many it found then
+    for _ in range(request.number()):
+        key = request.string()
+        reads.append(([key] if key in items else [], request.number()))
+    for _ in range(request.number()):
+        first, end = request.string(), request.string() if request.number() else None
+        reads.append((keys_between(items, first, end), request.number()))
+    for position, (keys, count) in enumerate(reads):
+        if len(keys) != count or any(items[key].version > version for key in keys):
+            return position
+    return None
+
+
+def commit(state: State, request: Reader) -> bytes:
+    """Make all writes of a transaction, or none if something that it has read has changed."""
+    database = request.number()
+    if (position := first_changed_read(state, database, request)) is not None:
+        return pack(transaction.CHANGED, position)
+    writes = [
+        (request.string(), *((request.string(), request.number()) if request.number() else (None, 0)))
+        for _ in range(request.number())
+    ]
+    try:
+        check_sizes((key, value or b"") for key, value, _ in writes)
+    except CommandError:
+        raise TooLarge("the request changes too much", size_bytes=request.size, limit_bytes=MAX_VALUE_BYTES) from None
+    for key, value, ttl_ms in writes:
+        if value is None:
+            state.drop(database, key)
+        else:
+            state.put(database, key, value, state.now_ms + ttl_ms if ttl_ms else NEVER)
+    return pack(transaction.DONE, state.written_version())

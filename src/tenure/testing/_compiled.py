@@ -1,0 +1,84 @@
+"""`CompiledBackend`: the sandbox's way to the compiled store, on a clock that a test can move."""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING
+
+from tenure._core.clock import now_ns
+from tenure._memory.backend import GroupBackend
+from tenure._memory.group import Group
+from tenure._process.forks import PerProcess
+from tenure._store.host_by_hand import HostByHand
+from tenure._store.machine import KeyValueMachine
+from tenure.config import Config
+
+if TYPE_CHECKING:
+    from tenure._store.reading import View
+
+__all__ = ["CompiledBackend", "CompiledMachine"]
+
+
+class CompiledMachine:
+    """A `Machine` that evaluates requests with the code of a member."""
+
+    def __init__(self) -> None:
+        self.store = KeyValueMachine()
+        self._host = HostByHand(self.store)
+        self._host.set_limit(Config().max_unit_bytes)
+        self._waiting: dict[int, bytes] = {}
+        self._ahead_ns = time.time_ns() - now_ns()
+        self._host.set_clock(self._ahead_ns)
+
+    def now_ms(self) -> int:
+        """See `Machine`."""
+        return (now_ns() + self._ahead_ns) // 1_000_000
+
+    def advance(self, by_ms: int) -> None:
+        """See `Machine`."""
+        self._ahead_ns += by_ms * 1_000_000
+        self._host.set_clock(self._ahead_ns)
+
+    def catch_up(self, now_ms: int) -> dict[int, bytes]:
+        """See `Machine`."""
+        self._host.collect(now_ms)
+        answers = {}
+        while ticket := self._host.woken(now_ms):
+            if (answer := self.offer(ticket, self._waiting[ticket], now_ms)) is not None:
+                answers[ticket] = answer
+        return answers
+
+    def offer(self, ticket: int, request: bytes, now_ms: int) -> bytes | None:
+        """See `Machine`."""
+        self._waiting[ticket] = request
+        answer = self._host.offer(ticket, request, now_ms)
+        self._host.commit()
+        if answer is not None:
+            self.forget(ticket)
+        return answer
+
+    def forget(self, ticket: int) -> None:
+        """See `Machine`."""
+        if self._waiting.pop(ticket, None) is not None:
+            self._host.forget(ticket)
+
+
+class CompiledBackend(GroupBackend[CompiledMachine]):
+    """The compiled store is its replica. A forked child begins with an empty one."""
+
+    def __init__(self) -> None:
+        super().__init__(PerProcess(lambda: Group(CompiledMachine())).get)
+
+    def fence(self, deadline: float | None) -> View:
+        """See `Backend`."""
+        return self._reached().look(lambda machine: machine.store.view)
+
+    async def fence_async(self, deadline: float | None) -> View:
+        """See `Backend`."""
+        return self.fence(deadline)
+
+    def view(self, *, leased: bool = False) -> View | None:
+        """See `Backend`."""
+        if not leased:
+            return self.group().machine.store.view
+        return None if self.outages else self.fence(None)

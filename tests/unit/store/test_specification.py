@@ -1,0 +1,192 @@
+"""The plain store is the compiled store's specification: both get the same generated requests, and must answer alike.
+
+The requests come from the builders that the store's calls use. The clock is the test's, so TTLs, versions, tokens and
+the cursors of changes are compared exactly. A new command of the plain store needs a line in `Requests.command`.
+"""
+
+import random
+from collections import Counter
+
+import pytest
+
+from tenure._api import commands
+from tenure._api.codec import decode, encode, locks, pin, transaction
+from tenure._api.holders import holders_command
+from tenure._api.watchers import WHOLE
+from tenure._memory.commands import COMMANDS
+from tenure._memory.machine import PlainMachine
+from tenure._memory.state import Pinned
+from tenure._memory.transactions import MAX_VALUE_BYTES
+from tenure.errors import TooLarge
+from tenure.testing._compiled import CompiledMachine
+
+KEYS = [b"", b"a", b"a\0", b"a/1", b"a/2", b"b", b"\xff"]
+NUMBERS = [0, 1, -1, 7, 2**63 - 1, -(2**63)]
+VALUES = [b"", b"x", b"NX", b"\r\n", b"-0", b"01", b"+1", b" 1", b"1\n", b"1_0", b"9" * 19, b"y" * 300]
+VALUES += [b"%d" % number for number in NUMBERS] * 2
+NOT_IN_A_SEQUENCE = {b"TENURE.EVICTABLE"}  # only a member records the mark, and counts a version for that
+
+
+class Both:
+    def __init__(self):
+        self.plain, self.compiled = PlainMachine(), CompiledMachine()
+        self.now_ms, self.ticket = 1_800_000_000_000, 0
+        self.ended_waits = Counter()
+
+    def catch_up(self):
+        answers = self.plain.catch_up(self.now_ms)
+        assert answers == self.compiled.catch_up(self.now_ms)
+        assert self.plain.state.version == self.compiled.store.version
+        self.ended_waits.update(answers.values())
+
+    def send(self, request):
+        self.catch_up()
+        self.ticket += 1
+        plain, compiled = (self.result(machine, request) for machine in (self.plain, self.compiled))
+        assert plain == compiled, f"request {self.ticket}: {request[:200]}"
+        self.catch_up()
+        return plain
+
+    def result(self, machine, request):
+        try:
+            return machine.offer(self.ticket, request, self.now_ms)
+        except TooLarge as error:
+            return str(error)
+
+
+class Requests(random.Random):
+    def key(self):
+        return self.choice(KEYS)
+
+    def ttl(self):
+        return self.choice([1, 5, 50, 1000, 2**50])
+
+    def bounds(self):
+        first, end = sorted([self.key(), self.key()])
+        return first, self.choice([end or None, None])
+
+    def reads(self, state, database):
+        """What a transaction may have seen: mostly the truth, at a recent version."""
+        seen = Pinned(state, database)
+        keys = {key: (seen.get(key) is None) == (self.random() < 0.1) for key in self.sample(KEYS, self.randrange(3))}
+        ranges = [self.bounds() for _ in range(self.randrange(3))]
+        counted = [(*one, seen.count_live(*one) + (self.random() < 0.1)) for one in ranges]
+        return database, max(0, state.version - self.randrange(6)), keys, counted
+
+    def transaction(self, state):
+        writes = {
+            key: self.choice([None, (self.choice(VALUES), self.choice([0, self.ttl()]))])
+            for key in self.sample(KEYS, self.randrange(4))
+        }
+        return transaction.encode(*self.reads(state, self.choice([0, 0, 1])), writes)
+
+    def lock(self):
+        """Requests wait for only one name, since nothing orders the grants of two locks at the same instant."""
+        kind = self.choice([locks.TAKE, locks.TAKE, locks.KEEP, locks.GIVE_BACK])
+        name = self.choice([b"a", b"a", b"b"])
+        waits = (kind, name) == (locks.TAKE, b"a")
+        wait_ms = self.choice([0, 10, 200, locks.FOR_EVER_MS]) if waits else 0
+        note = self.choice([b"", b"1@old", b"2@host\n", b"3@host\n"]) if kind == locks.TAKE else b""
+        return locks.encode(kind, name, self.randrange(1, 5), self.choice([5, 50, 300]), wait_ms, note)
+
+    def command(self, state):
+        key, value, number = self.key(), self.choice(VALUES), self.choice(NUMBERS)
+        keys, px = self.choices(KEYS, k=self.randrange(1, 4)), self.choice([None, self.ttl()])
+        condition = self.choice([(), ("nx",), ("xx",), ("gt",), ("lt",), ("xx", "gt"), ("xx", "lt")])
+        flags = {name: name in condition for name in ("nx", "xx", "gt", "lt")}
+        stored = self.choice([Pinned(state, 0).get(key), value])
+        database, seconds = self.choice([0, 1, 15]), b"%d" % self.choice([-1, 0, 1, 60, 2**62])
+        first, end = self.bounds()
+        after = (b"%d" % max(0, state.version + 1 - self.randrange(12)), b"%d" % self.choice([1, 2, WHOLE]))
+        footprint, order = transaction.encode(*self.reads(state, 0), {}), self.choice([b"+", b"-"])
+        return self.choice(
+            [
+                commands.set(key, value, None, px),
+                commands.set_many({one: self.choice(VALUES) for one in keys}),
+                commands.set_if_absent(key, value, None, px),
+                commands.compare_and_set(key, stored, value, None, px),
+                commands.delete(keys),
+                commands.pop(key),
+                commands.append(key, value),
+                commands.increment(key, number),
+                commands.count((one, self.choice(NUMBERS), self.ttl()) for one in keys),
+                commands.expire(key, None, self.ttl(), **flags),
+                commands.persist(key),
+                commands.confirm_expiries(database),
+                encode([b"SET", key, value, b"IFEQ", stored or b"", b"KEEPTTL"]),
+                encode([b"SET", key, value, b"EX", seconds], database),
+                encode([b"EXPIRE", key, seconds], database),
+                encode([self.choice([b"GET", b"PTTL"]), key], database),
+                encode([self.choice([b"MGET", b"EXISTS"]), *keys], database),
+                encode([b"FLUSHDB" if self.random() < 0.2 else b"DBSIZE"], database),
+                encode([b"TENURE.CALL", encode([b"MGET", *keys], database)]),
+                encode([b"TENURE.READ", footprint, first, end or b"", order, b"%d" % self.randrange(4)]),
+                encode([b"TENURE.CHANGES", *after, first, end or b""]),
+                encode(self.choice([[b"TENURE.LOCKS"], holders_command(first, end or b""), [b"TIME"]])),
+            ]
+        )
+
+
+def compare_states(both, draw):
+    """The same pages for a snapshot, and the same keys for `SCAN`, whose order is open."""
+    database, bounds = draw.choice([0, 1]), draw.bounds()
+    key, backwards, most = draw.key(), draw.random() < 0.5, draw.randrange(1, 4)
+    plain, compiled = (
+        (
+            one.version,
+            one.get(key, database),
+            one.count_live(*bounds, database),
+            one.page(*bounds, backwards, most, database),
+        )
+        for one in (Pinned(both.plain.state, database), pin(both.compiled.store.view))
+    )
+    assert plain == compiled
+    scan = encode([b"SCAN", b"0", b"COUNT", b"1000"], database)
+    plain, compiled = (decode(both.result(machine, scan)) for machine in (both.plain, both.compiled))
+    assert plain == [compiled[0], sorted(compiled[1])]
+
+
+@pytest.mark.parametrize(
+    "seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.release) for seed in range(4, 100))]
+)
+def test_both_stores_answer_generated_requests_alike(seed, monkeypatch):
+    both, draw, used = Both(), Requests(seed), set()
+    for name, command in COMMANDS.items():
+        monkeypatch.setitem(
+            COMMANDS, name, lambda *given, name=name, command=command: used.add(name) or command(*given)
+        )
+    for _ in range(3000):
+        both.now_ms += draw.choice([0, 0, 0, 1, 4, 30])
+        both.catch_up()
+        state, kind = both.plain.state, draw.random()
+        both.send(draw.lock() if kind < 0.2 else draw.transaction(state) if kind < 0.3 else draw.command(state))
+        if draw.random() < 0.1:
+            compare_states(both, draw)
+        if draw.random() < 0.05:  # a caller gives up
+            ticket = both.ticket - draw.randrange(5)
+            both.plain.forget(ticket)
+            both.compiled.forget(ticket)
+    assert used == COMMANDS.keys() - NOT_IN_A_SEQUENCE
+    assert len(both.ended_waits) > 10
+    assert {b"\0", b"\x80\0"} <= both.ended_waits.keys()  # some have timed out, and some were dismissed
+
+
+def test_both_stores_refuse_the_same_sizes():
+    both, largest = Both(), bytes(MAX_VALUE_BYTES)
+    for request in (
+        commands.set("a", largest, None, None),
+        commands.append("a", b"!"),
+        commands.set("b", largest + b"!", None, None),
+        commands.set_if_absent("a", largest + b"!", None, None),
+        commands.set_many({"c": b"", "d": largest + b"!"}),
+        commands.set_many(dict.fromkeys("efg", largest)),
+        transaction.encode(0, 0, {}, [], {b"h": (b"", 0), b"i": (largest + b"!", 0)}),
+        transaction.encode(0, 0, {}, [], dict.fromkeys([b"j", b"k", b"l"], (largest, 0))),
+    ):
+        both.send(request)
+    assert decode(both.send(encode([b"DBSIZE"]))) == 1
+
+
+def test_both_stores_accept_the_mark_of_a_cache():
+    both, request = Both(), commands.mark_evictable(1, b"YES")
+    assert both.result(both.plain, request) == both.result(both.compiled, request)
