@@ -16,10 +16,10 @@ if TYPE_CHECKING:
     from tenure._memory.state import State
     from tenure._memory.wire import Reader
 
-__all__ = ["MAX_VALUE_BYTES", "check_sizes", "commit", "first_changed_read"]
+__all__ = ["check_sizes", "commit", "first_changed_read"]
 
 MAX_VALUE_BYTES = Config().max_unit_bytes
-MAX_WRITE_BYTES = MAX_VALUE_BYTES + (1 << 20)
+MAX_BESIDES_BYTES = 1 << 20  # what one write may change besides the largest value
 
 
 def check_sizes(pairs: Iterable[tuple[bytes, bytes]]) -> None:
@@ -29,7 +29,7 @@ def check_sizes(pairs: Iterable[tuple[bytes, bytes]]) -> None:
         if len(value) > MAX_VALUE_BYTES:
             sizes = f"{len(value)} bytes, where {MAX_VALUE_BYTES} are allowed"
             raise CommandError(f"ERR string exceeds maximum allowed size (max_unit_bytes): {sizes}")
-        if written > MAX_WRITE_BYTES:
+        if written > MAX_VALUE_BYTES + MAX_BESIDES_BYTES:
             raise CommandError(
                 f"ERR a command, script or transaction changes at most {MAX_VALUE_BYTES} bytes (max_unit_bytes)"
             )
@@ -57,10 +57,10 @@ def commit(state: State, request: Reader) -> bytes:
     database = request.number()
     if (position := first_changed_read(state, database, request)) is not None:
         return pack(transaction.CHANGED, position)
-    writes = [
-        (request.string(), *((request.string(), request.number()) if request.number() else (None, 0)))
-        for _ in range(request.number())
-    ]
+    writes: list[tuple[bytes, bytes | None, int]] = []
+    for _ in range(request.number()):
+        key, is_set = request.string(), request.number()
+        writes.append((key, request.string(), request.number()) if is_set else (key, None, 0))
     try:
         check_sizes((key, value or b"") for key, value, _ in writes)
     except CommandError:

@@ -21,6 +21,14 @@ if os.fork() == 0:
     os._exit("a" in second)
 assert os.wait()[1] == 0
 """
+DJANGO = """
+import django
+from django.conf import settings
+from django.core.management import call_command
+settings.configure(INSTALLED_APPS=["tenure.django"], TENURE_URL="memory://")
+django.setup()
+call_command("check", "--deploy", "--tag", "tenure")
+"""
 
 
 @pytest.fixture
@@ -46,6 +54,13 @@ def test_the_shell_says_that_it_cannot_reach_it(tmp_path):
     done = python("-m", "tenure.cli", "set", "a", "1", "--url", "memory://", cwd=tmp_path)
     assert done.returncode == 2
     assert "no command can reach memory://" in done.stderr
+
+
+def test_djangos_check_for_deployment_warns_of_it(tmp_path):
+    pytest.importorskip("django")
+    done = python("-c", DJANGO, cwd=tmp_path)
+    assert done.returncode == 0, done.stderr
+    assert "(tenure.W002) The store is memory://" in done.stderr
 
 
 @pytest.mark.parametrize("value", ["memory://shop", "memory://?size=1", "memory:/", "memory:", "memory//"])

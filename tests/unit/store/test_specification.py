@@ -6,6 +6,7 @@ the cursors of changes are compared exactly. A new command of the plain store ne
 
 import random
 from collections import Counter
+from itertools import islice
 
 import pytest
 
@@ -13,10 +14,10 @@ from tenure._api import commands
 from tenure._api.codec import decode, encode, locks, pin, transaction
 from tenure._api.holders import holders_command
 from tenure._api.watchers import WHOLE
+from tenure._memory import transactions
 from tenure._memory.commands import COMMANDS
 from tenure._memory.machine import PlainMachine
 from tenure._memory.state import Pinned
-from tenure._memory.transactions import MAX_VALUE_BYTES
 from tenure.errors import TooLarge
 from tenure.testing._compiled import CompiledMachine
 
@@ -41,11 +42,14 @@ class Both:
 
     def send(self, request):
         self.catch_up()
-        self.ticket += 1
-        plain, compiled = (self.result(machine, request) for machine in (self.plain, self.compiled))
+        plain, compiled = self.results(request)
         assert plain == compiled, f"request {self.ticket}: {request[:200]}"
         self.catch_up()
         return plain
+
+    def results(self, request):
+        self.ticket += 1
+        return [self.result(machine, request) for machine in (self.plain, self.compiled)]
 
     def result(self, machine, request):
         try:
@@ -97,7 +101,9 @@ class Requests(random.Random):
         stored = self.choice([Pinned(state, 0).get(key), value])
         database, seconds = self.choice([0, 1, 15]), b"%d" % self.choice([-1, 0, 1, 60, 2**62])
         first, end = self.bounds()
-        after = (b"%d" % max(0, state.version + 1 - self.randrange(12)), b"%d" % self.choice([1, 2, WHOLE]))
+        places = [(max(0, state.version + 1 - self.randrange(12)), WHOLE) for _ in range(5)]
+        places += [change.place for change, _ in islice(reversed(state.journal), 5)]
+        after = [b"%d" % part for part in self.choice(places)]
         footprint, order = transaction.encode(*self.reads(state, 0), {}), self.choice([b"+", b"-"])
         return self.choice(
             [
@@ -142,7 +148,7 @@ def compare_states(both, draw):
     )
     assert plain == compiled
     scan = encode([b"SCAN", b"0", b"COUNT", b"1000"], database)
-    plain, compiled = (decode(both.result(machine, scan)) for machine in (both.plain, both.compiled))
+    plain, compiled = map(decode, both.results(scan))
     assert plain == [compiled[0], sorted(compiled[1])]
 
 
@@ -171,8 +177,10 @@ def test_both_stores_answer_generated_requests_alike(seed, monkeypatch):
     assert {b"\0", b"\x80\0"} <= both.ended_waits.keys()  # some have timed out, and some were dismissed
 
 
-def test_both_stores_refuse_the_same_sizes():
-    both, largest = Both(), bytes(MAX_VALUE_BYTES)
+def test_both_stores_refuse_the_same_sizes(monkeypatch):
+    both, largest = Both(), bytes(2 << 20)
+    both.compiled._host.set_limit(len(largest))
+    monkeypatch.setattr(transactions, "MAX_VALUE_BYTES", len(largest))
     for request in (
         commands.set("a", largest, None, None),
         commands.append("a", b"!"),
@@ -188,5 +196,5 @@ def test_both_stores_refuse_the_same_sizes():
 
 
 def test_both_stores_accept_the_mark_of_a_cache():
-    both, request = Both(), commands.mark_evictable(1, b"YES")
-    assert both.result(both.plain, request) == both.result(both.compiled, request)
+    plain, compiled = Both().results(commands.mark_evictable(1, b"YES"))
+    assert plain == compiled
