@@ -80,7 +80,7 @@ def test_the_django_example_outlasts_its_workers_and_finishes_each_run(tmp_path:
     """Fails when a member is replaced, a request fails in a living worker, or a run is cut short or repeated."""
     pytest.importorskip("django")
     pytest.importorskip("gunicorn")
-    report = Site(tmp_path, seed, job_s=2.0, max_requests=25, is_patient=True, loses_volumes=False).run()
+    report = Site(tmp_path, seed, job_s=2.0, max_requests=25, is_patient=True).run()
     print(report)
     assert not report.wrong, "\n\n".join(report.wrong)
     assert min(report.operations[name] for name in ("recycled workers", "finished runs")) > 0

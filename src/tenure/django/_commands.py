@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from django.core import management
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from tenure._configuration.values import Value
 
-__all__ = ["is_short_command", "refuse_empty_member"]
+__all__ = ["GroupMember", "group_member", "is_short_command", "refuse_empty_member"]
 
 OF_CONTRIB = (
     *("changepassword", "clearsessions", "collectstatic", "createsuperuser", "findstatic"),
@@ -33,22 +33,38 @@ def is_short_command(command: list[str]) -> bool:
     return bool(command) and command[0] in own and command[0] not in MAY_STAY
 
 
+class GroupMember(NamedTuple):
+    """This machine's member of a group of several."""
+
+    directory: str
+    id: int
+
+    def has_data(self) -> bool:
+        """Whether it has been started in its directory before."""
+        return holds_data(self.directory)
+
+
+def group_member(value: Value | None, options: Mapping[str, Any]) -> GroupMember | None:
+    """Return the member that `tenure.open` would start; None if it starts none, or a group's only one."""
+    with doubts.collected():  # `tenure.open` logs them
+        if not isinstance(location := location_of(value), Directory | SettingsFile):
+            return None
+        require_compiled_core()
+        from tenure._configuration.members import member_of
+
+        directory, arguments = member_of(location, MemberArguments(**fields_of(MemberArguments, options)))
+    return GroupMember(directory, arguments.member_id or 1) if len(arguments.members or ()) > 1 else None
+
+
 def refuse_empty_member(value: Value | None, options: Mapping[str, Any]) -> None:
     """Raise `InvalidArgument` if `tenure.open` would start a member of a larger group without its data.
 
     The leader would take that for a lost disk and replace the member, and then refuse the one that has the data.
     """
-    with doubts.collected():  # `tenure.open` logs them
-        if not isinstance(location := location_of(value), Directory | SettingsFile):
-            return
-        require_compiled_core()
-        from tenure._configuration.members import member_of
-
-        directory, arguments = member_of(location, MemberArguments(**fields_of(MemberArguments, options)))
-    if len(arguments.members or ()) > 1 and not holds_data(directory):
+    if (member := group_member(value, options)) is not None and not member.has_data():
         raise refuse(
             "directory",
-            f"{directory} has no data of member {arguments.member_id or 1}, and a management command does not start a "
+            f"{member.directory} has no data of member {member.id}, and a management command does not start a "
             "member without its data, since the group would replace the real one. Run the command with the server's "
             "volume, after the server's first start, or set TENURE_URL to the members' Redis addresses, "
             "tenure://HOST:PORT. If this command is the machine's service, set TENURE_SCHEDULES=on",

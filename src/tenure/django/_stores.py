@@ -20,7 +20,7 @@ from tenure._process.hosts import stack_of
 from tenure.config import refuse
 from tenure.django._commands import refuse_empty_member
 from tenure.django._deferred import DeferredStore
-from tenure.django._roles import TEST_RUNNERS, Role, command_line, is_called_by
+from tenure.django._roles import TEST_RUNNERS, Role, is_called_by
 from tenure.testing._isolation import isolate
 
 if TYPE_CHECKING:
@@ -29,7 +29,16 @@ if TYPE_CHECKING:
     from tenure._configuration.values import Value
     from tenure.store import Store
 
-__all__ = ["imported_store", "note_role", "opened", "options", "project_value", "refuse_address", "store_of"]
+__all__ = [
+    "imported_store",
+    "is_command",
+    "note_role",
+    "opened",
+    "options",
+    "project_value",
+    "refuse_address",
+    "store_of",
+]
 
 COMMANDS = ("django.core.management",)
 TEST_MODULES = ("unittest", "doctest", "pytest", "django.test")
@@ -88,7 +97,7 @@ def refuse_address(value: object) -> None:
 def imported_store() -> Store:
     """Return the project's store for an import. Where the import does not tell that it is needed, it opens later."""
     with opening():
-        if None in opened or stand_in.is_installed() or is_testing() or not may_wait():
+        if None in opened or stand_in.is_installed() or is_testing() or not (is_command() or may_run_tests()):
             store: Store = store_of(None)
             return store
         if process.deferred is None:
@@ -125,11 +134,6 @@ def callers() -> list[FrameType]:
 
 def is_command() -> bool:
     return process.role is Role.COMMAND or (process.role is Role.UNKNOWN and is_called_by(callers(), COMMANDS))
-
-
-def may_wait() -> bool:
-    """Whether the store may stay closed until its first use. `run_schedules` makes none: it only declares."""
-    return command_line(callers())[:1] != ["run_schedules"] and (is_command() or may_run_tests())
 
 
 def is_testing() -> bool:

@@ -23,7 +23,7 @@ from pathlib import Path
 
 BASE_DIR = Path(__file__).parent
 SECRET_KEY, ALLOWED_HOSTS, ROOT_URLCONF = "x", ["*"], "urls"
-INSTALLED_APPS = ["tenure.django"]
+INSTALLED_APPS = ["tenure.django", "shop"]
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}
 CACHES = {"default": {"BACKEND": "tenure.django.cache.TenureCache"}}
 TENURE_URL = BASE_DIR / os.environ.get("TENURE_URL", "data")
@@ -47,6 +47,15 @@ def nightly():
 
 assert isinstance(store, tenure.Store) and isinstance(flags, Flags) and repr(store) and repr(flags) and dir(flags)
 urlpatterns = []
+""",
+    "shop/schedules.py": "from urls import nightly",
+    "shop/management/commands/consume.py": """
+from django.core.management import BaseCommand
+
+class Command(BaseCommand):
+    def handle(self, **options):
+        from urls import store
+        print(repr(store))
 """,
     "test_orders.py": """
 import django
@@ -73,6 +82,7 @@ if __name__ == "__main__":
 @pytest.fixture
 def project(tmp_path, monkeypatch):
     for name, text in FILES.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
     monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
     return tmp_path
@@ -145,6 +155,19 @@ def test_a_command_that_serves_a_request_starts_its_member(project, processes):
     processes.start(shell(program), project, three_members("data")[0])
     wait_until(lambda: ask(port, "/")[0] == 404, ignoring=ConnectionError)
     assert (project / "data" / "identity").exists()
+
+
+SCRIPT = "import django; django.setup(); from django.core.management import call_command; call_command({!r})"
+
+
+@pytest.mark.parametrize("command", ["manage.py run_schedules", f'-c "{SCRIPT.format("run_schedules")}"'])
+def test_run_schedules_waits_until_the_server_has_founded_the_member(command, project, processes):
+    variables = three_members("data")[0]
+    log = processes.start(f"python {command}", project, variables).log
+    wait_until(lambda: "for the server to start its member" in log.read_text())
+    assert not (project / "data").exists()
+    processes.run("python -c 'import tenure; tenure.open(shared=True).close()'", project, variables)
+    wait_until(lambda: "Running the schedules 'nightly'" in log.read_text())
 
 
 @pytest.mark.parametrize("command", ["python -m unittest test_orders", "python test_orders.py"])

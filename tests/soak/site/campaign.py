@@ -30,12 +30,12 @@ WAITS = ("TENURE_CALL_TIMEOUT_S", "TENURE_STALL_LIMIT_S")
 
 
 class Site(Campaign):
-    """`is_patient` lengthens the product's timeouts. With `loses_volumes`, some `migrate` has an empty directory."""
+    """`is_patient` lengthens the product's timeouts."""
 
-    def __init__(self, folder, seed, *, job_s, max_requests=50, is_patient=False, loses_volumes=True):
+    def __init__(self, folder, seed, *, job_s, max_requests=50, is_patient=False):
         super().__init__(folder, seed)
         self.job_s, self.every_s = job_s, job_s + max(job_s / 4, 1)
-        self.max_requests, self.is_patient, self.loses_volumes = max_requests, is_patient, loses_volumes
+        self.max_requests, self.is_patient = max_requests, is_patient
         self.diary = folder / "diary"
         self.machines = []
         self.visits = []  # the numbers that the site has answered with
@@ -94,8 +94,12 @@ class Site(Campaign):
         self.restarts(has_volume=False)
 
     def faults(self):
-        further = [self.killed_workers, self.restarts_after_a_migrate_without_the_volume] if self.loses_volumes else []
-        return [self.killed_workers, self.restarts, *further]
+        return [
+            self.killed_workers,
+            self.restarts,
+            self.killed_workers,
+            self.restarts_after_a_migrate_without_the_volume,
+        ]
 
     # ------------------------------------------------------------------------------------------------------- the whole
 
