@@ -18,19 +18,27 @@ if TYPE_CHECKING:
 
     from tenure._configuration.values import Value
 
-__all__ = ["GroupMember", "group_member", "is_short_command", "refuse_empty_member"]
+__all__ = ["GroupMember", "group_member", "is_short_command", "may_be_service", "refuse_empty_member"]
 
 OF_CONTRIB = (
     *("changepassword", "clearsessions", "collectstatic", "createsuperuser", "findstatic"),
     "remove_stale_contenttypes",
 )
 MAY_STAY = ("runserver", "shell", "testserver")
+ONLY_PRINTING = {"-h", "--help"}
 
 
 def is_short_command(command: list[str]) -> bool:
     """Whether it is one of Django's own that end by themselves. A deployment gives them the server's variables."""
     own = (*management.find_commands(str(Path(management.__file__).parent)), *OF_CONTRIB, "help", "version")
+    if command == ["--version"] or ONLY_PRINTING.intersection(command):
+        return True
     return bool(command) and command[0] in own and command[0] not in MAY_STAY
+
+
+def may_be_service(command: list[str]) -> bool:
+    """Whether it is an app's own command. Nothing tells a server or a consumer from one that ends in a second."""
+    return bool(command) and not is_short_command(command) and not command[0].startswith((*MAY_STAY, "run_schedules"))
 
 
 class GroupMember(NamedTuple):
@@ -67,5 +75,5 @@ def refuse_empty_member(value: Value | None, options: Mapping[str, Any]) -> None
             f"{member.directory} has no data of member {member.id}, and a management command does not start a "
             "member without its data, since the group would replace the real one. Run the command with the server's "
             "volume, after the server's first start, or set TENURE_URL to the members' Redis addresses, "
-            "tenure://HOST:PORT. If this command is the machine's service, set TENURE_SCHEDULES=on",
+            "tenure://HOST:PORT. If a command of your own is the machine's service, set TENURE_SCHEDULES=on",
         )

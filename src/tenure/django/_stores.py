@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import logging
 import os
 import sys
 import threading
@@ -18,20 +19,23 @@ from tenure._configuration.values import ADDRESS, AnchoredPath, anchors_variable
 from tenure._process.forks import PerProcess
 from tenure._process.hosts import stack_of
 from tenure.config import refuse
-from tenure.django._commands import refuse_empty_member
+from tenure.django._commands import group_member, may_be_service, refuse_empty_member
 from tenure.django._deferred import DeferredStore
-from tenure.django._roles import TEST_RUNNERS, Role, is_called_by
+from tenure.django._roles import TEST_RUNNERS, Role, command_line, is_called_by
+from tenure.errors import TenureError
 from tenure.testing._isolation import isolate
 
 if TYPE_CHECKING:
     from types import FrameType
 
     from tenure._configuration.values import Value
+    from tenure.django._commands import GroupMember
     from tenure.store import Store
 
 __all__ = [
     "imported_store",
     "is_command",
+    "is_shell_without_data",
     "note_role",
     "opened",
     "options",
@@ -39,6 +43,8 @@ __all__ = [
     "refuse_address",
     "store_of",
 ]
+
+logger = logging.getLogger("tenure.engine")
 
 COMMANDS = ("django.core.management",)
 TEST_MODULES = ("unittest", "doctest", "pytest", "django.test")
@@ -66,7 +72,7 @@ def note_role(role: Role) -> None:
 
 def note_request(sender: object, **_: object) -> None:
     """A process that serves a request is a server, whatever has started it. The other machines need its member."""
-    if not getattr(sender, "__module__", "").startswith("django.test."):
+    if not getattr(sender, "__module__", "").startswith("django.test.") and not is_testing():  # a test's live server
         process.role = Role.SERVER
         if process.deferred is not None:
             store_of(None)
@@ -97,7 +103,7 @@ def refuse_address(value: object) -> None:
 def imported_store() -> Store:
     """Return the project's store for an import. Where the import does not tell that it is needed, it opens later."""
     with opening():
-        if None in opened or stand_in.is_installed() or is_testing() or not (is_command() or may_run_tests()):
+        if None in opened or stand_in.is_installed() or is_testing() or not may_wait():
             store: Store = store_of(None)
             return store
         if process.deferred is None:
@@ -136,12 +142,43 @@ def is_command() -> bool:
     return process.role is Role.COMMAND or (process.role is Role.UNKNOWN and is_called_by(callers(), COMMANDS))
 
 
+def may_wait() -> bool:
+    """Whether the store may stay closed until its first use. The group needs the vote of an idle service."""
+    if not is_command():
+        return may_run_tests()
+    if process.deferred is not None or not may_be_service(command_line(callers())):
+        return True
+    if (member := project_member()) is not None and not member.has_data():
+        logger.warning(
+            "%s has no data, so this command starts member %d only when it serves a request. If it is the machine's "
+            "service, set TENURE_SCHEDULES=on",
+            *member,
+        )
+        return True
+    return member is None
+
+
+def is_shell_without_data() -> bool:
+    """An operator's shell has the server's variables, also in a container without the volume."""
+    is_shell = "".join(command_line(callers())[:1]).startswith("shell")
+    return is_shell and (member := project_member()) is not None and not member.has_data()
+
+
+def project_member() -> GroupMember | None:
+    try:
+        return group_member(project_value(), options())
+    except (TenureError, ImportError):  # the checks and the first use report it
+        return None
+
+
 def is_testing() -> bool:
     """A script or a command may start a test runner after it has set Django up."""
     return process.role in (Role.COMMAND, Role.UNKNOWN) and is_called_by(callers(), TEST_RUNNERS)
 
 
 def may_run_tests() -> bool:
-    """Whether the program is a script that imports a test framework, as a file that ends in `unittest.main()` does."""
-    names = [name for one in callers() if one.f_globals.get("__name__") == "__main__" for name in one.f_code.co_names]
-    return process.role is Role.UNKNOWN and any(name.startswith(TEST_MODULES) for name in names)
+    """Whether the program is a script that imports a test framework, or has `call_command("test")`."""
+    codes = [one.f_code for one in callers() if one.f_globals.get("__name__") == "__main__"]
+    imports = any(name.startswith(TEST_MODULES) for code in codes for name in code.co_names)
+    calls = any("call_command" in code.co_names and "test" in code.co_consts for code in codes)
+    return process.role is Role.UNKNOWN and (imports or calls)

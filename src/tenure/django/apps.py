@@ -16,7 +16,7 @@ from tenure._api.services import participation
 from tenure.django import _checks
 from tenure.django._passwords import hide_passwords
 from tenure.django._roles import Role, role_of_process
-from tenure.django._stores import note_role, store_of
+from tenure.django._stores import is_shell_without_data, note_role, store_of
 from tenure.testing._isolation import isolate
 
 if TYPE_CHECKING:
@@ -41,6 +41,8 @@ class TenureConfig(AppConfig):
         super().__init__(app_name, app_module)
         hide_passwords()
         self._role = role_of_process()
+        if self._role is Role.SERVER and is_shell_without_data():
+            self._role = Role.COMMAND
         note_role(self._role)
         if self._role is Role.TESTS:
             isolate()

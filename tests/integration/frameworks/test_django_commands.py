@@ -92,7 +92,9 @@ def shell(program):
     return f"python manage.py shell --command {shlex.quote(program)}"
 
 
-@pytest.mark.parametrize(("command", "schedules"), [("check", ""), ("migrate", "on")])
+@pytest.mark.parametrize(
+    ("command", "schedules"), [("check", ""), ("migrate", "on"), ("--help", "on"), ("shell -c 'import urls'", "on")]
+)
 def test_declaring_opens_nothing(command, schedules, project, processes):
     variables = three_members(project / "data")[0] | {"TENURE_SCHEDULES": schedules}
     processes.run(f"python manage.py {command}", project, variables)
@@ -157,6 +159,14 @@ def test_a_command_that_serves_a_request_starts_its_member(project, processes):
     assert (project / "data" / "identity").exists()
 
 
+def test_an_own_command_starts_its_member_unused_if_it_has_the_data(project, processes):
+    variables = three_members("data")[0]
+    assert "starts member 1 only when it serves" in processes.run("python manage.py consume", project, variables)
+    assert not (project / "data").exists()
+    processes.run("python -c 'import tenure; tenure.open().close()'", project, variables)
+    assert "first use" not in processes.run("python manage.py consume", project, variables)
+
+
 SCRIPT = "import django; django.setup(); from django.core.management import call_command; call_command({!r})"
 
 
@@ -173,6 +183,26 @@ def test_run_schedules_waits_until_the_server_has_founded_the_member(command, pr
 @pytest.mark.parametrize("command", ["python -m unittest test_orders", "python test_orders.py"])
 def test_unittest_gets_the_sandbox(command, project, processes):
     assert "Ran 1 test" in processes.run(command, project, {})
+    assert not (project / "data").exists()
+
+
+LIVE_SERVER = """
+import sys, urllib.request
+from django.test import LiveServerTestCase
+
+class Pages(LiveServerTestCase):
+    def test_page(self):
+        self.assertRaises(urllib.error.HTTPError, urllib.request.urlopen, self.live_server_url)
+        assert "sandbox" in repr(sys.modules["urls"].store)
+"""
+
+
+@pytest.mark.parametrize("models", ["", "from tenure.django import store"])
+def test_a_live_server_gets_the_sandbox_if_a_script_calls_the_runner(models, project, processes):
+    (project / "test_orders.py").write_text(LIVE_SERVER)
+    (project / "shop" / "models.py").write_text(models)
+    variables = {"MORE_SETTINGS": "STATIC_URL, MEDIA_URL = '/static/', '/media/'"}
+    assert "Ran 1 test" in processes.run(f'python -c "{SCRIPT.format("test")}"', project, variables)
     assert not (project / "data").exists()
 
 
