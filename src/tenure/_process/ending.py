@@ -65,7 +65,7 @@ class Ending:
         self.has_begun = True
         if goes_on():
             return
-        if not set(pool_threads()).intersection(threading.enumerate()):
+        if not has_pool():
             take(finishing_work)
             return
         self._paused_until = math.inf
@@ -75,6 +75,8 @@ class Ending:
 
     def _after_target(self) -> None:
         self.has_begun = True
+        if has_pool() and not goes_on():
+            threading._shutdown()  # type: ignore[attr-defined]  # `multiprocessing` may wait for the pools only later
         if not goes_on():
             finish()
 
@@ -84,6 +86,10 @@ def pool_threads() -> list[threading.Thread]:
         *getattr(sys.modules.get("concurrent.futures.thread"), "_threads_queues", ()),
         *getattr(sys.modules.get("concurrent.futures.process"), "_threads_wakeups", ()),
     ]
+
+
+def has_pool() -> bool:
+    return not set(pool_threads()).isdisjoint(threading.enumerate())
 
 
 def goes_on() -> bool:

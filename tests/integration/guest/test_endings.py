@@ -176,6 +176,30 @@ def test_a_child_of_multiprocessing_gives_its_locks_back(member, run, method):
     assert member.lock("singleton").owner() is None
 
 
+@pytest.mark.parametrize("method", ["fork", "spawn"])
+def test_a_child_of_multiprocessing_keeps_its_locks_and_schedules_while_a_pool_works(member, run, method):
+    said = run(f"""
+        import multiprocessing
+        def consume(lock, runs):
+            while not tenure._process.ending.prepare().has_begun:
+                time.sleep(0.01)
+            wanted = len(runs) + 3
+            while len(runs) < wanted and not lock.lost.is_set():
+                time.sleep(0.01)
+            print(len(runs) >= wanted, store.lock("singleton").owner() is not None)
+        def work():
+            (lock := store.lock("singleton", ttl=600)).acquire()
+            store.every(0.1, name="job")((runs := []).append)
+            ThreadPoolExecutor().submit(consume, lock, runs)
+        if __name__ == "__main__":
+            (child := multiprocessing.get_context({method!r}).Process(target=work)).start()
+            child.join()
+            assert child.exitcode == 0
+    """)
+    assert said == "True True\n"
+    assert member.lock("singleton").owner() is None
+
+
 def test_closing_waits_for_a_block_in_another_thread_and_ends_the_waiters(member, store):
     events = []
 
