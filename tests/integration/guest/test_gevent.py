@@ -122,6 +122,22 @@ def test_a_mutex_excludes_greenlets_and_threads_and_does_not_block_the_hub():
     assert run_patched(body) == "[80]\n"
 
 
+def test_an_engines_thread_takes_no_lock_of_a_log_handler():
+    body = """
+        import logging, threading
+        from tenure.engine._runtime.greenlets import new_thread
+        logger, handler, threads = logging.getLogger("tenure.engine"), logging.Handler(), []
+        handler.emit = lambda record: threads.append(threading.get_native_id())
+        logger.addHandler(handler)
+        gevent.sleep(0)
+        new_thread("engine", lambda: logger.warning("news")).start()
+        while not threads:
+            gevent.sleep(0.01)
+        print(threads == [threading.get_native_id()])
+    """
+    assert run_patched(body) == "True\n"
+
+
 def test_a_process_whose_hub_is_blocked_takes_no_run(tmp_path):
     body = """
         from tenure._api import problems

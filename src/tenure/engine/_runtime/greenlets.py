@@ -19,7 +19,7 @@ import weakref
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
 from tenure._host.python.completions import CompletionInbox
-from tenure._process.greenlets import gevent_monkey
+from tenure._process.greenlets import gevent_monkey, start_like_the_host
 from tenure.engine._runtime.outcome import Code
 from tenure.errors import InvalidArgument, Overloaded
 
@@ -34,7 +34,10 @@ __all__ = ["PatchedCore", "check_threads", "gevent_aware", "new_thread"]
 logger = logging.getLogger("tenure.engine")
 
 READABLE = 1
+LOGGERS = ("engine", "coordinator", "admin", "dynamodb", "sharing")  # of code that an engine's threads run
 Core = TypeVar("Core", bound="GroupCore")
+
+system_threads: set[int] = set()  # the native ids of those that run
 
 
 class Thread(Protocol):
@@ -54,7 +57,18 @@ def new_thread(name: str, body: Callable[[], None]) -> Thread:
     monkey = gevent_monkey()
     if monkey is None:
         return threading.Thread(target=body, name=name, daemon=True)
+    if monkey.is_module_patched("threading"):
+        for part in LOGGERS:
+            logging.getLogger(f"tenure.{part}").addFilter(handle_in_hub)
     return SystemThread(name, body, monkey.get_original("_thread", "start_new_thread"))
+
+
+def handle_in_hub(record: logging.LogRecord) -> bool:
+    """Pass an OS thread's record to a greenlet. Handlers have gevent's locks, which lose wake-ups between threads."""
+    if threading.get_native_id() not in system_threads:
+        return True
+    start_like_the_host("tenure-log", lambda: logging.getLogger(record.name).handle(record))
+    return False
 
 
 class SystemThread:
@@ -75,11 +89,13 @@ class SystemThread:
 
     def _run(self) -> None:
         self.native_id = threading.get_native_id()
+        system_threads.add(self.native_id)
         try:
             self._body()
         except Exception:
             logger.exception("thread %s failed", self.name)
         finally:
+            system_threads.discard(self.native_id)
             self._ended.set()
 
     def join(self, timeout: float | None = None) -> None:
