@@ -17,7 +17,7 @@ from tenure._configuration.values import Directory, SettingsFile, location_of
 from tenure._installation import require_compiled_core
 from tenure._open import check_options
 from tenure._urls import PostgresqlUrl
-from tenure.django._stores import options, project_value, refuse_address
+from tenure.django._stores import is_testing, opened, options, project_value, refuse_address
 from tenure.django.cache import configured_caches, has_sessions
 from tenure.engine._arguments import MemberArguments, fields_of
 from tenure.errors import TenureError
@@ -77,6 +77,9 @@ def check_store(**_: object) -> list[Any]:
     """Check `TENURE_URL`, `TENURE_OPTIONS` and the variables. Tests use none of them."""
     if stand_in.is_installed():
         return []
+    if None in opened and is_testing():
+        hint = "Use the store only inside tests, or call tenure.testing.sandbox() before django.setup()."
+        return [checks.Error("Tests would change the real store, which is open already.", hint, id="tenure.E004")]
     with doubts.collected() as messages:
         try:
             found = warnings_of(member(project_value(), options()), "The store")

@@ -206,6 +206,13 @@ def test_a_live_server_gets_the_sandbox_if_a_script_calls_the_runner(models, pro
     assert not (project / "data").exists()
 
 
+def test_the_runner_stops_if_a_script_has_used_the_real_store(project, processes):
+    (project / "test_orders.py").write_text("")
+    (project / "shop" / "models.py").write_text("from tenure.django import store; store.get('a')")
+    variables = {"MORE_SETTINGS": "del ROOT_URLCONF"}  # importing `store` again would raise
+    assert "tenure.E004" in processes.run(f'python -c "{SCRIPT.format("test")}"', project, variables, code=1)
+
+
 CHECKS = """
 import json, os
 from django.core import checks
