@@ -42,7 +42,8 @@ def member(value: Value | None, given: Mapping[str, Any]) -> tuple[str, MemberAr
         require_compiled_core()
         from tenure._postgresql.store import terms_of
 
-        terms_of(location, **{name: given.get(name) for name in ("name", "read_mostly", "failover_pause_s")})
+        names = ("name", "read_mostly", "failover_pause_s", "create", "poll_interval")
+        terms_of(location, **{name: given[name] for name in names if name in given})
     if not isinstance(location, Directory | SettingsFile):
         return None
     require_compiled_core()

@@ -187,19 +187,21 @@ def test_unittest_gets_the_sandbox(command, project, processes):
 
 
 LIVE_SERVER = """
-import sys, urllib.request
+import tenure.django, urllib.request
 from django.test import LiveServerTestCase
 
 class Pages(LiveServerTestCase):
     def test_page(self):
         self.assertRaises(urllib.error.HTTPError, urllib.request.urlopen, self.live_server_url)
-        assert "sandbox" in repr(sys.modules["urls"].store)
+        assert "sandbox" in repr(tenure.django.store)
 """
 
 
 @pytest.mark.parametrize("models", ["", "from tenure.django import store"])
 def test_a_live_server_gets_the_sandbox_if_a_script_calls_the_runner(models, project, processes):
     (project / "test_orders.py").write_text(LIVE_SERVER)
+    (project / "urls.py").write_text("urlpatterns = []")
+    (project / "shop" / "schedules.py").unlink()
     (project / "shop" / "models.py").write_text(models)
     variables = {"MORE_SETTINGS": "STATIC_URL, MEDIA_URL = '/static/', '/media/'"}
     assert "Ran 1 test" in processes.run(f'python -c "{SCRIPT.format("test")}"', project, variables)
@@ -243,6 +245,8 @@ MISTAKES = [
     ({"TENURE_OPTIONS": {"admin": LOCAL, "redis": "localhost:7101"}}, ""),
     ({"TENURE_URL": "tenure://a:1", "TENURE_OPTIONS": {"admin": LOCAL}}, "E001"),
     ({"TENURE_URL": "db:5432"}, "E001"),
+    ({"TENURE_URL": "postgresql://127.0.0.1:1/shop", "TENURE_OPTIONS": {"poll_interval": 60}}, ""),
+    ({"TENURE_URL": "postgresql://127.0.0.1:1/shop", "TENURE_OPTIONS": {"create": "no"}}, "E001"),
     ({"TENURE_OPTIONS": {"admin": "0.0.0.0:7100"}}, "E001"),
     ({"TENURE_OPTIONS": {"admin": LOCAL, "redis": LOCAL}}, "E001"),
     ({"TENURE_OPTIONS": {"admin": LOCAL, "admin_token": "short"}}, "E001"),
