@@ -23,7 +23,7 @@ from pathlib import Path
 
 BASE_DIR = Path(__file__).parent
 SECRET_KEY, ALLOWED_HOSTS, ROOT_URLCONF = "x", ["*"], "urls"
-INSTALLED_APPS = ["tenure.django"]
+INSTALLED_APPS = ["tenure.django", "shop"]
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}
 CACHES = {"default": {"BACKEND": "tenure.django.cache.TenureCache"}}
 TENURE_URL = BASE_DIR / os.environ.get("TENURE_URL", "data")
@@ -47,6 +47,15 @@ def nightly():
 
 assert isinstance(store, tenure.Store) and isinstance(flags, Flags) and repr(store) and repr(flags) and dir(flags)
 urlpatterns = []
+""",
+    "shop/schedules.py": "from urls import nightly",
+    "shop/management/commands/consume.py": """
+from django.core.management import BaseCommand
+
+class Command(BaseCommand):
+    def handle(self, **options):
+        from urls import store
+        print(repr(store))
 """,
     "test_orders.py": """
 import django
@@ -73,6 +82,7 @@ if __name__ == "__main__":
 @pytest.fixture
 def project(tmp_path, monkeypatch):
     for name, text in FILES.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
     monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
     return tmp_path
@@ -82,7 +92,9 @@ def shell(program):
     return f"python manage.py shell --command {shlex.quote(program)}"
 
 
-@pytest.mark.parametrize(("command", "schedules"), [("check", ""), ("migrate", "on")])
+@pytest.mark.parametrize(
+    ("command", "schedules"), [("check", ""), ("migrate", "on"), ("--help", "on"), ("shell -c 'import urls'", "on")]
+)
 def test_declaring_opens_nothing(command, schedules, project, processes):
     variables = three_members(project / "data")[0] | {"TENURE_SCHEDULES": schedules}
     processes.run(f"python manage.py {command}", project, variables)
@@ -147,10 +159,60 @@ def test_a_command_that_serves_a_request_starts_its_member(project, processes):
     assert (project / "data" / "identity").exists()
 
 
+def test_an_own_command_starts_its_member_unused_if_it_has_the_data(project, processes):
+    variables = three_members("data")[0]
+    assert "starts member 1 only when it serves" in processes.run("python manage.py consume", project, variables)
+    assert not (project / "data").exists()
+    processes.run("python -c 'import tenure; tenure.open().close()'", project, variables)
+    assert "first use" not in processes.run("python manage.py consume", project, variables)
+
+
+SCRIPT = "import django; django.setup(); from django.core.management import call_command; call_command({!r})"
+
+
+@pytest.mark.parametrize("command", ["manage.py run_schedules", f'-c "{SCRIPT.format("run_schedules")}"'])
+def test_run_schedules_waits_until_the_server_has_founded_the_member(command, project, processes):
+    variables = three_members("data")[0]
+    log = processes.start(f"python {command}", project, variables).log
+    wait_until(lambda: "for the server to start its member" in log.read_text())
+    assert not (project / "data").exists()
+    processes.run("python -c 'import tenure; tenure.open(shared=True).close()'", project, variables)
+    wait_until(lambda: "Running the schedules 'nightly'" in log.read_text())
+
+
 @pytest.mark.parametrize("command", ["python -m unittest test_orders", "python test_orders.py"])
 def test_unittest_gets_the_sandbox(command, project, processes):
     assert "Ran 1 test" in processes.run(command, project, {})
     assert not (project / "data").exists()
+
+
+LIVE_SERVER = """
+import tenure.django, urllib.request
+from django.test import LiveServerTestCase
+
+class Pages(LiveServerTestCase):
+    def test_page(self):
+        self.assertRaises(urllib.error.HTTPError, urllib.request.urlopen, self.live_server_url)
+        assert "sandbox" in repr(tenure.django.store)
+"""
+
+
+@pytest.mark.parametrize("models", ["", "from tenure.django import store"])
+def test_a_live_server_gets_the_sandbox_if_a_script_calls_the_runner(models, project, processes):
+    (project / "test_orders.py").write_text(LIVE_SERVER)
+    (project / "urls.py").write_text("urlpatterns = []")
+    (project / "shop" / "schedules.py").unlink()
+    (project / "shop" / "models.py").write_text(models)
+    variables = {"MORE_SETTINGS": "STATIC_URL, MEDIA_URL = '/static/', '/media/'"}
+    assert "Ran 1 test" in processes.run(f'python -c "{SCRIPT.format("test")}"', project, variables)
+    assert not (project / "data").exists()
+
+
+def test_the_runner_stops_if_a_script_has_used_the_real_store(project, processes):
+    (project / "test_orders.py").write_text("")
+    (project / "shop" / "models.py").write_text("from tenure.django import store; store.get('a')")
+    variables = {"MORE_SETTINGS": "del ROOT_URLCONF"}  # importing `store` again would raise
+    assert "tenure.E004" in processes.run(f'python -c "{SCRIPT.format("test")}"', project, variables, code=1)
 
 
 CHECKS = """
@@ -183,6 +245,8 @@ MISTAKES = [
     ({"TENURE_OPTIONS": {"admin": LOCAL, "redis": "localhost:7101"}}, ""),
     ({"TENURE_URL": "tenure://a:1", "TENURE_OPTIONS": {"admin": LOCAL}}, "E001"),
     ({"TENURE_URL": "db:5432"}, "E001"),
+    ({"TENURE_URL": "postgresql://127.0.0.1:1/shop", "TENURE_OPTIONS": {"poll_interval": 60}}, ""),
+    ({"TENURE_URL": "postgresql://127.0.0.1:1/shop", "TENURE_OPTIONS": {"create": "no"}}, "E001"),
     ({"TENURE_OPTIONS": {"admin": "0.0.0.0:7100"}}, "E001"),
     ({"TENURE_OPTIONS": {"admin": LOCAL, "redis": LOCAL}}, "E001"),
     ({"TENURE_OPTIONS": {"admin": LOCAL, "admin_token": "short"}}, "E001"),
