@@ -71,6 +71,7 @@ nav:
   - Build:
       - transactions-and-locks.md
       - flags-limits-schedules.md
+      - caching.md
       - testing.md
       - engine.md
       - redis.md

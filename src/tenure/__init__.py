@@ -18,6 +18,7 @@ from tenure._version import __version__
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
+    from tenure._api.caching.functions import AsyncCached, Cached
     from tenure._api.changes import Change
     from tenure._api.holders import LockOwner
     from tenure._api.keyvalue import AsyncKeyValue, KeyValue
@@ -34,9 +35,11 @@ if TYPE_CHECKING:
     from tenure.store import Store
 
 __all__ = [
+    "AsyncCached",
     "AsyncKeyValue",
     "AsyncLock",
     "AsyncWatch",
+    "Cached",
     "Change",
     "Config",
     "Decision",
@@ -60,9 +63,11 @@ __all__ = [
 ]
 
 _MODULE_OF = {
+    "AsyncCached": "tenure._api.caching.functions",
     "AsyncKeyValue": "tenure._api.keyvalue",
     "AsyncLock": "tenure._api.locks",
     "AsyncWatch": "tenure._api.watching",
+    "Cached": "tenure._api.caching.functions",
     "Change": "tenure._api.changes",
     "Config": "tenure.config",
     "Decision": "tenure._api.services.limits",

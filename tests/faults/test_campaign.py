@@ -60,6 +60,7 @@ def test_members_come_back_from_the_faults_of_their_hosts(tmp_path: Path, seed: 
     report = FaultsOfHosts(tmp_path, seed).run(rounds=4 if long else 1, operations=100_000 if long else 0)
     print(report)
     assert not report.wrong, "\n\n".join(report.wrong)
+    assert report.operations["cached results of earlier calls"]
     assert min(report.faults[kind] for kind in ("full disks", "members replaced", "late copies")) > 0
 
 

@@ -15,6 +15,7 @@ from tests.soak.postgresql.judge import judge
 def test_every_answer_is_explained_after_each_kind_of_fault(tmp_path):
     report = FaultsOfPostgresql(tmp_path, seed=1).run(operations=1000)
     assert not report.wrong, str(report)
+    assert report.operations["cached results of earlier calls"]
     assert report.operations["answered"] >= 1000
     assert report.operations["grants"]
     assert all(report.faults[kind] for kind in ("kills", "freezes", "crashes", "promotions", "bad networks"))

@@ -23,6 +23,9 @@ class Activity:
     """Sums that only grow.
 
     Attributes:
+        cache_outages: outages that caches have met.
+        cache_failed_reads: reads of caches that an outage has turned into misses.
+        cache_failed_writes: writes of caches that have failed in an outage.
         limit_refusals: requests that a rate limit has refused.
         lock_attempts: calls that have asked the group for a lock or a role, and have ended.
         lock_wait_us: the time that they have taken.
@@ -32,6 +35,9 @@ class Activity:
     """
 
     def __init__(self) -> None:
+        self.cache_outages = Tally()
+        self.cache_failed_reads = Tally()
+        self.cache_failed_writes = Tally()
         self.limit_refusals = Tally()
         self.lock_attempts = Tally()
         self.lock_wait_us = Tally()

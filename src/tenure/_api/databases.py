@@ -6,44 +6,60 @@ Reads follow the rules of `reads.py`. `Backend.query` knows only database 0, so 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+import re
+from itertools import islice
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from tenure._api import commands, reads, spans
+from tenure._api.changes import range_around
+from tenure._api.checked_state import NEWEST_VERSION
 from tenure._api.codec import UNDECIDED, LeaseReads, encode, transaction
 from tenure._api.commands import deadline_of, left_of, outcome
+from tenure._api.views import ReadView
 from tenure.errors import Timeout
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterator, Mapping
 
     from tenure._api.backend import Backend
     from tenure._store.held_state import Snapshot
     from tenure._store.reading import View
 
-__all__ = ["DATABASES", "Database"]
+__all__ = ["DATABASES", "Database", "Writes"]
+
+Writes: TypeAlias = "dict[bytes, tuple[bytes, int] | None]"  # a value and its TTL in milliseconds; None deletes
 
 DATABASES = 16
 PAGE = b"1000"
 SLOWEST_CLOCK = 7 / 8
 MAX_ATTEMPTS = 10_000  # each removes 200 expired keys
+ANY_VERSION = (1 << 64) - 1
+
+
+def is_committed(answer: bytes) -> bool:
+    """Decode the answer to a transaction. Raises `StoreFull`."""
+    said, _ = transaction.decode(answer)
+    if said == transaction.FULL:
+        raise commands.refusal("OOM")
+    return bool(said == transaction.DONE)
 
 
 class Database:
     """`timeout_s` limits each call; None: the backend's own limit."""
 
     def __init__(self, backend: Backend, number: int, timeout_s: float | None = None) -> None:
-        self._backend = backend
-        self._number = number
-        self._timeout_s = timeout_s
+        self.backend = backend
+        self.number = number
+        self.timeout_s = timeout_s
 
     # ----------------------------------------------------------------------------------------------------------- reads
 
     def get_now(self, key: bytes, max_age_s: float | None) -> Any:
         """Return a value, or None without one, or `UNDECIDED` instead of waiting."""
         if max_age_s and (state := self._recent(max_age_s)) is not None:
-            return state.get(key, self._number)
-        view = self._backend.view(leased=True) or self._covering([key])
-        return UNDECIDED if view is None else view.get(key, False, self._number)
+            return state.get(key, self.number)
+        view = self.backend.view(leased=True) or self._covering([key])
+        return UNDECIDED if view is None else view.get(key, False, self.number)
 
     def get(self, key: bytes, max_age_s: float | None) -> bytes | None:
         """As `KeyValue.get`."""
@@ -56,82 +72,144 @@ class Database:
         if not keys:
             return []
         if max_age_s and (state := self._recent(max_age_s)) is not None:
-            return [state.get(key, self._number) for key in keys]
-        return list(self._read(lambda view, confirmed: view.get_many(keys, confirmed, self._number), b"MGET", keys))
+            return [state.get(key, self.number) for key in keys]
+        return list(self._read(lambda view, confirmed: view.get_many(keys, confirmed, self.number), b"MGET", keys))
+
+    async def get_many_async(self, keys: list[bytes]) -> list[bytes | None]:
+        """See `get_many`."""
+        backend, deadline = self.backend, deadline_of(self.timeout_s)
+        view = self._covering(keys) or await backend.fence_async(deadline)
+        if view is not None:
+            if (found := view.get_many(keys, False, self.number)) is not UNDECIDED:
+                return list(found)
+            with reads.as_a_read():
+                await spans.send_async(backend, encode([b"EXISTS", *keys], self.number), left_of(deadline))
+            if (view := await backend.fence_async(deadline)) is not None:
+                return list(view.get_many(keys, True, self.number))
+        command = [b"TENURE.CALL", encode([b"MGET", *keys], self.number)]
+        return list(outcome(await spans.query_async(backend, command, left_of(deadline))))
+
+    def version(self) -> int:
+        """Return a version of the store that has every acknowledged write."""
+        if (view := self.backend.fence(deadline := deadline_of(self.timeout_s))) is not None:
+            return view.version
+        return int(spans.query(self.backend, NEWEST_VERSION, left_of(deadline))[0])
+
+    async def version_async(self) -> int:
+        """See `version`."""
+        if (view := await self.backend.fence_async(deadline := deadline_of(self.timeout_s))) is not None:
+            return view.version
+        return int((await spans.query_async(self.backend, NEWEST_VERSION, left_of(deadline)))[0])
+
+    def keys(self, prefix: bytes) -> Iterator[bytes]:
+        """Yield at least the keys with this prefix that exist during the whole listing."""
+        if self.backend.fence(deadline_of(self.timeout_s)) is not None:
+            state = reads.newest_state(self.backend, self.timeout_s, self.number)
+            yield from (key for key, _ in ReadView(state, self.number).items(*range_around([prefix])))
+            return
+        cursor, pattern = None, re.sub(rb"[*?\[\\]", rb"\\\g<0>", prefix) + b"*"
+        while cursor != b"0":
+            cursor, keys = self._ask_leader(
+                [b"SCAN", cursor or b"0", b"MATCH", pattern, b"COUNT", PAGE], self.timeout_s
+            )
+            yield from keys
+
+    def has_only(self, prefix: bytes) -> bool:
+        """Whether all keys, of any type, begin with `prefix`."""
+        first, end = range_around([prefix])
+        request = transaction.encode(self.number, ANY_VERSION, {}, [(b"", first, 0), (end or b"", None, 0)], {})
+        return is_committed(spans.send(self.backend, request, self.timeout_s))
 
     def ttl_ms(self, key: bytes) -> int | None:
         """Return the remaining TTL: -1 if the key has none, None without the key."""
-        found = self._read(lambda view, confirmed: view.ttl_ms(key, confirmed, self._number), b"PTTL", [key])
+        found = self._read(lambda view, confirmed: view.ttl_ms(key, confirmed, self.number), b"PTTL", [key])
         return None if found in (None, reads.NO_KEY) else int(found)
 
     def _recent(self, max_age_s: float) -> Snapshot | None:
         """Like `reads.recent_state`. A state that still shows an expired key is at least as old as that expiry."""
-        if self._backend.view() is None:
+        if self.backend.view() is None:
             return None
-        found = LeaseReads(*self._backend.lease_source)._hold_now(max_age_s)
-        if found is UNDECIDED or found[0].overdue_ms(self._number) >= max_age_s * SLOWEST_CLOCK * 1000:
+        found = LeaseReads(*self.backend.lease_source)._hold_now(max_age_s)
+        if found is UNDECIDED or found[0].overdue_ms(self.number) >= max_age_s * SLOWEST_CLOCK * 1000:
             return None
         return found[0]
 
     def _covering(self, keys: list[bytes]) -> View | None:
         """Return the replica under a lease, or under a grant if no write under way touches these keys."""
-        view = LeaseReads(*self._backend.lease_source)._view_now(keys)
+        view = LeaseReads(*self.backend.lease_source)._view_now(keys)
         return None if view is UNDECIDED else view
 
     def _read(self, look: Callable[[View, bool], Any], command: bytes, keys: list[bytes]) -> Any:
-        backend, deadline = self._backend, deadline_of(self._timeout_s)
+        backend, deadline = self.backend, deadline_of(self.timeout_s)
         view = self._covering(keys) or backend.fence(deadline)
         if view is not None:
             if (found := look(view, False)) is not UNDECIDED:
                 return found
             with reads.as_a_read():
-                spans.send(backend, encode([b"EXISTS", *keys], self._number), left_of(deadline))
+                spans.send(backend, encode([b"EXISTS", *keys], self.number), left_of(deadline))
             if (view := backend.fence(deadline)) is not None:
                 return look(view, True)
         return self._ask_leader([command, *keys], left_of(deadline))
 
     def _ask_leader(self, command: list[bytes], timeout_s: float | None) -> Any:
-        return outcome(spans.query(self._backend, [b"TENURE.CALL", encode(command, self._number)], timeout_s))
+        return outcome(spans.query(self.backend, [b"TENURE.CALL", encode(command, self.number)], timeout_s))
 
     # ---------------------------------------------------------------------------------------------------------- writes
 
     def write(self, *command: bytes) -> Any:
         """Send a Redis command on strings or keys, and return its reply."""
-        return outcome(spans.send(self._backend, encode(command, self._number), self._timeout_s))
+        return outcome(spans.send(self.backend, encode(command, self.number), self.timeout_s))
+
+    async def write_async(self, *command: bytes) -> Any:
+        """See `write`."""
+        return outcome(await spans.send_async(self.backend, encode(command, self.number), self.timeout_s))
+
+    def commit(self, version: int | None, exists: dict[bytes, bool], writes: Writes) -> bool:
+        """Write atomically, if each key of `exists` does or does not exist, and is unchanged since `version`.
+
+        Returns whether it did. With `version` None, only their existence counts.
+        """
+        request = transaction.encode(self.number, ANY_VERSION if version is None else version, exists, [], writes)
+        return is_committed(spans.send(self.backend, request, self.timeout_s))
+
+    async def commit_async(self, version: int | None, exists: dict[bytes, bool], writes: Writes) -> bool:
+        """See `commit`."""
+        request = transaction.encode(self.number, ANY_VERSION if version is None else version, exists, [], writes)
+        return is_committed(await spans.send_async(self.backend, request, self.timeout_s))
+
+    def delete_all(self, keys: Iterator[bytes]) -> int:
+        """Delete keys, a page at a time. Returns how many existed."""
+        deleted = 0
+        while page := list(islice(keys, int(PAGE))):
+            deleted += commands.as_int(self.write(b"DEL", *page))
+        return deleted
 
     def set_many(self, pairs: Mapping[bytes, bytes], ttl_ms: int) -> None:
         """Set several keys at once; a TTL of 0 is none."""
         if not ttl_ms:
             self.write(b"MSET", *(part for pair in pairs.items() for part in pair))
             return
-        request = transaction.encode(self._number, 0, {}, [], {key: (value, ttl_ms) for key, value in pairs.items()})
-        deadline = deadline_of(self._timeout_s)
+        request = transaction.encode(self.number, 0, {}, [], {key: (value, ttl_ms) for key, value in pairs.items()})
+        deadline = deadline_of(self.timeout_s)
         for _ in range(MAX_ATTEMPTS):  # the leader refuses a transaction while many expired keys are left
-            said, _ = transaction.decode(spans.send(self._backend, request, left_of(deadline)))
-            if said == transaction.FULL:
-                raise commands.refusal("OOM")
-            if said == transaction.DONE:
+            if is_committed(spans.send(self.backend, request, left_of(deadline))):
                 return
         raise Timeout("the leader is still removing expired keys: try again")
 
     def increment(self, key: bytes, delta: int) -> int | None:
         """Add to an existing number. Returns None without the key. A key that expires meanwhile gets its TTL again."""
         amount = commands.number(commands.checked_delta(delta))
-        deadline = deadline_of(self._timeout_s)
+        deadline = deadline_of(self.timeout_s)
         if (left_ms := self.ttl_ms(key)) is None:
             return None
-        write = Database(self._backend, self._number, left_of(deadline)).write
+        write = Database(self.backend, self.number, left_of(deadline)).write
         if left_ms < 0:
             return commands.as_int(write(b"INCRBY", key, amount))
         return commands.counted(write(b"TENURE.COUNT", key, amount, commands.number(max(left_ms, 1)))[0])[0]
 
     def clear(self) -> None:
         """Delete all keys: at once where a replica is at hand, and otherwise page by page."""
-        if self._backend.fence(deadline_of(self._timeout_s)) is not None:
+        if self.backend.fence(deadline_of(self.timeout_s)) is not None:
             self.write(b"FLUSHDB")
             return
-        cursor = None
-        while cursor != b"0":
-            cursor, keys = self._ask_leader([b"SCAN", cursor or b"0", b"COUNT", PAGE], self._timeout_s)
-            if keys:
-                self.write(b"DEL", *keys)
+        self.delete_all(self.keys(b""))

@@ -16,6 +16,7 @@ import math
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 from tenure._api import commands, key_reads, own_writes, readiness, spans
+from tenure._api.caching.calls import CacheCalls
 from tenure._api.codec import UNDECIDED, LeaseReads
 from tenure._api.commands import (
     REQUIRED,
@@ -62,7 +63,7 @@ NOT_PICKLED = (
 BREATH = 1000  # a listing yields to other tasks after this many keys
 
 
-class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
+class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
     """The calls on keys and values. A `Store` has them all, and so has `Coordinator.kv`.
 
     Every call takes a `timeout` in seconds; None means the engine's limit. A follower passes writes on to the leader
@@ -383,7 +384,7 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
         return AsyncKeyValue.__new__(AsyncKeyValue)._bind(self)
 
 
-class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls):
+class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
     """The awaitable calls of a `KeyValue`; get it as `kv.aio`. A read that the lease covers never suspends."""
 
     transactions: Transactions

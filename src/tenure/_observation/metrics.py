@@ -87,6 +87,9 @@ def process_metrics(*stores: KeyValue) -> Iterator[Family]:
         return sum(getattr(activity, name).total for activity in activities)
 
     for name, meaning, total in (
+        ("cache_outages_total", "outages that `cached` or a cache with fail_open has met", sum_of("cache_outages")),
+        ("cache_failed_reads_total", "reads that these outages have turned into misses", sum_of("cache_failed_reads")),
+        ("cache_failed_writes_total", "writes of caches that have failed in them", sum_of("cache_failed_writes")),
         ("limit_refusals_total", "requests that a rate limit has refused", sum_of("limit_refusals")),
         ("lock_attempts_total", "attempts to take a lock or a role that have ended", sum_of("lock_attempts")),
         ("lock_wait_seconds_total", "time that these attempts have taken", sum_of("lock_wait_us") / 1e6),

@@ -136,6 +136,9 @@ def check_caches(**_: object) -> list[Any]:
                 f"The cache {alias!r} has sessions and a max_age, so another machine may miss a login or a logout."
             )
             found.append(checks.Warning(message, hint="Give sessions a cache of their own.", id="tenure.W004"))
+        if reads_sessions and cache.fails_open:
+            message = f"The cache {alias!r} has sessions and fail_open, so a logout during an outage may be undone."
+            found.append(checks.Warning(message, hint="Give sessions a cache of their own.", id="tenure.W007"))
         if alias == "default" and cache.evictable is None and has_sessions(alias):
             message = "The default cache has the sessions, so none of its entries is evicted at a memory limit."
             hint = (

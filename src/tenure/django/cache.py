@@ -14,11 +14,16 @@ from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string
 
 from tenure._api import commands, eviction_marks
+from tenure._api.caching.computation import CLAIM, CLAIM_TTL_S, Computation, Policy
+from tenure._api.caching.outages import is_outage, outage_of
 from tenure._api.codec import UNDECIDED
 from tenure._api.databases import DATABASES, Database
 from tenure.config import timeout_seconds
-from tenure.django._stores import opened, store_of
-from tenure.errors import InvalidArgument, StoreFull
+from tenure.django._cache_locks import CacheLock
+from tenure.django._cache_opening import store_for_cache
+from tenure.django._cache_patterns import compile_pattern, escape
+from tenure.django._stores import opened
+from tenure.errors import InvalidArgument, StoreFull, TenureError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -27,11 +32,13 @@ if TYPE_CHECKING:
 
 __all__ = ["TenureCache"]
 
-OPTIONS = ("database", "evictable", "max_age", "timeout", "serializer")
+OPTIONS = ("database", "evictable", "max_age", "timeout", "serializer", "fail_open", "compute_once")
+FAIL_OPEN_TIMEOUT_S = 1.0
 PICKLED = pickle.PROTO[0]
 CACHE_SESSIONS = "django.contrib.sessions.backends.cache"
 
 T = TypeVar("T")
+F = TypeVar("F")
 
 
 def has_sessions(alias: str) -> bool:
@@ -73,6 +80,8 @@ class TenureCache(BaseCache):
         database: the option "database", 1 by default. Database 0 has the project's keys, flags and limits.
         evictable: the option "evictable", or None without it: then entries are evicted, unless they are sessions.
         max_age_s: the option "max_age": `get` and `get_many` may miss the writes of so many seconds.
+        fails_open: the option "fail_open": in an outage, reads miss and writes report their failure.
+        computes_once: the option "compute_once": of the callers of `get_or_set` that miss, only one computes.
     """
 
     def __init__(self, location: Any, params: Mapping[str, Any]) -> None:
@@ -83,9 +92,11 @@ class TenureCache(BaseCache):
         self.database: int = options.get("database", 1)
         if type(self.database) is not int or not 0 < self.database < DATABASES:
             raise ImproperlyConfigured("database: expected 1 to 15, since clear() would delete the keys of database 0")
+        self.fails_open = bool(options.get("fail_open"))
+        self.computes_once = bool(options.get("compute_once"))
         try:
             self.max_age_s = None if options.get("max_age") is None else commands.max_age_s(options["max_age"])
-            self._timeout_s = timeout_seconds(options.get("timeout"))
+            self._timeout_s = timeout_seconds(options.get("timeout", FAIL_OPEN_TIMEOUT_S if self.fails_open else None))
             serializer = options.get("serializer") or Serializer
             serializer = import_string(serializer) if isinstance(serializer, str) else serializer
         except (InvalidArgument, ImportError) as error:
@@ -98,7 +109,7 @@ class TenureCache(BaseCache):
 
     @cached_property
     def _backend(self) -> Backend:
-        backend: Backend = store_of(self._location)._backend
+        backend: Backend = store_for_cache(self._location, fails_open=self.fails_open)._backend
         return backend
 
     @cached_property
@@ -118,10 +129,41 @@ class TenureCache(BaseCache):
         marks.setdefault(self.database, self.evictable)
         return marks
 
+    def _mark(self, data: Database) -> None:
+        for database, evictable in self._marks.items():
+            eviction_marks.mark(data.backend, database, evictable, self._timeout_s)
+
+    def _guarded(self, call: Callable[[], T], *, writes: bool) -> T:
+        """Make a call of the store. With "fail_open", it raises at once during a known outage."""
+        if not self.fails_open:
+            return call()
+        with outage_of(self._backend).guard(self._data, writes=writes):
+            return call()
+
+    def _attempt(self, call: Callable[[], T], fallback: F, *, writes: bool = False) -> T | F:
+        """The same, but with "fail_open" it returns `fallback` in an outage."""
+        try:
+            return self._guarded(call, writes=writes)
+        except TenureError as error:
+            if self.fails_open and is_outage(error, vars(self).get("_backend")):
+                return fallback
+            raise
+
+    def _report(self, write: Callable[[], object]) -> bool | None:
+        """Make a write for which Django has no result. With "fail_open", return whether it succeeded."""
+        failed = object()
+        is_done = self._attempt(write, failed, writes=True) is not failed
+        return is_done if self.fails_open else None
+
+    def _delete(self, *names: bytes) -> int:
+        """Claims go first. Otherwise a computation that is under way could store its result after the deletion."""
+        if self.computes_once:
+            self._data.write(b"DEL", *(CLAIM + name for name in names))
+        return commands.as_int(self._data.write(b"DEL", *names))
+
     def _grow(self, write: Callable[..., T], *arguments: object) -> T:
         """Make a write that adds keys."""
-        for database, evictable in self._marks.items():
-            eviction_marks.mark(self._backend, database, evictable, self._timeout_s)
+        self._mark(self._data)
         try:
             return write(*arguments)
         except StoreFull:
@@ -151,12 +193,19 @@ class TenureCache(BaseCache):
 
     def get(self, key: object, default: Any = None, version: int | None = None) -> Any:
         """See `BaseCache`."""
-        data = self._data.get(self._key(key, version), self.max_age_s)
+        name = self._key(key, version)
+        if self.fails_open:
+            data = self._attempt(lambda: self._data.get(name, self.max_age_s), None)
+        else:
+            data = self._data.get(name, self.max_age_s)
         return default if data is None else self._serializer.loads(data)
 
     async def aget(self, key: object, default: Any = None, version: int | None = None) -> Any:
         """See `BaseCache`. A read from memory needs no thread; opening the store does."""
-        data = self._data.get_now(self._key(key, version), self.max_age_s) if self._location in opened else UNDECIDED
+        name = self._key(key, version)
+        data: Any = UNDECIDED
+        if self._location in opened:
+            data = self._attempt(lambda: self._data.get_now(name, self.max_age_s), None)
         if data is UNDECIDED:
             return await super().aget(key, default, version)
         return default if data is None else self._serializer.loads(data)
@@ -164,12 +213,40 @@ class TenureCache(BaseCache):
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         """See `BaseCache`."""
         names = {self._key(key, version): key for key in keys}
-        found = zip(names.values(), self._data.get_many(list(names), self.max_age_s), strict=True)
+        values = self._attempt(lambda: self._data.get_many(list(names), self.max_age_s), None)
+        found = () if values is None else zip(names.values(), values, strict=True)
         return {key: self._serializer.loads(data) for key, data in found if data is not None}
 
     def has_key(self, key: object, version: int | None = None) -> bool:
         """See `BaseCache`."""
-        return self._data.ttl_ms(self._key(key, version)) is not None
+        return self._ttl_ms(key, version) is not None
+
+    def ttl(self, key: object, version: int | None = None) -> int | None:
+        """Return the remaining TTL in seconds, as django-redis does: None if the key has none, 0 without the key."""
+        left_ms = self._ttl_ms(key, version) or 0
+        return None if left_ms < 0 else (left_ms + 500) // 1000
+
+    def _ttl_ms(self, key: object, version: int | None) -> int | None:
+        return self._attempt(lambda: self._data.ttl_ms(self._key(key, version)), None)
+
+    def get_or_set(self, key: object, default: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> Any:
+        """See `BaseCache`. With "compute_once", one caller calls `default`, and the others wait for its result."""
+        if (computation := self._computation(key, default, timeout, version)) is None:
+            return super().get_or_set(key, default, timeout, version)
+        return self._serializer.loads(computation.result(lambda: self._dumps(default())))
+
+    def _computation(self, key: object, default: Any, timeout: Any, version: int | None) -> Computation | None:
+        """Returns None where Django's own `get_or_set` applies."""
+        seconds = self.get_backend_timeout(timeout)
+        if not self.computes_once or not callable(default) or seconds == 0:
+            return None
+        policy = Policy((seconds or 0) * 1000, 0, round(CLAIM_TTL_S * 1000), self.fails_open, self._mark)
+        try:
+            return Computation(self._data, self._key(key, version), policy)
+        except TenureError as error:  # the store cannot be opened
+            if self.fails_open and is_outage(error):
+                return None
+            raise
 
     # ---------------------------------------------------------------------------------------------------------- writes
 
@@ -177,51 +254,122 @@ class TenureCache(BaseCache):
         """See `BaseCache`."""
         name, data, ttl = self._key(key, version), self._dumps(value), self._ttl(timeout)
         if ttl is None:
-            return self._data.ttl_ms(name) is None
-        return bool(self._grow(self._data.write, b"SET", name, data, b"NX", *ttl))
+            return self._attempt(lambda: self._data.ttl_ms(name) is None, False)
+        command = (b"SET", name, data, b"NX", *ttl)
+        return bool(self._attempt(lambda: self._grow(self._data.write, *command), False, writes=True))
 
-    def set(self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
-        """See `BaseCache`."""
+    def set(
+        self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
+    ) -> bool | None:
+        """See `BaseCache`. With "fail_open", it returns whether the value was stored."""
         name, data, ttl = self._key(key, version), self._dumps(value), self._ttl(timeout)
-        self._grow(self._data.write, *((b"DEL", name) if ttl is None else (b"SET", name, data, *ttl)))
+        if ttl is None:
+            return self._report(lambda: self._delete(name))
+        return self._report(lambda: self._grow(self._data.write, b"SET", name, data, *ttl))
 
     def set_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
-        """See `BaseCache`."""
+        """See `BaseCache`. With "fail_open", it returns all keys if they were not stored."""
         pairs = {self._key(key, version): self._dumps(value) for key, value in data.items()}
         seconds = self.get_backend_timeout(timeout)
-        if pairs and seconds == 0:
-            self._data.write(b"DEL", *pairs)
-        elif pairs:
-            self._grow(self._data.set_many, pairs, (seconds or 0) * 1000)
-        return []
+        if not pairs:
+            return []
+        if seconds == 0:
+            is_done = self._report(lambda: self._delete(*pairs))
+        else:
+            is_done = self._report(lambda: self._grow(self._data.set_many, pairs, (seconds or 0) * 1000))
+        return list(data) if is_done is False else []
 
     def touch(self, key: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         """See `BaseCache`."""
         name, seconds = self._key(key, version), self.get_backend_timeout(timeout)
-        return bool(self._data.write(*((b"PERSIST", name) if seconds is None else (b"EXPIRE", name, b"%d" % seconds))))
+        command = (b"PERSIST", name) if seconds is None else (b"EXPIRE", name, b"%d" % seconds)
+        return bool(self._attempt(lambda: self._data.write(*command), False, writes=True))
 
     def incr(self, key: object, delta: int = 1, version: int | None = None) -> int:
         """See `BaseCache`."""
         name = self._key(key, version)
-        if (total := self._data.increment(name, delta)) is None:
+        if (total := self._guarded(lambda: self._data.increment(name, delta), writes=True)) is None:
             raise ValueError(f"Key '{name.decode()}' not found.")
         return total
 
     def delete(self, key: object, version: int | None = None) -> bool:
         """See `BaseCache`."""
-        return bool(self._data.write(b"DEL", self._key(key, version)))
+        return bool(self._attempt(lambda: self._delete(self._key(key, version)), False, writes=True))
 
-    def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
-        """See `BaseCache`."""
-        if names := [self._key(key, version) for key in keys]:
-            self._data.write(b"DEL", *names)
+    def delete_many(self, keys: Iterable[Any], version: int | None = None) -> bool | None:
+        """See `BaseCache`. With "fail_open", it returns whether the keys were deleted."""
+        names = [self._key(key, version) for key in keys]
+        return self._report(lambda: names and self._delete(*names))
+
+    def delete_pattern(
+        self, pattern: str, version: int | None = None, prefix: str | None = None, itersize: int | None = None
+    ) -> int | None:
+        """Delete the keys that match a Redis pattern, as django-redis does. `itersize` is ignored.
+
+        Returns how many keys were deleted. With "fail_open", it returns None in an outage.
+        """
+        key_prefix = escape(self.key_prefix if prefix is None else prefix)
+        whole = self.key_func(pattern, key_prefix, self.version if version is None else version)
+        start, expression = compile_pattern(commands.key_bytes(whole))
+
+        def delete(family: bytes) -> int:
+            keys = self._data.keys(family + start)
+            return self._data.delete_all(key for key in keys if expression.fullmatch(key[len(family) :]))
+
+        def delete_claims_and_values() -> int:
+            if self.computes_once:
+                delete(CLAIM)
+            return delete(b"")
+
+        return self._attempt(delete_claims_and_values, None, writes=True)
 
     def clear(self) -> bool:
-        """Delete the keys of this cache's database, and no others."""
-        self._data.clear()
-        return True
+        """Delete the keys of this cache's database, and no others. Returns whether it succeeded."""
+
+        def clear() -> None:
+            if self.computes_once:  # without a replica, keys are deleted page by page
+                self._data.delete_all(self._data.keys(CLAIM))
+            self._data.clear()
+
+        return self._report(clear) is not False
+
+    def lock(
+        self,
+        key: object,
+        version: int | None = None,
+        timeout: float | None = None,
+        sleep: float = 0.1,
+        *,
+        blocking: bool = True,
+        blocking_timeout: float | None = None,
+        thread_local: bool = True,
+    ) -> CacheLock:
+        """Return a lock with the calls of django-redis's. It is no key, so it is neither evicted nor cleared.
+
+        Args:
+            key: the lock's name.
+            version: as for keys.
+            timeout: seconds after which the lock expires; None: it is held until it is released or its process dies.
+            sleep: is ignored, since waiters queue.
+            blocking: whether to wait for another holder.
+            blocking_timeout: for how many seconds; None: without a limit.
+            thread_local: whether only the thread that has acquired the lock may release it.
+
+        Raises:
+            LockHeld: from `with`: another client still has the lock.
+            Timeout, OutcomeUnknown: the store does not answer, also with "fail_open".
+        """
+        name = b"cache:%d:%b" % (self.database, self._key(key, version))
+
+        def reach() -> Database:
+            return self._guarded(lambda: self._data, writes=True)
+
+        reach()
+        return CacheLock(
+            reach, name, timeout, blocking=blocking, blocking_timeout_s=blocking_timeout, thread_local=thread_local
+        )
 
     # --------------------------------------------------------------------------------------------------------- asyncio
     # Django would compose these of single reads and writes, which are not atomic. Its other calls use the ones above.
@@ -229,6 +377,26 @@ class TenureCache(BaseCache):
     async def aget_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         """As `get_many`."""
         return await sync_to_async(self.get_many)(keys, version)
+
+    async def aget_or_set(
+        self,
+        key: object,
+        default: Any,
+        timeout: Any = DEFAULT_TIMEOUT,  # noqa: ASYNC109
+        version: int | None = None,
+    ) -> Any:
+        """As `get_or_set`. A caller that waits for another one's result needs no thread."""
+        if not self.computes_once or self._location in opened:
+            computation = self._computation(key, default, timeout, version)
+        else:
+            computation = await sync_to_async(self._computation)(key, default, timeout, version)
+        if computation is None:
+            return await super().aget_or_set(key, default, timeout, version)
+
+        async def compute() -> bytes:
+            return self._dumps(default())
+
+        return self._serializer.loads(await computation.result_async(compute))
 
     async def ahas_key(self, key: object, version: int | None = None) -> bool:
         """As `has_key`."""
@@ -247,6 +415,6 @@ class TenureCache(BaseCache):
         """As `incr`."""
         return await sync_to_async(self.incr)(key, delta, version)
 
-    async def adelete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
+    async def adelete_many(self, keys: Iterable[Any], version: int | None = None) -> bool | None:
         """As `delete_many`."""
-        await sync_to_async(self.delete_many)(keys, version)
+        return await sync_to_async(self.delete_many)(keys, version)

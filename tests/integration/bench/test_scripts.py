@@ -23,6 +23,7 @@ ENDS = {
     "apply": r"get of one key, Python, ns +\d",
     "attached": r"holder killed, leader of three +\d",
     "backlogs": r"elections: \d",
+    "cached": r'reads="everywhere" +\d',
     "checker": r"very high: .* \d",
     "codec": r"append, 100 entries of 64 B +\d",
     "connect": r"against redis.asyncio +\d",

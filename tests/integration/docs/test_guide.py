@@ -36,6 +36,7 @@ DOCUMENTS = [
     "docs/postgresql.md",
     "docs/transactions-and-locks.md",
     "docs/flags-limits-schedules.md",
+    "docs/caching.md",
     "docs/testing.md",
     "docs/engine.md",
     "docs/redis.md",

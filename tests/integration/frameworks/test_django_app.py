@@ -131,6 +131,7 @@ print(json.dumps({
     "W002": ids(deploy=True, TENURE_URL="/data"),
     "W003": ids(CACHES=caches(default={}, other={"database": 1})),
     "W004": ids(CACHES=caches(default={"max_age": 1, "evictable": False}), SESSION_ENGINE=SESSIONS),
+    "W007": ids(CACHES=caches(default={"fail_open": True, "evictable": False}), SESSION_ENGINE=SESSIONS),
     "I001": ids(CACHES=caches(default={}), SESSION_ENGINE=SESSIONS),
     "shown": repr(SafeExceptionReporterFilter().get_safe_settings()["TENURE_URL"]),
 }))

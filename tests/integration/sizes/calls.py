@@ -119,6 +119,14 @@ def locks(store, sizes, model):
             assert make(name[:limit]).owner().token == held.token
 
 
+@covers("cached")
+def cached(store, sizes, model):
+    key, value = sizes.data("key"), sizes.data("value")
+    function = store.cached(ttl=CENTURY_S, stale=1, name="sizes", serializer="pickle", timeout=None)(lambda _: value)
+    check_equal([function(key), function(key)], [value, value], "cached")
+    function.invalidate(key)
+
+
 @covers("limit peek_limit reset_limit")
 def limits(store, sizes, model):
     key = sizes.data("key")[-MAX_KEY_BYTES:]

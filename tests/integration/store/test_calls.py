@@ -343,6 +343,25 @@ def test_every_with_asyncio(plain, needs):
         assert asyncio.run(first_run()).attempt == 1
 
 
+def test_cached_results(store, plain):
+    runs = []
+
+    def compute(key):
+        runs.append(key)
+        return (key, len(runs)) if key else None
+
+    async def compute_async(key):
+        return compute(key)
+
+    decorate = store.cached(ttl=timedelta(hours=1), stale=60, timeout=HANG_S)
+    function = decorate(compute if store is plain else compute_async)
+    finish = (lambda result: result) if store is plain else store._finished
+    assert [finish(function(key)) for key in ("a", "", "a", "")] == [["a", 1], None, ["a", 1], None]
+    finish(function.invalidate(key="a"))
+    assert [finish(function("a")), finish(function("")), finish(function(key="a"))] == [["a", 3], None, ["a", 3]]
+    assert list(plain.keys()) == []
+
+
 # ------------------------------------------------------------------------------------------------------ the two faces
 
 
@@ -363,6 +382,7 @@ def test_the_two_faces_have_the_same_calls_with_the_same_parameters():
 
 NOT_FOR_JSON = {
     *("append", "aio", "json", "state_hash", "is_ready", "close", "age", "version"),
+    "cached",  # it has a serializer of its own
     *("snapshot", "transaction", "run", "watch"),  # what they return has `json`
     *("lock", "elected", "limit", "peek_limit", "reset_limit", "every", "settings"),  # they take no values
 }

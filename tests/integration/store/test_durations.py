@@ -52,6 +52,7 @@ ARGUMENTS = {
     "function": lambda transaction: transaction.set("a", b"1"),
 }
 SERVICES = {
+    "cached",
     "lock",
     "elected",
     "every",

@@ -21,6 +21,7 @@ from tests.harness.ports import free_ports
 from tests.harness.process_cluster import LIFETIME_S
 from tests.harness.resp_proxy import RespProxy
 from tests.harness.waiting import HANG_S, wait_until
+from tests.soak import cached_load
 from tests.soak.campaign.judges import Holding, judge_holdings
 from tests.soak.hosts.machine import Machine, finish, launch
 
@@ -154,6 +155,7 @@ class FaultsOfHosts(Campaign):
         )
         self.report.operations["holdings of locks"] = len(holdings)
         logs = "".join(path.read_text() for path in self.folder.glob("*.log"))
+        yield from cached_load.judge(self.folder, self.report.operations)
         yield wrong_with(history)
         yield judge_holdings(holdings)
         yield logs[logs.index("Traceback") :][:3000] if "Traceback" in logs else None

@@ -22,6 +22,7 @@ import traceback
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from tests.soak import cached_load
 from tests.soak.campaign.workers import CALL_S, EPOCH_S, SHORT, Diary, die_with_the_parent, plain, strange, want
 
 import tenure
@@ -102,7 +103,7 @@ def work_connected(inherited: Any, addresses: list[str], diary: Diary, source: r
                 ask_once(store, diary, source, next(numbers))
 
 
-def fork_workers(given: dict[str, Any], work: Callable[[Diary, random.Random], None]) -> int:
+def fork_workers(given: dict[str, Any], store: Any, work: Callable[[Diary, random.Random], None]) -> int:
     children = []
     for number in range(WORKERS):
         if (child := ctypes.PyDLL(None).fork()) == 0:
@@ -110,7 +111,10 @@ def fork_workers(given: dict[str, Any], work: Callable[[Diary, random.Random], N
             try:
                 die_with_the_parent(given["lifetime_s"])
                 name = f"{given['name']}.{number}"
-                with contextlib.closing(ServiceDiary(Path(given["folder"]), name)) as diary:
+                with (
+                    contextlib.closing(ServiceDiary(Path(given["folder"]), name)) as diary,
+                    cached_load.running(store, diary.folder, name),
+                ):
                     work(diary, random.Random(f"{given['seed']}.{name}"))
                 status = 0
             except BaseException:  # noqa: BLE001 - it must not return into the parent's code
@@ -138,10 +142,12 @@ def main(given: dict[str, Any]) -> int:
     if given["role"] == "connected":
         with tenure.connect(given["relays"], timeout=60) as remote:
             remote.increment("began")  # so that there is a session and a connection that the children must not share
-            return fork_workers(given, lambda diary, source: work_connected(remote, given["relays"], diary, source))
+            return fork_workers(
+                given, remote, lambda diary, source: work_connected(remote, given["relays"], diary, source)
+            )
     with open_shared(given) as store:
         if given["role"] == "attached":
-            return fork_workers(given, lambda diary, source: work_attached(store, diary, source))
+            return fork_workers(given, store, lambda diary, source: work_attached(store, diary, source))
         print(flush=True)
         sys.stdin.read()
     return 0

@@ -14,6 +14,7 @@ from tests.harness.postgresql_server import PASSWORD, Server, url_of
 from tests.harness.processes import Process
 from tests.harness.tree import ROOT
 from tests.harness.waiting import HANG_S, wait_until
+from tests.soak import cached_load
 from tests.soak.postgresql.application import CONNECTIONS, Application
 from tests.soak.postgresql.judge import judge
 
@@ -180,4 +181,5 @@ class FaultsOfPostgresql(Campaign):
 
     def check(self):
         self.report.operations["statements of the application"] = self.application.statements
-        return [*judge(self.folder, self.report.operations, self.undone), *self.application.errors]
+        yield from cached_load.judge(self.folder, self.report.operations, self.undone)
+        yield from [*judge(self.folder, self.report.operations, self.undone), *self.application.errors]

@@ -11,6 +11,9 @@ import random
 import sys
 import threading
 import time
+from pathlib import Path
+
+from tests.soak import cached_load
 
 import tenure
 from tenure._postgresql import session, tables, upkeep
@@ -111,6 +114,7 @@ def main(url, path, name):
     losses = logging.Handler(logging.ERROR)
     losses.emit = lambda record: "has gone back" in record.getMessage() and first.note(lost_ns=time.monotonic_ns())
     logging.basicConfig(handlers=[logging.StreamHandler(), losses])
+    threading.Thread(target=first.repeat, args=(cached_load.Caller(store, Path(path).parent, name).step,)).start()
     threading.Thread(target=second.repeat, args=(second.use_key,)).start()
     threading.Thread(target=third.repeat, args=(third.use_lock,)).start()
     first.repeat(first.use_key)

@@ -1,0 +1,183 @@
+"""The functions that `store.cached` returns. A hit under a lease is answered here; all else is a `Computation`."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import json
+import pickle
+from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeAlias, TypeVar, overload
+from weakref import WeakKeyDictionary
+
+from tenure._api import eviction_marks
+from tenure._api.caching.computation import Computation, keys_of
+from tenure._api.caching.keys import PREFIX, Keys, is_small_scalar
+from tenure._api.caching.outages import logger
+from tenure._api.codec import UNDECIDED, LeaseReads
+from tenure._api.databases import Database
+from tenure._api.json_values import to_json
+from tenure.config import refuse
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine
+
+    from tenure._api.backend import Backend
+    from tenure._api.caching.computation import Policy
+
+__all__ = ["SERIALIZERS", "AsyncCached", "Cached", "Decorator", "mark_evictable"]
+
+P = ParamSpec("P")
+R = TypeVar("R")
+R_co = TypeVar("R_co", covariant=True)
+Entry: TypeAlias = "tuple[bytes, list[bytes], LeaseReads]"  # the key, a list of it alone, and what reads it
+
+MAX_REMEMBERED = 4096  # keys of one function
+PICKLE_PROTOCOL = 5  # every supported Python reads it
+
+parse_json = json.JSONDecoder().raw_decode  # `json.loads` would take most of a hit's time
+has_other_keys: WeakKeyDictionary[Backend, dict[int, bool]] = WeakKeyDictionary()
+
+
+class Cached(Protocol[P, R_co]):
+    """A function whose results are in the store. `store.cached` returns it."""
+
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co:
+        """Return the stored result for these arguments, or compute it."""
+
+    def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
+        """Delete the result for these arguments. No later call gets one whose computation began before.
+
+        Raises:
+            Timeout, OutcomeUnknown: the store has not answered, so the result may still be there.
+        """
+
+
+class AsyncCached(Protocol[P, R_co]):
+    """The same for a coroutine function."""
+
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R_co]:
+        """As for `Cached`."""
+
+    async def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
+        """As `Cached.invalidate`."""
+
+
+def dump_json(result: object) -> bytes:
+    try:
+        return to_json(result)
+    except InvalidArgument as error:
+        raise InvalidArgument(f'{error}: return plain data, or pass serializer="pickle"', field="value") from None
+
+
+SERIALIZERS: dict[str, tuple[Callable[[Any], bytes], Callable[[bytes], Any]]] = {
+    "json": (dump_json, lambda value: parse_json(value.decode())[0]),
+    "pickle": (functools.partial(pickle.dumps, protocol=PICKLE_PROTOCOL), pickle.loads),
+}
+
+
+def mark_evictable(data: Database) -> None:
+    """Let the store evict the entries, unless that would expose other keys of their database."""
+    known = has_other_keys.setdefault(data.backend, {})
+    if data.number not in known:
+        known[data.number] = not data.has_only(PREFIX)
+        if known[data.number]:
+            message = "database %d has other keys, so `cached` does not make it evictable: pass another `database`"
+            logger.warning(message, data.number)
+    if not known[data.number]:
+        eviction_marks.mark(data.backend, data.number, None, data.timeout_s)
+
+
+class Decorator:
+    """What `store.cached(...)` returns. Decorating does not use the store, so a deferred one stays closed."""
+
+    def __init__(
+        self, store: Any, policy: Policy, *, name: str | None, serializer: str, database: int, timeout_s: float | None
+    ) -> None:
+        self._store, self._policy, self._name = store, policy, name
+        self._serializer, self._database, self._timeout_s = serializer, database, timeout_s
+
+    @overload
+    def __call__(self, function: Callable[P, Coroutine[Any, Any, R]]) -> AsyncCached[P, R]: ...  # type: ignore[overload-overlap]
+    @overload
+    def __call__(self, function: Callable[P, R]) -> Cached[P, R]: ...
+    def __call__(self, function: Callable[..., Any]) -> Any:
+        """Return the cached form of a function or a coroutine function."""
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise refuse("function", "is a generator, which has no result to store: return a list")
+        keys = Keys(function, self._name, self._serializer)
+        wrap = self._wrap_async if inspect.iscoroutinefunction(function) else self._wrap
+        call, invalidate = wrap(function, keys, self._reader(keys))
+        functools.update_wrapper(call, function).__dict__["invalidate"] = invalidate
+        return call
+
+    def _data(self, key: bytes) -> Database:
+        groups = self._store._groups
+        return Database(groups.sole or groups.writer_of([key]), self._database, self._timeout_s)
+
+    def _reader(self, keys: Keys) -> Callable[[tuple[Any, ...], dict[str, Any]], tuple[bytes, Any]]:
+        """Return the hot path. It gives a call's key, and its value if a lease or a grant covers that, or else None."""
+        remembered: dict[object, Entry] = {}
+        store, database = self._store, self._database
+
+        def look_up(call: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Entry:
+            key = keys.of(args, kwargs)
+            reads = store if store._groups.sole else LeaseReads(*self._data(key).backend.lease_source)
+            entry = (key, [key], reads)
+            if all(map(is_small_scalar, (*args, *kwargs.values()))):
+                if len(remembered) >= MAX_REMEMBERED:
+                    remembered.clear()
+                remembered[call] = entry
+            return entry
+
+        def read(args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[bytes, Any]:
+            call: object = (args, type(args[0])) if len(args) == 1 else (args, *map(type, args))  # 1 equals True
+            if kwargs:
+                call = (call, *kwargs.items(), *map(type, kwargs.values()))
+            try:
+                entry = remembered.get(call)
+            except TypeError:  # an argument cannot be hashed
+                entry = None
+            key, alone, reads = entry or look_up(call, args, kwargs)
+            view = reads._view_now(alone)
+            if view is UNDECIDED or (value := view.get(key, False, database)) is UNDECIDED:
+                return key, None
+            return key, value
+
+        return read
+
+    def _wrap(self, function: Callable[..., Any], keys: Keys, read: Callable[..., tuple[bytes, Any]]) -> Any:
+        dump, load = SERIALIZERS[self._serializer]
+
+        def miss(key: bytes, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
+            return Computation(self._data(key), key, self._policy).result(lambda: dump(function(*args, **kwargs)))
+
+        def call(*args: Any, **kwargs: Any) -> Any:
+            key, value = read(args, kwargs)
+            return load(miss(key, args, kwargs) if value is None else value)
+
+        def invalidate(*args: Any, **kwargs: Any) -> None:
+            key = keys.of(args, kwargs)
+            self._data(key).write(b"DEL", *keys_of(key))
+
+        return call, invalidate
+
+    def _wrap_async(self, function: Callable[..., Any], keys: Keys, read: Callable[..., tuple[bytes, Any]]) -> Any:
+        dump, load = SERIALIZERS[self._serializer]
+
+        async def miss(key: bytes, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
+            async def compute() -> bytes:
+                return dump(await function(*args, **kwargs))
+
+            (data := self._data(key)).backend.check_async()
+            return await Computation(data, key, self._policy).result_async(compute)
+
+        async def call(*args: Any, **kwargs: Any) -> Any:
+            key, value = read(args, kwargs)
+            return load(await miss(key, args, kwargs) if value is None else value)
+
+        async def invalidate(*args: Any, **kwargs: Any) -> None:
+            key = keys.of(args, kwargs)
+            await self._data(key).write_async(b"DEL", *keys_of(key))
+
+        return call, invalidate

@@ -1,0 +1,122 @@
+"""`Outage`: a circuit breaker, which keeps the caches of a process from waiting for a store that does not answer.
+
+The first call that has waited in vain opens it. Later calls fail at once, until a probe on the background thread gets
+an answer. Calls that fail without waiting are never skipped, since trying them costs nothing. Any thread.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from typing import TYPE_CHECKING
+from weakref import WeakKeyDictionary
+
+from tenure._api import problems
+from tenure._api.activity import activity_of, count
+from tenure._api.databases import Database
+from tenure._process.background import background
+from tenure._process.clock import now_s
+from tenure._process.forks import PerProcess
+from tenure.errors import Closed, ForkedProcess, InvalidArgument, SpansGroups, StoreFull, TenureError, Timeout
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tenure._api.backend import Backend
+
+__all__ = ["Outage", "is_outage", "logger", "outage_of"]
+
+logger = logging.getLogger("tenure.cache")
+
+WAITED_S = 0.25  # a failed call that took this long, or half its timeout, has waited
+PROBE_TIMEOUT_S = 2.0
+PROBE_PAUSE_S = 0.25
+PROBE_KEY = b"tenure:cached:probe"
+SKIPPED = "the store has stopped answering, so the call was not sent: try again later"
+
+
+def is_outage(error: TenureError, backend: Backend | None = None) -> bool:
+    """Whether an error comes from the store's condition. Mistakes of the program and a full store do not count."""
+    if isinstance(error, Closed):  # also raised while a failed member is opened again
+        return backend is not None and not backend.is_closed()
+    return not isinstance(error, InvalidArgument | StoreFull | SpansGroups | ForkedProcess)
+
+
+class Outage:
+    """Get it from `outage_of`. It keeps no reference to its backend, except during a probe."""
+
+    def __init__(self) -> None:
+        self._began: dict[None, float] = {}  # `setdefault` chooses the one caller that logs
+        self._skips_reads = self._skips_writes = False
+        self._has_lost_writes = False
+        self._probe: asyncio.Task[None] | None = None
+        self._probe_checked_at = 0.0
+
+    @contextlib.contextmanager
+    def guard(self, data: Database, *, writes: bool) -> Iterator[None]:
+        """Wrap a call of the store, and count its failure. Raises `Timeout` at once if the call would wait in vain."""
+        began = now_s()
+        if self._skips_writes if writes else self._skips_reads:
+            data.backend.check()
+            self._count_failure(data, writes=writes)
+            raise Timeout(SKIPPED)
+        try:
+            yield
+        except TenureError as error:
+            if is_outage(error, data.backend):
+                if now_s() - began >= min(WAITED_S, (data.timeout_s or WAITED_S) / 2):
+                    self._skips_reads = self._skips_writes = True
+                if self._began.setdefault(None, began) is began:
+                    count(activity_of(data.backend).cache_outages)
+                    logger.warning("the store does not answer, so caches miss and store nothing: %s", error)
+                self._probe_checked_at = 0.0
+                self._count_failure(data, writes=writes)
+            raise
+
+    def _count_failure(self, data: Database, *, writes: bool) -> None:
+        activity = activity_of(data.backend)
+        count(activity.cache_failed_writes if writes else activity.cache_failed_reads)
+        self._has_lost_writes |= writes
+        if now_s() >= self._probe_checked_at + PROBE_TIMEOUT_S:  # again, in case no thread could be started
+            self._probe_checked_at = now_s()
+            background().post(self._start_probe, Database(data.backend, data.number, PROBE_TIMEOUT_S))
+
+    # ------------------------------------------------------------------------------------------- the background thread
+
+    def _start_probe(self, data: Database) -> None:
+        if self._probe is None or self._probe.done():
+            self._probe = background().spawn(self._probe_until_answered(data))
+
+    async def _probe_until_answered(self, data: Database) -> None:
+        while not await self._is_answered(data):
+            if data.backend.is_closed():
+                return
+            await asyncio.sleep(max(PROBE_PAUSE_S, data.backend.poll_interval_s))
+        has_lost_writes, self._has_lost_writes = self._has_lost_writes, False
+        self._skips_reads = self._skips_writes = False
+        if (began := self._began.pop(None, None)) is not None:
+            remark = "; writes to caches have failed, so old values may return until their TTL" * has_lost_writes
+            level = logging.WARNING if has_lost_writes else logging.INFO
+            problems.log(logger, level, "the store answers again after %.1f s%s", now_s() - began, remark)
+
+    async def _is_answered(self, data: Database) -> bool:
+        """Reads may work long before writes do, as in a database that has lost its synchronous standby."""
+        try:
+            await data.get_many_async([PROBE_KEY])
+            self._skips_reads = False
+            await data.write_async(b"SET", PROBE_KEY, b"", b"PX", b"1")
+        except (StoreFull, InvalidArgument):
+            return True
+        except (TenureError, OSError):
+            return False
+        return True
+
+
+outages: PerProcess[WeakKeyDictionary[Backend, Outage]] = PerProcess(WeakKeyDictionary)
+
+
+def outage_of(backend: Backend) -> Outage:
+    """Return the circuit breaker that all caches over a backend share in this process."""
+    known = outages.get()
+    return known.get(backend) or known.setdefault(backend, Outage())

@@ -1,0 +1,210 @@
+"""`TenureCache` with "fail_open" and "compute_once", and the calls that it shares with django-redis."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+import pytest
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.postgresql_server import Server
+from tests.harness.product_timeouts import OUTAGE, long_grace_for_locks  # noqa: F401 - a fixture
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.store.ways import WAYS
+
+import tenure
+from tenure._api.activity import activity_of
+from tenure.errors import InvalidArgument, LockHeld, Timeout
+from tenure.testing import Sandbox
+
+pytest.importorskip("django")
+
+from tenure.django import _cache_opening
+from tenure.django._cache_patterns import compile_pattern
+from tenure.django._stores import opened
+from tenure.django.cache import TenureCache
+
+
+def cache_over(store, prefix="", **options):
+    opened[str(id(store))] = store
+    return TenureCache(str(id(store)), {"OPTIONS": options, "KEY_PREFIX": prefix})
+
+
+@pytest.fixture(autouse=True)
+def forget_stores():
+    with mock.patch.dict(opened):
+        yield
+
+
+@pytest.fixture(scope="module", params=["member", "connection", "postgresql", "sandbox"])
+def store(request, tmp_path_factory):
+    with WAYS[request.param].open(tmp_path_factory.mktemp("way") / "data") as made:
+        yield made
+
+
+def check_outage(cache):
+    assert (cache.get("a", 7), cache.get_many(["a"]), cache.has_key("a"), cache.ttl("a")) == (7, {}, False, 0)
+    assert [cache.set("a", 2), cache.add("b", 2), cache.touch("a"), cache.delete("a")] == [False] * 4
+    assert (cache.set_many({"a": 2}), cache.delete_many(["a"]), cache.clear()) == (["a"], False, False)
+    assert (cache.delete_pattern("*"), cache.get_or_set("b", lambda: 3)) == (None, 3)
+    assert [asyncio.run(one) for one in (cache.aget("b", 7), cache.aget_or_set("b", lambda: 4))] == [7, 4]
+    for call in (cache.incr, lambda key: cache.lock(key).acquire()):
+        with pytest.raises(Timeout):
+            call("a")
+
+
+@pytest.mark.parametrize("compute_once", [False, True])
+def test_without_a_majority_only_the_first_call_waits(caplog, compute_once):
+    with LocalCluster(3, config=OUTAGE) as cluster:
+        store = cluster.leader
+        cache_over(store).set("a", 1)
+        for id in cluster.follower_ids():
+            cluster.kill(id)
+        wait_until(lambda: store.engine.try_lease_read() is None)
+        assert cache_over(store, fail_open=True).get("a") is None
+        patient = cache_over(store, fail_open=True, compute_once=compute_once, timeout=math.inf)
+        check_outage(patient)
+        activity = activity_of(store._backend)
+        assert (caplog.text.count("caches miss"), activity.cache_outages.total) == (1, 1)
+        assert min(activity.cache_failed_reads.total, activity.cache_failed_writes.total) >= 5
+        cluster.start_all()
+        cluster.elect(1)
+        wait_until(lambda: "old values may return" in caplog.text, "the probe ends the outage")
+        assert (patient.get("a"), patient.set("a", 2)) == (1, True)
+
+
+def test_without_its_database_the_cache_misses_and_comes_back():
+    with Server() as server, tenure.open(server.url) as store:
+        cache = cache_over(store, fail_open=True)
+        cache_over(store).set("a", 1)
+        server.crash()
+        wait_until(lambda: cache.get("a") is None)
+        check_outage(cache)
+        server.start()
+        wait_until(lambda: cache.get("a") == 1)
+
+
+def test_a_store_that_cannot_be_opened_is_tried_again_in_the_background(monkeypatch):
+    threads, is_back = [], threading.Event()
+
+    def store_of(location):
+        threads.append(threading.current_thread())
+        if not is_back.is_set():
+            raise Timeout("no answer")
+        return opened.setdefault(location, Sandbox().store)
+
+    monkeypatch.setattr(_cache_opening, "store_of", store_of)
+    cache = TenureCache("away", {"OPTIONS": {"fail_open": True, "compute_once": True}})
+    check_outage(cache)
+    assert threads.count(threading.current_thread()) == 1
+    is_back.set()
+    wait_until(lambda: cache.set("a", 1))
+
+
+def test_without_the_option_an_outage_raises_and_with_it_a_mistake_does():
+    box = Sandbox()
+    cache = cache_over(box.store, compute_once=True)
+    with box.unavailable():
+        for call in (cache.get, cache.delete, lambda key: cache.get_or_set(key, int)):
+            with pytest.raises(Timeout):
+                call("a")
+    cache.set("a", "text")
+    with pytest.raises(InvalidArgument):
+        cache_over(box.store, fail_open=True).incr("a")
+
+
+def test_callers_of_get_or_set_share_one_computation(store):
+    cache, runs = cache_over(store, compute_once=True), []
+    cache.clear()
+    barrier = threading.Barrier(4)
+
+    def call(number):
+        barrier.wait(HANG_S)
+        arguments = ("a", lambda: runs.append(None), 500)
+        return asyncio.run(cache.aget_or_set(*arguments)) if number % 2 else cache.get_or_set(*arguments)
+
+    with ThreadPoolExecutor(4) as pool:
+        assert list(pool.map(call, range(4))) == [None] * 4
+    assert (len(runs), cache.get("a", "missing")) == (1, None)
+    assert 300 < cache.ttl("a") <= 500
+
+
+def test_no_deletion_is_undone_by_a_computation_that_began_before(store):
+    cache = cache_over(store, compute_once=True)
+    cache.clear()
+    for name, *arguments in [
+        ("delete", "a"),
+        ("delete_many", ["a"]),
+        ("delete_pattern", "a*"),
+        ("clear",),
+        ("set", "a", 1, 0),
+        ("set_many", {"a": 1}, 0),
+    ]:
+        assert cache.get_or_set("a", lambda: [getattr(cache, name)(*arguments), "old"][1]) == "old"  # noqa: B023
+        assert not cache.has_key("a"), name
+    assert cache.get_or_set("a", lambda: [cache.set("a", "new"), "old"][1]) == cache.get("a") == "new"
+
+
+def test_ttl_and_delete_pattern(store):
+    cache, other = cache_over(store, "[s]*"), cache_over(store, "site")
+    cache.clear()
+    for one in (cache, other):
+        one.set_many(dict.fromkeys(["user:1", "user:22", "users"], 1), None)
+    cache.set("user:1", 1, 5000, version=2)
+    assert (cache.ttl("user:1"), cache.ttl("missing")) == (None, 0)
+    assert 4800 < cache.ttl("user:1", version=2) <= 5000
+    assert [cache.delete_pattern("user:?"), cache.delete_pattern("user:*"), cache.delete_pattern("*", 2)] == [1, 1, 1]
+    assert (cache.get("users"), other.delete_pattern("*")) == (1, 3)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "matches"),
+    [
+        (rb"a*", [b"a", b"a*", b"ab", b"abab", b"a\n"]),
+        (rb"a\*", [b"a*"]),
+        (rb"*a*b", [b"ab", b"abab"]),
+        (rb"a[c-a]", [b"ab"]),
+        (rb"a[^b*]", [b"a\n"]),
+        (rb"?", [b"a", b"["]),
+        (rb"[", [b"["]),
+    ],
+)
+def test_patterns(pattern, matches):
+    prefix, expression = compile_pattern(pattern)
+    keys = [b"a", b"a*", b"ab", b"abab", b"a\n", b"["]
+    assert [key for key in keys if key.startswith(prefix) and expression.fullmatch(key)] == matches
+
+
+@pytest.mark.parametrize("timeout", [None, 600])
+def test_a_lock_has_the_calls_of_redis_py(store, timeout):
+    cache = cache_over(store)
+    other = cache.lock("job", timeout=timeout, blocking_timeout=0.01)
+    with cache.lock("job", timeout=timeout) as held:
+        cache.clear()
+        assert (held.owned(), held.extend(5), held.reacquire()) == (True, True, True)
+        assert (other.locked(), other.owned(), other.acquire(blocking=False)) == (True, False, False)
+        with pytest.raises(LockHeld), other:
+            pass
+        with pytest.raises(InvalidArgument, match="not held"):
+            other.release()
+    assert not other.locked()
+    assert other.acquire()
+    other.release()
+
+
+def test_a_lock_with_a_timeout_expires_although_its_holder_lives():
+    box = Sandbox()
+    first, second = (cache_over(box.store).lock("job", timeout=600, blocking=False) for _ in range(2))
+    assert first.acquire()
+    first.extend(600)
+    box.advance(700)
+    assert not second.acquire()
+    box.advance(600)
+    assert second.acquire()
+    with pytest.raises(InvalidArgument, match="not held"):
+        first.release()
+    assert second.owned()
+    box.reset()

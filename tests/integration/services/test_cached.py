@@ -1,0 +1,371 @@
+"""`store.cached` with several callers, and under faults. The suite of store calls runs it over every way."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import enum
+import inspect
+import math
+import os
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, date, datetime, timedelta
+from decimal import Decimal
+from functools import partial
+from uuid import UUID
+
+import pytest
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.product_timeouts import OUTAGE
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.sharing.workers import Worker
+
+import tenure
+from tenure._api.activity import activity_of
+from tenure._api.caching import computation
+from tenure._api.caching.keys import Keys
+from tenure._api.databases import Database
+from tenure.errors import InvalidArgument, OutcomeUnknown, StoreFull, Timeout
+from tenure.testing import Sandbox
+
+# It notes its run in a file, and returns once the test has created another.
+PROGRAM = """
+store = tenure.connect({address!r}, timeout=HANG_S)
+
+@store.cached(ttl=600, claim_ttl={claim_ttl}, timeout=HANG_S)
+def prices(country):
+    with open(directory + "/runs", "a") as runs:
+        print(os.getpid(), file=runs)
+    while not os.path.exists(directory + "/go"):
+        time.sleep(0.01)
+    return os.getpid()
+
+from tenure._api.caching.computation import BlockingCalls
+async def sleep(self, seconds):
+    open(f"{{directory}}/waits-{{os.getpid()}}", "w").close()
+    time.sleep(seconds)
+BlockingCalls.sleep = sleep
+"""
+
+
+@pytest.fixture
+def box():
+    made = Sandbox()
+    yield made
+    made.reset()
+
+
+@pytest.fixture
+def pool():
+    with ThreadPoolExecutor(4) as made:
+        yield made
+
+
+@pytest.fixture
+def waiters(monkeypatch):
+    """The threads that have waited for another caller's result."""
+    found, sleep = set(), computation.BlockingCalls.sleep
+
+    def noted(self, seconds):
+        found.add(threading.get_ident())
+        return sleep(self, seconds)
+
+    monkeypatch.setattr(computation.BlockingCalls, "sleep", noted)
+    return found
+
+
+class Gated:
+    """A function that returns the number of its run, once the test has opened that run's gate."""
+
+    def __init__(self, store, **options):
+        self.runs, self.gates, self.failing = 0, [threading.Event() for _ in range(4)], set()
+        self.call = store.cached(**{"ttl": 60, "name": "gated", "claim_ttl": 10 * HANG_S} | options)(self.run)
+
+    def run(self):
+        self.runs = number = self.runs + 1
+        assert self.gates[number].wait(HANG_S)
+        if number in self.failing:
+            raise StopIteration
+        return number
+
+    def start(self, pool):
+        runs, future = self.runs, pool.submit(self.call)
+        wait_until(lambda: self.runs > runs)
+        return future
+
+
+def callers(stack, folder, addresses, claim_ttl):
+    workers = [stack.enter_context(Worker(folder)) for _ in addresses]
+    stack.callback((folder / "go").touch)
+    for worker, address in zip(workers, addresses, strict=True):
+        worker.order(PROGRAM.format(address=address, claim_ttl=claim_ttl))
+    assert [worker.answer() for worker in workers] == [None] * len(workers)
+    return workers
+
+
+def test_twelve_processes_on_three_members_miss_at_once_and_one_computes(tmp_path):
+    with LocalCluster(3, redis=True) as cluster, contextlib.ExitStack() as stack:
+        workers = callers(stack, tmp_path, [one.redis_address for one in cluster.engines.values()] * 4, HANG_S)
+        for number, worker in enumerate(workers):
+            worker.order("prices('de')" if number % 2 else "prices(country='de')")
+        wait_until(lambda: len(list(tmp_path.glob("waits-*"))) == 11, "all but one wait")
+        (tmp_path / "go").touch()
+        results = {worker.answer() for worker in workers}
+    assert [int(line) for line in (tmp_path / "runs").read_text().split()] == list(results)
+    assert len(results) == 1
+
+
+def test_a_waiter_computes_after_the_computing_process_was_killed(tmp_path):
+    with tenure.open(tmp_path / "data", redis="127.0.0.1:0", config=STABLE) as store, contextlib.ExitStack() as stack:
+        first, second = callers(stack, tmp_path, [store.engine.redis_address] * 2, 1)
+        first.order("prices('de')")
+        wait_until((tmp_path / "runs").exists)
+        second.order("prices('de')")
+        first.kill()
+        first.wait()
+        (tmp_path / "go").touch()
+        assert second.answer() == second.pid
+
+
+def test_a_waiter_computes_after_the_function_has_raised(box, pool, waiters):
+    gated = Gated(box.store)
+    gated.failing.add(1)
+    first, second = gated.start(pool), pool.submit(gated.call)
+    wait_until(lambda: waiters)
+    gated.gates[1].set(), gated.gates[2].set()
+    assert (type(first.exception(HANG_S)), second.result(HANG_S), gated.call()) == (StopIteration, 2, 2)
+
+
+def test_a_long_computation_renews_its_claim_and_publishes(box, pool):
+    gated, data = Gated(box.store, claim_ttl=HANG_S / 10), Database(box.store._backend, 15)
+    first = gated.start(pool)
+    (claim,) = data.keys(computation.CLAIM)
+    data.write(b"PERSIST", claim)
+    wait_until(lambda: data.ttl_ms(claim) > 0, "a renewal")
+    data.write(b"PERSIST", claim)
+    gated.gates[1].set()
+    assert (first.result(HANG_S), gated.call()) == (1, 1)
+
+
+@pytest.mark.parametrize("order", [(1, 2), (2, 1)])
+def test_a_computation_from_before_an_invalidation_reaches_nobody_else(box, pool, waiters, order):
+    gated = Gated(box.store, stale=60)
+    old = gated.start(pool)
+    gated.call.invalidate()
+    new, waiter = gated.start(pool), pool.submit(gated.call)
+    wait_until(lambda: waiters)
+    for number in order:
+        gated.gates[number].set()
+        (old, new)[number - 1].result(HANG_S)
+    assert (new.result(), waiter.result(HANG_S), gated.call(), gated.runs) == (2, 2, 2, 2)
+
+
+def test_an_invalidation_right_before_the_commit_keeps_the_result_out(box, monkeypatch):
+    gated, commit = Gated(box.store), Database.commit
+    gated.gates[1].set(), gated.gates[2].set()
+
+    def overtaken(data, version, exists, writes):
+        if version is not None and gated.runs == 1:
+            gated.call.invalidate()
+            data.write(b"SET", next(iter(exists)), b"the claim of another caller", b"PX", b"50")
+        return commit(data, version, exists, writes)
+
+    monkeypatch.setattr(Database, "commit", overtaken)
+    assert (gated.call(), gated.call()) == (1, 2)
+
+
+def test_the_previous_result_serves_after_an_expiry_but_not_after_an_invalidation(box, pool, waiters):
+    gated = Gated(box.store, ttl=600, stale=6000)
+    gated.gates[1].set()
+    assert gated.call() == 1
+    box.advance(601)
+    second = gated.start(pool)
+    assert gated.call() == 1
+    gated.call.invalidate()
+    third, waiter = gated.start(pool), pool.submit(gated.call)
+    wait_until(lambda: waiters)
+    gated.gates[2].set()
+    assert second.result(HANG_S) == 2
+    gated.gates[3].set()
+    assert (third.result(HANG_S), waiter.result(HANG_S)) == (3, 3)
+
+
+def test_tasks_share_one_computation_and_outlive_a_cancelled_one(box):
+    runs = []
+
+    @box.store.cached(ttl=60, claim_ttl=10 * HANG_S)
+    async def slow():
+        runs.append(None)
+        await asyncio.sleep(math.inf if len(runs) == 1 else 0.01)
+        return len(runs)
+
+    async def main():
+        first = asyncio.create_task(slow())
+        while not runs:  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
+        others = asyncio.gather(*(slow() for _ in range(20)))
+        first.cancel()
+        return await asyncio.wait_for(others, HANG_S)
+
+    assert inspect.iscoroutinefunction(slow)
+    assert asyncio.run(main()) == [2] * 20
+
+
+def test_a_recursive_call_does_not_wait_for_itself(box):
+    depths = [1, 0]
+
+    @box.store.cached(ttl=60)
+    def again():
+        return again() + 1 if depths.pop(0) else 0
+
+    assert (again(), again()) == (1, 1)
+
+
+# ---------------------------------------------------------------------------------------------------- keys and results
+
+Size = enum.Enum("Size", "S L")
+
+
+@dataclasses.dataclass
+class Basket:
+    items: list
+
+
+DIFFERENT = [
+    *(
+        None,
+        "None",
+        1,
+        True,
+        1.0,
+        "1",
+        b"1",
+        Decimal(1),
+        10**5000,
+        "\ud800",
+        "a','b",
+        ("a", "b"),
+        ["a", "b"],
+        {"a", "b"},
+    ),
+    *({"a": 1}, {"a": True}, (1,), (True,), Size.S, Size.L, UUID(int=1), Basket([1]), Basket([2]), timedelta(1)),
+    *(date(2020, 1, 1), datetime(2020, 1, 1), datetime(2020, 1, 1, tzinfo=UTC)),  # noqa: DTZ001
+]
+
+
+def test_each_value_has_one_key_however_it_is_passed(box):
+    numbers, unset = iter(range(1000)), object()
+
+    @box.store.cached(ttl=math.inf)
+    def numbered(value, page=1, *, order=unset, **more):
+        return next(numbers)
+
+    expected = list(range(len(DIFFERENT)))
+    assert [numbered(one) for one in DIFFERENT] == [numbered(one, 1) for one in DIFFERENT] == expected
+    assert [numbered(page=1, value=one) for one in DIFFERENT] == expected
+    assert numbered({"a": 1, "b": 2}, x=1, y=2) == numbered({"b": 2, "a": 1}, y=2, x=1)
+
+
+def test_keys_are_the_same_in_every_process():
+    code = "from tenure._api.caching.keys import Keys; print(Keys(lambda a: 0, 'f', 'json').of((set('abcdef'),), {}))"
+    environment = os.environ | {"PYTHONHASHSEED": "7"}
+    printed = subprocess.check_output([sys.executable, "-c", code], env=environment, text=True)
+    key = Keys(lambda a: 0, "f", "json").of((set("fedcba"),), {})
+    assert printed == f"{key}\n"
+    assert key == b"tenure:cached:f:json:443c905d97104ae9a97d89723ec5348b"  # other releases must find it, too
+
+
+def test_what_has_no_stable_form_is_refused(box):
+    function, circle = box.store.cached(ttl=60, name="f")(lambda thing: 1), []
+    circle.append(circle)
+    for thing in (object(), [len], {"a": iter(())}, circle):
+        for call in (function, function.invalidate):
+            with pytest.raises(InvalidArgument, match=r"thing: .* same in every process"):
+                call(thing)
+    for nameless in (lambda: 1, partial(int, 1), Gated(box.store).run):
+        with pytest.raises(InvalidArgument, match="name"):
+            box.store.cached(ttl=60)(nameless)
+    for wrong in ({"ttl": 0}, {"stale": -1}, {"database": 0}, {"serializer": "yaml"}, {"claim_ttl": 0}):
+        with pytest.raises(InvalidArgument, match=next(iter(wrong))):
+            box.store.cached(**{"ttl": timedelta(1)} | wrong)
+
+
+def test_only_pickle_keeps_what_json_cannot(box):
+    with pytest.raises(InvalidArgument, match='serializer="pickle"'):
+        box.store.cached(ttl=60, name="f")(lambda: {1})()
+    function = box.store.cached(ttl=60, name="f", serializer="pickle")(lambda: {1})
+    function().add(2)
+    assert function() == {1}
+
+
+def test_type_checkers_see_the_signature(tmp_path):
+    api = pytest.importorskip("mypy.api")
+    (program := tmp_path / "program.py").write_text(
+        "import tenure\n"
+        "store = tenure.open()\n"
+        "@store.cached(ttl=1)\n"
+        "def plain(country: str) -> int: return 1\n"
+        "@store.aio.cached(ttl=1)\n"
+        "async def awaited(country: str) -> int: return 1\n"
+        "async def use() -> int:\n"
+        "    await awaited.invalidate(country='de')\n"
+        "    plain.invalidate(1)\n"
+        "    await awaited(1)\n"
+        "    return plain('de') + await awaited('de')\n"
+    )
+    printed = api.run([str(program), "--follow-imports=silent"])[0]
+    assert [line.split(":")[1] for line in printed.splitlines() if ": error:" in line] == ["9", "10"], printed
+
+
+# ------------------------------------------------------------------------------------------------ full stores, outages
+
+
+@pytest.mark.parametrize("has_other_keys", [False, True])
+def test_results_are_evicted_and_no_other_key_is(tmp_path, caplog, has_other_keys):
+    with tenure.open(tmp_path, config=dataclasses.replace(STABLE, max_memory_bytes=2 << 20)) as store:
+        data, runs = Database(store._backend, 15), []
+        store["own"] = b"1"
+        if has_other_keys:
+            data.write(b"RPUSH", b"queue", b"job")
+
+        @store.cached(ttl=600, timeout=HANG_S)
+        def page(number):
+            runs.append(number)
+            return "x" * 100_000
+
+        assert {len(page(number)) for number in range(50)} == {100_000}
+        assert (store["own"], data.write(b"EXISTS", b"queue")) == (b"1", has_other_keys)
+        assert ("pass another `database`" in caplog.text) == has_other_keys
+        with pytest.raises(StoreFull) if has_other_keys else contextlib.nullcontext():
+            store.set_many({f"more/{number}": bytes(10_000) for number in range(10)})
+            store.set_many({f"most/{number}": bytes(10_000) for number in range(10)})
+
+
+def test_without_a_majority_calls_compute_and_invalidations_raise(caplog):
+    with LocalCluster(3, config=OUTAGE) as cluster:
+        store, numbers = cluster.leader, iter(range(10**6))
+        function = store.cached(ttl=600, name="f", timeout=0.2)(lambda key: next(numbers))
+        patient = store.cached(ttl=600, name="f", timeout=math.inf)(lambda key: next(numbers))
+        for id in cluster.follower_ids():
+            cluster.kill(id)
+        assert [function("a"), patient("a"), patient("a")] == [0, 1, 2]
+        with pytest.raises((Timeout, OutcomeUnknown)):
+            function.invalidate("a")
+        assert caplog.text.count("caches miss") == 1
+        cluster.start_all()
+        cluster.elect(1)
+        wait_until(lambda: patient("b") == patient("b"), "results are stored again")
+        assert activity_of(store._backend).cache_outages.total == 1
+
+
+def test_the_end_of_a_sandbox_outage_shows_at_once(box):
+    numbers = iter(range(10))
+    function = box.store.cached(ttl=60, name="f")(lambda: (next(numbers),))
+    with box.unavailable():
+        assert [function(), function()] == [[0], [1]]
+    assert [function(), function()] == [[2], [2]]
