@@ -78,6 +78,28 @@ def test_a_type_checker_finds_its_types(installed):
     assert "Found 1 error" in done.stdout
 
 
+CACHING_PROGRAM = """# mypy: warn-unused-ignores, warn-return-any
+import tenure
+store = tenure.open()
+@store.cached(ttl=1)
+def plain(country: str) -> int: return 1
+@store.aio.cached(ttl=1)
+async def awaited(country: str) -> int: return 1
+async def use() -> int:
+    await awaited.invalidate(country="de")
+    plain.invalidate(1)  # type: ignore[arg-type]
+    await awaited(1)  # type: ignore[arg-type]
+    return plain("de") + await awaited("de")
+"""
+
+
+def test_a_type_checker_sees_the_signature_of_a_cached_function(installed):
+    pytest.importorskip("mypy")
+    (installed / "caching.py").write_text(CACHING_PROGRAM)
+    done = run(sys.executable, "-m", "mypy", "--python-executable", "venv/bin/python", "caching.py", cwd=installed)
+    assert done.returncode == 0, done.stdout
+
+
 def test_a_type_checker_and_python_find_the_old_import_paths(installed):
     pytest.importorskip("mypy")
     (installed / "earlier.py").write_text(EARLIER_PROGRAM)

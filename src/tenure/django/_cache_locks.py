@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 __all__ = ["CacheLock"]
 
 RENEWED_TTL_S = 10.0
+STEP_S = 0.5
 NOT_HELD = "this lock object is not held: it was not acquired, or its `timeout` has passed"
 
 
@@ -31,16 +32,19 @@ class CacheLock:
 
     def __init__(
         self,
-        reach: Callable[[], Database],
+        data: Database,
         name: bytes,
         timeout_s: float | None,
         *,
         blocking: bool,
         blocking_timeout_s: float | None,
         thread_local: bool,
+        guard: Callable[[Callable[[], Any]], Any] | None,
     ) -> None:
-        """`reach` raises during a known outage."""
-        self._reach, self._name, self._timeout_s = reach, name, timeout_s
+        """`guard` makes a call unless an outage is known. With it, waits are made in steps, so that they notice one."""
+        self._data, self._name, self._timeout_s = data, name, timeout_s
+        self._guarded = guard or (lambda call: call())
+        self._max_wait_s = math.inf if guard is None else STEP_S
         self._blocking, self._blocking_timeout_s = blocking, blocking_timeout_s
         self._own: Any = threading.local() if thread_local else SimpleNamespace()
 
@@ -51,12 +55,19 @@ class CacheLock:
         wait_s = self._blocking_timeout_s if blocking_timeout is None else blocking_timeout
         if not (self._blocking if blocking is None else blocking):
             wait_s = 0
-        backend = self._reach().backend
+        deadline = math.inf if wait_s is None else now_s() + wait_s
+        while not self._guarded(lambda: self._take(min(max(0.0, deadline - now_s()), self._max_wait_s))):
+            if now_s() >= deadline or self._max_wait_s == math.inf:
+                return False
+        return True
+
+    def _take(self, wait_s: float) -> bool:
+        backend = self._data.backend
         try:
             if self._timeout_s:
                 backend.attach()
                 claim = Claim(Terms(backend, self._name, self._timeout_s), Block(Entry(), reenters=False))
-                claim.take(math.inf if wait_s is None else now_s() + wait_s)
+                claim.take(now_s() + wait_s)
                 self._own.held = claim
             else:
                 self._own.held = Lock(backend, self._name, RENEWED_TTL_S, wait_s).acquire()
@@ -109,11 +120,11 @@ class CacheLock:
         return held
 
     def _token(self) -> int | None:
-        data = self._reach()
-        owner = Lock(data.backend, self._name, RENEWED_TTL_S, None).owner(timeout=data.timeout_s)
-        return None if owner is None else owner.token
+        lock = Lock(self._data.backend, self._name, RENEWED_TTL_S, None)
+        owner = self._guarded(lambda: lock.owner(timeout=self._data.timeout_s))
+        return None if owner is None else int(owner.token)
 
     def _send(self, request: bytes) -> None:
-        data = self._reach()
-        if not locks.decode(data.backend.send(request, data.timeout_s)):
+        """A release is tried even in a known outage, since others would wait for the TTL."""
+        if not locks.decode(self._data.backend.send(request, self._data.timeout_s)):
             raise InvalidArgument(NOT_HELD)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import pickle
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from asgiref.sync import sync_to_async
@@ -362,13 +362,15 @@ class TenureCache(BaseCache):
             Timeout, OutcomeUnknown: the store does not answer, also with "fail_open".
         """
         name = b"cache:%d:%b" % (self.database, self._key(key, version))
-
-        def reach() -> Database:
-            return self._guarded(lambda: self._data, writes=True)
-
-        reach()
+        guard = partial(self._guarded, writes=True) if self.fails_open else None
         return CacheLock(
-            reach, name, timeout, blocking=blocking, blocking_timeout_s=blocking_timeout, thread_local=thread_local
+            self._data,
+            name,
+            timeout,
+            blocking=blocking,
+            blocking_timeout_s=blocking_timeout,
+            thread_local=thread_local,
+            guard=guard,
         )
 
     # --------------------------------------------------------------------------------------------------------- asyncio

@@ -17,7 +17,7 @@ from tests.integration.store.ways import WAYS
 
 import tenure
 from tenure._api.activity import activity_of
-from tenure.errors import InvalidArgument, LockHeld, Timeout
+from tenure.errors import InvalidArgument, LockHeld, OutcomeUnknown, Timeout
 from tenure.testing import Sandbox
 
 pytest.importorskip("django")
@@ -52,7 +52,7 @@ def check_outage(cache):
     assert (cache.delete_pattern("*"), cache.get_or_set("b", lambda: 3)) == (None, 3)
     assert [asyncio.run(one) for one in (cache.aget("b", 7), cache.aget_or_set("b", lambda: 4))] == [7, 4]
     for call in (cache.incr, lambda key: cache.lock(key).acquire()):
-        with pytest.raises(Timeout):
+        with pytest.raises((Timeout, OutcomeUnknown)):
             call("a")
 
 
@@ -74,6 +74,18 @@ def test_without_a_majority_only_the_first_call_waits(caplog, compute_once):
         cluster.elect(1)
         wait_until(lambda: "old values may return" in caplog.text, "the probe ends the outage")
         assert (patient.get("a"), patient.set("a", 2)) == (1, True)
+
+
+@pytest.mark.parametrize("timeout", [None, 600])
+def test_a_lock_that_meets_the_outage_first_raises_and_spares_the_next_calls(monkeypatch, timeout):
+    monkeypatch.setattr("tenure._api.locks.claims.GRACE_S", 0.1)
+    with LocalCluster(3, config=OUTAGE) as cluster:
+        cache = cache_over(cluster.leader, fail_open=True, timeout=math.inf)
+        for id in cluster.follower_ids():
+            cluster.kill(id)
+        with pytest.raises((Timeout, OutcomeUnknown)):
+            cache.lock("job", timeout=timeout).acquire()
+        assert cache.set("a", 1) is False
 
 
 def test_without_its_database_the_cache_misses_and_comes_back():

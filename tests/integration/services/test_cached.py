@@ -303,25 +303,6 @@ def test_only_pickle_keeps_what_json_cannot(box):
     assert function() == {1}
 
 
-def test_type_checkers_see_the_signature(tmp_path):
-    api = pytest.importorskip("mypy.api")
-    (program := tmp_path / "program.py").write_text(
-        "import tenure\n"
-        "store = tenure.open()\n"
-        "@store.cached(ttl=1)\n"
-        "def plain(country: str) -> int: return 1\n"
-        "@store.aio.cached(ttl=1)\n"
-        "async def awaited(country: str) -> int: return 1\n"
-        "async def use() -> int:\n"
-        "    await awaited.invalidate(country='de')\n"
-        "    plain.invalidate(1)\n"
-        "    await awaited(1)\n"
-        "    return plain('de') + await awaited('de')\n"
-    )
-    printed = api.run([str(program), "--follow-imports=silent"])[0]
-    assert [line.split(":")[1] for line in printed.splitlines() if ": error:" in line] == ["9", "10"], printed
-
-
 # ------------------------------------------------------------------------------------------------ full stores, outages
 
 
