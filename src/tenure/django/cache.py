@@ -258,9 +258,7 @@ class TenureCache(BaseCache):
         command = (b"SET", name, data, b"NX", *ttl)
         return bool(self._attempt(lambda: self._grow(self._data.write, *command), False, writes=True))
 
-    def set(
-        self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
-    ) -> bool | None:
+    def set(self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> Any:
         """See `BaseCache`. With "fail_open", it returns whether the value was stored."""
         name, data, ttl = self._key(key, version), self._dumps(value), self._ttl(timeout)
         if ttl is None:
@@ -298,7 +296,7 @@ class TenureCache(BaseCache):
         """See `BaseCache`."""
         return bool(self._attempt(lambda: self._delete(self._key(key, version)), False, writes=True))
 
-    def delete_many(self, keys: Iterable[Any], version: int | None = None) -> bool | None:
+    def delete_many(self, keys: Iterable[Any], version: int | None = None) -> Any:
         """See `BaseCache`. With "fail_open", it returns whether the keys were deleted."""
         names = [self._key(key, version) for key in keys]
         return self._report(lambda: names and self._delete(*names))
@@ -417,6 +415,6 @@ class TenureCache(BaseCache):
         """As `incr`."""
         return await sync_to_async(self.incr)(key, delta, version)
 
-    async def adelete_many(self, keys: Iterable[Any], version: int | None = None) -> bool | None:
+    async def adelete_many(self, keys: Iterable[Any], version: int | None = None) -> Any:
         """As `delete_many`."""
         return await sync_to_async(self.delete_many)(keys, version)
