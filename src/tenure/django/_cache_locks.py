@@ -1,0 +1,130 @@
+"""`CacheLock`: what `cache.lock` returns. It has the calls of redis-py's lock, on a lock of the store."""
+
+from __future__ import annotations
+
+import math
+import threading
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any, Self
+
+from tenure._api.codec import locks
+from tenure._api.commands import duration_ms
+from tenure._api.locks import Lock
+from tenure._api.locks.blocks import Block, Entry
+from tenure._api.locks.claims import Claim, Terms
+from tenure._process.clock import now_s
+from tenure.errors import InvalidArgument, LockHeld
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure._api.databases import Database
+
+__all__ = ["CacheLock"]
+
+RENEWED_TTL_S = 10.0
+STEP_S = 0.5
+NOT_HELD = "this lock object is not held: it was not acquired, or its `timeout` has passed"
+
+
+class CacheLock:
+    """With a `timeout` it expires after that time, as in Redis. Without one, it is renewed while its process lives."""
+
+    def __init__(
+        self,
+        data: Database,
+        name: bytes,
+        timeout_s: float | None,
+        *,
+        blocking: bool,
+        blocking_timeout_s: float | None,
+        thread_local: bool,
+        guard: Callable[[Callable[[], Any]], Any] | None,
+    ) -> None:
+        """`guard` makes a call unless an outage is known. With it, waits are made in steps, so that they notice one."""
+        self._data, self._name, self._timeout_s = data, name, timeout_s
+        self._guarded = guard or (lambda call: call())
+        self._max_wait_s = math.inf if guard is None else STEP_S
+        self._blocking, self._blocking_timeout_s = blocking, blocking_timeout_s
+        self._own: Any = threading.local() if thread_local else SimpleNamespace()
+
+    def acquire(
+        self, sleep: float | None = None, blocking: bool | None = None, blocking_timeout: float | None = None
+    ) -> bool:
+        """Take the lock. Returns False if another client still has it. Waiters queue, so `sleep` is ignored."""
+        wait_s = self._blocking_timeout_s if blocking_timeout is None else blocking_timeout
+        if not (self._blocking if blocking is None else blocking):
+            wait_s = 0
+        deadline = math.inf if wait_s is None else now_s() + wait_s
+        while not self._guarded(lambda: self._take(min(max(0.0, deadline - now_s()), self._max_wait_s))):
+            if now_s() >= deadline or self._max_wait_s == math.inf:
+                return False
+        return True
+
+    def _take(self, wait_s: float) -> bool:
+        backend = self._data.backend
+        try:
+            if self._timeout_s:
+                backend.attach()
+                claim = Claim(Terms(backend, self._name, self._timeout_s), Block(Entry(), reenters=False))
+                claim.take(now_s() + wait_s)
+                self._own.held = claim
+            else:
+                self._own.held = Lock(backend, self._name, RENEWED_TTL_S, wait_s).acquire()
+        except LockHeld:
+            return False
+        return True
+
+    def release(self) -> None:
+        """Release the lock. Raises `InvalidArgument` if this object does not hold it."""
+        held, self._own.held = self._held(), None
+        if isinstance(held, Lock):
+            held.release()
+        else:
+            self._send(held.request(locks.GIVE_BACK))
+
+    def extend(self, additional_time: float, replace_ttl: bool = False) -> bool:
+        """Add seconds to the TTL, or replace it. Raises `InvalidArgument` if this object does not hold the lock."""
+        if isinstance(held := self._held(), Claim):
+            asked = now_s()
+            ttl_s = additional_time + (0 if replace_ttl else max(0.0, held.expires_at - asked))
+            self._send(locks.encode(locks.KEEP, self._name, held.holder, duration_ms("additional_time", ttl_s)))
+            held.expires_at = asked + ttl_s
+        return True
+
+    def reacquire(self) -> bool:
+        """Set the TTL back to `timeout`."""
+        return self.extend(self._timeout_s or 0, replace_ttl=True)
+
+    def locked(self) -> bool:
+        """Whether any client holds the lock."""
+        return self._token() is not None
+
+    def owned(self) -> bool:
+        """Whether this object holds the lock."""
+        held = getattr(self._own, "held", None)
+        return held is not None and held.token == self._token()
+
+    def __enter__(self) -> Self:
+        if not self.acquire():
+            raise LockHeld("another client has the lock: try again later, or pass a longer `blocking_timeout`")
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        self.release()
+
+    def _held(self) -> Lock | Claim:
+        held: Lock | Claim | None = getattr(self._own, "held", None)
+        if held is None:
+            raise InvalidArgument(NOT_HELD)
+        return held
+
+    def _token(self) -> int | None:
+        lock = Lock(self._data.backend, self._name, RENEWED_TTL_S, None)
+        owner = self._guarded(lambda: lock.owner(timeout=self._data.timeout_s))
+        return None if owner is None else int(owner.token)
+
+    def _send(self, request: bytes) -> None:
+        """A release is tried even in a known outage, since others would wait for the TTL."""
+        if not locks.decode(self._data.backend.send(request, self._data.timeout_s)):
+            raise InvalidArgument(NOT_HELD)
