@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from tenure._api.changes import Change
     from tenure._api.holders import LockOwner
     from tenure._api.keyvalue import AsyncKeyValue, KeyValue
-    from tenure._api.locks import AsyncLock, Lock
+    from tenure._api.locks import AsyncLock, AsyncPermit, AsyncSemaphore, Lock, Permit, Semaphore
     from tenure._api.services.limits import Decision
     from tenure._api.services.schedules import LastRun, Run, Schedule
     from tenure._api.services.settings_feed import Feed, feed_of
@@ -36,6 +36,8 @@ if TYPE_CHECKING:
 __all__ = [
     "AsyncKeyValue",
     "AsyncLock",
+    "AsyncPermit",
+    "AsyncSemaphore",
     "AsyncWatch",
     "Change",
     "Config",
@@ -45,8 +47,10 @@ __all__ = [
     "LastRun",
     "Lock",
     "LockOwner",
+    "Permit",
     "Run",
     "Schedule",
+    "Semaphore",
     "Snapshot",
     "Store",
     "TenureError",
@@ -62,6 +66,8 @@ __all__ = [
 _MODULE_OF = {
     "AsyncKeyValue": "tenure._api.keyvalue",
     "AsyncLock": "tenure._api.locks",
+    "AsyncPermit": "tenure._api.locks",
+    "AsyncSemaphore": "tenure._api.locks",
     "AsyncWatch": "tenure._api.watching",
     "Change": "tenure._api.changes",
     "Config": "tenure.config",
@@ -71,8 +77,10 @@ _MODULE_OF = {
     "LastRun": "tenure._api.services.schedules",
     "Lock": "tenure._api.locks",
     "LockOwner": "tenure._api.holders",
+    "Permit": "tenure._api.locks",
     "Run": "tenure._api.services.schedules",
     "Schedule": "tenure._api.services.schedules",
+    "Semaphore": "tenure._api.locks",
     "Snapshot": "tenure._api.snapshots",
     "Store": "tenure.store",
     "Transaction": "tenure._api.transactions",

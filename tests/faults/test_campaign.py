@@ -62,6 +62,7 @@ def test_members_come_back_from_the_faults_of_their_hosts(tmp_path: Path, seed: 
     print(report)
     assert not report.wrong, "\n\n".join(report.wrong)
     assert min(report.faults[kind] for kind in ("full disks", "members replaced", "late copies")) > 0
+    assert report.operations["permits"]
 
 
 @pytest.mark.speed

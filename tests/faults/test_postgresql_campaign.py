@@ -14,9 +14,11 @@ from tests.soak.postgresql.judge import judge
 @pytest.mark.timeout(900)
 def test_every_answer_is_explained_after_each_kind_of_fault(tmp_path):
     report = FaultsOfPostgresql(tmp_path, seed=1).run(operations=1000)
+    print(report)
     assert not report.wrong, str(report)
     assert report.operations["answered"] >= 1000
     assert report.operations["grants"]
+    assert report.operations["permits"]
     assert all(report.faults[kind] for kind in ("kills", "freezes", "crashes", "promotions", "bad networks"))
     assert all(report.faults[kind] for kind in ("rebuilds", "read only times", "rotations", "moves", "restores"))
     assert report.operations["statements of the application"]

@@ -1,14 +1,21 @@
-"""Evaluates and encodes lock requests. Importing this module registers their request language."""
+"""Evaluates and encodes lock requests. Importing this module registers their request language.
+
+LOCK_REVOKE has a token in place of the holder. If the lock has that token, its value gets the complement of its holder, and
+its note gets the last line "revoked". The expiry stays. No release then renews it, since the holder does not match. A take
+of that holder is dismissed, and its release still frees the lock. The answer is the token, or 0 if the lock has another one.
+It is a padded 0 while the group's level admits releases that do not know these rules.
+"""
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
-from libc.string cimport memcpy, memset
+from libc.string cimport memcmp, memcpy, memset
 
 from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_BLOCKED
 from tenure._core.vec cimport Vec
 from tenure._store.blocked_requests cimport WITHDRAWN, Waiter, blocked_add, blocked_named, blocked_touch, blocked_withdraw
+from tenure._store.changes cimport EFFECT_LOSE_MORE
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
 from tenure._store.deduplication cimport SESSION_MS, is_padded
-from tenure._store.effects cimport drop_key, key_find, put_string, set_end
+from tenure._store.effects cimport drop_key, end_of, key_find, put_string, set_end
 from tenure._store.elements cimport value_bytes
 from tenure._store.machine cimport LANGUAGE_LOCK, Language, add_language
 from tenure._store.node cimport OWN_DATABASE, Item, Key
@@ -21,8 +28,12 @@ cdef enum:
     MAX_NOTE = 1024
     LONGEST_MS = 0x10000000000000
     ANSWER_KEY_BYTES = 12
+    LOCK_REVOKE = 4             # follows the kinds of LockRequest
+    NOTE_OFFSET = 24
+    REVOKED_BYTES = 8
 
 cdef const char* PREFIX = b"lock"
+cdef const char* REVOKED = b"\nrevoked"
 
 cdef struct Held:
     uint64_t token
@@ -77,7 +88,7 @@ cdef bint was_withdrawn(Store* s, uint64_t ticket) noexcept nogil:
 
 
 cdef bint take(Store* s, Key key, uint64_t holder, int64_t end_ms, Key note, uint64_t* token) noexcept nogil:
-    cdef char stored[24 + MAX_NOTE]
+    cdef char stored[NOTE_OFFSET + MAX_NOTE]
     cdef char name[ANSWER_KEY_BYTES]
     cdef Held held
     cdef Vec[char] value
@@ -111,6 +122,53 @@ cdef bint keep_answer(Store* s, uint64_t holder, uint64_t token, bint is_dismiss
     return put_string(&s.head, OWN_DATABASE, answer_key(holder, name), s.head.now_ms + SESSION_MS, value)
 
 
+cdef bint is_revoked(Key value) noexcept nogil:
+    return value.size >= NOTE_OFFSET + REVOKED_BYTES and memcmp(
+        value.bytes + value.size - REVOKED_BYTES, REVOKED, REVOKED_BYTES) == 0
+
+
+cdef bint was_revoked_from(const Store* s, Key key, uint64_t holder) noexcept nogil:
+    cdef const Item* item = key_find(s.versions.base, &s.versions.head, OWN_DATABASE, key)
+    cdef Held held
+    if item == NULL:
+        return False
+    memcpy(&held, value_bytes(s.versions.base, item).bytes, sizeof(held))
+    return held.holder == ~holder and is_revoked(value_bytes(s.versions.base, item))
+
+
+cdef bint mark_revoked(Store* s, Key key, const Item* item, Held held) noexcept nogil:
+    cdef char stored[NOTE_OFFSET + MAX_NOTE + REVOKED_BYTES]
+    cdef Key former = value_bytes(s.versions.base, item)
+    cdef bint ends_line = former.size > NOTE_OFFSET and asks_again(former)
+    cdef Vec[char] value
+    held.holder = ~held.holder
+    value.borrow(stored, sizeof(stored))
+    value.put(&held, sizeof(held))
+    if former.size > NOTE_OFFSET:
+        value.put(former.bytes + sizeof(held), former.size - sizeof(held) - ends_line)
+    else:
+        value.put(&s.head.now_ms, 8)
+    value.put(REVOKED, REVOKED_BYTES)
+    return not value.failed and put_string(&s.head, OWN_DATABASE, key, end_of(item), Key(value.data, <uint32_t>value.size))
+
+
+cdef int revoke(Store* s, Key key, uint64_t token, Vec[char]* answer) noexcept nogil:
+    cdef const Item* item
+    cdef Held held
+    cdef bint room
+    if s.head.kinds < EFFECT_LOSE_MORE:         # no release up to 01a181e4 knows this kind
+        put_answer(answer, 0, True)
+        return EVALUATION_DONE
+    item = store_key(s, OWN_DATABASE, key, &room)
+    memset(&held, 0, sizeof(held))
+    if item != NULL:
+        memcpy(&held, value_bytes(s.versions.base, item).bytes, sizeof(held))
+        if held.token == token and not is_revoked(value_bytes(s.versions.base, item)):
+            room = mark_revoked(s, key, item, held)
+    put_answer(answer, token if held.token == token else 0, False)
+    return EVALUATION_DONE if room else EVALUATION_NO_MEMORY
+
+
 cdef int evaluate_lock(
         Store* s, uint64_t ticket, const char* request, uint32_t size, int64_t wall_ms, Vec[char]* answer) noexcept nogil:
     cdef char name[MAX_NAME + 4]
@@ -123,7 +181,7 @@ cdef int evaluate_lock(
     cdef Reader r
     cdef Key key, note = Key(NULL, 0)
     cdef int code = EVALUATION_DONE
-    cdef bint room, padded, is_withdrawal, is_repetition, is_dismissed = False
+    cdef bint room, padded, is_withdrawal, is_repetition, was_revoked, is_dismissed = False
     cdef Savepoint before
     r.at = request + 1
     r.end = request + size
@@ -136,7 +194,7 @@ cdef int evaluate_lock(
     if not r.bad and r.at != r.end:
         note = take_bytes(&r)
         r.bad = take_number(&r) != 0 or r.bad or note.size > MAX_NOTE
-    if r.bad or r.at != r.end or not LOCK_TAKE <= kind <= LOCK_GIVE_BACK or key.size > MAX_NAME or ttl_ms > LONGEST_MS:
+    if r.bad or r.at != r.end or not LOCK_TAKE <= kind <= LOCK_REVOKE or key.size > MAX_NAME or ttl_ms > LONGEST_MS:
         return EVALUATION_MALFORMED
     if not answer.reserve(NUMBER_BYTES):
         return EVALUATION_NO_MEMORY
@@ -148,7 +206,12 @@ cdef int evaluate_lock(
     is_repetition = kind == LOCK_TAKE and padded
     is_withdrawal = kind == LOCK_GIVE_BACK and (padded or patience_ms != 0)
     store_atomic_write(s, wall_ms, &before if is_repetition else NULL)
+    if kind == LOCK_REVOKE:
+        return revoke(s, key, holder, answer)
+    was_revoked = was_revoked_from(s, key, holder)
     if (kind == LOCK_TAKE or is_withdrawal) and find_answer(s, holder, &token, &is_dismissed):
+        if was_revoked:
+            token, is_dismissed = 0, asks_again(note)
         put_answer(answer, 0 if is_withdrawal else token, is_dismissed and not is_withdrawal)
         return EVALUATION_DONE
     end_ms = s.head.now_ms + <int64_t>ttl_ms
@@ -158,11 +221,11 @@ cdef int evaluate_lock(
         memcpy(&held, value_bytes(s.versions.base, item).bytes, sizeof(held))
     if kind == LOCK_GIVE_BACK:                  # it may have asked on another connection
         blocked_withdraw(&s.head.blocked, OWN_DATABASE, answer_key(holder, holder_name), key)
-    if kind == LOCK_TAKE and was_withdrawn(s, ticket):
+    if kind == LOCK_TAKE and (was_revoked or was_withdrawn(s, ticket)):
         is_dismissed = asks_again(note)
     elif item == NULL and kind == LOCK_TAKE:
         room = room and take(s, key, holder, end_ms, note, &token)
-    elif item != NULL and held.holder == holder:
+    elif item != NULL and (held.holder == holder or (was_revoked and kind == LOCK_GIVE_BACK)):
         token = held.token
         room = drop_key(&s.head, OWN_DATABASE, key) if kind == LOCK_GIVE_BACK else set_end(&s.head, OWN_DATABASE, key, end_ms)
     elif kind == LOCK_TAKE:
@@ -186,6 +249,7 @@ add_language(LANGUAGE_LOCK, &language)
 TAKE = LOCK_TAKE
 KEEP = LOCK_KEEP
 GIVE_BACK = LOCK_GIVE_BACK
+REVOKE = LOCK_REVOKE
 FOR_EVER_MS = <uint64_t>LONGEST_MS
 
 

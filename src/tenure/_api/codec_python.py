@@ -228,6 +228,7 @@ locks = SimpleNamespace(
     TAKE=1,
     KEEP=2,
     GIVE_BACK=3,
+    REVOKE=4,
     FOR_EVER_MS=1 << 52,
     encode=encode_lock,
     decode=lambda answer: unpack(answer, 1)[0],

@@ -12,7 +12,17 @@ from typing import Any, NamedTuple
 from tenure._api.codec import locks
 from tenure._process.forks import PerProcess
 
-__all__ = ["MAX_NOTE", "Held", "LockOwner", "held_from", "holders_command", "notice_request", "own_note", "owner_from"]
+__all__ = [
+    "MAX_NOTE",
+    "Held",
+    "LockOwner",
+    "held_from",
+    "holders_command",
+    "notice_request",
+    "own_note",
+    "owner_from",
+    "owner_of",
+]
 
 MAX_NOTE = 1000
 
@@ -45,6 +55,11 @@ class Held(NamedTuple):
     pid: int | None
     remark: str
 
+    @property
+    def is_revoked(self) -> bool:
+        """Whether its renewals are refused."""
+        return self.remark.rpartition("\n")[2] == "revoked"
+
 
 def holders_command(first: bytes = b"", end: bytes = b"") -> list[bytes]:
     """The query for the locks with first <= name < end. An empty `end` is no bound."""
@@ -68,9 +83,11 @@ def held_from(element: list[Any]) -> Held:
 
 def owner_from(reply: list[Any]) -> LockOwner | None:
     """Interpret the reply about one name."""
-    if not reply:
-        return None
-    held = held_from(reply[0])
+    return owner_of(held_from(reply[0])) if reply else None
+
+
+def owner_of(held: Held) -> LockOwner:
+    """Return what users see of a holder."""
     since = None if held.pid is None else datetime.now(UTC) - timedelta(seconds=held.age_s)
     return LockOwner(held.token, held.host, held.pid, since)
 

@@ -30,7 +30,7 @@ from tenure._api.commands import (
 )
 from tenure._api.groups import groups_of
 from tenure._api.json_values import AsyncJsonValues, JsonValues
-from tenure._api.locks import AsyncLock, Lock
+from tenure._api.locks import AsyncLock, AsyncSemaphore, Lock, Semaphore
 from tenure._api.locks.claims import ROLE
 from tenure._api.reads import TTL_MS, VALUE
 from tenure._api.services.calls import AsyncServiceCalls, ServiceCalls
@@ -325,6 +325,22 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls):
         return Lock(
             self._groups.owner_of(role), ROLE + key_bytes(role), ttl, timeout, release_on_death=release_on_death
         )
+
+    def semaphore(
+        self,
+        name: Key,
+        size: int,
+        *,
+        ttl: Duration = 10.0,
+        timeout: Duration | None = None,
+        release_on_death: bool = False,
+    ) -> Semaphore:
+        """Return a semaphore of the whole group: `with kv.semaphore("exports", 5) as permit: ...`.
+
+        A caller enters only while fewer than its own `size` hold it, from 1 to 1000. Waiters enter in order of arrival.
+        The other arguments and the errors are those of `lock`.
+        """
+        return Semaphore(self._groups.owner_of(name), key_bytes(name), size, ttl, timeout, release_on_death)
 
     # ---------------------------------------------------------------------------------------------- as a dictionary
 
@@ -628,6 +644,18 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls):
         return AsyncLock(
             self._groups.owner_of(role), ROLE + key_bytes(role), ttl, timeout, release_on_death=release_on_death
         )
+
+    def semaphore(
+        self,
+        name: Key,
+        size: int,
+        *,
+        ttl: Duration = 10.0,
+        timeout: Duration | None = None,
+        release_on_death: bool = False,
+    ) -> AsyncSemaphore:
+        """As `KeyValue.semaphore`, for `async with`."""
+        return AsyncSemaphore(self._groups.owner_of(name), key_bytes(name), size, ttl, timeout, release_on_death)
 
     @property
     def json(self) -> AsyncJsonValues:

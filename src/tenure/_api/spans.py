@@ -153,7 +153,7 @@ def fence_span(backend: Backend, operation: bytes) -> AbstractContextManager[obj
 def operation_of(request: bytes) -> str:
     """A Redis command's name follows the language, protocol and database, the number of arguments, and its size."""
     if request[0] != REDIS:
-        return "release" if locks.kind_of(request) else "commit"
+        return {0: "commit", locks.REVOKE: "revoke"}.get(locks.kind_of(request), "release")
     size_at = 4
     while request[size_at - 1] >= 0x80:  # a number has seven bits in each byte
         size_at += 1

@@ -101,7 +101,8 @@ class ReplicaInspection(Inspection):
             value, name = one["value"], one["key"].removeprefix(LOCK_PREFIX)
             token, holder, granted_ms = LOCK_VALUE.unpack_from(value.ljust(LOCK_VALUE.size, b"\0"))
             age_ms = max(0, self.state.now_ms - granted_ms)
-            found.append((holder, held_from([name, token, one["ttl_ms"], age_ms, value[LOCK_VALUE.size :]])))
+            held = held_from([name, token, one["ttl_ms"], age_ms, value[LOCK_VALUE.size :]])
+            found.append((~holder % (1 << 64) if held.is_revoked else holder, held))
         return found
 
 

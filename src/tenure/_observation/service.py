@@ -11,7 +11,7 @@ import hashlib
 from typing import TYPE_CHECKING, Any
 
 from tenure._api import problems
-from tenure._api.locks.claims import ROLE
+from tenure._api.locks.claims import ROLE, SEMAPHORE, described, is_listed
 from tenure._api.services import limit_refusals, settings_catalog
 from tenure._api.services.schedule_records import RECORDS, REQUESTS, Record
 from tenure._api.services.timetables import every_of, timetable_of, zone_of
@@ -221,12 +221,16 @@ def count_locks(inspection: Inspection) -> int:
 
 
 def list_locks(inspection: Inspection) -> dict[str, Any]:
-    """The first roles and locks that are held, in the order of their names."""
-    found = [one for names in USERS_LOCKS for one in inspection.locks(names, PAGE_SIZE)]
+    """The first roles, locks and permits that are held, in the order of their names."""
+    ranges = (*USERS_LOCKS, names_with(SEMAPHORE))
+    stored = [one for names in ranges for one in inspection.locks(names, PAGE_SIZE)]
+    found = [(holder, held) for holder, held in stored if is_listed(held.name)]
     locks = [
         {
-            "name": readable(held.name.removeprefix(ROLE)),
-            "kind": "elected role" if held.name.startswith(ROLE) else "lock",
+            "id": held.name.hex(),
+            "name": readable(described(held.name)[1]),
+            "kind": "elected role" if held.name.startswith(ROLE) else described(held.name)[0],
+            "is_revoked": held.is_revoked,
             "holder": None if holder is None else f"{holder:016x}",
             **process_of(held),
             "age_s": None if held.pid is None else held.age_s,
@@ -235,4 +239,5 @@ def list_locks(inspection: Inspection) -> dict[str, Any]:
         }
         for holder, held in found[:PAGE_SIZE]
     ]
-    return {"locks": locks, "total": count_locks(inspection), "page_size": PAGE_SIZE}
+    total = sum(map(inspection.count_locks, ranges)) - (len(stored) - len(found))
+    return {"locks": locks, "total": total, "page_size": PAGE_SIZE}

@@ -20,6 +20,7 @@ __all__ = ["RELEASE", "Answer", "Epoch", "Post", "Prefix", "Row", "Server", "Sta
 FORMAT = 1
 RELEASE = 2  # of the requests. It rises when the store sends one that an earlier release would refuse or misread.
 OPTIONAL = 128
+REVOCATION = b"\4\4"  # the language and the kind of that request
 
 HEAD = struct.Struct("!Bqqq")
 RECORD = struct.Struct("!BI")
@@ -220,7 +221,7 @@ def chained(previous: bytes, body: bytes) -> bytes:
 
 def release_of(request: bytes) -> int:
     """The first `RELEASE` that understands a request. Earlier ones go on serving all other posts."""
-    return 2 if b"TENURE.EVICTABLE" in request[:64] else 1
+    return 2 if b"TENURE.EVICTABLE" in request[:64] or request.startswith(REVOCATION) else 1
 
 
 class Post(NamedTuple):

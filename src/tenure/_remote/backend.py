@@ -62,7 +62,7 @@ IS_WINDOWS = sys.platform == "win32"  # its usual event loop cannot watch a sock
 READS, WRITES, LARGE, RENEWALS = Mode(), Mode(), Mode(), Mode(gathers=True)
 WAITS = Mode(1000, is_tagged=True)  # a member allows 1,024 for each connection
 OLD_WAITS = Mode(1, blocks=True)
-LOCK_KINDS = {locks.TAKE: Kind.TAKE, locks.KEEP: Kind.KEEP, locks.GIVE_BACK: Kind.GIVE_BACK}
+LOCK_KINDS = {locks.TAKE: Kind.TAKE, locks.KEEP: Kind.KEEP, locks.REVOKE: Kind.KEEP, locks.GIVE_BACK: Kind.GIVE_BACK}
 
 # In a thread that works for a task: whether that task was cancelled. Nothing more is sent for it then.
 has_gone: contextvars.ContextVar[Callable[[], bool]] = contextvars.ContextVar("tenure.has_gone", default=bool)

@@ -3,6 +3,7 @@ from typing import Final
 TAKE: Final[int]
 KEEP: Final[int]
 GIVE_BACK: Final[int]
+REVOKE: Final[int]
 FOR_EVER_MS: Final[int]
 
 def encode(kind: int, name: bytes, holder: int, ttl_ms: int = 0, patience_ms: int = 0, note: bytes = b"") -> bytes: ...

@@ -1,4 +1,4 @@
-"""The changes that the admin page makes: it switches a flag, edits a setting, and asks for a run.
+"""The changes that the admin page makes: it switches a flag, edits a setting, asks for a run, and revokes a lock.
 
 None overwrites what has changed since the page listed it. Each is logged with the client's address, but without a value
 that may be a secret. Any thread.
@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, Any
 from tenure._api import reads
 from tenure._api.codec import encode, transaction
 from tenure._api.commands import left_of, outcome
+from tenure._api.locks.claims import is_listed
+from tenure._api.locks.revocation import MAX_TOKEN, revoke
 from tenure._api.services.run_now import request_run
 from tenure._api.services.schedule_records import RECORDS
 from tenure._api.views import WriteBuffer
@@ -92,3 +94,15 @@ def ask_for_run(groups: Groups, request: Mapping[str, Any], client: str) -> dict
     if not request_run(backend_with(groups, RECORDS + name), name, ASKING_S):
         raise wire.HttpRefusal("no schedule has this name.", http_code="not_found")
     return {}
+
+
+def revoke_lock(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:
+    """Revoke a lock, a role or a permit, if it still has this `token`."""
+    wire.fields(request, "id", "token")
+    name, token, deadline = hex_field(request, "id"), number_field(request, "token", MAX_TOKEN), now_s() + ASKING_S
+    logger.info("%s asks to revoke token %d of %r", client, token, name, extra={"event": "revoke_asked", "who": client})
+    for backend in groups.backends if is_listed(name) else ():
+        found = inspect(backend, deadline).locks((name, name + b"\0"), 1)
+        if any(held.token == token for _, held in found) and revoke(backend, name, token, left_of(deadline)):
+            return {}
+    raise wire.HttpRefusal("that holder no longer has it, so nothing was revoked.", http_code="conflict")

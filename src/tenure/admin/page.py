@@ -39,7 +39,12 @@ HEADERS = {
 }
 PROXY_HEADERS = ("Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-IP", "Via")
 LISTINGS = {"/page/keys": contents.list_keys, "/page/service": contents.list_service}
-CHANGES = {"/page/flag": edits.switch_flag, "/page/setting": edits.edit_setting, "/page/run": edits.ask_for_run}
+CHANGES = {
+    "/page/flag": edits.switch_flag,
+    "/page/setting": edits.edit_setting,
+    "/page/run": edits.ask_for_run,
+    "/page/revoke": edits.revoke_lock,
+}
 
 
 class Page:

@@ -26,6 +26,7 @@ COMMANDS = {
     "keys": ("tenure.cli.keys:keys", "List keys."),
     "watch": ("tenure.cli.keys:watch", "Print changes of keys as they happen."),
     "locks": ("tenure.cli.keys:locks", "List the locks that are held."),
+    "revoke": ("tenure.cli.keys:revoke", "Take a lock from a holder that hangs."),
     "schedules": ("tenure.cli.schedules:schedules", "List the schedules, or ask for a run."),
     "run-schedules": ("tenure.cli.run_schedules:run_schedules", "Run the schedules that a module declares."),
     "page": ("tenure.cli.page:page", "Serve the page of any store to this machine."),

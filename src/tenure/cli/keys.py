@@ -1,4 +1,4 @@
-"""`tenure get`, `set`, `delete`, `ttl`, `keys`, `watch` and `locks`: the data of a cluster."""
+"""`tenure get`, `set`, `delete`, `ttl`, `keys`, `watch`, `locks` and `revoke`: the data of a cluster."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from tenure._api.holders import Held
     from tenure._api.keyvalue import KeyValue
 
-__all__ = ["delete", "get", "keys", "locks", "set_", "ttl", "watch"]
+__all__ = ["delete", "get", "keys", "locks", "revoke", "set_", "ttl", "watch"]
 
 REACTION_S = 0.3  # for running processes to reject a value
 LISTING_S = 1.0
@@ -168,25 +168,46 @@ def watch(store: KeyValue, timeout: float, prefix: str, count: int | None, as_js
 @json_lines
 @with_store
 def locks(store: KeyValue, timeout: float, as_json: bool) -> None:
-    """List the locks and elected roles that are held, with their holders, fencing tokens and TTLs."""
-    from tenure._api.locks.claims import ROLE
+    """List the locks, elected roles and permits of semaphores that are held, with their holders, tokens and TTLs."""
+    from tenure._api.locks.claims import described, is_listed
 
     every = chain.from_iterable(held_locks(backend, timeout) for backend in store._groups.backends)
-    found = [one for one in every if one.name.startswith(ROLE) or not one.name.startswith(b"\0")]
+    found = [one for one in every if is_listed(one.name)]
     now = datetime.now(UTC)
     rows = [("kind", "token", "expires in", "since", "pid", "host", "name")]
     for held in found:
-        kind, name = "role" if held.name.startswith(ROLE) else "lock", held.name.removeprefix(ROLE)
+        kind, name = described(held.name)
         since = None if held.pid is None else (now - timedelta(seconds=held.age_s)).isoformat(timespec="seconds")
         if as_json:
-            holder = {"host": held.host, "pid": held.pid, "since": since}
+            holder = {"host": held.host, "pid": held.pid, "since": since, "is_revoked": held.is_revoked}
             echo_json({"kind": kind, "name": json_text(name), "token": held.token, "ttl_s": held.left_s} | holder)
         host = printable((held.host or "-").encode())
-        rows.append(
-            (kind, str(held.token), f"{held.left_s:.1f} s", since or "-", str(held.pid or "-"), host, printable(name))
-        )
+        expiry = f"{held.left_s:.1f} s{', revoked' * held.is_revoked}"
+        rows.append((kind, str(held.token), expiry, since or "-", str(held.pid or "-"), host, printable(name)))
     if not as_json:
         echo_columns(rows if found else [["No lock is held."]])
+
+
+@click.command("revoke")
+@click.argument("name")
+@click.argument("token", type=click.IntRange(1))
+@with_store
+def revoke(store: KeyValue, timeout: float, name: str, token: int) -> None:
+    """Revoke the lock, role or permit NAME from the holder with TOKEN, as `tenure locks` lists them.
+
+    It passes on when its TTL ends. The holder's code may go on running. The exit code is 1 if there is no such holder.
+    """
+    from tenure._api.locks import revocation
+    from tenure._api.locks.claims import described, is_listed
+
+    for backend in store._groups.backends:
+        for held in held_locks(backend, timeout):
+            kind, given = described(held.name)
+            is_meant = is_listed(held.name) and (given, held.token) == (os.fsencode(name), token)
+            if is_meant and revocation.revoke(backend, held.name, token, timeout):
+                click.echo(f"Token {token} of the {kind} {name!r} is revoked. It expires in about {held.left_s:.0f} s.")
+                return
+    leave(f"tenure: no holder of {name!r} has the token {token}: `tenure locks` lists them", EXIT_REFUSED)
 
 
 def held_locks(backend: Backend, timeout: float) -> list[Held]:

@@ -20,6 +20,7 @@ from tenure._api.commands import outcome
 from tenure._core.clock import now_ns
 from tenure._process import clock
 from tenure._process.forks import PerProcess
+from tenure._store.driver import KINDS
 from tenure._store.host_by_hand import HostByHand
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
@@ -44,6 +45,7 @@ class Group:
         self.answers: dict[int, bytes] = {}
         self._host = HostByHand(self.machine)
         self._host.set_limit(Config().max_unit_bytes)
+        self._host.agree(KINDS)
         self._lock = threading.RLock()
         self._tickets = itertools.count(1)
         self._waiting: dict[int, bytes] = {}

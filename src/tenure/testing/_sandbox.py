@@ -113,7 +113,9 @@ class Sandbox:
     def _move(self, by_ms: int) -> None:
         backend = self._backend
         for claim in () if backend.outages else self._held_claims():
-            backend.send(locks.encode(locks.KEEP, claim.terms.name, claim.holder, claim.terms.ttl_ms + by_ms), None)
+            renewal = locks.encode(locks.KEEP, claim.terms.name, claim.holder, claim.terms.ttl_ms + by_ms)
+            if not locks.decode(backend.send(renewal, None)):
+                claim.lose("it was revoked, or it has expired in an outage")
         clock.shift_ms += by_ms
         backend.group().advance(by_ms)
 

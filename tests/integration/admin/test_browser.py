@@ -123,6 +123,10 @@ def test_the_keyboard_alone_unlocks_searches_and_switches(page, store, with_toke
         expect(page.locator("[data-heading='Holder']")).to_contain_text(f"process {os.getpid()} on ")
         expect(page.locator("[data-heading='Since']")).to_contain_text("ago")
         picture(page, "keys", "#keys")
+        page.once("dialog", lambda dialog: dialog.accept())
+        page.get_by_role("button", name="Revoke: nightly-report").click()
+        expect(page.locator("#lock-rows .badge")).to_have_text("revoked")
+        switch.focus()
 
     store["shop:new-checkout"] = b"changed elsewhere"
     page.keyboard.press("Space")  # the page's updates have left the focus on the switch

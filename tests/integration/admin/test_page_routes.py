@@ -21,7 +21,7 @@ from tenure.admin.wire import HttpRefusal
 
 from .endpoints import BEARER, ask
 
-ROUTES = ("/page/keys", "/page/service", "/page/flag", "/page/setting", "/page/run")
+ROUTES = ("/page/keys", "/page/service", "/page/flag", "/page/setting", "/page/run", "/page/revoke")
 
 
 @pytest.mark.parametrize("path", ROUTES)
@@ -163,6 +163,21 @@ def test_locks_are_listed_and_counted_while_they_are_held(store, without_token):
         assert 0.04 < locks[1]["age_s"] < 60
         assert ask(without_token, "/status")[1]["locks_held"] == 2
     assert ask(without_token, "/status")[1]["locks_held"] == 0
+
+
+def test_a_lock_and_a_permit_are_revoked_by_their_tokens(store, with_token, without_token):
+    def listed():
+        return ask(with_token, "/page/service", {}, BEARER)[1]["locks"]["locks"]
+
+    with store.lock("stuck", ttl=600) as lock, store.semaphore("pool", 2, ttl=600):
+        for row in listed():
+            request = {"id": row["id"], "token": row["token"]}
+            assert ask(without_token, "/page/revoke", request)[0] == 403
+            assert ask(with_token, "/page/revoke", request | {"token": row["token"] + 1}, BEARER)[0] == 409
+            assert ask(with_token, "/page/revoke", request, BEARER)[0] == 200
+        rows = [(one["name"], one["kind"], one["is_revoked"]) for one in listed()]
+        assert rows == [("stuck", "lock", True), ("pool", "semaphore", True)]
+        assert listed()[0]["holder"] == lock.holder
 
 
 def test_a_change_of_leader_is_one_lapse_and_outlasts_the_former_leader(cluster, endpoints):

@@ -141,8 +141,8 @@ def test_locks(cluster, run):
     assert all(begun <= datetime.fromisoformat(row.pop("since")) <= datetime.now(UTC) for row in rows)
     assert {(row.pop("host"), row.pop("pid")) for row in rows} == {(socket.gethostname(), os.getpid())}
     assert rows == [
-        {"kind": "role", "name": "chief", "token": role.token},
-        {"kind": "lock", "name": "nightly", "token": lock.token},
+        {"kind": "role", "name": "chief", "token": role.token, "is_revoked": False},
+        {"kind": "lock", "name": "nightly", "token": lock.token, "is_revoked": False},
     ]
     assert run("locks").output == "No lock is held.\n"
 

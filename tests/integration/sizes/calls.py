@@ -119,6 +119,16 @@ def locks(store, sizes, model):
             assert make(name[:limit]).owner().token == held.token
 
 
+@covers("semaphore")
+def semaphores(store, sizes, model):
+    name = b"n" + sizes.data("key")
+    with pytest.raises(InvalidArgument, match="at most 950 bytes"):
+        store.semaphore(name.ljust(951), 1)
+    with (semaphore := store.semaphore(name[:950], 1000, ttl=600)) as held:
+        assert semaphore.revoke(held.token)
+        assert [one.token for one in semaphore.owners()] == [held.token]
+
+
 @covers("limit peek_limit reset_limit")
 def limits(store, sizes, model):
     key = sizes.data("key")[-MAX_KEY_BYTES:]

@@ -23,6 +23,7 @@ from tests.integration.store.ways import WAYS
 
 import tenure
 from tenure._api import json_values
+from tenure._api.locks.renewals import renewals
 from tenure.errors import Conflict, InvalidArgument, Timeout
 
 MANY = {b"key/%02d" % number: b"%d" % number for number in range(20)}
@@ -289,6 +290,33 @@ def test_locks_and_roles(store, plain, take):
         assert later.token > lock.token
 
 
+def test_semaphore(store, plain):
+    other = plain.semaphore("pool", 2, ttl=HANG_S, timeout=0)
+    with store.semaphore("pool", 2, ttl=HANG_S) as first, other as second:
+        assert isinstance(first, tenure.Permit | tenure.AsyncPermit)
+        assert [one.token for one in store.semaphore("pool", 2).owners()] == [first.token, second.token]
+        with pytest.raises(tenure.errors.LockHeld), store.semaphore("pool", 2, timeout=0.02):
+            pass
+        with store.semaphore("pool", 3, timeout=HANG_S) as third:
+            assert not third.lost.is_set()
+    assert other.owners() == []
+
+
+@pytest.mark.parametrize("take", ["lock", "elected", "semaphore"])
+def test_revoke(store, plain, take):
+    arguments = ("stuck", 1) if take == "semaphore" else ("stuck",)
+    operator = getattr(store, take)(*arguments)
+    with getattr(plain, take)(*arguments, ttl=10 * HANG_S) as held:
+        assert [operator.revoke(held.token + step) for step in (1, 0, 0)] == [False, True, True]
+        with pytest.raises(tenure.errors.LockHeld), getattr(store, take)(*arguments, timeout=0):
+            pass
+        claim = held._claim if take == "semaphore" else held._latest()
+        claim.renew_at = 0  # its next renewal is due
+        renewals().look_soon()
+        assert held.lost.wait(HANG_S)
+    assert not operator.revoke(held.token)
+
+
 @pytest.mark.parametrize("exact", [None, False, True])
 def test_limit(store, request, exact):
     decisions = [store.limit(request.node.name, 2, per=1000, exact=exact) for _ in range(4)]
@@ -364,7 +392,7 @@ def test_the_two_faces_have_the_same_calls_with_the_same_parameters():
 NOT_FOR_JSON = {
     *("append", "aio", "json", "state_hash", "is_ready", "close", "age", "version"),
     *("snapshot", "transaction", "run", "watch"),  # what they return has `json`
-    *("lock", "elected", "limit", "peek_limit", "reset_limit", "every", "settings"),  # they take no values
+    *("lock", "elected", "semaphore", "limit", "peek_limit", "reset_limit", "every", "settings"),  # they take no values
 }
 
 

@@ -23,6 +23,7 @@ from tests.harness.resp_proxy import RespProxy
 from tests.harness.waiting import HANG_S, wait_until
 from tests.soak.campaign.judges import Holding, judge_holdings
 from tests.soak.hosts.machine import Machine, finish, launch
+from tests.soak.permits import judge_permits
 
 import tenure
 from tenure.engine._membership.replacement import MAX_A_DAY
@@ -156,4 +157,5 @@ class FaultsOfHosts(Campaign):
         logs = "".join(path.read_text() for path in self.folder.glob("*.log"))
         yield wrong_with(history)
         yield judge_holdings(holdings)
+        yield from judge_permits(self.folder, self.report.operations)
         yield logs[logs.index("Traceback") :][:3000] if "Traceback" in logs else None

@@ -23,12 +23,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from tests.soak.campaign.workers import CALL_S, EPOCH_S, SHORT, Diary, die_with_the_parent, plain, strange, want
+from tests.soak.permits import use_permits
 
 import tenure
 from tenure.errors import Refused, TenureError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
 WORKERS = 2
 CONFIG = {"max_message_bytes": 64 << 10, "max_frame_bytes": 1 << 20, "segment_bytes": 256 << 10, "snapshot_every": 3000}
@@ -70,6 +71,14 @@ def ask_once(store: Any, diary: Diary, source: random.Random, number: int) -> No
     time.sleep(PAUSE_S if status == "ok" else AFTER_ERROR_S)
 
 
+@contextlib.contextmanager
+def using_permits(store: Any, diary: Diary) -> Iterator[None]:
+    thread = threading.Thread(target=use_permits, args=(store, diary.folder, diary.name, diary.is_over))
+    thread.start()
+    yield
+    thread.join()
+
+
 def work_attached(store: Any, diary: Diary, source: random.Random) -> None:
     def lock_now_and_then() -> None:
         want(Patient(store), diary, random.Random(source.random()), SHORT)
@@ -102,7 +111,7 @@ def work_connected(inherited: Any, addresses: list[str], diary: Diary, source: r
                 ask_once(store, diary, source, next(numbers))
 
 
-def fork_workers(given: dict[str, Any], work: Callable[[Diary, random.Random], None]) -> int:
+def fork_workers(given: dict[str, Any], store: Any, work: Callable[[Diary, random.Random], None]) -> int:
     children = []
     for number in range(WORKERS):
         if (child := ctypes.PyDLL(None).fork()) == 0:
@@ -110,7 +119,10 @@ def fork_workers(given: dict[str, Any], work: Callable[[Diary, random.Random], N
             try:
                 die_with_the_parent(given["lifetime_s"])
                 name = f"{given['name']}.{number}"
-                with contextlib.closing(ServiceDiary(Path(given["folder"]), name)) as diary:
+                with (
+                    contextlib.closing(ServiceDiary(Path(given["folder"]), name)) as diary,
+                    using_permits(store, diary),
+                ):
                     work(diary, random.Random(f"{given['seed']}.{name}"))
                 status = 0
             except BaseException:  # noqa: BLE001 - it must not return into the parent's code
@@ -138,10 +150,12 @@ def main(given: dict[str, Any]) -> int:
     if given["role"] == "connected":
         with tenure.connect(given["relays"], timeout=60) as remote:
             remote.increment("began")  # so that there is a session and a connection that the children must not share
-            return fork_workers(given, lambda diary, source: work_connected(remote, given["relays"], diary, source))
+            return fork_workers(
+                given, remote, lambda diary, source: work_connected(remote, given["relays"], diary, source)
+            )
     with open_shared(given) as store:
         if given["role"] == "attached":
-            return fork_workers(given, lambda diary, source: work_attached(store, diary, source))
+            return fork_workers(given, store, lambda diary, source: work_attached(store, diary, source))
         print(flush=True)
         sys.stdin.read()
     return 0

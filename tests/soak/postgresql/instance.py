@@ -11,6 +11,9 @@ import random
 import sys
 import threading
 import time
+from pathlib import Path
+
+from tests.soak.permits import use_permits
 
 import tenure
 from tenure._postgresql import session, tables, upkeep
@@ -113,6 +116,7 @@ def main(url, path, name):
     logging.basicConfig(handlers=[logging.StreamHandler(), losses])
     threading.Thread(target=second.repeat, args=(second.use_key,)).start()
     threading.Thread(target=third.repeat, args=(third.use_lock,)).start()
+    threading.Thread(target=use_permits, args=(store, Path(path).parent, name, lambda: False)).start()
     first.repeat(first.use_key)
 
 

@@ -7,6 +7,8 @@ import dataclasses
 import itertools
 import json
 
+from tests.soak.permits import judge_permits
+
 from tenure.sim import linearizability
 from tenure.sim.history import Operation
 
@@ -46,6 +48,7 @@ def judge(folder, counts: collections.Counter, restores=()) -> list[str]:
     for before, after in itertools.pairwise(sorted(holds)):
         if after[1] < before[1] or (after[1] == before[1] and after[2] != before[2]):
             complaints.append(f"the lock had two holders: {before} and {after}")
+    complaints += judge_permits(folder, counts, restores)
     for log in folder.glob("*.log"):
         text = log.read_text()
         complaints += [f"{log.name}: {text[-2000:]}"] * ("Traceback" in text)

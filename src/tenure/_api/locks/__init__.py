@@ -10,8 +10,11 @@ pool, and give one thread to many requests.
 
 Callers take a lock and give it back themselves, so a free lock costs two writes and no change of thread. The background
 thread renews it, and gives back what a caller could not.
+
+A semaphore is made of locks; see `admission`.
 """
 
 from tenure._api.locks.faces import AsyncLock, Lock
+from tenure._api.locks.semaphores import AsyncPermit, AsyncSemaphore, Permit, Semaphore
 
-__all__ = ["AsyncLock", "Lock"]
+__all__ = ["AsyncLock", "AsyncPermit", "AsyncSemaphore", "Lock", "Permit", "Semaphore"]

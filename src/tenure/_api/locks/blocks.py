@@ -103,6 +103,10 @@ class Block:
         """Whether any code is inside."""
         return any(map(Entry.is_open, self.entries.copy()))
 
+    def has_no_with(self) -> bool:
+        """Whether only a call can end it."""
+        return all(entry.exit is None for entry in self.entries.copy())
+
     def was_acquired(self) -> bool:
         """Whether `acquire` has begun it."""
         return self._token is None

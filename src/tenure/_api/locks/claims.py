@@ -28,11 +28,26 @@ if TYPE_CHECKING:
     from tenure._api.locks.blocks import Block
     from tenure.config import Duration
 
-__all__ = ["ASKS_AGAIN", "CERTAIN", "DISMISSED", "ROLE", "AsyncLoss", "Claim", "Loss", "Terms", "logger"]
+__all__ = [
+    "ASKS_AGAIN",
+    "CERTAIN",
+    "DISMISSED",
+    "ROLE",
+    "SEMAPHORE",
+    "AsyncLoss",
+    "Claim",
+    "Loss",
+    "Terms",
+    "described",
+    "is_listed",
+    "logger",
+    "refuses_notes",
+]
 
 logger = logging.getLogger("tenure.locks")
 
 ROLE = b"\0role:"  # keeps roles separate from the names of locks
+SEMAPHORE = b"\0semaphore:"  # begins the names of a semaphore's locks; see `admission`
 CERTAIN = 7 / 9  # the share of the TTL that is certain when two clocks are each off by an eighth
 RENEWALS = 6  # within that time
 MAX_NAME = 1000
@@ -44,6 +59,20 @@ STEP_S = 0.25  # between two readings of the clock, because timeouts ignore a su
 
 # Requests with their time limits. Each is answered by the group's answer, or by the error of sending it.
 Steps: TypeAlias = "Generator[tuple[bytes, float | None], bytes | TenureError, None]"
+
+
+def described(name: bytes) -> tuple[Literal["lock", "role", "semaphore"], bytes]:
+    """Return what a stored name stands for, and the name that its user has given it."""
+    if name.startswith(SEMAPHORE):
+        return "semaphore", name.removeprefix(SEMAPHORE).rpartition(b"\0")[0]
+    return "role" if name.startswith(ROLE) else "lock", name.removeprefix(ROLE)
+
+
+def is_listed(name: bytes) -> bool:
+    """Whether operators see the lock with this stored name. tenure's own locks and semaphores' queues are hidden."""
+    if name.startswith(SEMAPHORE):
+        return not name.endswith(b"\0")
+    return name.startswith(ROLE) or not name.startswith(b"\0")
 
 
 class Terms:
@@ -70,12 +99,23 @@ class Terms:
         self.bell = Bell()
 
     def __str__(self) -> str:
-        kind = "role" if self.name.startswith(ROLE) else "lock"
-        return f"the {kind} {self.name.removeprefix(ROLE).decode(errors='replace')!r}"
+        kind, name = described(self.name)
+        return f"the {kind} {name.decode(errors='replace')!r}"
+
+    @property
+    def is_of_semaphore(self) -> bool:
+        """Whether it is a permit, or a semaphore's queue."""
+        return self.name.startswith(SEMAPHORE)
+
+    @property
+    def family(self) -> bytes:
+        """The part of the name that all locks of a semaphore share. For another lock, the whole name."""
+        return self.name.rpartition(b"\0")[0] if self.is_of_semaphore else self.name
 
     def held(self) -> LockHeld:
         """The error for a caller that did not get it."""
-        return LockHeld(f"another client has {self}: try again later, or pass a longer `timeout`")
+        cause = f"{self} is full" if self.is_of_semaphore else f"another client has {self}"
+        return LockHeld(f"{cause}: try again later, or pass a longer `timeout`")
 
 
 class Claim:
@@ -250,7 +290,7 @@ class Claim:
             count(activity_of(self.terms.backend).locks_lost)
             message = f"{self.terms} was lost while its block ran, so another client may have held it: {cause}"
             problems.log(logger, logging.WARNING, "%s", message)
-            problems.report(self.terms.backend, "lock_lost", self.terms.name, message, lasting=False)
+            problems.report(self.terms.backend, "lock_lost", self.terms.family, message, lasting=False)
 
     def lose_if_late(self) -> bool:
         """Report the loss if its time has run out. Returns whether it is lost."""

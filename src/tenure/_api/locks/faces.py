@@ -16,6 +16,7 @@ from tenure._api.holders import holders_command, owner_from
 from tenure._api.locks.blocks import Block, Caller, Entry, ExitOfBlock
 from tenure._api.locks.claims import AsyncLoss, Claim, Loss, Terms, logger
 from tenure._api.locks.renewals import renewals
+from tenure._api.locks.revocation import revoke, revoke_async
 from tenure._api.locks.waits import Wait
 from tenure._process.background import background
 from tenure._process.clock import now_s
@@ -31,7 +32,7 @@ if TYPE_CHECKING:
     from tenure._api.holders import LockOwner
     from tenure.config import Duration
 
-__all__ = ["AsyncLock", "Lock"]
+__all__ = ["AsyncLock", "Lock", "check_decorated", "give_back", "give_back_async"]
 
 L = TypeVar("L", Loss, AsyncLoss)
 P = ParamSpec("P")
@@ -194,6 +195,25 @@ class Lock(LockObject[Loss]):
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
         return owner_from(spans.query(self._terms.backend, self._question(), limit_s))
 
+    def revoke(self, token: int, *, timeout: Duration | None = None) -> bool:
+        """Refuse all further renewals of the holder with this token, in whichever process it is.
+
+        The lock passes on when its TTL ends, or when that holder releases it. The holder's `lost` is set before that,
+        but its block runs on. Only a receiver that checks fencing tokens can stop it.
+
+        Args:
+            token: the holder's token, as `owner` returns it.
+            timeout: seconds to wait for the group; None: the engine's limit.
+
+        Returns:
+            Whether that holder has the lock. If not, nothing was changed.
+
+        Raises:
+            Refused: the store's level still admits releases that know no revocations.
+        """
+        limit_s = None if timeout is None else as_seconds("timeout", timeout)
+        return revoke(self._terms.backend, self._terms.name, token, limit_s)
+
     def acquire(self, *, timeout: Duration | None = None) -> Self:
         """Take the lock until `release`. Unlike `with`, it never re-enters. Returns this object.
 
@@ -248,21 +268,11 @@ class Lock(LockObject[Loss]):
             raise
 
     def _leave(self, entry: Entry | None, *exc_info: Any) -> None:
-        keeper = renewals()
         try:
-            if (claim := self._ended_claim(entry)) is None:
-                return
-            if claim.may_be_held and may_wait():
-                try:
-                    spans.send(self._terms.backend, claim.request(locks.GIVE_BACK), min(claim.leave_s, LEAVING_S))
-                    keeper.forget(claim)
-                except TenureError:
-                    keeper.release_later(claim)
-                return
+            give_back(self._ended_claim(entry))
         except BaseException:
-            keeper.look_soon()
+            renewals().look_soon()
             raise
-        keeper.look_soon()
 
 
 class AsyncLock(LockObject[AsyncLoss]):
@@ -283,6 +293,11 @@ class AsyncLock(LockObject[AsyncLoss]):
         """As `Lock.owner`."""
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
         return owner_from(await spans.query_async(self._terms.backend, self._question(), limit_s))
+
+    async def revoke(self, token: int, *, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
+        """As `Lock.revoke`."""
+        limit_s = None if timeout is None else as_seconds("timeout", timeout)
+        return await revoke_async(self._terms.backend, self._terms.name, token, limit_s)
 
     async def acquire(self, *, timeout: Duration | None = None) -> Self:  # noqa: ASYNC109
         """As `Lock.acquire`."""
@@ -338,23 +353,46 @@ class AsyncLock(LockObject[AsyncLoss]):
             if claim is not None and (kind is GeneratorExit or not claim.may_be_held):
                 keeper.look_soon()  # a coroutine that the collector closes cannot wait
                 claim = None
-            return self._give_back(claim)
+            return give_back_async(claim)
         except BaseException:
             keeper.look_soon()
             raise
 
-    async def _give_back(self, claim: Claim | None) -> None:
-        if claim is None:
-            return
-        keeper = renewals()
-        try:
-            await spans.send_async(self._terms.backend, claim.request(locks.GIVE_BACK), min(claim.leave_s, LEAVING_S))
-            keeper.forget(claim)
-        except TenureError:
-            keeper.release_later(claim)
-        except BaseException:
-            keeper.look_soon()
-            raise
+
+def give_back(claim: Claim | None) -> None:
+    """Release a claim whose block has ended. The background thread takes over if that fails."""
+    if claim is None:
+        return
+    keeper = renewals()
+    if not claim.may_be_held or not may_wait():
+        keeper.look_soon()
+        return
+    try:
+        spans.send(claim.terms.backend, claim.request(locks.GIVE_BACK), min(claim.leave_s, LEAVING_S))
+        keeper.forget(claim)
+    except TenureError:
+        keeper.release_later(claim)
+    except BaseException:
+        keeper.look_soon()
+        raise
+
+
+async def give_back_async(claim: Claim | None) -> None:
+    """See `give_back`."""
+    if claim is None:
+        return
+    keeper = renewals()
+    if not claim.may_be_held:
+        keeper.look_soon()
+        return
+    try:
+        await spans.send_async(claim.terms.backend, claim.request(locks.GIVE_BACK), min(claim.leave_s, LEAVING_S))
+        keeper.forget(claim)
+    except TenureError:
+        keeper.release_later(claim)
+    except BaseException:
+        keeper.look_soon()
+        raise
 
 
 def may_wait() -> bool:
@@ -363,11 +401,12 @@ def may_wait() -> bool:
     return not background().is_current_thread() and (hubs is None or not isinstance(hubs.getcurrent(), hubs.Hub))
 
 
-def check_decorated(function: Callable[..., object], *, is_async: bool) -> None:
+def check_decorated(function: Callable[..., object], *, is_async: bool, call: str = "lock") -> None:
+    """Refuse a function whose code would run outside the block."""
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         problem = "a generator's code runs after its call: use `with` inside it"
     elif inspect.iscoroutinefunction(function) and not is_async:
-        problem = "decorate a coroutine function with `store.aio.lock`"
+        problem = f"decorate a coroutine function with `store.aio.{call}`"
     else:
         return
     raise InvalidArgument(f"function: {problem}", field="function")

@@ -68,7 +68,7 @@ class Renewals:
         self.claims[claim] = None
         is_closing = self._closing and claim.terms.backend in self._closing
         if is_closing or (
-            self._last_thread not in (None, claim.block.caller.thread) and claim.terms.name in self._ended
+            self._last_thread not in (None, claim.block.caller.thread) and claim.terms.family in self._ended
         ):
             claim.may_be_held = False
             raise self.refusal()
@@ -123,7 +123,7 @@ class Renewals:
         self._closing.update(backends or ())
         claims = [one for one in self.claims.copy() if backends is None or one.terms.backend in backends]
         if backends is None:
-            self._ended.update(one.terms.name for one in claims)
+            self._ended.update(one.terms.family for one in claims)
             self._last_thread = caller.thread
         for claim in claims:
             claim.is_unwanted = True  # first, so that a caller that is granted the lock now does not enter
@@ -210,10 +210,12 @@ class Renewals:
             return
         if not claim.until or claim.is_over():
             return
+        if claim.terms.is_of_semaphore and claim.lose_if_late():  # a listing may have omitted it meanwhile
+            return
         if locks.decode(answer):
             claim.hold(asked)
         else:
-            claim.lose("the group has let it expire")
+            claim.lose("the group has let it expire, or an operator has revoked it")
 
     async def _give_back(self, claim: Claim) -> None:
         if not claim.is_unwanted:

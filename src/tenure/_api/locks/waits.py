@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._api import spans
 from tenure._api.activity import activity_of, count
-from tenure._api.locks.claims import ROLE
+from tenure._api.locks.claims import described
 from tenure._process.clock import now_s
 from tenure.errors import LockHeld
 
@@ -26,8 +26,9 @@ class Wait:
         self._began = now_s()
         self._span = spans.NO_SPAN
         if spans.tracer() is not None:
-            name = terms.name.removeprefix(ROLE).decode(errors="backslashreplace")
-            self._span = spans.call("elected" if terms.name.startswith(ROLE) else "lock", {"tenure.lock.name": name})
+            kind, name = described(terms.name)
+            attributes = {"tenure.lock.name": name.decode(errors="backslashreplace")}
+            self._span = spans.call("elected" if kind == "role" else kind, attributes)
 
     def __enter__(self) -> None:
         self._span.__enter__()

@@ -33,7 +33,7 @@ export function clearService() {
   shown = null;
   byId("editor").close();
   for (const name of SECTIONS) show(`${name}-rows`);
-  for (const id of ["schedule-message", "setting-message"]) show(id);
+  for (const id of ["schedule-message", "setting-message", "lock-message"]) show(id);
 }
 
 function button(text, action, { id, name }) {
@@ -45,6 +45,8 @@ function button(text, action, { id, name }) {
 
 const span = (seconds) => duration(Math.max(1, Math.round(seconds)));
 const holder = ({ pid, host }) => pid !== null && `process ${pid} on ${host}`;
+// A click must not revoke the next holder of the same lock.
+const holding = (lock) => `${lock.id}:${lock.token}`;
 const firstOf = (rows, { total }, what) => total > rows.length && element("p.note", `These are the first ${rows.length} of ${number(total)} ${what}.`);
 const troubleFirst = (rows, isTrouble) => [...rows.filter(isTrouble), ...rows.filter((row) => !isTrouble(row))];
 
@@ -117,8 +119,9 @@ function showLocks(listing) {
     one.age_s === null ? "unknown" : `${span(one.age_s)} ago`,
     String(one.token),
     `in ${duration(one.ttl_ms / 1000)}`,
+    one.is_revoked ? element("span.badge.bad", "revoked") : token() && button("Revoke", "revoke", { id: holding(one), name: one.name }),
   ]);
-  const headings = ["Lock", "Holder", "Since", "Fencing token", "Expires"];
+  const headings = ["Lock", "Holder", "Since", "Fencing token", "Expires", ""];
   show("lock-rows", rows.length ? table(headings, rows) : element("p.note", "No lock is held."), firstOf(rows, listing, "locks"));
 }
 
@@ -137,10 +140,21 @@ async function run({ id, name }) {
   }
 }
 
+async function revoke(lock) {
+  if (!lock || !confirm(`Revoke ${lock.name} from the holder with token ${lock.token}? Its code may go on running.`)) return;
+  try {
+    await ask("revoke", { id: lock.id, token: lock.token });
+    tell("lock-message", `${lock.name} was revoked. It passes on when it expires.`, "good");
+  } catch (error) {
+    tell("lock-message", `${lock.name}: ${error.message}`, "bad");
+  }
+}
+
 byId("service").onclick = async ({ target }) => {
   const { action, id } = target.dataset;
   const row = (rows) => rows.find((one) => one.id === id);
   if (action === "run") await run(row(shown.schedules));
+  else if (action === "revoke") await revoke(shown.locks.locks.find((one) => holding(one) === id));
   else if (action === "edit") tell("setting-message", await edit(row(shown.settings)), "good");
   if (action && token()) await loadService();
 };

@@ -1,0 +1,274 @@
+"""`Semaphore` and `AsyncSemaphore`: the objects that users enter. Each entry gets a permit of its own."""
+
+from __future__ import annotations
+
+import functools
+import math
+import sys
+import weakref
+from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
+
+from tenure._api import spans
+from tenure._api.commands import deadline_of, left_of
+from tenure._api.holders import owner_of
+from tenure._api.locks.admission import Admission, listing_command, listing_from
+from tenure._api.locks.blocks import Caller, Entry, ExitOfBlock
+from tenure._api.locks.claims import SEMAPHORE, AsyncLoss, Loss, Terms
+from tenure._api.locks.faces import check_decorated, give_back, give_back_async
+from tenure._api.locks.renewals import renewals
+from tenure._api.locks.revocation import check_token, revoke, revoke_async
+from tenure._process.clock import now_s
+from tenure.config import as_seconds, refuse
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    import asyncio
+    import threading
+    from collections.abc import Awaitable, Callable, Coroutine
+
+    from tenure._api.backend import Backend
+    from tenure._api.holders import Held, LockOwner
+    from tenure._api.locks.blocks import Block
+    from tenure._api.locks.claims import Claim
+    from tenure.config import Duration
+
+__all__ = ["AsyncPermit", "AsyncSemaphore", "Permit", "Semaphore"]
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+MAX_NAME = 950
+MAX_SIZE = 1000  # each entry lists all permits
+NOT_HELD = "no such permit is held: call `release` once for each `acquire`"
+
+
+class SemaphoreObject:
+    """What both faces share. Any thread; a caller may be interrupted anywhere."""
+
+    def __init__(
+        self, backend: Backend, name: bytes, size: int, ttl: Duration, timeout: Duration | None, release_on_death: bool
+    ) -> None:
+        if len(name) > MAX_NAME:
+            raise refuse("name", f"a semaphore's name has at most {MAX_NAME} bytes")
+        if isinstance(size, bool) or not isinstance(size, int) or not 1 <= size <= MAX_SIZE:
+            raise refuse("size", f"expected a whole number from 1 to {MAX_SIZE}, not {size!r}")
+        self._terms = Terms(backend, SEMAPHORE + name + b"\0", ttl, release_on_death=release_on_death)
+        self._size = size
+        self._timeout_s = math.inf if timeout is None else as_seconds("timeout", timeout)
+        self._expected: dict[int, Entry] = {}  # by the frame whose `with` has looked up its exit
+        self._held: dict[Block | None, Claim] = {}  # the caller that removes a claim ends it
+
+    def _expect(self, frame: int, entry: Entry, leave: object) -> None:
+        entry.exit = weakref.ref(leave, renewals().look_soon)
+        self._expected[frame] = entry
+
+    def _admission(self, frame: object, timeout: Duration | None) -> Admission:
+        entry = self._expected.pop(id(frame), None)
+        deadline = now_s() + (self._timeout_s if timeout is None else as_seconds("timeout", timeout))
+        return Admission(self._terms, self._size, entry if entry is not None and entry.is_open() else Entry(), deadline)
+
+    def _note(self, claim: Claim) -> Claim:
+        for block in self._held.copy():
+            if block is not None and not block.is_open():  # its exit was interrupted
+                self._held.pop(block, None)
+        self._held[claim.block] = claim
+        return claim
+
+    def _pop(self, entry: Entry | None) -> Claim | None:
+        """Without a `with` statement's entry, prefer the caller's latest permit to the oldest of another caller."""
+        if entry is not None and entry.block is not None:
+            return self._held.pop(entry.block, None)
+        caller = Caller()
+        blocks = [one for one in self._held.copy() if one is not None and one.has_no_with()]
+        for block in [*(one for one in reversed(blocks) if caller.is_like(one.caller)), *blocks]:
+            if (claim := self._held.pop(block, None)) is not None:
+                return claim
+        return None
+
+
+def required(claim: Claim | None) -> Claim:
+    if claim is None:
+        raise InvalidArgument(NOT_HELD)
+    return claim
+
+
+def end(claim: Claim | None) -> Claim | None:
+    """End a permit's block. Returns the claim if the caller must give it back."""
+    if claim is None or not claim.here[0]:  # the parent process keeps an inherited one
+        return None
+    entries = claim.block.entries.copy()
+    claim.block.entries.clear()
+    claim.end()
+    for entry in entries:
+        entry.exit = None  # its callback would wake the background thread
+    return claim
+
+
+class PermitObject:
+    """What both faces share."""
+
+    def __init__(self, semaphore: SemaphoreObject, claim: Claim) -> None:
+        self._semaphore, self._claim = semaphore, semaphore._note(claim)
+
+    @property
+    def token(self) -> int:
+        """A number that no other holder gets. Holders with lower tokens may still be inside, so do not reject those."""
+        return self._claim.token
+
+    def _end(self) -> Claim | None:
+        return end(required(self._semaphore._held.pop(self._claim.block, None)))
+
+
+class Permit(PermitObject):
+    """One holder's share of a `Semaphore`, which `with` and `acquire` return.
+
+    Attributes:
+        lost: an event that is set once another client may have this share, although it was not released.
+    """
+
+    def __init__(self, semaphore: SemaphoreObject, claim: Claim) -> None:
+        self.lost: threading.Event = Loss(claim.terms, claim)
+        super().__init__(semaphore, claim)
+
+    def release(self) -> None:
+        """Give it back, from any thread. A second call raises `InvalidArgument`."""
+        give_back(self._end())
+
+
+class AsyncPermit(PermitObject):
+    """One holder's share of an `AsyncSemaphore`.
+
+    Attributes:
+        lost: as `Permit.lost`.
+    """
+
+    def __init__(self, semaphore: SemaphoreObject, claim: Claim) -> None:
+        self.lost: asyncio.Event = AsyncLoss(claim.terms, claim)
+        super().__init__(semaphore, claim)
+
+    async def release(self) -> None:
+        """As `Permit.release`."""
+        await give_back_async(self._end())
+
+
+class Semaphore(SemaphoreObject):
+    """A semaphore of the whole group, for `with` or as a decorator; get it as `kv.semaphore(name, size)`.
+
+    Threads may share it. Each `with` gets a `Permit` of its own, also inside another one.
+    """
+
+    def owners(self, *, timeout: Duration | None = None) -> list[LockOwner]:
+        """Ask the group which processes have permits, the oldest first. A caller that tries to enter shows briefly."""
+        return list(map(owner_of, self._permits(deadline_of(timeout))))
+
+    def revoke(self, token: int, *, timeout: Duration | None = None) -> bool:
+        """Revoke the permit with this token; see `Lock.revoke`."""
+        check_token(token)
+        deadline = deadline_of(timeout)
+        names = [one.name for one in self._permits(deadline) if one.token == token]
+        return bool(names) and revoke(self._terms.backend, names[0], token, left_of(deadline))
+
+    def _permits(self, deadline: float | None) -> list[Held]:
+        terms = self._terms
+        return listing_from(terms, spans.query(terms.backend, listing_command(terms), left_of(deadline))).permits
+
+    def acquire(self, *, timeout: Duration | None = None) -> Permit:
+        """Return a permit, which is held until its `release`.
+
+        Args:
+            timeout: how long to wait for a vacancy; None: as long as the object was made with.
+
+        Raises:
+            LockHeld: the semaphore is still full, or earlier callers still wait.
+        """
+        return Permit(self, self._admission(None, timeout).run())
+
+    def release(self) -> None:
+        """Give back the latest permit that this thread has acquired, or else the oldest that another one has."""
+        give_back(end(required(self._pop(None))))
+
+    def __call__(self, function: Callable[P, R]) -> Callable[P, R]:
+        """Return a function that holds a permit while it calls `function`."""
+        check_decorated(function, is_async=False, call="semaphore")
+
+        @functools.wraps(function)
+        def limited(*args: P.args, **kwargs: P.kwargs) -> R:
+            with self:
+                return function(*args, **kwargs)
+
+        return limited
+
+    def __enter__(self) -> Permit:
+        return Permit(self, self._admission(sys._getframe().f_back, None).run())
+
+    def __exit__(self, *exc_info: Any) -> None:
+        self._leave(None)
+
+    if not TYPE_CHECKING:
+        __exit__ = ExitOfBlock(__exit__)
+
+    def _leave(self, entry: Entry | None, *exc_info: Any) -> None:
+        try:
+            give_back(end(self._pop(entry)))
+        except BaseException:
+            renewals().look_soon()
+            raise
+
+
+class AsyncSemaphore(SemaphoreObject):
+    """A `Semaphore` for `async with`; get it as `kv.aio.semaphore(name, size)`. Tasks may share it."""
+
+    async def owners(self, *, timeout: Duration | None = None) -> list[LockOwner]:  # noqa: ASYNC109
+        """As `Semaphore.owners`."""
+        return list(map(owner_of, await self._permits(deadline_of(timeout))))
+
+    async def revoke(self, token: int, *, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
+        """As `Semaphore.revoke`."""
+        check_token(token)
+        deadline = deadline_of(timeout)
+        names = [one.name for one in await self._permits(deadline) if one.token == token]
+        return bool(names) and await revoke_async(self._terms.backend, names[0], token, left_of(deadline))
+
+    async def _permits(self, deadline: float | None) -> list[Held]:
+        reply = await spans.query_async(self._terms.backend, listing_command(self._terms), left_of(deadline))
+        return listing_from(self._terms, reply).permits
+
+    async def acquire(self, *, timeout: Duration | None = None) -> AsyncPermit:  # noqa: ASYNC109
+        """As `Semaphore.acquire`."""
+        return AsyncPermit(self, await self._admission(None, timeout).run_async())
+
+    async def release(self) -> None:
+        """As `Semaphore.release`, for this task."""
+        await give_back_async(end(required(self._pop(None))))
+
+    def __call__(self, function: Callable[P, Awaitable[R]]) -> Callable[P, Coroutine[Any, Any, R]]:
+        """Return a coroutine function that holds a permit while it awaits `function`."""
+        check_decorated(function, is_async=True, call="semaphore")
+
+        @functools.wraps(function)
+        async def limited(*args: P.args, **kwargs: P.kwargs) -> R:
+            async with self:
+                return await function(*args, **kwargs)
+
+        return limited
+
+    async def __aenter__(self) -> AsyncPermit:
+        return AsyncPermit(self, await self._admission(sys._getframe().f_back, None).run_async())
+
+    async def __aexit__(self, *exc_info: Any) -> None:
+        await self._leave(None, *exc_info)
+
+    if not TYPE_CHECKING:
+        __aexit__ = ExitOfBlock(__aexit__)
+
+    def _leave(self, entry: Entry | None, kind: object = None, *exc_info: Any) -> Awaitable[None]:
+        """The block ends at once, since the interpreter drops the exit object before it awaits the result."""
+        try:
+            claim = end(self._pop(entry))
+            if kind is GeneratorExit:
+                renewals().look_soon()  # a coroutine that the collector closes cannot wait
+                claim = None
+            return give_back_async(claim)
+        except BaseException:
+            renewals().look_soon()
+            raise

@@ -1,0 +1,56 @@
+"""The campaigns' load and judge for semaphores and revocations find faults that are planted in the product."""
+
+from __future__ import annotations
+
+import threading
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from tests.harness.waiting import wait_until
+from tests.soak.permits import judge_permits, use_permits
+
+from tenure._api.codec import locks
+from tenure._api.locks import admission, revocation
+from tenure._api.locks.renewals import renewals
+from tenure.testing import Sandbox
+
+
+def forget_a_holder(monkeypatch):
+    listing_from = admission.listing_from
+
+    def without_the_oldest(queue, reply):
+        seen = listing_from(queue, reply)
+        return seen._replace(permits=seen.permits[len(seen.permits) > 1 :])
+
+    monkeypatch.setattr(admission, "listing_from", without_the_oldest)
+
+
+def revoke_with(monkeypatch, kind):
+    def request_for(name, token):
+        found = (one.request(kind) for one in renewals().claims.copy() if one.token == token)
+        return next(found, locks.encode(locks.KEEP, name, 0))
+
+    monkeypatch.setattr(revocation, "request_for", request_for)
+
+
+@pytest.mark.parametrize(
+    ("plant", "revoked_share", "complaint"),
+    [
+        (forget_a_holder, 0, "semaphore had a holder too many"),
+        (lambda monkeypatch: revoke_with(monkeypatch, locks.GIVE_BACK), 1, "had a holder too many"),
+        (lambda monkeypatch: revoke_with(monkeypatch, locks.KEEP), 1, "was revoked"),
+    ],
+    ids=["a holder is not counted", "a revocation ends the TTL", "a revocation is ignored"],
+)
+def test_a_planted_fault_is_found(tmp_path, monkeypatch, plant, revoked_share, complaint):
+    plant(monkeypatch)
+    store, over = Sandbox().store, threading.Event()
+    with ThreadPoolExecutor(6) as pool:
+        loads = [pool.submit(use_permits, store, tmp_path, f"w{n}", over.is_set, revoked_share) for n in range(6)]
+        try:
+            wait_until(lambda: any(complaint in one for one in judge_permits(tmp_path, Counter())), complaint)
+        finally:
+            over.set()
+    for load in loads:
+        load.result()

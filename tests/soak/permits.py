@@ -1,0 +1,79 @@
+"""A campaign's load on a semaphore and a lock whose holders are revoked, and its judge.
+
+A holder notes each instant at which it was sure to hold, so a kill loses nothing. `lost` never clears, so it was sure
+between its first note and its last.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import random
+import time
+from collections import defaultdict
+
+from tenure.errors import TenureError
+
+TTL_S = 1.5
+SIZES = {"semaphore": 2, "lock": 1}
+PAUSE_S = 0.2
+
+
+def use_permits(store, folder, name, is_over, revoked_share=0.15):
+    """Hold one or the other again and again. A holder that revokes itself then hangs until it learns of it."""
+    chance = random.Random(name)
+    objects = {
+        "semaphore": store.semaphore("revocable", SIZES["semaphore"], ttl=TTL_S, timeout=2),
+        "lock": store.lock("revocable", ttl=TTL_S, timeout=0.3),
+    }
+    with (folder / f"{name}.permits").open("ab", buffering=0) as diary:
+
+        def note(event, kind, token, at_ns):
+            diary.write(json.dumps([event, kind, token, at_ns, name]).encode() + b"\n")
+
+        def revoke(kind, token):
+            with contextlib.suppress(TenureError):
+                if objects[kind].revoke(token, timeout=TTL_S):
+                    note("revoked", kind, token, time.monotonic_ns())
+
+        while not is_over():
+            kind = chance.choice(("semaphore", "semaphore", "semaphore", "lock"))
+            with contextlib.suppress(TenureError), objects[kind] as held:
+                if hangs := chance.random() < revoked_share:
+                    revoke(kind, held.token)
+                until = time.monotonic() + (2 * TTL_S if hangs else chance.choice((0.02, 0.1, 0.5)))
+                while (at_ns := time.monotonic_ns()) < until * 1e9 and not held.lost.is_set():
+                    note("held", kind, held.token, at_ns)
+                    time.sleep(0.02)
+            if chance.random() < revoked_share / 3:
+                with contextlib.suppress(TenureError):
+                    for owner in objects["semaphore"].owners(timeout=TTL_S)[:1]:
+                        revoke("semaphore", owner.token)
+            time.sleep(PAUSE_S)
+
+
+def judge_permits(folder, counts, restores=()):
+    """Return what is wrong, and add to `counts`. A restore in the intervals `restores` may undo a revocation."""
+    instants, revoked = defaultdict(list), {}
+    for diary in folder.glob("*.permits"):
+        for event, kind, token, at_ns, name in map(json.loads, diary.read_bytes().split(b"\n")[:-1]):
+            if event == "held":
+                instants[kind, token, name].append(at_ns)
+            else:
+                revoked[token] = min(at_ns, revoked.get(token, at_ns))
+    counts["permits"] = sum(kind == "semaphore" for kind, _, _ in instants)
+    counts["revocations"] = len(revoked)
+    complaints = ["two holders had the same token"] * (len({token for _, token, _ in instants}) < len(instants))
+    inside = {kind: set() for kind in SIZES}
+    ends = ((at_ns, is_end, one) for one, at in instants.items() for is_end, at_ns in enumerate((min(at), max(at))))
+    for at_ns, is_end, (kind, token, name) in sorted(ends):
+        if not is_end:
+            inside[kind].add((token, name))
+            if len(inside[kind]) > SIZES[kind]:
+                complaints.append(f"the {kind} had a holder too many at {at_ns}: {sorted(inside[kind])}")
+            continue
+        inside[kind].remove((token, name))
+        since_ns = revoked.get(token, at_ns)
+        if at_ns > since_ns + TTL_S * 1e9 and not any(began < at_ns and since_ns < ended for began, ended in restores):
+            complaints.append(f"{name} still had the {kind} a TTL after its token {token} was revoked")
+    return complaints
