@@ -25,7 +25,7 @@ TOO_EARLY = (
 )
 
 
-def check_token(token: int) -> None:
+def check_token(token: object) -> None:
     """Refuse what cannot be a token."""
     if isinstance(token, bool) or not isinstance(token, int) or not 0 <= token <= MAX_TOKEN:
         raise refuse("token", f"expected a holder's token, not {token!r}")

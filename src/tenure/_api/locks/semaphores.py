@@ -50,10 +50,8 @@ class SemaphoreObject:
     ) -> None:
         if len(name) > MAX_NAME:
             raise refuse("name", f"a semaphore's name has at most {MAX_NAME} bytes")
-        if isinstance(size, bool) or not isinstance(size, int) or not 1 <= size <= MAX_SIZE:
-            raise refuse("size", f"expected a whole number from 1 to {MAX_SIZE}, not {size!r}")
         self._terms = Terms(backend, SEMAPHORE + name + b"\0", ttl, release_on_death=release_on_death)
-        self._size = size
+        self._size = checked_size(size)
         self._timeout_s = math.inf if timeout is None else as_seconds("timeout", timeout)
         self._expected: dict[int, Entry] = {}  # by the frame whose `with` has looked up its exit
         self._held: dict[Block | None, Claim] = {}  # the caller that removes a claim ends it
@@ -84,6 +82,12 @@ class SemaphoreObject:
             if (claim := self._held.pop(block, None)) is not None:
                 return claim
         return None
+
+
+def checked_size(size: object) -> int:
+    if isinstance(size, bool) or not isinstance(size, int) or not 1 <= size <= MAX_SIZE:
+        raise refuse("size", f"expected a whole number from 1 to {MAX_SIZE}, not {size!r}")
+    return size
 
 
 def required(claim: Claim | None) -> Claim:
