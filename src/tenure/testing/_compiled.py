@@ -9,6 +9,7 @@ from tenure._core.clock import now_ns
 from tenure._memory.backend import GroupBackend
 from tenure._memory.group import Group
 from tenure._process.forks import PerProcess
+from tenure._store.driver import KINDS
 from tenure._store.host_by_hand import HostByHand
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
@@ -26,6 +27,7 @@ class CompiledMachine:
         self.store = KeyValueMachine()
         self._host = HostByHand(self.store)
         self._host.set_limit(Config().max_unit_bytes)
+        self._host.agree(KINDS)
         self._waiting: dict[int, bytes] = {}
         self._ahead_ns = time.time_ns() - now_ns()
         self._host.set_clock(self._ahead_ns)

@@ -24,6 +24,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.soak import cached_load
 from tests.soak.campaign.judges import Holding, judge_holdings
 from tests.soak.hosts.machine import Machine, finish, launch
+from tests.soak.permits import judge_permits
 
 import tenure
 from tenure.engine._membership.replacement import MAX_A_DAY
@@ -158,4 +159,5 @@ class FaultsOfHosts(Campaign):
         yield from cached_load.judge(self.folder, self.report.operations)
         yield wrong_with(history)
         yield judge_holdings(holdings)
+        yield from judge_permits(self.folder, self.report.operations)
         yield logs[logs.index("Traceback") :][:3000] if "Traceback" in logs else None

@@ -24,12 +24,13 @@ from typing import TYPE_CHECKING, Any
 
 from tests.soak import cached_load
 from tests.soak.campaign.workers import CALL_S, EPOCH_S, SHORT, Diary, die_with_the_parent, plain, strange, want
+from tests.soak.permits import use_permits
 
 import tenure
 from tenure.errors import Refused, TenureError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
 WORKERS = 2
 CONFIG = {"max_message_bytes": 64 << 10, "max_frame_bytes": 1 << 20, "segment_bytes": 256 << 10, "snapshot_every": 3000}
@@ -69,6 +70,14 @@ def ask_once(store: Any, diary: Diary, source: random.Random, number: int) -> No
         status = strange(call, key, error)
     diary.note(op, key, value, call_ns, plain(out), status)
     time.sleep(PAUSE_S if status == "ok" else AFTER_ERROR_S)
+
+
+@contextlib.contextmanager
+def using_permits(store: Any, diary: Diary) -> Iterator[None]:
+    thread = threading.Thread(target=use_permits, args=(store, diary.folder, diary.name, diary.is_over))
+    thread.start()
+    yield
+    thread.join()
 
 
 def work_attached(store: Any, diary: Diary, source: random.Random) -> None:
@@ -114,6 +123,7 @@ def fork_workers(given: dict[str, Any], store: Any, work: Callable[[Diary, rando
                 with (
                     contextlib.closing(ServiceDiary(Path(given["folder"]), name)) as diary,
                     cached_load.running(store, diary.folder, name),
+                    using_permits(store, diary),
                 ):
                     work(diary, random.Random(f"{given['seed']}.{name}"))
                 status = 0

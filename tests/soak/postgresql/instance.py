@@ -14,6 +14,7 @@ import time
 from pathlib import Path
 
 from tests.soak import cached_load
+from tests.soak.permits import use_permits
 
 import tenure
 from tenure._postgresql import session, tables, upkeep
@@ -117,6 +118,7 @@ def main(url, path, name):
     threading.Thread(target=first.repeat, args=(cached_load.Caller(store, Path(path).parent, name).step,)).start()
     threading.Thread(target=second.repeat, args=(second.use_key,)).start()
     threading.Thread(target=third.repeat, args=(third.use_lock,)).start()
+    threading.Thread(target=use_permits, args=(store, Path(path).parent, name, lambda: False)).start()
     first.repeat(first.use_key)
 
 
