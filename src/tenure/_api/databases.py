@@ -44,6 +44,10 @@ def is_committed(answer: bytes) -> bool:
     return bool(said == transaction.DONE)
 
 
+def scan_command(cursor: bytes, prefix: bytes) -> list[bytes]:
+    return [b"SCAN", cursor, b"MATCH", re.sub(rb"[*?\[\\]", rb"\\\g<0>", prefix) + b"*", b"COUNT", PAGE]
+
+
 class Database:
     """`timeout_s` limits each call; None: the backend's own limit."""
 
@@ -107,11 +111,9 @@ class Database:
             state = reads.newest_state(self.backend, self.timeout_s, self.number)
             yield from (key for key, _ in ReadView(state, self.number).items(*range_around([prefix])))
             return
-        cursor, pattern = None, re.sub(rb"[*?\[\\]", rb"\\\g<0>", prefix) + b"*"
+        cursor = None
         while cursor != b"0":
-            cursor, keys = self._ask_leader(
-                [b"SCAN", cursor or b"0", b"MATCH", pattern, b"COUNT", PAGE], self.timeout_s
-            )
+            cursor, keys = self._ask_leader(scan_command(cursor or b"0", prefix), self.timeout_s)
             yield from keys
 
     def has_only(self, prefix: bytes) -> bool:

@@ -163,6 +163,12 @@ def persist(call: Call, key: bytes) -> bool:
     return had_ttl
 
 
+def scan(call: Call, _cursor: bytes, _match: bytes, pattern: bytes, *_count: bytes) -> list[object]:
+    """One page has all keys. The pattern is an escaped prefix and a star."""
+    prefix = re.sub(rb"\\(.)", rb"\1", pattern.removesuffix(b"*"))
+    return [b"0", sorted(key for key in call.items if key.startswith(prefix))]
+
+
 def flush(call: Call) -> str:
     call.state.flush(call.database)
     return OK
@@ -226,7 +232,7 @@ COMMANDS: dict[bytes, Callable[..., object]] = {
     b"PERSIST": persist,
     b"PEXPIRE": partial(expire, "pexpire", 1),
     b"PTTL": ttl_ms,
-    b"SCAN": lambda call, _cursor, _count, _size: [b"0", sorted(call.items)],  # one page has all keys
+    b"SCAN": scan,
     b"SET": set_,
     b"TENURE.CALL": nested,
     b"TENURE.CHANGES": changes,

@@ -39,7 +39,7 @@ def forget_stores():
         yield
 
 
-@pytest.fixture(scope="module", params=["member", "connection", "postgresql", "sandbox"])
+@pytest.fixture(scope="module", params=["member", "connection", "postgresql", "sandbox", "plain sandbox", "memory"])
 def store(request, tmp_path_factory):
     with WAYS[request.param].open(tmp_path_factory.mktemp("way") / "data") as made:
         yield made

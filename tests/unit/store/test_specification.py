@@ -12,6 +12,7 @@ import pytest
 
 from tenure._api import commands
 from tenure._api.codec import decode, encode, locks, pin, transaction
+from tenure._api.databases import ANY_VERSION, scan_command
 from tenure._api.holders import holders_command
 from tenure._api.watchers import WHOLE
 from tenure._memory import transactions
@@ -21,7 +22,7 @@ from tenure._memory.state import Pinned
 from tenure.errors import TooLarge
 from tenure.testing._compiled import CompiledMachine
 
-KEYS = [b"", b"a", b"a\0", b"a/1", b"a/2", b"b", b"\xff"]
+KEYS = [b"", b"a", b"a\0", b"a/1", b"a/2", b"a*", b"a\\[?", b"b", b"\xff"]
 NUMBERS = [0, 1, -1, 7, 2**63 - 1, -(2**63)]
 VALUES = [b"", b"x", b"NX", b"\r\n", b"-0", b"01", b"+1", b" 1", b"1\n", b"1_0", b"9" * 19, b"y" * 300]
 VALUES += [b"%d" % number for number in NUMBERS] * 2
@@ -75,14 +76,15 @@ class Requests(random.Random):
         keys = {key: (seen.get(key) is None) == (self.random() < 0.1) for key in self.sample(KEYS, self.randrange(3))}
         ranges = [self.bounds() for _ in range(self.randrange(3))]
         counted = [(*one, seen.count_live(*one) + (self.random() < 0.1)) for one in ranges]
-        return database, max(0, state.version - self.randrange(6)), keys, counted
+        version = ANY_VERSION if self.random() < 0.2 else max(0, state.version - self.randrange(6))
+        return database, version, keys, counted
 
     def transaction(self, state):
         writes = {
             key: self.choice([None, (self.choice(VALUES), self.choice([0, self.ttl()]))])
             for key in self.sample(KEYS, self.randrange(4))
         }
-        return transaction.encode(*self.reads(state, self.choice([0, 0, 1])), writes)
+        return transaction.encode(*self.reads(state, self.choice([0, 0, 1, 15])), writes)
 
     def lock(self):
         """Requests wait for only one name, since nothing orders the grants of two locks at the same instant."""
@@ -100,7 +102,7 @@ class Requests(random.Random):
         flags = {name: name in condition for name in ("nx", "xx", "gt", "lt")}
         stored = self.choice([Pinned(state, 0).get(key), value])
         database, seconds = self.choice([0, 1, 15]), b"%d" % self.choice([-1, 0, 1, 60, 2**62])
-        first, end = self.bounds()
+        (first, end), ms = self.bounds(), b"%d" % self.ttl()
         places = [(max(0, state.version + 1 - self.randrange(12)), WHOLE) for _ in range(5)]
         places += [change.place for change, _ in islice(reversed(state.journal), 5)]
         after = [b"%d" % part for part in self.choice(places)]
@@ -120,6 +122,9 @@ class Requests(random.Random):
                 commands.persist(key),
                 commands.confirm_expiries(database),
                 encode([b"SET", key, value, b"IFEQ", stored or b"", b"KEEPTTL"]),
+                encode([b"SET", key, value, b"IFEQ", Pinned(state, database).get(key) or b"", b"PX", ms], database),
+                encode([b"SET", key, value, b"IFEQ", value, b"PX", ms], database),
+                encode([b"DEL", *keys], database),
                 encode([b"SET", key, value, b"EX", seconds], database),
                 encode([b"EXPIRE", key, seconds], database),
                 encode([self.choice([b"GET", b"PTTL"]), key], database),
@@ -135,7 +140,7 @@ class Requests(random.Random):
 
 def compare_states(both, draw):
     """The same pages for a snapshot, and the same keys for `SCAN`, whose order is open."""
-    database, bounds = draw.choice([0, 1]), draw.bounds()
+    database, bounds = draw.choice([0, 1, 15]), draw.bounds()
     key, backwards, most = draw.key(), draw.random() < 0.5, draw.randrange(1, 4)
     plain, compiled = (
         (
@@ -147,7 +152,7 @@ def compare_states(both, draw):
         for one in (Pinned(both.plain.state, database), pin(both.compiled.store.view))
     )
     assert plain == compiled
-    scan = encode([b"SCAN", b"0", b"COUNT", b"1000"], database)
+    scan = encode(scan_command(b"0", key), database)
     plain, compiled = map(decode, both.results(scan))
     assert plain == [compiled[0], sorted(compiled[1])]
 
@@ -195,6 +200,7 @@ def test_both_stores_refuse_the_same_sizes(monkeypatch):
     assert decode(both.send(encode([b"DBSIZE"]))) == 1
 
 
-def test_both_stores_accept_the_mark_of_a_cache():
-    plain, compiled = Both().results(commands.mark_evictable(1, b"YES"))
+@pytest.mark.parametrize("choice", [b"YES", b"NO", b"DEFAULT"])
+def test_both_stores_accept_the_mark_of_a_cache(choice):
+    plain, compiled = Both().results(commands.mark_evictable(15, choice))
     assert plain == compiled
