@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from tenure._api.caching.outages import SKIPPED, is_outage, logger
 from tenure._process.background import background
 from tenure._process.forks import PerProcess
+from tenure._process.hosts import may_keep_threads
 from tenure.django._stores import opened, store_of
 from tenure.errors import TenureError, Timeout
 
@@ -26,7 +27,7 @@ def store_for_cache(location: Any, *, fails_open: bool) -> Store:
     failed = unreachable.get()
     if failed and location in opened:  # `store_of` would wait for the attempt to open another store
         return opened[location]
-    if fails_open and location in failed:
+    if fails_open and location in failed and may_keep_threads():  # else nothing would try again
         raise Timeout(SKIPPED)
     try:
         store: Store = store_of(location)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
@@ -17,6 +18,8 @@ from tests.integration.store.ways import WAYS
 
 import tenure
 from tenure._api.activity import activity_of
+from tenure._api.caching import outages
+from tenure._process.forks import PerProcess
 from tenure.errors import InvalidArgument, LockHeld, OutcomeUnknown, Timeout
 from tenure.testing import Sandbox
 
@@ -114,6 +117,25 @@ def test_a_store_that_cannot_be_opened_is_tried_again_in_the_background(monkeypa
     assert threads.count(threading.current_thread()) == 1
     is_back.set()
     wait_until(lambda: cache.set("a", 1))
+
+
+def test_where_no_thread_may_stay_a_later_call_ends_the_outage(monkeypatch):
+    for module in ("_process.background", "_api.caching.outages", "django._cache_opening"):
+        monkeypatch.setattr(sys.modules[f"tenure.{module}"], "may_keep_threads", lambda: False)
+    monkeypatch.setattr(outages, "WAITED_S", 0)
+    monkeypatch.setattr(outages, "UNPROBED_SKIP_S", math.inf)
+    monkeypatch.setattr(outages.Outage, "_start_probe", lambda *_: None)  # an earlier test's thread may still run
+    box = Sandbox()
+    monkeypatch.setattr(_cache_opening, "store_of", mock.Mock(side_effect=[Timeout("no answer"), box.store]))
+    monkeypatch.setattr(_cache_opening, "keep_opening", mock.AsyncMock())
+    monkeypatch.setattr(_cache_opening, "unreachable", PerProcess(dict))
+    cache = TenureCache("away", {"OPTIONS": {"fail_open": True}})
+    assert [cache.set("a", 1), cache.set("a", 1)] == [False, True]
+    with box.unavailable():
+        assert cache.get("a") is None
+    assert cache.get("a") is None
+    monkeypatch.setattr(outages, "UNPROBED_SKIP_S", 0)
+    assert (cache.get("a"), cache.set("a", 2)) == (1, True)
 
 
 def test_without_the_option_an_outage_raises_and_with_it_a_mistake_does():

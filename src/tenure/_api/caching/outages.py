@@ -18,6 +18,7 @@ from tenure._api.databases import Database
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
+from tenure._process.hosts import may_keep_threads
 from tenure.errors import Closed, ForkedProcess, InvalidArgument, SpansGroups, StoreFull, TenureError, Timeout
 
 if TYPE_CHECKING:
@@ -32,6 +33,7 @@ logger = logging.getLogger("tenure.cache")
 WAITED_S = 0.25  # a failed call that took this long, or half its timeout, has waited
 PROBE_TIMEOUT_S = 2.0
 PROBE_PAUSE_S = 0.25
+UNPROBED_SKIP_S = 5.0  # for which calls are skipped where no thread may probe, as in uWSGI without threads
 PROBE_KEY = b"tenure:cached:probe"
 SKIPPED = "the store has stopped answering, so the call was not sent: try again later"
 
@@ -49,6 +51,7 @@ class Outage:
     def __init__(self) -> None:
         self._began: dict[None, float] = {}  # `setdefault` chooses the one caller that logs
         self._skips_reads = self._skips_writes = False
+        self._waited_at = 0.0
         self._has_lost_writes = False
         self._probe: asyncio.Task[None] | None = None
         self._probe_checked_at = 0.0
@@ -57,7 +60,8 @@ class Outage:
     def guard(self, data: Database, *, writes: bool) -> Iterator[None]:
         """Wrap a call of the store, and count its failure. Raises `Timeout` at once if the call would wait in vain."""
         began = now_s()
-        if self._skips_writes if writes else self._skips_reads:
+        skips = self._skips_writes if writes else self._skips_reads
+        if skips and (may_keep_threads() or began < self._waited_at + UNPROBED_SKIP_S):
             data.backend.check()
             self._count_failure(data, writes=writes)
             raise Timeout(SKIPPED)
@@ -66,6 +70,7 @@ class Outage:
         except TenureError as error:
             if is_outage(error, data.backend):
                 if now_s() - began >= min(WAITED_S, (data.timeout_s or WAITED_S) / 2):
+                    self._waited_at = now_s()
                     self._skips_reads = self._skips_writes = True
                 if self._began.setdefault(None, began) is began:
                     count(activity_of(data.backend).cache_outages)
