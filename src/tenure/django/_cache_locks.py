@@ -12,6 +12,7 @@ from tenure._api.commands import duration_ms
 from tenure._api.locks import Lock
 from tenure._api.locks.blocks import Block, Entry
 from tenure._api.locks.claims import Claim, Terms
+from tenure._api.locks.renewals import renewals
 from tenure._process.clock import now_s
 from tenure.errors import InvalidArgument, LockHeld
 
@@ -67,7 +68,12 @@ class CacheLock:
             if self._timeout_s:
                 backend.attach()
                 claim = Claim(Terms(backend, self._name, self._timeout_s), Block(Entry(), reenters=False))
-                claim.take(now_s() + wait_s)
+                try:
+                    claim.take(now_s() + wait_s)
+                except BaseException:  # the group may grant it to nobody, for the whole `timeout`
+                    renewals().add(claim)
+                    renewals().abandon(claim)
+                    raise
                 self._own.held = claim
             else:
                 self._own.held = Lock(backend, self._name, RENEWED_TTL_S, wait_s).acquire()

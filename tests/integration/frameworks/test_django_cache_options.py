@@ -242,3 +242,17 @@ def test_a_lock_with_a_timeout_expires_although_its_holder_lives():
         first.release()
     assert second.owned()
     box.reset()
+
+
+@pytest.mark.parametrize("error", [KeyboardInterrupt, OutcomeUnknown])
+def test_a_lock_whose_caller_got_no_answer_is_released(error):
+    store = Sandbox().store
+    lock, send = cache_over(store).lock("job", timeout=10 * HANG_S, blocking=False), store._backend.send
+
+    def unanswered(*arguments):
+        send(*arguments)
+        raise error
+
+    with mock.patch.object(store._backend, "send", unanswered), pytest.raises(error):
+        lock.acquire()
+    wait_until(lambda: not lock.locked())
