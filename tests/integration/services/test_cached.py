@@ -15,7 +15,8 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
-from functools import partial
+from functools import partial, wraps
+from html import escape
 from uuid import UUID
 
 import pytest
@@ -293,6 +294,15 @@ def test_what_has_no_stable_form_is_refused(box):
     for wrong in ({"ttl": 0}, {"stale": -1}, {"database": 0}, {"serializer": "yaml"}, {"claim_ttl": 0}):
         with pytest.raises(InvalidArgument, match=next(iter(wrong))):
             box.store.cached(**{"ttl": timedelta(1)} | wrong)
+
+
+def test_a_wrapper_that_hides_its_functions_name_needs_one(box):
+    def wrapper(*args, **kwargs):
+        return escape(*args, **kwargs)
+
+    with pytest.raises(InvalidArgument, match="would share results"):
+        box.store.cached(ttl=60)(wrapper)
+    assert box.store.cached(ttl=60)(wraps(escape)(wrapper))("<") == "&lt;"
 
 
 def test_only_pickle_keeps_what_json_cannot(box):

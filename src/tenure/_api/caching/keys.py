@@ -26,6 +26,7 @@ __all__ = ["PREFIX", "Keys", "is_small_scalar"]
 PREFIX = b"tenure:cached:"
 MAX_NAME = 500
 MAX_SCALAR = 200
+VARIADIC = inspect.CO_VARARGS | inspect.CO_VARKEYWORDS
 SCALARS = frozenset({type(None), bool, int, float, date, UUID})
 STABLE = "pass text, numbers, bytes, dates, UUIDs or enums, or collections or dataclasses of these, such as an id"
 
@@ -40,6 +41,12 @@ def is_small_scalar(value: object) -> bool:
 def name_of(thing: Any) -> str:
     """A child of `multiprocessing` imports the main module under another name."""
     return f"{'__main__' if thing.__module__ == '__mp_main__' else thing.__module__}.{thing.__qualname__}"
+
+
+def is_anonymous_wrapper(function: Any) -> bool:
+    """Whether it looks like the work of a decorator without `functools.wraps`."""
+    takes_anything = function.__code__.co_flags & VARIADIC == VARIADIC
+    return takes_anything and "<locals>" in function.__qualname__ and not hasattr(function, "__wrapped__")
 
 
 def form_of(value: object) -> str:
@@ -88,6 +95,8 @@ class Keys:
         if name is None:
             if not inspect.isfunction(function) or function.__name__ == "<lambda>":
                 raise refuse("name", "is needed for a lambda, a bound method or another callable without its own name")
+            if is_anonymous_wrapper(function):
+                raise refuse("name", f"is needed, since all that {function.__qualname__} wraps would share results")
             name = name_of(function)
         if not 0 < len(name) <= MAX_NAME:
             raise refuse("name", f"expected text of 1 to {MAX_NAME} characters")
