@@ -34,6 +34,10 @@ Entry: TypeAlias = "tuple[bytes, list[bytes], LeaseReads]"  # the key, a list of
 
 MAX_REMEMBERED = 4096  # keys of one function
 PICKLE_PROTOCOL = 5  # every supported Python reads it
+SHARED_DATABASE = (
+    "database %d has other keys, so `cached` does not make it evictable. If it did so before they came, they can be "
+    "evicted: pass another `database`, and check `CONFIG GET evictable-databases`"
+)
 
 parse_json = json.JSONDecoder().raw_decode  # `json.loads` would take most of a hit's time
 has_other_keys: WeakKeyDictionary[Backend, dict[int, bool]] = WeakKeyDictionary()
@@ -82,8 +86,7 @@ def mark_evictable(data: Database) -> None:
     if data.number not in known:
         known[data.number] = not data.has_only(PREFIX)
         if known[data.number]:
-            message = "database %d has other keys, so `cached` does not make it evictable: pass another `database`"
-            logger.warning(message, data.number)
+            logger.warning(SHARED_DATABASE, data.number)
     if not known[data.number]:
         eviction_marks.mark(data.backend, data.number, None, data.timeout_s)
 
