@@ -1,4 +1,7 @@
-"""Locks and their waiting requests. `_store/locks.pxd` has the rules. No request is ever repeated within a process."""
+"""Locks and their waiting requests. No request is ever repeated within a process.
+
+`_store/locks.pxd` has the rules, and `_store/locks.pyx` those of revocations.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +21,8 @@ if TYPE_CHECKING:
 __all__ = ["Grant", "LockRequest", "dismiss_process", "evaluate_lock"]
 
 NOT_HELD = pack(0)
+REVOKED = b"\nrevoked"  # ends the note of a revoked lock
+ALL_BITS = (1 << 64) - 1
 
 
 class Grant(NamedTuple):
@@ -33,6 +38,10 @@ class Grant(NamedTuple):
         """The reverse of `pack(*grant)`."""
         fields = Reader(value)
         return cls(fields.number(), fields.number(), fields.number(), fields.string())
+
+    def was_revoked_from(self, holder: int) -> bool:
+        """Whether `holder` had it until a revocation."""
+        return self.note.endswith(REVOKED) and self.holder == holder ^ ALL_BITS
 
 
 @dataclass
@@ -58,22 +67,38 @@ def evaluate_lock(state: State, request: LockRequest, waiting: Iterable[LockRequ
     """Return the answer, or None if the request waits."""
     name, expiry_ms = request.name, state.now_ms + request.ttl_ms
     item = state.databases[LOCKS].get(name)
-    if request.is_dismissed:
+    grant = None if item is None else Grant.decode(item.value)
+    if request.kind == locks.REVOKE:
+        return revoke(state, name, request.holder)
+    was_revoked = grant is not None and grant.was_revoked_from(request.holder)
+    if request.is_dismissed or (was_revoked and request.kind == locks.TAKE):
         return DISMISSED if request.note.endswith(ASKS_AGAIN) else NOT_HELD
     if request.kind == locks.GIVE_BACK:
         for other in waiting:
             other.is_dismissed |= (other.name, other.holder) == (name, request.holder)
-    if item is None and request.kind == locks.TAKE:
+    if grant is None and request.kind == locks.TAKE:
         grant = Grant(state.version + 1, request.holder, state.now_ms, request.note)
         state.put(LOCKS, name, pack(*grant), expiry_ms)
         return pack(grant.token)
-    if item is not None and (grant := Grant.decode(item.value)).holder == request.holder:
+    if grant is not None and (grant.holder == request.holder or (was_revoked and request.kind == locks.GIVE_BACK)):
         if request.kind == locks.GIVE_BACK:
             state.drop(LOCKS, name)
         else:
             state.set_expiry(LOCKS, name, expiry_ms)
         return pack(grant.token)
     return None if request.kind == locks.TAKE and state.now_ms < request.until_ms else NOT_HELD
+
+
+def revoke(state: State, name: bytes, token: int) -> bytes:
+    """The lock keeps its expiry. Its holder no longer matches, so nothing renews it."""
+    item = state.databases[LOCKS].get(name)
+    if item is None or (grant := Grant.decode(item.value)).token != token:
+        return NOT_HELD
+    if not grant.note.endswith(REVOKED):
+        granted_ms = grant.granted_ms if grant.note else state.now_ms  # only a lock with a note shows that time
+        note = grant.note.removesuffix(ASKS_AGAIN) + REVOKED
+        state.put(LOCKS, name, pack(token, grant.holder ^ ALL_BITS, granted_ms, note), item.expiry_ms)
+    return pack(token)
 
 
 def dismiss_process(name: bytes, expired: Grant, waiting: Iterable[LockRequest]) -> None:

@@ -78,7 +78,7 @@ def test_waiters_enter_in_order_and_larger_sizes_do_not_overtake(sandbox):
             order.append(number)
 
     def count_queued():
-        return sum(locks.kind_of(one) == locks.TAKE for one in store._backend.group()._waiting.copy().values())
+        return sum(locks.kind_of(one) == locks.TAKE for one in store._backend.group().machine._waiting.copy().values())
 
     large = store.semaphore("order", 5, ttl=LONG_S)
     with ThreadPoolExecutor(4) as pool, large:
@@ -193,7 +193,7 @@ def test_the_stores_rules_for_a_revoked_holder(sandbox, note, was_repeated):
 
 def test_revoking_waits_for_the_level(sandbox):
     with sandbox.store.lock("early", ttl=LONG_S) as lock:
-        sandbox.store._backend.group()._host.agree(16)  # that of 01a181e4
+        sandbox.store._backend.group().machine._host.agree(16)  # that of 01a181e4
         with pytest.raises(Refused, match="upgrade_trial_s"):
             lock.revoke(lock.token)
         sandbox.advance(2 * LONG_S)

@@ -16,8 +16,9 @@ from tenure._api.holders import holders_command
 from tenure._api.watchers import WHOLE
 from tenure._memory import transactions
 from tenure._memory.commands import COMMANDS
+from tenure._memory.locks import Grant
 from tenure._memory.machine import PlainMachine
-from tenure._memory.state import Pinned
+from tenure._memory.state import LOCKS, Pinned
 from tenure.errors import TooLarge
 from tenure.testing._compiled import CompiledMachine
 
@@ -84,10 +85,14 @@ class Requests(random.Random):
         }
         return transaction.encode(*self.reads(state, self.choice([0, 0, 1])), writes)
 
-    def lock(self):
+    def lock(self, state):
         """Requests wait for only one name, since nothing orders the grants of two locks at the same instant."""
         kind = self.choice([locks.TAKE, locks.TAKE, locks.KEEP, locks.GIVE_BACK])
         name = self.choice([b"a", b"a", b"b"])
+        if self.random() < 0.15:
+            item = state.databases[LOCKS].get(name)
+            token = 0 if item is None else Grant.decode(item.value).token
+            return locks.encode(locks.REVOKE, name, token + (self.random() < 0.2))
         waits = (kind, name) == (locks.TAKE, b"a")
         wait_ms = self.choice([0, 10, 200, locks.FOR_EVER_MS]) if waits else 0
         note = self.choice([b"", b"1@old", b"2@host\n", b"3@host\n"]) if kind == locks.TAKE else b""
@@ -165,7 +170,9 @@ def test_both_stores_answer_generated_requests_alike(seed, monkeypatch):
         both.now_ms += draw.choice([0, 0, 0, 1, 4, 30])
         both.catch_up()
         state, kind = both.plain.state, draw.random()
-        both.send(draw.lock() if kind < 0.2 else draw.transaction(state) if kind < 0.3 else draw.command(state))
+        both.send(draw.lock(state) if kind < 0.2 else draw.transaction(state) if kind < 0.3 else draw.command(state))
+        if kind < 0.2:
+            both.send(encode(holders_command(*(one or b"" for one in draw.bounds()))))
         if draw.random() < 0.1:
             compare_states(both, draw)
         if draw.random() < 0.05:  # a caller gives up
