@@ -15,9 +15,11 @@ from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure._api.codec import locks
+from tenure._api.holders import holders_command
 from tenure._api.locks import admission
 from tenure._api.locks.claims import DISMISSED
 from tenure._api.repetitions import as_repetition
+from tenure._dev.redis_by_hand import RedisByHand
 from tenure.cli.app import app
 from tenure.errors import Closed, InvalidArgument, LockHeld, Refused
 from tenure.testing import Sandbox
@@ -226,3 +228,15 @@ def test_the_shell_revokes_locks_roles_and_permits(cluster, addresses):
             assert f"of the {row['kind']} 'x' is revoked" in run("revoke", "x", str(row["token"])).output
         rows = map(json.loads, run("locks", "--json").output.splitlines())
         assert {one["kind"]: one["is_revoked"] for one in rows} == {"lock": True, "role": True, "semaphore": True}
+
+
+def test_a_listing_omits_a_lock_only_once_the_log_has_expired_it():
+    """A member that decided by its own clock would omit a permit whose renewal it has not applied yet."""
+    group = RedisByHand()
+    group.call(b"TENURE.CALL", locks.encode(locks.TAKE, b"permit", 7, 100), now_ms=1000)
+    taken_at = group.index
+
+    def listed(now_ms):
+        return b"permit" in group.call(*holders_command(), now_ms=now_ms), group.index - taken_at
+
+    assert [listed(now_ms) for now_ms in (1099, 1100, 2000)] == [(True, 0), (False, 1), (False, 1)]

@@ -197,7 +197,7 @@ cdef void list_locks(Call* c) noexcept nogil:
         name = Key(name.bytes + 4, name.size - 4)
         if in_range and is_behind(name, c.arguments[1], c.arguments[2], False):
             break
-        if end_of(item) > c.now_ms:
+        if not has_expired(c, end_of(item)):        # a semaphore relies on it: no renewal revives a lock that is left out
             reply_lock(c, name, item, in_range)
             count += 1
         cursor_next(&at)

@@ -3,6 +3,7 @@
 A *permit* is a lock with a name of its own: the semaphore's name, a zero byte, the caller's size and a random number.
 The caller takes it first, and then lists the permits. It enters if fewer than its size are ahead of it. Of any callers
 that are inside together, the last to take its permit has seen all the others. Safety rests on that alone.
+A listing omits a permit only once the log has decided its expiry, so the callers' TTLs and delays do not matter.
 
 The *queue* is one more lock, whose name ends with the zero byte. A caller that finds the semaphore full, or the queue
 taken, waits for that lock. Only its holder polls for a vacancy, so waiters enter in order of arrival. The holder renews
@@ -183,7 +184,7 @@ class Admission:
         name = b"%b%d:%016x" % (shared.name, self._size, secrets.randbits(64))
         terms = Terms(self._backend, name, shared.ttl_ms / 1000, release_on_death=shared.releases_on_death)
         permit = yield from self._take(terms, self._entry)
-        was_quick = now_s() < began + terms.certain_s  # otherwise a later caller may have taken it for expired
+        was_quick = now_s() < began + terms.certain_s  # otherwise a member of 01a181e4 may have omitted it
         renewals().keep(permit)
         permits = (yield from self._list_promptly()).permits
         ahead = count_ahead(permits, permit.token, self._size) if was_quick else len(permits) - 1
@@ -200,9 +201,9 @@ class Admission:
         return listing_from(self._terms, reply)
 
     def _list_promptly(self) -> Steps[Listing]:
-        """A member that stalls after its fence lists an old state at a new time, and so omits renewed permits.
+        """A member of release 01a181e4 lists by its own clock. If it stalls after its fence, it omits renewed permits.
 
-        A holder stops before its TTL ends. So a listing that takes less than that margin omits no holder.
+        A holder stops before its TTL ends. So a listing that takes less than that margin omits no holder of that TTL.
         """
         margin_s = self._terms.ttl_ms / 1000 - self._terms.certain_s
         ends_at = max(self._deadline, now_s()) + claims.GRACE_S

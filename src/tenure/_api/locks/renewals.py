@@ -210,7 +210,7 @@ class Renewals:
             return
         if not claim.until or claim.is_over():
             return
-        if claim.terms.is_of_semaphore and claim.lose_if_late():  # a listing may have omitted it meanwhile
+        if claim.terms.is_of_semaphore and claim.lose_if_late():  # a member of 01a181e4 may have omitted it
             return
         if locks.decode(answer):
             claim.hold(asked)
