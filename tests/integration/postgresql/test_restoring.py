@@ -7,10 +7,12 @@ import logging
 import pytest
 from tests.harness import postgresql_operations as operations
 from tests.harness.postgresql_server import Server, url_of
+from tests.harness.product_timeouts import long_grace_for_locks  # noqa: F401 - a fixture
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import tenure as command
 from tests.integration.postgresql.places import ENDLESS_S, Place, await_timeout, counts, is_free, token_of
 
+from tenure._api.locks.admission import Admission
 from tenure.errors import InvalidArgument, Timeout
 
 pytest.importorskip("psycopg")
@@ -54,6 +56,20 @@ def test_an_instance_that_starts_during_a_data_only_restore_waits_for_it(place, 
     await_timeout("tables are empty", early.get, "key")
     place.server.tool("pg_restore", "--data-only", "--exit-on-error", dump)
     assert early["key"] == b"saved"
+
+
+def test_a_semaphore_does_not_trust_a_listing_from_after_a_restore(place, monkeypatch):
+    store, list_promptly = place.open(failover_pause_s=ENDLESS_S), Admission._list_promptly
+
+    def list_after_a_restore(admission):
+        with operations.pg_restore(place.server, place.schema):
+            store["key"] = b"undone, like the renewal of another holder"
+        assert store.get("key") is None
+        return list_promptly(admission)
+
+    monkeypatch.setattr(Admission, "_list_promptly", list_after_a_restore)
+    with pytest.raises(Timeout, match="failover_pause_s"):
+        store.semaphore("pool", 1, ttl=ENDLESS_S).acquire(timeout=0)
 
 
 def test_rebuilding_the_tables_loses_no_lock_and_pauses_none(place):

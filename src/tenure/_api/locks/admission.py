@@ -188,12 +188,25 @@ class Admission:
         renewals().keep(permit)
         permits = (yield from self._list_promptly()).permits
         ahead = count_ahead(permits, permit.token, self._size) if was_quick else len(permits) - 1
+        may_enter = ahead < self._size and any(one.token == permit.token for one in permits)
+        if may_enter and self._backend.is_polled:  # PostgreSQL
+            may_enter = yield from self._take_again(permit)
         if permit.is_unwanted:
             raise renewals().refusal()
-        if ahead < self._size and any(one.token == permit.token for one in permits) and not permit.is_lost():
+        if may_enter and not permit.is_lost():
             return permit
         yield from self._give_back(permit)
         return None
+
+    def _take_again(self, permit: Claim) -> Steps[bool]:
+        """A failover since the take may have lost the renewals of other holders, whom the listing then omits.
+
+        It pauses all takes until such holders have stopped. Returns whether the permit still has its token.
+        """
+        left_s = max(0.0, self._deadline - now_s())
+        request = permit.request(locks.TAKE, math.ceil(min(left_s * 1000, locks.FOR_EVER_MS)))
+        answer = yield self._backend.send, self._backend.send_async, (request, left_s + claims.GRACE_S)
+        return locks.decode(answer) == permit.token
 
     def _list(self) -> Steps[Listing]:
         limit_s = max(0.0, self._deadline - now_s()) + claims.GRACE_S
