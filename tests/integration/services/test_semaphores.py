@@ -16,7 +16,7 @@ from tests.harness.waiting import HANG_S, wait_until
 import tenure
 from tenure._api.codec import locks
 from tenure._api.holders import holders_command
-from tenure._api.locks import admission
+from tenure._api.locks import admission, revocation
 from tenure._api.locks.claims import DISMISSED
 from tenure._api.repetitions import as_repetition
 from tenure._dev.redis_by_hand import RedisByHand
@@ -200,6 +200,12 @@ def test_revoking_waits_for_the_level(sandbox):
             lock.revoke(lock.token)
         sandbox.advance(2 * LONG_S)
         assert (lock.lost.is_set(), lock.owner().token) == (False, lock.token)
+
+
+def test_a_leader_that_knows_no_revocations_is_named_as_the_cause(addresses, monkeypatch):
+    monkeypatch.setattr(revocation, "request_for", lambda name, token: locks.encode(locks.REVOKE, name, token) + b"?")
+    with tenure.connect(addresses, timeout=HANG_S) as store, pytest.raises(Refused, match=r"^the leader does not know"):
+        store.lock("early").revoke(1)
 
 
 def test_a_revoked_holder_is_told_before_the_next_one_enters(cluster):

@@ -9,7 +9,7 @@ from tenure._api import spans
 from tenure._api.codec import locks
 from tenure._api.locks.claims import DISMISSED, refuses_notes
 from tenure.config import refuse
-from tenure.errors import Refused, TenureError
+from tenure.errors import InvalidArgument, Refused, TenureError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -59,7 +59,8 @@ def explaining_refusals() -> Iterator[None]:
         yield
     except TenureError as error:
         if refuses_notes(error):
-            raise Refused(f"{error}. Probably {TOO_EARLY}") from error
+            cause = "the leader does not know the request" if isinstance(error, InvalidArgument) else error
+            raise Refused(f"{cause}. Probably {TOO_EARLY}") from error
         raise
 
 
