@@ -15,9 +15,11 @@ from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure._api.codec import locks
-from tenure._api.locks import admission
+from tenure._api.holders import holders_command
+from tenure._api.locks import admission, revocation
 from tenure._api.locks.claims import DISMISSED
 from tenure._api.repetitions import as_repetition
+from tenure._dev.redis_by_hand import RedisByHand
 from tenure.cli.app import app
 from tenure.errors import Closed, InvalidArgument, LockHeld, Refused
 from tenure.testing import Sandbox
@@ -78,7 +80,7 @@ def test_waiters_enter_in_order_and_larger_sizes_do_not_overtake(sandbox):
             order.append(number)
 
     def count_queued():
-        return sum(locks.kind_of(one) == locks.TAKE for one in store._backend.group()._waiting.copy().values())
+        return sum(locks.kind_of(one) == locks.TAKE for one in store._backend.group().machine._waiting.copy().values())
 
     large = store.semaphore("order", 5, ttl=LONG_S)
     with ThreadPoolExecutor(4) as pool, large:
@@ -193,11 +195,17 @@ def test_the_stores_rules_for_a_revoked_holder(sandbox, note, was_repeated):
 
 def test_revoking_waits_for_the_level(sandbox):
     with sandbox.store.lock("early", ttl=LONG_S) as lock:
-        sandbox.store._backend.group()._host.agree(16)  # that of 01a181e4
+        sandbox.store._backend.group().machine._host.agree(16)  # that of 01a181e4
         with pytest.raises(Refused, match="upgrade_trial_s"):
             lock.revoke(lock.token)
         sandbox.advance(2 * LONG_S)
         assert (lock.lost.is_set(), lock.owner().token) == (False, lock.token)
+
+
+def test_a_leader_that_knows_no_revocations_is_named_as_the_cause(addresses, monkeypatch):
+    monkeypatch.setattr(revocation, "request_for", lambda name, token: locks.encode(locks.REVOKE, name, token) + b"?")
+    with tenure.connect(addresses, timeout=HANG_S) as store, pytest.raises(Refused, match=r"^the leader does not know"):
+        store.lock("early").revoke(1)
 
 
 def test_a_revoked_holder_is_told_before_the_next_one_enters(cluster):
@@ -226,3 +234,15 @@ def test_the_shell_revokes_locks_roles_and_permits(cluster, addresses):
             assert f"of the {row['kind']} 'x' is revoked" in run("revoke", "x", str(row["token"])).output
         rows = map(json.loads, run("locks", "--json").output.splitlines())
         assert {one["kind"]: one["is_revoked"] for one in rows} == {"lock": True, "role": True, "semaphore": True}
+
+
+def test_a_listing_omits_a_lock_only_once_the_log_has_expired_it():
+    """A member that decided by its own clock would omit a permit whose renewal it has not applied yet."""
+    group = RedisByHand()
+    group.call(b"TENURE.CALL", locks.encode(locks.TAKE, b"permit", 7, 100), now_ms=1000)
+    taken_at = group.index
+
+    def listed(now_ms):
+        return b"permit" in group.call(*holders_command(), now_ms=now_ms), group.index - taken_at
+
+    assert [listed(now_ms) for now_ms in (1099, 1100, 2000)] == [(True, 0), (False, 1), (False, 1)]
