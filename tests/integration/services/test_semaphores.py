@@ -17,7 +17,7 @@ import tenure
 from tenure._api.codec import locks
 from tenure._api.holders import holders_command
 from tenure._api.locks import admission, revocation
-from tenure._api.locks.claims import DISMISSED
+from tenure._api.locks.claims import DISMISSED, SEMAPHORE
 from tenure._api.repetitions import as_repetition
 from tenure._dev.redis_by_hand import RedisByHand
 from tenure.cli.app import app
@@ -236,13 +236,15 @@ def test_the_shell_revokes_locks_roles_and_permits(cluster, addresses):
         assert {one["kind"]: one["is_revoked"] for one in rows} == {"lock": True, "role": True, "semaphore": True}
 
 
-def test_a_listing_omits_a_lock_only_once_the_log_has_expired_it():
+def test_a_listing_omits_a_permit_only_once_the_log_has_expired_it():
     """A member that decided by its own clock would omit a permit whose renewal it has not applied yet."""
-    group = RedisByHand()
-    group.call(b"TENURE.CALL", locks.encode(locks.TAKE, b"permit", 7, 100), now_ms=1000)
+    group, permit = RedisByHand(), SEMAPHORE + b"pool\0"
+    group.call(b"TENURE.CALL", locks.encode(locks.TAKE, permit, 7, 100), now_ms=1000)
     taken_at = group.index
 
     def listed(now_ms):
-        return b"permit" in group.call(*holders_command(), now_ms=now_ms), group.index - taken_at
+        return permit in group.call(*holders_command(permit), now_ms=now_ms), group.index - taken_at
 
-    assert [listed(now_ms) for now_ms in (1099, 1100, 2000)] == [(True, 0), (False, 1), (False, 1)]
+    assert listed(1099) == (True, 0)
+    assert (permit in group.call(*holders_command(), now_ms=1100), group.index) == (False, taken_at)  # a mere read
+    assert [listed(now_ms) for now_ms in (1100, 2000)] == [(False, 1), (False, 1)]

@@ -176,7 +176,12 @@ cdef void reply_lock(Call* c, Key name, const Item* item, bint with_note) noexce
 
 
 cdef void list_locks(Call* c) noexcept nogil:
+    """A semaphore needs the log to decide each expiry, so that no renewal revives a permit that was left out.
+
+    That may take a write. Other listings go by the clock, and so work in a read-only database.
+    """
     cdef bint in_range = c.count == 3
+    cdef bint is_exact = in_range and c.arguments[1].size >= 11 and memcmp(c.arguments[1].bytes, b"\0semaphore:", 11) == 0
     cdef size_t begin = c.reply.size
     cdef uint64_t count = 0
     cdef const Item* item
@@ -197,7 +202,7 @@ cdef void list_locks(Call* c) noexcept nogil:
         name = Key(name.bytes + 4, name.size - 4)
         if in_range and is_behind(name, c.arguments[1], c.arguments[2], False):
             break
-        if not has_expired(c, end_of(item)):        # a semaphore relies on it: no renewal revives a lock that is left out
+        if not (has_expired(c, end_of(item)) if is_exact else end_of(item) <= c.now_ms):
             reply_lock(c, name, item, in_range)
             count += 1
         cursor_next(&at)
