@@ -95,7 +95,7 @@ def test_no_object_of_tenure_has_a_lock_of_gevent(tmp_path, is_shared):
         with tenure.open(sys.argv[1], shared={is_shared}) as store:
             asyncio.run(store.aio.set("key", b"", timeout={HANG_S}))
             for one in gc.get_objects():
-                if str(type(one).__module__).startswith("tenure.") and type(one).__name__ != "Holder":
+                if str(type(one)).startswith("<class 'tenure.") and type(one).__name__ != "Holder":
                     for name, value in getattr(one, "__dict__", {{}}).items():
                         value = value[1] if name == "_made" and value else value
                         if isinstance(value, gevent.lock.RLock | gevent.thread.LockType):
