@@ -407,7 +407,8 @@ def test_ended_windows_are_forgotten(connect):
         store.limit(f"old:{number}", 5, per=0.01, exact=False)
     for number in range(600):
         store.limit(f"new:{number}", 5, per=HOUR, exact=False)
-    wait_until(lambda: len(list(store.keys("tenure:limit:3600000:"))) == 600, "more than one batch is counted")
+    counters = [f"tenure:limit:3600000:new:{number}" for number in range(600)]  # a listing would conflict with them
+    wait_until(lambda: all(store.get_many(counters)), "more than one batch is counted")
     wait_until(lambda: store.limit("k", 10**9, per=HOUR) and len(store._limiter._windows) == 601, "they are dropped")
 
 
