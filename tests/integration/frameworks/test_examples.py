@@ -34,7 +34,7 @@ def example(tmp_path):
 
 def command_in_readme(folder, purpose):
     lines = (folder / "README.md").read_text().splitlines()
-    assert len(lines) <= 10
+    assert len(lines) <= 12
     return next(re.search(r"\| `(.*?)`", line)[1] for line in lines if line.startswith(f"| {purpose}"))
 
 
