@@ -55,6 +55,7 @@ SERVICES = {
     "cached",
     "lock",
     "elected",
+    "semaphore",
     "every",
     "settings",
     "watch",
