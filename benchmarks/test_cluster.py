@@ -12,13 +12,14 @@ import os
 import time
 
 import pytest
-from machine_read import count_of, leading_counter
 
 from tenure._bench.bare import BareMember
 from tenure._bench.live import KEY_SPACE, LiveMember
 from tenure._bench.processes import Remote, close_all
 from tenure._bench.skeleton import READ, WRITE
+from tenure.coordinator import Coordinator
 from tenure.engine._network.ports import reserved_ports
+from tenure.testing import Cluster
 
 PAYLOAD = 64
 KEY, VALUE = b"flag", b"v" * PAYLOAD
@@ -157,8 +158,14 @@ def test_get_with_max_age_on_a_follower(benchmark, follower):
 
 @READS
 def test_read_of_a_python_machine(benchmark, tmp_path):
-    with leading_counter(tmp_path) as coordinator:
-        assert benchmark(coordinator.read, count_of) == 0
+    class Machine:
+        count = 0
+
+        def apply(self, batch):
+            return [None] * len(batch)
+
+    with Cluster(1, machine=Machine, directory=tmp_path) as cluster:
+        assert benchmark(Coordinator(cluster.engines[1]).read, lambda machine: machine.count) == 0
 
 
 @READS

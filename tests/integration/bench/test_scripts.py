@@ -76,7 +76,7 @@ def test_a_script_has_a_quick_mode(name, tmp_path):
 
 def test_the_microbenchmarks_run_without_timing(tmp_path):
     printed = run("-m", "pytest", FOLDER, "--benchmark-disable", "-p", "no:cacheprovider", cwd=tmp_path)
-    assert re.search(r"\b12 passed, 2 skipped\b", printed), printed
+    assert re.search(r"\b13 passed, 3 skipped\b", printed), printed
 
 
 def test_the_microbenchmarks_print_reads_side_by_side_and_save_them(tmp_path):
