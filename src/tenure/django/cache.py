@@ -14,7 +14,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string
 
 from tenure._api import commands, eviction_marks
-from tenure._api.caching.computation import CLAIM, CLAIM_TTL_S, Computation, Policy
+from tenure._api.caching.computation import CLAIM, CLAIM_TTL_S, PREVIOUS, Computation, Policy
 from tenure._api.caching.outages import is_outage, outage_of
 from tenure._api.codec import UNDECIDED
 from tenure._api.databases import DATABASES, Database
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 __all__ = ["TenureCache"]
 
-OPTIONS = ("database", "evictable", "max_age", "timeout", "serializer", "fail_open", "compute_once")
+OPTIONS = ("database", "evictable", "max_age", "timeout", "serializer", "fail_open", "compute_once", "stale")
 FAIL_OPEN_TIMEOUT_S = 1.0
 PICKLED = pickle.PROTO[0]
 CACHE_SESSIONS = "django.contrib.sessions.backends.cache"
@@ -82,6 +82,7 @@ class TenureCache(BaseCache):
         max_age_s: the option "max_age": `get` and `get_many` may miss the writes of so many seconds.
         fails_open: the option "fail_open": in an outage, reads miss and writes report their failure.
         computes_once: the option "compute_once": of the callers of `get_or_set` that miss, only one computes.
+        stale_ms: the option "stale": for so long after an expiry, the other callers get the previous value meanwhile.
     """
 
     def __init__(self, location: Any, params: Mapping[str, Any]) -> None:
@@ -94,7 +95,10 @@ class TenureCache(BaseCache):
             raise ImproperlyConfigured("database: expected 1 to 15, since clear() would delete the keys of database 0")
         self.fails_open = bool(options.get("fail_open"))
         self.computes_once = bool(options.get("compute_once"))
+        if options.get("stale") and not self.computes_once:
+            raise ImproperlyConfigured('stale: it needs "compute_once": True')
         try:
+            self.stale_ms = commands.duration_ms("stale", options["stale"]) if options.get("stale") else 0
             self.max_age_s = None if options.get("max_age") is None else commands.max_age_s(options["max_age"])
             self._timeout_s = timeout_seconds(options.get("timeout", FAIL_OPEN_TIMEOUT_S if self.fails_open else None))
             serializer = options.get("serializer") or Serializer
@@ -158,8 +162,18 @@ class TenureCache(BaseCache):
     def _delete(self, *names: bytes) -> int:
         """Claims go first. Otherwise a computation that is under way could store its result after the deletion."""
         if self.computes_once:
-            self._data.write(b"DEL", *(CLAIM + name for name in names))
+            self._data.write(b"DEL", *(family + name for name in names for family in (CLAIM, PREVIOUS)))
         return commands.as_int(self._data.write(b"DEL", *names))
+
+    def _overwrite(self, names: Iterable[bytes], write: Callable[..., T], *arguments: object) -> T:
+        """Like `_grow`, for a write that may replace the values of these keys."""
+        return self._without_copies(names, self._grow(write, *arguments))
+
+    def _without_copies(self, names: Iterable[bytes], result: T) -> T:
+        """Follow a write, and return its result. No older value may return when the written ones expire."""
+        if self.stale_ms:
+            self._data.write(b"DEL", *(PREVIOUS + name for name in names))
+        return result
 
     def _grow(self, write: Callable[..., T], *arguments: object) -> T:
         """Make a write that adds keys."""
@@ -240,7 +254,8 @@ class TenureCache(BaseCache):
         seconds = self.get_backend_timeout(timeout)
         if not self.computes_once or not callable(default) or seconds == 0:
             return None
-        policy = Policy((seconds or 0) * 1000, 0, round(CLAIM_TTL_S * 1000), self.fails_open, self._mark)
+        stale_ms = self.stale_ms if seconds else 0
+        policy = Policy((seconds or 0) * 1000, stale_ms, round(CLAIM_TTL_S * 1000), self.fails_open, self._mark)
         try:
             return Computation(self._data, self._key(key, version), policy)
         except TenureError as error:  # the store cannot be opened
@@ -256,14 +271,14 @@ class TenureCache(BaseCache):
         if ttl is None:
             return self._attempt(lambda: self._data.ttl_ms(name) is None, False)
         command = (b"SET", name, data, b"NX", *ttl)
-        return bool(self._attempt(lambda: self._grow(self._data.write, *command), False, writes=True))
+        return bool(self._attempt(lambda: self._overwrite([name], self._data.write, *command), False, writes=True))
 
     def set(self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> Any:
         """See `BaseCache`. With "fail_open", it returns whether the value was stored."""
         name, data, ttl = self._key(key, version), self._dumps(value), self._ttl(timeout)
         if ttl is None:
             return self._report(lambda: self._delete(name))
-        return self._report(lambda: self._grow(self._data.write, b"SET", name, data, *ttl))
+        return self._report(lambda: self._overwrite([name], self._data.write, b"SET", name, data, *ttl))
 
     def set_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
@@ -276,7 +291,7 @@ class TenureCache(BaseCache):
         if seconds == 0:
             is_done = self._report(lambda: self._delete(*pairs))
         else:
-            is_done = self._report(lambda: self._grow(self._data.set_many, pairs, (seconds or 0) * 1000))
+            is_done = self._report(lambda: self._overwrite(pairs, self._data.set_many, pairs, (seconds or 0) * 1000))
         return list(data) if is_done is False else []
 
     def touch(self, key: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
@@ -288,7 +303,8 @@ class TenureCache(BaseCache):
     def incr(self, key: object, delta: int = 1, version: int | None = None) -> int:
         """See `BaseCache`."""
         name = self._key(key, version)
-        if (total := self._guarded(lambda: self._data.increment(name, delta), writes=True)) is None:
+        total = self._guarded(lambda: self._without_copies([name], self._data.increment(name, delta)), writes=True)
+        if total is None:
             raise ValueError(f"Key '{name.decode()}' not found.")
         return total
 
@@ -319,6 +335,7 @@ class TenureCache(BaseCache):
         def delete_claims_and_values() -> int:
             if self.computes_once:
                 delete(CLAIM)
+                delete(PREVIOUS)
             return delete(b"")
 
         return self._attempt(delete_claims_and_values, None, writes=True)

@@ -182,6 +182,31 @@ def test_no_deletion_is_undone_by_a_computation_that_began_before(store):
     assert cache.get_or_set("a", lambda: [cache.set("a", "new"), "old"][1]) == cache.get("a") == "new"
 
 
+@pytest.mark.parametrize(
+    "change",
+    [
+        (),
+        ("delete", "a"),
+        ("delete_pattern", "a*"),
+        ("clear",),
+        ("set", "a", 7, 5),
+        ("set_many", {"a": 7}, 5),
+        ("incr", "a"),
+    ],
+    ids=str,
+)
+def test_stale_serves_an_expired_result_unless_it_was_deleted_or_changed(change):
+    box = Sandbox()
+    cache = cache_over(box.store, compute_once=True, stale=60)
+    assert cache.get_or_set("a", lambda: 1, 5) == 1
+    if change:
+        getattr(cache, change[0])(*change[1:])
+    box.advance(6)
+    assert cache.get("a") is None
+    # A call from inside the computation would wait for itself, so without a previous value it computes.
+    assert cache.get_or_set("a", lambda: [cache.get_or_set("a", lambda: 2, 5)], 5) == [2 if change else 1]
+
+
 def test_ttl_and_delete_pattern(store):
     cache, other = cache_over(store, "[s]*"), cache_over(store, "site")
     cache.clear()

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
     from tenure._api.databases import Database, Writes
 
-__all__ = ["CLAIM", "CLAIM_TTL_S", "Computation", "Policy", "keys_of"]
+__all__ = ["CLAIM", "CLAIM_TTL_S", "PREVIOUS", "Computation", "Policy", "keys_of"]
 
 T = TypeVar("T")
 
