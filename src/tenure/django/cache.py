@@ -162,18 +162,17 @@ class TenureCache(BaseCache):
     def _delete(self, *names: bytes) -> int:
         """Claims go first. Otherwise a computation that is under way could store its result after the deletion."""
         if self.computes_once:
-            self._data.write(b"DEL", *(family + name for name in names for family in (CLAIM, PREVIOUS)))
+            self._delete_computations(names)
         return commands.as_int(self._data.write(b"DEL", *names))
 
-    def _overwrite(self, names: Iterable[bytes], write: Callable[..., T], *arguments: object) -> T:
-        """Like `_grow`, for a write that may replace the values of these keys."""
-        return self._without_copies(names, self._grow(write, *arguments))
+    def _delete_computations(self, names: Iterable[bytes]) -> None:
+        self._data.write(b"DEL", *(family + name for name in names for family in (CLAIM, PREVIOUS)))
 
-    def _without_copies(self, names: Iterable[bytes], result: T) -> T:
-        """Follow a write, and return its result. No older value may return when the written ones expire."""
+    def _change(self, names: Iterable[bytes], write: Callable[..., T], *arguments: object) -> T:
+        """Make a write to these keys. Their copies go first, so that no older value returns after an expiry."""
         if self.stale_ms:
-            self._data.write(b"DEL", *(PREVIOUS + name for name in names))
-        return result
+            self._delete_computations(names)
+        return write(*arguments)
 
     def _grow(self, write: Callable[..., T], *arguments: object) -> T:
         """Make a write that adds keys."""
@@ -271,14 +270,16 @@ class TenureCache(BaseCache):
         if ttl is None:
             return self._attempt(lambda: self._data.ttl_ms(name) is None, False)
         command = (b"SET", name, data, b"NX", *ttl)
-        return bool(self._attempt(lambda: self._overwrite([name], self._data.write, *command), False, writes=True))
+        return bool(
+            self._attempt(lambda: self._change([name], self._grow, self._data.write, *command), False, writes=True)
+        )
 
     def set(self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> Any:
         """See `BaseCache`. With "fail_open", it returns whether the value was stored."""
         name, data, ttl = self._key(key, version), self._dumps(value), self._ttl(timeout)
         if ttl is None:
             return self._report(lambda: self._delete(name))
-        return self._report(lambda: self._overwrite([name], self._data.write, b"SET", name, data, *ttl))
+        return self._report(lambda: self._change([name], self._grow, self._data.write, b"SET", name, data, *ttl))
 
     def set_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
@@ -291,19 +292,21 @@ class TenureCache(BaseCache):
         if seconds == 0:
             is_done = self._report(lambda: self._delete(*pairs))
         else:
-            is_done = self._report(lambda: self._overwrite(pairs, self._data.set_many, pairs, (seconds or 0) * 1000))
+            is_done = self._report(
+                lambda: self._change(pairs, self._grow, self._data.set_many, pairs, (seconds or 0) * 1000)
+            )
         return list(data) if is_done is False else []
 
     def touch(self, key: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         """See `BaseCache`."""
         name, seconds = self._key(key, version), self.get_backend_timeout(timeout)
         command = (b"PERSIST", name) if seconds is None else (b"EXPIRE", name, b"%d" % seconds)
-        return bool(self._attempt(lambda: self._data.write(*command), False, writes=True))
+        return bool(self._attempt(lambda: self._change([name], self._data.write, *command), False, writes=True))
 
     def incr(self, key: object, delta: int = 1, version: int | None = None) -> int:
         """See `BaseCache`."""
         name = self._key(key, version)
-        total = self._guarded(lambda: self._without_copies([name], self._data.increment(name, delta)), writes=True)
+        total = self._guarded(lambda: self._change([name], self._data.increment, name, delta), writes=True)
         if total is None:
             raise ValueError(f"Key '{name.decode()}' not found.")
         return total

@@ -192,6 +192,7 @@ def test_no_deletion_is_undone_by_a_computation_that_began_before(store):
         ("set", "a", 7, 5),
         ("set_many", {"a": 7}, 5),
         ("incr", "a"),
+        ("touch", "a", 0),
     ],
     ids=str,
 )
