@@ -21,6 +21,7 @@ from tenure._host.peers.roster cimport DATA_ROSTER
 from tenure._host.replica cimport Replica
 from tenure._host.shared_reads cimport DATA_READS, shared_reads_arrived, shared_reads_group
 from tenure._host.snapshots.transfer cimport DATA_SNAPSHOT, SnapshotData, transfer_data, transfer_data_group, transfer_hold
+from tenure._host.timekeeper cimport timekeeper_catch_up
 from tenure._net.handshake cimport Refused
 from tenure._net.transport cimport PeerStatistics, TransportCallbacks, TransportConfig, transport_open, transport_statistics
 from tenure._raft.membership_status cimport raft_acknowledged_by
@@ -33,6 +34,7 @@ cdef void deliver(void* context, uint32_t group, Message* message, int64_t now_n
     if r != NULL and not (message.type == MSG_SNAP and transfer_hold(r.member, message, clock_monotonic_ns())):
         member_watch_lease(r.member, now_ns)
         member_receive(r.member, message, now_ns)
+        timekeeper_catch_up(r.member)
 
 
 cdef void unreachable(void* context, uint64_t peer) noexcept nogil:

@@ -50,11 +50,22 @@ cdef void note_time(Member* m, int64_t now_ns) noexcept nogil:
         snapshot_job_free(job)
 
 
+cdef inline void set_machine_clock(Member* m) noexcept nogil:
+    if m.machine.evaluation != NULL:
+        m.time.told_ahead_ns = m.raft.time.ahead_ns
+        m.machine.evaluation.clock(m.machine.self, m.time.told_ahead_ns)
+
+
+cdef void timekeeper_catch_up(Member* m) noexcept nogil:
+    # Steps back wait for the tick, since each store takes a cache line away from the readers.
+    if m.raft.time.known and m.raft.time.ahead_ns > m.time.told_ahead_ns:
+        set_machine_clock(m)
+
+
 cdef void timekeeper_tick(Member* m, int64_t now_ns) noexcept nogil:
     raft_tell_wall(m.raft, clock_wall_ms() * 1000000, now_ns)
     if now_ns <= 0 or not raft_knows_time(m.raft):
         return
-    if m.machine.evaluation != NULL and m.time.told_ahead_ns != m.raft.time.ahead_ns:
-        m.time.told_ahead_ns = m.raft.time.ahead_ns
-        m.machine.evaluation.clock(m.machine.self, m.time.told_ahead_ns)
+    if m.time.told_ahead_ns != m.raft.time.ahead_ns:
+        set_machine_clock(m)
     note_time(m, now_ns)

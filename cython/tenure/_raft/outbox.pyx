@@ -22,6 +22,7 @@ from tenure._raft.types cimport (
     MSG_HEARTBEAT,
     MSG_PRE_VOTE,
     MSG_PRE_VOTE_RESP,
+    MSG_READ_INDEX_RESP,
     MSG_SNAP,
     MSG_VOTE_RESP,
     OK,
@@ -72,6 +73,8 @@ cdef Message* outbox(Raft* r, MessageType type, uint64_t to) noexcept nogil:
         if r.now_ns > 0 and not r.lease_cleared:
             message.promise_ns = r.config.promise_ns
         message.grant_ns = r.config.grant_ns
+        message.time_ns = raft_time_ns(r, r.now_ns)
+    elif type == MSG_READ_INDEX_RESP:
         message.time_ns = raft_time_ns(r, r.now_ns)
     elif is_reply(type):
         message.time_ns = raft_time_ns(r, r.now_ns)

@@ -104,8 +104,8 @@ def wait_ms(wire, duration_ms):
 
 
 class Pair:
-    def __init__(self, ours: Wire, theirs: Wire, rng: random.Random) -> None:
-        self.ours, self.theirs, self.rng = ours, theirs, rng
+    def __init__(self, ours: Wire, theirs: Wire, rng: random.Random, leader: Wire | None = None) -> None:
+        self.ours, self.theirs, self.rng, self.leader = ours, theirs, rng, leader or ours
         self.has_field_ttls = theirs.call("COMMAND", "INFO", "HSETEX") != [None]
 
     def call(self, *arguments, mark=""):
@@ -147,7 +147,7 @@ class Pair:
         else:
             self.call("PEXPIRE", key, 1, mark="!")
             self.theirs.call("DEL", key)
-        wait_ms(self.ours, 2)
+        wait_ms(self.leader, 2)  # its clock decides expiries
 
     def play(self, scene: Scene, template: str) -> None:
         """Time may pass before or after the requests. A lone request may get a long word in place of any argument."""

@@ -130,7 +130,7 @@ class Walk:
             wires = self.wires[member], self.theirs
             if template in CONNECTIONS:
                 wires = stack.enter_context(wire_to(self.stores[member])), stack.enter_context(Wire(self.redis_port))
-            pair = Pair(*wires, sizes)
+            pair = Pair(*wires, sizes, leader=self.wires[0])
             pair.play(Scene(sizes, pair), template)
         check_equal(contents(self.wires[1 - member]), contents(self.theirs), "the keys")
 
