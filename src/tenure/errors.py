@@ -94,7 +94,7 @@ class Overloaded(Refused):
 class StoreFull(Refused):
     """The store has reached `max_memory_bytes`, and the write would make it larger.
 
-    Delete keys, or restart the members with a higher limit. Reads and deletions still work.
+    Delete keys, or raise the limit with `CONFIG SET maxmemory` or a restart. Reads and deletions still work.
     """
 
     code = "store_full"

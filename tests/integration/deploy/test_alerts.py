@@ -28,5 +28,5 @@ def test_each_alert_has_a_case():
 
 def test_the_manual_lists_every_metric_that_they_use():
     """Its tables are made from real reports."""
-    listed = set(re.findall(r"^\| `(tenure_\w+)`", (ROOT / "docs" / "monitoring.md").read_text(), re.MULTILINE))
+    listed = set(re.findall(r"^\| `(tenure_\w+)", (ROOT / "docs" / "monitoring.md").read_text(), re.MULTILINE))
     assert set(re.findall(r"\btenure_\w+", RULES.read_text())) <= listed

@@ -14,8 +14,7 @@ import re
 import subprocess
 import sys
 import tempfile
-from collections import Counter
-from itertools import groupby
+from collections import defaultdict
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -58,7 +57,28 @@ HEADLINES = {  # rows of the benchmarks, and what a newcomer calls them
     "Redis GET, 50 clients": "Redis `GET` by 50 clients",
 }
 FAILOVER = "leader killed, until the next write"
-MANY = 3  # an option that more commands have is shown once
+FAMILIES = {  # of commands, by how their names begin; the options that a whole family has are shown once
+    "Running members": ("demo", "serve", "status", "secret", "run-schedules"),
+    "Keys and locks": ("get", "set", "delete", "ttl", "keys", "watch", "locks", "revoke", "schedules", "page"),
+    "Membership and leadership": ("members", "transfer-leader", "snapshot"),
+    "Backups, recovery and upgrades": ("backup", "restore", "recover", "upgrade", "log", "postgresql"),
+    "Import and export": ("import", "export"),
+    "Measuring and checking": ("bench", "check-history"),
+}
+SUBJECTS = {  # of a member's metrics, by how their names go on after "tenure_"; the last pattern that fits counts
+    "Metrics of the member": r"",
+    "Metrics of reads and writes": r".*(lease|grant|duration)|awaited_|reads_|proposals_",
+    "Metrics of memory and disk": r"memory_|store_|disk_",
+    "Metrics of Redis and DynamoDB clients": r"redis_|dynamodb_",
+    "Metrics of several groups": r"group_",
+    "Metrics of the test load": r"fence_|latency_",
+    "Metrics of the service": r"keys|locks?_|limits_|problems|job_",
+}
+SAID_BY_HEADING = re.compile(r"^(with several groups|test load of --exercise): ")
+REFUSAL = re.compile(r"Is refused[:,] (.*)\.")
+# Server commands that work as in Redis, or that the page explains. The others are listed with their summaries.
+ONLY_NAMED = re.compile(r"acl|command|config|dbsize|flush|info|lolwut|memory\|usage|monitor|sentinel|swapdb|time")
+NEVER_RAISED = "Never raised"
 SIZES = {1 << 30: "GiB", 1 << 20: "MiB", 1 << 10: "KiB"}
 
 
@@ -114,21 +134,23 @@ def error_tables() -> str:
     """Every class of `tenure.errors`, below the ones that programs catch."""
     kinds = [kind for _, kind in inspect.getmembers(errors, inspect.isclass) if issubclass(kind, errors.TenureError)]
     kinds.sort(key=lambda kind: inspect.getsourcelines(kind)[1])
+    unused = [kind for kind in kinds if NEVER_RAISED in (kind.__doc__ or "")]
+    kinds = [kind for kind in kinds if kind not in unused]
     text = ""
     for root in (errors.Refused, errors.OutcomeUnknown, errors.StorageError, errors.ProtocolError):
         rows = [error_row(kind) for kind in kinds if issubclass(kind, root)]
         kinds = [kind for kind in kinds if not issubclass(kind, root)]
-        text += f"\n## {root.__name__}\n\n" + table(("error", "code", "retry", "what happened", "what to do"), rows)
+        text += f"\n## {root.__name__}\n\n" + table(("error (code)", "retry", "what happened", "what to do"), rows)
     assert kinds == [errors.TenureError]
-    return text
+    names = ", ".join(f"`{kind.__name__}` (`{kind.code}`)" for kind in unused)
+    return f"{text}\n## Never raised\n\nThese remain for compatibility: {names}.\n"
 
 
 def error_row(kind: type[errors.TenureError]) -> tuple[str, ...]:
     happened, _, remedy = (inspect.getdoc(kind) or "").partition("\n\n")
     assert remedy, f"{kind.__name__} does not say what to do"
     return (
-        f"`{kind.__name__}`",
-        f"`{kind.code}`",
+        f"`{kind.__name__}` (`{kind.code}`)",
         "yes" if kind.retryable else "no",
         happened,
         " ".join(remedy.split()),
@@ -143,7 +165,12 @@ def metrics() -> str:
         status = StoreReport(store).status()
         of_process = text_of([*store_metrics(status), *process_metrics(store)])
     of_member = metrics_text(full_report() | {"schedules": status["schedules"]})
-    return f"{metrics_table(of_member)}\n### Metrics of one process\n\n{metrics_table(of_process)}"
+    sections: dict[str, list[tuple[str, str]]] = {subject: [] for subject in SUBJECTS}
+    for name, text in metric_rows(of_member):
+        *_, subject = (subject for subject, pattern in SUBJECTS.items() if re.match(f"`tenure_({pattern})", name))
+        sections[subject].append((name, SAID_BY_HEADING.sub("", text)))
+    sections["Metrics of one process"] = list(metric_rows(of_process))
+    return "".join(f"\n### {subject}\n\n{table(('metric', 'meaning'), rows)}" for subject, rows in sections.items())
 
 
 def postgresql_metrics() -> str:
@@ -152,15 +179,13 @@ def postgresql_metrics() -> str:
     return table(("metric", "meaning"), [*((f"`{name}`", text) for name, text in GAUGES.items()), *counters])
 
 
-def metrics_table(exposition: str) -> str:
-    found = re.findall(r"# HELP (\S+) (.*)\n# TYPE \S+ (\S+)\n((?:[^#].*\n)*)", exposition)
-    return table(
-        ("metric", "type", "labels", "meaning"),
-        (
-            (f"`{name}`", kind, ", ".join(f"`{label}`" for label in sorted(set(re.findall(r'(\w+)="', samples)))), text)
-            for name, text, kind, samples in found
-        ),
-    )
+def metric_rows(exposition: str) -> Iterator[tuple[str, str]]:
+    """Each metric with its labels, and its help text. The page says how a name shows the type."""
+    for name, text, kind, samples in re.findall(r"# HELP (\S+) (.*)\n# TYPE \S+ (\S+)\n((?:[^#].*\n)*)", exposition):
+        labels = sorted(set(re.findall(r'(\w+)="', samples)))
+        by_name = "counter" if name.endswith("_total") else "histogram" if "le" in labels else "gauge"
+        assert kind == by_name, f"the manual would call {name} a {by_name}"
+        yield f"`{name}{{{','.join(labels)}}}`" if labels else f"`{name}`", text
 
 
 def full_report() -> dict[str, Any]:
@@ -182,21 +207,29 @@ def full_report() -> dict[str, Any]:
 
 
 def command_line() -> str:
-    """Every command with its arguments and options, as `--help` shows them; once, what many commands have."""
-    context = click.Context(app, info_name="tenure")
-    found = dict(leaves(app, context))
-    counts = Counter(option for rows in map(options, found) for option in rows)
-    shared = {option for option, count in counts.items() if count > MANY}
-    text = "## Options of several commands\n\n" + table(("option", "meaning"), sorted(shared))
-    for one, command in found.items():
-        text += f"\n## {one.command_path}\n\n    {one.command_path} {' '.join(command.collect_usage_pieces(one))}\n\n"
-        text += inspect.cleandoc(command.help or "") + "\n"
-        own = [option for option in options(one) if option not in shared]
-        if own:
-            text += "\n" + table(("option", "meaning"), own)
-        if also := [option.split(" ")[0].strip("`") for option, _ in options(one) if (option, _) in shared]:
-            text += f"\nAlso: {', '.join(f'`{option}`' for option in also)}.\n"
+    """Every command with its arguments and options, as `--help` shows them; once, what a whole family has."""
+    found = dict(leaves(app, click.Context(app, info_name="tenure")))
+    family_of = {name: family for family, names in FAMILIES.items() for name in names}
+    families: dict[str, list[click.Context]] = {family: [] for family in FAMILIES}
+    for one in found:
+        name = one.command_path.split()[1]
+        assert name in family_of, f"add the command {name} to FAMILIES in {__file__}"
+        families[family_of[name]].append(one)
+    text = ""
+    for family, members in families.items():
+        shared = [option for option in options(members[0]) if all(option in options(one) for one in members)]
+        text += f"\n## {family}\n"
+        if shared:
+            text += "\nThese commands share the following options:\n" + option_list(shared)
+        for one in members:
+            arguments = [piece for piece in found[one].collect_usage_pieces(one) if piece != "[OPTIONS]"]
+            text += f"\n### `{' '.join([one.command_path, *arguments])}`\n\n{inspect.cleandoc(found[one].help or '')}\n"
+            text += option_list([option for option in options(one) if option not in shared])
     return text
+
+
+def option_list(found: list[tuple[str, str]]) -> str:
+    return "\n" + "".join(f"- {option}: {text}\n" for option, text in found) if found else ""
 
 
 def leaves(group: click.Group, context: click.Context) -> Iterator[tuple[click.Context, click.Command]]:
@@ -231,19 +264,28 @@ def c_interface() -> str:
 
 
 def redis_commands() -> str:
-    """Redis's own commands, not what tenure's clients ask beyond them."""
+    """Redis's own commands. Most are only named: Redis's manual and `COMMAND DOCS` explain them."""
     rows = [row for row in commands() if not row["name"].startswith("tenure.")]
     containers = {row["name"].partition("|")[0] for row in rows if "|" in row["name"]}
     shown = [row for row in rows if not row["name"].endswith("|help") and row["name"] not in containers]
-    text = ""
-    for group, found in groupby(
-        sorted(shown, key=lambda row: (row["group"], row["name"])), key=lambda row: row["group"]
-    ):
-        text += f"\n### {group.capitalize()}\n\n" + table(
-            ("command", "since Redis", "what it does"),
-            ((row["name"].replace("|", " ").upper(), row["since"], row["summary"]) for row in found),
-        )
-    return text
+    by_group: dict[str, list[str]] = defaultdict(list)
+    explained = []
+    refused: dict[str, list[str]] = defaultdict(list)
+    for row in sorted(shown, key=lambda row: row["name"]):
+        name = f"`{row['name'].replace('|', ' ').upper()}`"
+        if reason := REFUSAL.fullmatch(row["summary"]):
+            refused[reason[1]].append(name)
+        elif row["group"] == "server" and not ONLY_NAMED.match(row["name"]):
+            explained.append((name, row["summary"]))
+        else:
+            by_group[row["group"]].append(name)
+    return (
+        table(("group", "commands"), ((group, ", ".join(by_group[group])) for group in sorted(by_group)))
+        + "\n### Other server commands\n\n"
+        + table(("command", "what it does here"), explained)
+        + "\n### Refused commands\n\n"
+        + table(("commands", "reason or alternative"), ((", ".join(names), text) for text, names in refused.items()))
+    )
 
 
 TABLES: dict[str, Callable[[], str]] = {

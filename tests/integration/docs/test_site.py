@@ -77,7 +77,7 @@ def test_the_site_loads_nothing_from_elsewhere(site):
 
 
 def test_a_bar_in_a_table_has_no_backslash(site):
-    assert "--how [pause|kill]" in html.unescape((site / "command-line.html").read_text(encoding="utf-8"))
+    assert "fish_source tenure | source" in html.unescape((site / "command-line.html").read_text(encoding="utf-8"))
 
 
 @pytest.mark.parametrize(
