@@ -101,7 +101,7 @@ demo:
 		$(BIN)/python -m pip install --quiet --prefer-binary --group build && \
 		TENURE_ONLY=nothing $(BIN)/python -m pip install --quiet --no-build-isolation --editable '.[cli]' && \
 		touch $(VENV)/demo; }
-	@echo 'compiling the core: a few minutes the first time'
+	@echo 'Compiling the core. The first time, that takes a minute and a half on two fast cores, and up to four minutes on slow ones.'
 	TENURE_ONLY=_core,_host,_net,_raft,_redis,_storage,_store $(BIN)/python setup.py --quiet build_ext --inplace
 	$(BIN)/tenure demo $(DEMO_ARGS)
 

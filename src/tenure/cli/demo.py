@@ -137,6 +137,7 @@ class Demo:
     def run(self) -> int:
         """Start the members, show them, check the result and stop them. Returns the exit code."""
         from tenure.cli.demo_cluster import Watch
+        from tenure.cli.demo_view import read_table
 
         self._say("starting three members")
         self.cluster.start()
@@ -155,7 +156,10 @@ class Demo:
             settled = self._settle(draw)
         scene = self.scene()
         codes = self.cluster.stop()
-        return self._judge(scene, settled, codes, interrupted)
+        exit_code = self._judge(scene, settled, codes, interrupted)
+        if self.plain and (table := read_table(scene.latencies)):
+            click.echo("\n".join(["", *table]), err=True)  # programs parse every line of the standard output
+        return exit_code
 
     def _frames(self, draw: Callable[[Scene], None]) -> Iterator[None]:
         while self.seconds is None or time.monotonic() - self._began < self.seconds:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from tenure.cli.demo_cluster import Member
 
-__all__ = ["Failover", "Scene", "Totals", "lease_bar", "legend", "plain_line", "render", "totals"]
+__all__ = ["Failover", "Scene", "Totals", "lease_bar", "legend", "plain_line", "read_table", "render", "totals"]
 
 MS = 1_000_000
 WIDE = 100  # terminal width from which explanations are shown
@@ -453,3 +453,15 @@ def plain_line(scene: Scene) -> str:
             facts.append(f"{kind}_p50_us={found['p50_ns'] / 1e3:.3f}")
             facts.append(f"{kind}_p99_us={found['p99_ns'] / 1e3:.3f}")
     return " ".join(facts)
+
+
+def read_table(latencies: dict[str, dict[str, int]]) -> list[str]:
+    """Return the lines of a table that compares lease reads with ReadIndex; none unless both were measured."""
+    lease, quorum = (latencies.get(kind, {}) for kind in ("lease_read", "linearizable_read"))
+    if not (lease.get("p50_ns") and quorum.get("p50_ns")):
+        return []
+    row = "{:<28}{:>10}{:>10}{:>10}".format
+    lines = [row("read on the leader", "median", "p99", "calls")]
+    for name, found in (("lease read (from memory)", lease), ("ReadIndex (asks a majority)", quorum)):
+        lines.append(row(name, short_duration(found["p50_ns"]), short_duration(found["p99_ns"]), f"{found['count']:,}"))
+    return [*lines, f"At the median, ReadIndex takes {quorum['p50_ns'] / lease['p50_ns']:,.0f} times as long."]

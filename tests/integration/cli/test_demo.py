@@ -56,6 +56,13 @@ def test_plain_lines_for_scripts(tmp_path):
     assert not [line for line in done.stdout.splitlines() if line.startswith("FAIL")]
     assert (kept / "cluster.toml").exists()
     assert (kept / "member-1.log").read_text()
+    # The table for people is on the other stream, so the output for programs ends as it always did.
+    assert done.stdout.endswith("all members stopped cleanly\n")
+    heading, lease, read_index, ratio = done.stderr.splitlines()[-4:]
+    assert heading.split()[-3:] == ["median", "p99", "calls"]
+    assert re.fullmatch(r"lease read \(from memory\)( +[\d.e+]+ [nµm]?s){2} +[\d,]+", lease)
+    assert read_index.startswith("ReadIndex")
+    assert int(re.search(r"takes ([\d,]+) times", ratio)[1].replace(",", "")) > 1
 
 
 @pytest.mark.parametrize("how", ["pause", "kill"])
