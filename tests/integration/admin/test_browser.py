@@ -99,6 +99,17 @@ def test_a_follower_shows_the_whole_group_and_its_troubles(page, cluster, endpoi
     expect(page.locator("#summary")).to_contain_text("This endpoint does not answer")
 
 
+@pytest.mark.parametrize(
+    ("cluster", "heading", "title"), [(None, "tenure", "tenure"), ("shop", "tenure shop", "shop · tenure")]
+)
+def test_the_heading_names_the_cluster_unless_it_has_the_default_name(page, tmp_path, cluster, heading, title):
+    with tenure.open(tmp_path, cluster=cluster, config=STABLE) as store, tenure.admin.serve(store) as endpoint:
+        page.goto(f"http://127.0.0.1:{endpoint.port}/")
+        expect(page.locator("#source")).to_contain_text("Served by member 1")
+        expect(page.locator("h1")).to_have_text(heading)
+        expect(page).to_have_title(title)
+
+
 def test_the_keyboard_alone_unlocks_searches_and_switches(page, store, with_token):
     store.set_many({"shop:new-checkout": b"false", "shop:limits": b'{"cart": 50}', "other": b"1"})
     store.set("shop:session:4f2a", b'{"user": 42}', ex=1800)

@@ -20,8 +20,9 @@ export function showGroup(group) {
   const own = group.members.find((member) => member.id === group.member_id).report;
   const reports = group.members.flatMap((member) => member.report ?? []);
   const leader = reports.find((report) => report.member_id === own.leader && report.state === "leader" && !report.overdue);
-  document.title = `${own.cluster} · tenure`;
-  show("cluster", own.cluster);
+  const name = own.cluster === "tenure" ? "" : own.cluster; // the default name would repeat the product's
+  document.title = name ? `${name} · tenure` : "tenure";
+  show("cluster", name);
   show("source", `Served by member ${own.member_id}, and updated every second.`);
   summarize(own, group);
   show("members", group.members.map((member) => memberCard(member, own)));
