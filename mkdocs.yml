@@ -61,11 +61,9 @@ nav:
   - Overview: index.md
   - Start:
       - getting-started.md
-      - configuration.md
       - python-api.md
       - guarantees.md
-      - workers.md
-      - postgresql.md
+      - configuration.md
       - recipes.md
       - django.md
   - Build:
@@ -74,12 +72,15 @@ nav:
       - caching.md
       - testing.md
       - engine.md
+  - Connect other clients:
       - redis.md
       - dynamodb.md
       - c-interface.md
-  - Operate:
-      - operations.md
+  - Deploy and operate:
+      - workers.md
+      - postgresql.md
       - security.md
+      - operations.md
       - monitoring.md
       - backup.md
       - migration.md

@@ -136,12 +136,13 @@ def test_console_examples(document, place):
     environment.pop("LD_PRELOAD", None)
     output = run(["bash", "-eu", "-o", "pipefail"], "\n".join(typed) + "\n", work, environment)
     assert "Traceback" not in output
+    if document == "README.md":
+        assert re.findall(r"new checkout: (\w+)", output) == ["False", "True"]
     if document == "docs/getting-started.md":
         assert output.count('"ready": true') == 3
-        assert "tenure_term " in output
-        assert '{"healthy": true}' in output
-        assert "\ngreen\n" in output
-        assert output.count("leader") >= 2
+        assert re.findall(r"^visit (\d+)$", output, re.MULTILINE) == ["1", "2", "1", "2"]
+        assert "\n2\n" in output
+        assert "leader" in output
     if document == "docs/security.md":
         assert output.count('"ready": true') == 3
         assert '{"healthy": true}\nOK\n' in output

@@ -48,8 +48,10 @@ def test_no_page_installs_tenure_by_its_name_alone() -> None:
 
 
 @pytest.mark.parametrize("name", ["README.md", "docs/index.md"])
-def test_a_table_of_pages_has_those_for_users_in_the_order_of_the_site(name: str) -> None:
-    in_site = re.findall(r"^ {6}- ([a-z-]+\.md)$", (ROOT / "mkdocs.yml").read_text(encoding="utf-8"), re.MULTILINE)
-    table = (ROOT / name).read_text(encoding="utf-8")
-    assert re.findall(r"^\| \[[^]]+\]\((?:docs/)?([a-z-]+\.md)\) \|", table, re.MULTILINE) == in_site
-    assert {"index.md", *in_site} == {page.name for page in ROOT.glob("docs/*.md")}
+def test_the_list_of_pages_has_the_groups_and_the_order_of_the_site(name: str) -> None:
+    navigation = (ROOT / "mkdocs.yml").read_text(encoding="utf-8").partition("\nnav:\n")[2].partition("- Internals:")[0]
+    in_site = re.findall(r"^ {2}- ([\w ]+):$|^ {6}- ([a-z-]+\.md)$", navigation, re.MULTILINE)
+    text = (ROOT / name).read_text(encoding="utf-8")
+    listing = text[text.index("**Start") : text.index("**Develop tenure")]
+    assert re.findall(r"\*\*([\w ]+):?\*\*|\]\((?:docs/)?([a-z-]+\.md)\)", listing) == in_site
+    assert {"index.md", *(page for _, page in in_site if page)} == {page.name for page in ROOT.glob("docs/*.md")}

@@ -36,9 +36,13 @@ class Recipe:
     def __init__(self, document: str, section: str | None, folder: Path) -> None:
         self.folder = folder
         self.blocks = blocks(document, section)
-        self.commands = commands(self.blocks)
+        typed = commands(self.blocks)
+        if document == DOCUMENT:
+            typed.insert(0, commands(blocks(document))[0])  # what the page's introduction exports
+        self.commands = [command for command in typed if not command.startswith("export ")]
         self.processes = Processes(folder)
-        self.environment = environment({})
+        exported = [word for command in typed if command.startswith("export ") for word in command.split()[1:]]
+        self.environment = environment(dict(word.split("=", 1) for word in exported))
 
     def write_files(self, *, append: bool = False) -> None:
         for block in self.blocks:
