@@ -1,8 +1,13 @@
 """Prepares the classes that the reference shows. `mkdocs.yml` loads this file as an extension of griffe."""
 
 import copy
+import runpy
+from pathlib import Path
 
 import griffe
+
+# Loaded by its path, since the site is built without importing tenure.
+DOCSTRINGS = runpy.run_path(str(Path(__file__).parents[1] / "src" / "tenure" / "_docstrings.py"))
 
 # The special methods that say how a program uses an object.
 SHOWN = {
@@ -14,12 +19,31 @@ SHOWN = {
 class Signatures(griffe.Extension):
     """Adds the methods that a stub declares only as overloads, and removes special members that tell a user nothing."""
 
+    def __init__(self) -> None:
+        self._classes: list[griffe.Class] = []
+
+    def on_package(self, **_: object) -> None:
+        """Complete the docstrings that end with a reference, as tenure does for `help()`."""
+        for cls in self._classes:
+            for method in cls.members.values():
+                docstring = None if method.is_alias else method.docstring
+                reference = docstring and DOCSTRINGS["REFERENCE"].search(docstring.value)
+                if reference and (original := self._docstring_of(*reference.groups())):
+                    docstring.value = DOCSTRINGS["completed"](docstring.value, original)
+
+    def _docstring_of(self, class_name: str, name: str) -> str | None:
+        """Private classes may share the name of the class, so take the one that has the method."""
+        methods = [cls.all_members.get(name) for cls in self._classes if cls.name == class_name]
+        return next((one.docstring.value for one in methods if one is not None and one.docstring), None)
+
     def on_class_members(self, *, cls: griffe.Class, **_: object) -> None:
         """Change a class once griffe has read its body."""
+        self._classes.append(cls)
         for name, overloads in cls.overloads.items():
             if overloads and name not in cls.members:
                 method = copy.copy(overloads[-1])
                 method.overloads = overloads
+                method.docstring = overloads[0].docstring
                 cls.set_member(name, method)
         for name, member in list(cls.members.items()):
             if member.is_special and not (name in SHOWN and member.is_function):

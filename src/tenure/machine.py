@@ -22,7 +22,13 @@ Answer: TypeAlias = "bytes | Refused | None"
 
 @dataclass(slots=True)
 class Command:
-    """A committed command, as passed to `StateMachine.apply`."""
+    """A committed command, as passed to `StateMachine.apply`.
+
+    Attributes:
+        index: its position in the log.
+        term: the Raft term of its entry.
+        data: the bytes that were proposed.
+    """
 
     index: int
     term: int
@@ -49,6 +55,12 @@ class StateMachine(Protocol):
         Any other exception is a bug that may leave the state half changed, so all members skip that command. A machine
         with snapshots is restored from its last snapshot and replays the later commands. A machine without snapshots
         stops its member, which can be restarted.
+
+        Args:
+            batch: the commands, in the order of the log.
+
+        Returns:
+            For each command, bytes or None, which its sender receives, or a `Refused`.
         """
         ...
 
@@ -90,7 +102,7 @@ class CheckedMachine:
     """
 
     def __init__(self, machine: Any) -> None:
-        """Inspect the machine's methods. Raises `InvalidArgument` if it cannot be used."""
+        """Wrap `machine`. Raises `InvalidArgument` if it has no `apply`, or its `max_batch` is not valid."""
         if not callable(getattr(machine, "apply", None)):
             raise refuse("has no method apply")
         has = {name: callable(getattr(machine, name, None)) for name in ("snapshot", "restore", "state_hash")}
@@ -108,7 +120,11 @@ class CheckedMachine:
         return type(self.machine).__name__
 
     def apply(self, batch: list[Command]) -> Sequence[Answer]:
-        """Return one answer per command. `Refused` propagates only from a batch of several, where it is ambiguous."""
+        """Apply `batch`, and return one answer for each command.
+
+        A `Refused` that the machine raises becomes the answer of a single command. From a batch of several it
+        propagates, since it is ambiguous there.
+        """
         try:
             answers = self.machine.apply(batch)
         except Refused as refusal:
@@ -138,7 +154,7 @@ class CheckedMachine:
         return taken
 
     def restore(self, pieces: Iterable[bytes]) -> None:
-        """Restore the machine from the pieces of a snapshot."""
+        """Restore the machine from the `pieces` of a snapshot."""
         rest = iter(pieces)
         begin = list(itertools.islice(rest, 2))
         self.machine.restore(itertools.chain(begin, rest) if len(begin) > 1 else SinglePiece(begin))

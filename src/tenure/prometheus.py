@@ -42,6 +42,9 @@ class Collector(BaseCollector):
     def __init__(self, store: KeyValue | Coordinator | ShardedCoordinator) -> None:
         """Report `store`, which may be anything that `tenure.admin.serve` takes.
 
+        Args:
+            store: the store or coordinator to report.
+
         Raises:
             InvalidArgument: the groups of a sharded store are not those of one engine.
         """

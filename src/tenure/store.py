@@ -66,14 +66,18 @@ class Store(KeyValue):
         return os.getpid()
 
     def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:
-        """End the store's schedules, limits and locks, and then its member or its connections. It may be repeated.
+        """Close the store: end its schedules, limits and locks, and then its member or its connections.
 
-        The member of a shared store ends only in the process that holds it, and another process takes over.
+        Later calls raise `Closed`, but `close` may be repeated. The member of a shared store ends only in the process
+        that holds it, and another process takes over.
 
         Args:
             graceful: whether scheduled runs and accepted writes may finish, and a leader hands leadership over.
-            timeout: seconds for the scheduled runs, again for the locks, and again for the member;
-                None: the usual limit of each.
+            timeout: seconds for the scheduled runs, again for the locks, and again for the member; None: the usual
+                limit of each.
+
+        Raises:
+            Timeout: the member has not stopped yet, because its disk does not respond.
         """
         timeout_s = None if timeout is None else min(as_seconds("timeout", timeout), MAX_SECONDS)
         try:

@@ -81,7 +81,16 @@ cdef class FencedRead:
 
     @cython.annotation_typing(False)                      # as above
     def lease_read(self, *, timeout=None) -> int:
-        """Fence a read by the lease or a grant, else by the fallback. Returns the applied index."""
+        """Prepare a linearizable read of the state machine, and return the applied index.
+
+        Under a lease or a grant no message is sent. Otherwise the call asks a quorum.
+
+        Args:
+            timeout: seconds to wait for the quorum; None: the engine's default.
+
+        Raises:
+            Timeout: no quorum confirmed in time.
+        """
         cdef Cover cover = cover_here(self.fence.lease, self.fence.grant, self.fence.applied)
         if not is_whole(cover):
             return self.fall_back(timeout=timeout)

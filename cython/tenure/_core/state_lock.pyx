@@ -210,7 +210,22 @@ cdef class LeasedRead:
         self.fall_back = fall_back
 
     def read(self, function, *, timeout=None, max_age=None):
-        """Fence, and return `function(machine)` for a state between two commands. See `Coordinator.read`."""
+        """Fence, and return `function(machine)` for a state between two commands. The result is linearizable.
+
+        Under a lease or a grant, no message is sent. Readers run beside each other, but no command is applied until
+        the function returns. So keep it short, and let it return a copy of anything that commands change. A `read`
+        inside the function sees the same state.
+
+        Args:
+            function: a plain function that takes the state machine and does not change it. It is called once.
+            timeout: seconds to wait before the function is called; None: the engine's own limit.
+            max_age: seconds by which the state may be behind the group, so that a follower need not ask the leader.
+
+        Raises:
+            Timeout: no quorum confirmed, or the machine was not free, in time. The function was not called.
+            InvalidArgument: the function is a coroutine or a generator, or the engine is not a `NativeEngine` with a
+                state machine written in Python.
+        """
         cdef Cover cover
         if (timeout is None or is_plain_number(timeout)) and (max_age is None or (is_plain_number(max_age) and max_age >= 0)):
             cover = cover_unless_closed(self.fence)

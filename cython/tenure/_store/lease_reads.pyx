@@ -267,7 +267,19 @@ cdef class LeaseReads:
         return self.counted(found) if max_age is None else found
 
     def get(self, key, default=None, *, max_age=None, timeout=None):
-        """The value of `key`, or `default` if it has none."""
+        """Return the value of `key` as bytes, or `default` if the key does not exist.
+
+        Args:
+            key: text or bytes.
+            default: the result for a missing key.
+            max_age: seconds by which the result may be out of date, so that it can come from local memory. None: the
+                read sees every acknowledged write.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
         value = self.look_now(key, timeout, max_age)
         if value is UNDECIDED:
             value = self._get_generally(key, timeout, max_age)
@@ -332,14 +344,35 @@ cdef class LeaseReads:
         return (state, age) if age < max_age else UNDECIDED
 
     def exists(self, key, *, timeout=None):
-        """Whether `key` has a value."""
+        """Return whether `key` exists. The read sees every acknowledged write.
+
+        Args:
+            key: text or bytes.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
         return self.left_ms(key, timeout) is not None
 
     def __contains__(self, key):
         return self.left_ms(key, None) is not None
 
     def ttl(self, key, *, timeout=None):
-        """Return the remaining TTL of `key` in seconds: `math.inf` if it has none, None if the key does not exist."""
+        """Return the remaining TTL of `key`.
+
+        Args:
+            key: text or bytes.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            Seconds; `math.inf` if the key has no TTL; None if the key does not exist.
+
+        Raises:
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
         found = self.left_ms(key, timeout)
         if found is None:
             return None

@@ -489,7 +489,14 @@ cdef class KeyValueMachine(EarlierMachine):
         return versions_pin(self.store.versions, slot)
 
     def get(self, bytes key not None, bint settled=True, uint32_t database=0, *, now_ms: int | None = None):
-        """The value of a key, None without one; UNDECIDED only with `settled=False`."""
+        """Return this member's value of a key, or None. The read is linearizable only after a fence.
+
+        Args:
+            key: the key, as bytes.
+            settled: if False, return `UNDECIDED` while only the clock says that the key has expired.
+            database: the Redis database.
+            now_ms: the date against which expiry is checked, in Unix milliseconds; None: the group's time.
+        """
         cdef Key name
         if now_ms is not None:
             return self.get_many([key], settled, database, now_ms=now_ms)[0]
@@ -497,7 +504,14 @@ cdef class KeyValueMachine(EarlierMachine):
         return view_get(<View>self.view, database, name, settled)
 
     def get_many(self, list keys not None, bint settled=True, uint32_t database=0, *, now_ms: int | None = None):
-        """The values of several keys at one instant; with `settled=False` UNDECIDED when one of them is."""
+        """Return this member's values of several keys at one instant, with None for a missing key.
+
+        Args:
+            keys: a list of bytes.
+            settled: if False, return `UNDECIDED` while only the clock says that one of the keys has expired.
+            database: the Redis database.
+            now_ms: the date against which expiry is checked, in Unix milliseconds; None: the group's time.
+        """
         if now_ms is not None:
             return [None if one is None else one[0] for one in self.held(keys, now_ms, database)]
         for key in keys:
@@ -506,7 +520,13 @@ cdef class KeyValueMachine(EarlierMachine):
         return view_get_many(<View>self.view, database, tuple(keys), settled)
 
     def ttl_ms(self, bytes key not None, bint settled=True, uint32_t database=0):
-        """What is left of a key's TTL in milliseconds, -1 when it has none, None without the key; UNDECIDED as with `get`."""
+        """Return a key's remaining TTL in milliseconds: -1 if it has none, None if the key does not exist.
+
+        Args:
+            key: the key, as bytes.
+            settled: if False, return `UNDECIDED` while only the clock says that the key has expired.
+            database: the Redis database.
+        """
         cdef Key name
         key_of(key, &name)
         return view_ttl_ms(<View>self.view, database, name, settled)
@@ -574,7 +594,7 @@ cdef class KeyValueMachine(EarlierMachine):
         return Snapshot(self.view)
 
     def count(self, uint32_t database=0) -> int:
-        """The number of keys, including expired ones that are not removed yet."""
+        """Return the number of keys in `database`, including expired ones that are not removed yet."""
         return self.view.count(database)
 
     @property

@@ -38,7 +38,7 @@ class Change(NamedTuple):
 
     @property
     def json(self) -> Any:
-        """The new value, decoded from JSON; None if the key was deleted."""
+        """The new value, decoded from JSON; None if the key is gone. Raises `InvalidArgument` if it is not JSON."""
         return from_json(self.key, self.value)
 
     @property

@@ -60,19 +60,52 @@ class LeaseReads:
         max_age: Duration | None = None,
         timeout: Duration | None = None,
     ) -> object:
-        """Return the value of `key`, or `default`."""
+        """Return the value of `key` as bytes, or `default` if the key does not exist.
+
+        Args:
+            key: text or bytes.
+            default: the result for a missing key.
+            max_age: seconds by which the result may be out of date, so that it can come from local memory. None: the
+                read sees every acknowledged write.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
         value = self._get_generally(key, timeout, max_age)
         return default if value is None else value
 
     def exists(self, key: bytes | str, *, timeout: Duration | None = None) -> bool:
-        """Whether `key` has a value."""
+        """Return whether `key` exists. The read sees every acknowledged write.
+
+        Args:
+            key: text or bytes.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
         return self._left_ms_generally(key, timeout) is not None
 
     def __contains__(self, key: bytes | str) -> bool:
         return self.exists(key)
 
     def ttl(self, key: bytes | str, *, timeout: Duration | None = None) -> float | None:
-        """Return the remaining TTL of `key` in seconds: `math.inf` if it has none, None if the key does not exist."""
+        """Return the remaining TTL of `key`.
+
+        Args:
+            key: text or bytes.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            Seconds; `math.inf` if the key has no TTL; None if the key does not exist.
+
+        Raises:
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
         left_ms = self._left_ms_generally(key, timeout)
         return None if left_ms is None else left_ms / 1000 if left_ms >= 0 else math.inf
 
@@ -91,7 +124,22 @@ class JsonReads:
     def get(
         self, key: bytes | str, default: Any = None, *, max_age: Duration | None = None, timeout: Duration | None = None
     ) -> Any:
-        """The value of `key`, or `default` if the key does not exist."""
+        """Return the value of `key`, decoded from JSON, or `default` if the key does not exist.
+
+        Each call returns a new object, so changing that object stores nothing.
+
+        Args:
+            key: text or bytes.
+            default: the result for a missing key.
+            max_age: seconds by which the result may be out of date, so that it can come from local memory. None: the
+                read sees every acknowledged write.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            InvalidArgument: the stored value is not JSON.
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `Closed`. All are in `tenure.errors`.
+        """
         value = self._get(key, max_age=max_age, timeout=timeout)
         return default if value is None else self._decode(key, value)
 

@@ -126,17 +126,37 @@ W = TypeVar("W", bound=Writes)
 
 
 class JsonSnapshot(Generic[R]):
-    """The values of a snapshot as JSON. Each read returns a new object; a value that is not JSON raises an error."""
+    """The values of a snapshot as JSON; get it as `snapshot.json`. Each read returns a new object."""
 
     def __init__(self, raw: R) -> None:
         self._raw = raw
 
     def get(self, key: Key, default: Any = None) -> Any:
-        """The value of `key`, or `default` if the key does not exist."""
+        """Return the value of `key`, decoded from JSON, or `default` if the key does not exist.
+
+        Args:
+            key: text or bytes.
+            default: the result for a missing key.
+
+        Raises:
+            InvalidArgument: the stored value is not JSON.
+            Closed: the snapshot or transaction is not open.
+            Conflict: with `tenure.connect`: something that was read before has changed. Start again.
+            Timeout: with `tenure.connect`: no member answered in time.
+        """
         return from_json(key, self._raw.get(key), default)
 
     def keys(self, prefix: Key = b"") -> Iterator[bytes]:
-        """The keys that begin with `prefix`, in order, whether their values are JSON or not."""
+        """Return an iterator over the keys that begin with `prefix`, in order, whether their values are JSON or not.
+
+        Args:
+            prefix: only keys that begin with this text or these bytes.
+
+        Raises:
+            Closed: the snapshot or transaction is not open.
+            Conflict: with `tenure.connect`: something that was read before has changed. Start again.
+            Timeout: with `tenure.connect`: no member answered in time.
+        """
         return self._raw.keys(prefix)
 
     def items(
@@ -148,7 +168,21 @@ class JsonSnapshot(Generic[R]):
         reverse: bool = False,
         limit: int | None = None,
     ) -> Iterator[tuple[bytes, Any]]:
-        """The keys that begin with `prefix`, in order, with their values; see `Snapshot.items`."""
+        """Return an iterator over (key, decoded value) pairs, sorted by the bytes of the keys.
+
+        Args:
+            prefix: only keys that begin with this text or these bytes.
+            start: the lower bound of the keys, inclusive.
+            stop: the upper bound of the keys, exclusive.
+            reverse: whether to list in descending order.
+            limit: the maximum number of items; None: all.
+
+        Raises:
+            InvalidArgument: while iterating: a value is not JSON.
+            Closed: the snapshot or transaction is not open.
+            Conflict: with `tenure.connect`: something that was read before has changed. Start again.
+            Timeout: with `tenure.connect`: no member answered in time.
+        """
         pairs = self._raw.items(prefix, start=start, stop=stop, reverse=reverse, limit=limit)
         return ((key, from_json(key, value)) for key, value in pairs)
 
@@ -168,7 +202,18 @@ class JsonMapping(JsonSnapshot[W]):
     """What the JSON values of a transaction and of a store have in common."""
 
     def set(self, key: Key, value: Any, *, ex: Duration | None = None, px: Milliseconds | None = None) -> None:
-        """Set the value of `key`, with a TTL of `ex` seconds or `px` milliseconds."""
+        """Set `key` to `value`, encoded as JSON. Without `ex` or `px` the key never expires.
+
+        Args:
+            key: text or bytes.
+            value: anything that `json.dumps` can encode.
+            ex: the TTL in seconds.
+            px: the TTL in whole milliseconds, instead of `ex`.
+
+        Raises:
+            InvalidArgument: the value cannot be encoded as JSON. That includes NaN and infinity.
+            Closed: the transaction is not open.
+        """
         self._raw.set(key, to_json(value), ex=ex, px=px)
 
     def __setitem__(self, key: Key, value: Any) -> None:
@@ -179,14 +224,26 @@ class JsonMapping(JsonSnapshot[W]):
 
 
 class JsonTransaction(JsonMapping[W]):
-    """The values of a transaction as JSON."""
+    """The values of a transaction as JSON; get it as `transaction.json`. Writes take effect at the commit."""
 
     def delete(self, key: Key) -> None:
-        """Delete `key` if it exists."""
+        """Delete `key` at the commit. A missing key is no error."""
         self._raw.delete(key)
 
     def pop(self, key: Key, default: Any = REQUIRED) -> Any:
-        """Delete `key` and return its value. For a missing key, return `default` or raise `KeyError`."""
+        """Return the decoded value of `key`, and delete the key at the commit.
+
+        Args:
+            key: text or bytes.
+            default: the result for a missing key.
+
+        Raises:
+            KeyError: the key does not exist, and no `default` was given.
+            InvalidArgument: the stored value is not JSON.
+            Closed: the snapshot or transaction is not open.
+            Conflict: with `tenure.connect`: something that was read before has changed. Start again.
+            Timeout: with `tenure.connect`: no member answered in time.
+        """
         if key not in self:
             return or_default(key, None, default)
         value = self[key]
@@ -204,22 +261,40 @@ class JsonValues(JsonReads, JsonMapping[Calls]):
     def get_many(
         self, keys: Iterable[Key], *, max_age: Duration | None = None, timeout: Duration | None = None
     ) -> list[Any]:
-        """The values of `keys`, all of the same instant; None for a key that does not exist."""
+        """Return the values of several keys, decoded from JSON and all read at the same instant.
+
+        Args:
+            keys: the keys, each text or bytes.
+            max_age: seconds by which the result may be out of date, so that it can come from local memory. None: the
+                read sees every acknowledged write.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            One value for each key, in the same order; None for a key that does not exist.
+
+        Raises:
+            InvalidArgument: a stored value is not JSON.
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `Closed`. All are in `tenure.errors`.
+        """
         names = key_list(keys)
         return list(map(from_json, names, self._raw.get_many(names, max_age=max_age, timeout=timeout)))
 
     def exists(self, key: Key, *, timeout: Duration | None = None) -> bool:
-        """Whether `key` has a value, which may be `null`."""
+        """Return whether `key` exists. Its value may be `null`, or not JSON at all. See `KeyValue.exists`."""
         return self._raw.exists(key, timeout=timeout)
 
     def ttl(self, key: Key, *, timeout: Duration | None = None) -> float | None:
-        """Return the remaining TTL of `key` in seconds: `math.inf` if it has none, None if the key does not exist."""
+        """Return the remaining TTL of `key`. See `KeyValue.ttl`."""
         return self._raw.ttl(key, timeout=timeout)
 
     def keys(
         self, prefix: Key = b"", *, max_age: Duration | None = None, timeout: Duration | None = None
     ) -> Iterator[bytes]:
-        """The keys that begin with `prefix`, in order, whether their values are JSON or not."""
+        """Return an iterator over the keys that begin with `prefix`, in order, whether their values are JSON or not.
+
+        See `KeyValue.keys`.
+        """
         return self._raw.keys(prefix, max_age=max_age, timeout=timeout)
 
     def items(
@@ -233,7 +308,24 @@ class JsonValues(JsonReads, JsonMapping[Calls]):
         max_age: Duration | None = None,
         timeout: Duration | None = None,
     ) -> Iterator[tuple[bytes, Any]]:
-        """The keys that begin with `prefix`, in order, with their values; see `Snapshot.items`."""
+        """Return an iterator over (key, decoded value) pairs of one instant, sorted by the bytes of the keys.
+
+        Args:
+            prefix: only keys that begin with this text or these bytes.
+            start: the lower bound of the keys, inclusive.
+            stop: the upper bound of the keys, exclusive.
+            reverse: whether to list in descending order.
+            limit: the maximum number of items; None: all.
+            max_age: seconds by which the result may be out of date, so that it can come from local memory. None: the
+                read sees every acknowledged write.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            InvalidArgument: while iterating: a value is not JSON.
+            Conflict: with `tenure.connect`, while iterating: a part that was already listed has changed.
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `Closed`. All are in `tenure.errors`.
+        """
         pairs = self._raw.items(
             prefix, start=start, stop=stop, reverse=reverse, limit=limit, max_age=max_age, timeout=timeout
         )
@@ -248,11 +340,36 @@ class JsonValues(JsonReads, JsonMapping[Calls]):
         px: Milliseconds | None = None,
         timeout: Duration | None = None,
     ) -> None:
-        """Set the value of `key`, with a TTL of `ex` seconds or `px` milliseconds."""
+        """Set `key` to `value`, encoded as JSON. Without `ex` or `px` the key never expires.
+
+        Args:
+            key: text or bytes.
+            value: anything that `json.dumps` can encode.
+            ex: the TTL in seconds.
+            px: the TTL in whole milliseconds, instead of `ex`.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            InvalidArgument: the value cannot be encoded as JSON. That includes NaN and infinity.
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
+        """
         self._raw.set(key, to_json(value), ex=ex, px=px, timeout=timeout)
 
     def set_many(self, pairs: Mapping[str, Any] | Mapping[bytes, Any], *, timeout: Duration | None = None) -> None:
-        """Set several keys at once."""
+        """Set several keys atomically, to values that are encoded as JSON. The keys never expire.
+
+        Args:
+            pairs: a mapping from keys (text or bytes) to anything that `json.dumps` can encode.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            InvalidArgument: the value cannot be encoded as JSON. That includes NaN and infinity.
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
+        """
         self._raw.set_many({key: to_json(value) for key, value in pairs.items()}, timeout=timeout)
 
     def set_if_absent(
@@ -264,7 +381,24 @@ class JsonValues(JsonReads, JsonMapping[Calls]):
         px: Milliseconds | None = None,
         timeout: Duration | None = None,
     ) -> bool:
-        """Set the value of `key` if it does not exist. Returns whether it was set."""
+        """Set `key` to `value`, encoded as JSON, only if the key does not exist.
+
+        Args:
+            key: text or bytes.
+            value: anything that `json.dumps` can encode.
+            ex: the TTL in seconds.
+            px: the TTL in whole milliseconds, instead of `ex`.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            Whether the value was set.
+
+        Raises:
+            InvalidArgument: the value cannot be encoded as JSON. That includes NaN and infinity.
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
+        """
         return self._raw.set_if_absent(key, to_json(value), ex=ex, px=px, timeout=timeout)
 
     def compare_and_set(
@@ -277,10 +411,27 @@ class JsonValues(JsonReads, JsonMapping[Calls]):
         px: Milliseconds | None = None,
         timeout: Duration | None = None,
     ) -> bool:
-        """Set the value of `key` if it is `expected` now. Returns whether it was set.
+        """Set `key` to `value`, encoded as JSON, only if its current value equals `expected`, atomically.
 
-        Values are compared after decoding, so spacing and the order of fields do not matter. None matches `null` and a
-        missing key, since `get` returns None for both.
+        Values are compared after decoding, so spacing and the order of fields do not matter. `true` does not equal 1. A
+        key that is written without `ex` or `px` loses its TTL.
+
+        Args:
+            key: text or bytes.
+            expected: the value that the key must have. None matches both `null` and a missing key.
+            value: the new value: anything that `json.dumps` can encode.
+            ex: the TTL in seconds.
+            px: the TTL in whole milliseconds, instead of `ex`.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            Whether the value was set.
+
+        Raises:
+            InvalidArgument: the stored value is not JSON, or an argument cannot be encoded as JSON.
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
         """
         wanted, text, deadline = json.loads(to_json(expected)), to_json(value), deadline_of(timeout)
         ttl_arguments(ex, px)  # a wrong TTL raises whatever the key holds
@@ -292,15 +443,31 @@ class JsonValues(JsonReads, JsonMapping[Calls]):
     def increment(
         self, key: Key, delta: int = 1, *, ex: Duration | None = None, timeout: Duration | None = None
     ) -> int:
-        """Add `delta` to the whole number at `key`; see `KeyValue.increment`. Returns the sum."""
+        """Add `delta` to the integer at `key` atomically, and return the sum. A missing key counts as 0.
+
+        See `KeyValue.increment`.
+        """
         return self._raw.increment(key, delta, ex=ex, timeout=timeout)
 
     def delete(self, *keys: Key, timeout: Duration | None = None) -> int:
-        """Delete the keys. Returns how many existed."""
+        """Delete keys. A missing key is no error. See `KeyValue.delete`."""
         return self._raw.delete(*keys, timeout=timeout)
 
     def pop(self, key: Key, default: Any = REQUIRED, *, timeout: Duration | None = None) -> Any:
-        """Delete `key` and return its value. It is a transaction, so that a value that is not JSON stays."""
+        """Delete `key` and return its value, decoded from JSON. Of several concurrent callers, only one gets it.
+
+        Args:
+            key: text or bytes.
+            default: the result for a missing key.
+            timeout: seconds for all attempts; None: any number of attempts, with the store's default for each step.
+
+        Raises:
+            KeyError: the key does not exist, and no `default` was given.
+            InvalidArgument: the stored value is not JSON. The key is not deleted.
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `Closed`. All are in `tenure.errors`.
+        """
         return self._raw.run(lambda transaction: JsonTransaction(transaction).pop(key, default), timeout=timeout)
 
     def expire(
@@ -315,11 +482,11 @@ class JsonValues(JsonReads, JsonMapping[Calls]):
         lt: bool = False,
         timeout: Duration | None = None,
     ) -> bool:
-        """Set the TTL of `key`; see `KeyValue.expire`. Returns whether it was set."""
+        """Set the TTL of an existing key, counted from now. See `KeyValue.expire`."""
         return self._raw.expire(key, ex=ex, px=px, nx=nx, xx=xx, gt=gt, lt=lt, timeout=timeout)
 
     def persist(self, key: Key, *, timeout: Duration | None = None) -> bool:
-        """Remove the TTL of `key`. Returns whether it had one."""
+        """Remove the TTL of `key`, so that the key never expires. See `KeyValue.persist`."""
         return self._raw.persist(key, timeout=timeout)
 
 
@@ -332,28 +499,37 @@ class AsyncJsonValues:
     async def get(
         self, key: Key, default: Any = None, *, max_age: Duration | None = None, timeout: Duration | None = None
     ) -> Any:
-        """As `JsonValues.get`."""
+        """Return the value of `key`, decoded from JSON, or `default` if the key does not exist.
+
+        See `JsonValues.get`.
+        """
         return from_json(key, await self._raw.get(key, max_age=max_age, timeout=timeout), default)
 
     async def get_many(
         self, keys: Iterable[Key], *, max_age: Duration | None = None, timeout: Duration | None = None
     ) -> list[Any]:
-        """As `JsonValues.get_many`."""
+        """Return the values of several keys, decoded from JSON and all read at the same instant.
+
+        See `JsonValues.get_many`.
+        """
         names = key_list(keys)
         return list(map(from_json, names, await self._raw.get_many(names, max_age=max_age, timeout=timeout)))
 
     async def exists(self, key: Key, *, timeout: Duration | None = None) -> bool:
-        """As `JsonValues.exists`."""
+        """Return whether `key` exists. Its value may be `null`, or not JSON at all. See `KeyValue.exists`."""
         return await self._raw.exists(key, timeout=timeout)
 
     async def ttl(self, key: Key, *, timeout: Duration | None = None) -> float | None:
-        """As `JsonValues.ttl`."""
+        """Return the remaining TTL of `key`. See `KeyValue.ttl`."""
         return await self._raw.ttl(key, timeout=timeout)
 
     def keys(
         self, prefix: Key = b"", *, max_age: Duration | None = None, timeout: Duration | None = None
     ) -> AsyncIterator[bytes]:
-        """As `JsonValues.keys`, for `async for`."""
+        """Yield the keys that begin with `prefix`, in order, whether their values are JSON or not.
+
+        See `KeyValue.keys`.
+        """
         return self._raw.keys(prefix, max_age=max_age, timeout=timeout)
 
     def items(
@@ -367,7 +543,10 @@ class AsyncJsonValues:
         max_age: Duration | None = None,
         timeout: Duration | None = None,
     ) -> AsyncIterator[tuple[bytes, Any]]:
-        """As `JsonValues.items`, for `async for`."""
+        """Yield (key, decoded value) pairs of one instant, sorted by the bytes of the keys, for `async for`.
+
+        See `JsonValues.items`.
+        """
         pairs = self._raw.items(
             prefix, start=start, stop=stop, reverse=reverse, limit=limit, max_age=max_age, timeout=timeout
         )
@@ -382,13 +561,16 @@ class AsyncJsonValues:
         px: Milliseconds | None = None,
         timeout: Duration | None = None,
     ) -> None:
-        """As `JsonValues.set`."""
+        """Set `key` to `value`, encoded as JSON. Without `ex` or `px` the key never expires. See `JsonValues.set`."""
         await self._raw.set(key, to_json(value), ex=ex, px=px, timeout=timeout)
 
     async def set_many(
         self, pairs: Mapping[str, Any] | Mapping[bytes, Any], *, timeout: Duration | None = None
     ) -> None:
-        """As `JsonValues.set_many`."""
+        """Set several keys atomically, to values that are encoded as JSON. The keys never expire.
+
+        See `JsonValues.set_many`.
+        """
         await self._raw.set_many({key: to_json(value) for key, value in pairs.items()}, timeout=timeout)
 
     async def set_if_absent(
@@ -400,7 +582,7 @@ class AsyncJsonValues:
         px: Milliseconds | None = None,
         timeout: Duration | None = None,
     ) -> bool:
-        """As `JsonValues.set_if_absent`."""
+        """Set `key` to `value`, encoded as JSON, only if the key does not exist. See `JsonValues.set_if_absent`."""
         return await self._raw.set_if_absent(key, to_json(value), ex=ex, px=px, timeout=timeout)
 
     async def compare_and_set(
@@ -413,7 +595,10 @@ class AsyncJsonValues:
         px: Milliseconds | None = None,
         timeout: Duration | None = None,
     ) -> bool:
-        """As `JsonValues.compare_and_set`."""
+        """Set `key` to `value`, encoded as JSON, only if its current value equals `expected`, atomically.
+
+        See `JsonValues.compare_and_set`.
+        """
         wanted, text, deadline = json.loads(to_json(expected)), to_json(value), deadline_of(timeout)
         ttl_arguments(ex, px)
         while is_same(from_json(key, stored := await self._raw.get(key, timeout=left_of(deadline))), wanted):
@@ -424,15 +609,21 @@ class AsyncJsonValues:
     async def increment(
         self, key: Key, delta: int = 1, *, ex: Duration | None = None, timeout: Duration | None = None
     ) -> int:
-        """As `JsonValues.increment`."""
+        """Add `delta` to the integer at `key` atomically, and return the sum. A missing key counts as 0.
+
+        See `KeyValue.increment`.
+        """
         return await self._raw.increment(key, delta, ex=ex, timeout=timeout)
 
     async def delete(self, *keys: Key, timeout: Duration | None = None) -> int:
-        """As `JsonValues.delete`."""
+        """Delete keys. A missing key is no error. See `KeyValue.delete`."""
         return await self._raw.delete(*keys, timeout=timeout)
 
     async def pop(self, key: Key, default: Any = REQUIRED, *, timeout: Duration | None = None) -> Any:
-        """As `JsonValues.pop`."""
+        """Delete `key` and return its value, decoded from JSON. Of several concurrent callers, only one gets it.
+
+        See `JsonValues.pop`.
+        """
         return await self._raw.run(lambda transaction: JsonTransaction(transaction).pop(key, default), timeout=timeout)
 
     async def expire(
@@ -447,9 +638,9 @@ class AsyncJsonValues:
         lt: bool = False,
         timeout: Duration | None = None,
     ) -> bool:
-        """As `JsonValues.expire`."""
+        """Set the TTL of an existing key, counted from now. See `KeyValue.expire`."""
         return await self._raw.expire(key, ex=ex, px=px, nx=nx, xx=xx, gt=gt, lt=lt, timeout=timeout)
 
     async def persist(self, key: Key, *, timeout: Duration | None = None) -> bool:
-        """As `JsonValues.persist`."""
+        """Remove the TTL of `key`, so that the key never expires. See `KeyValue.persist`."""
         return await self._raw.persist(key, timeout=timeout)

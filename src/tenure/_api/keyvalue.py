@@ -38,6 +38,7 @@ from tenure._api.services.calls import AsyncServiceCalls, ServiceCalls
 from tenure._api.services.limit_calls import AsyncLimitCalls, LimitCalls
 from tenure._api.transactions import Transactions
 from tenure._api.watching import AsyncWatch, Watch
+from tenure._docstrings import complete_docstrings
 from tenure.config import as_seconds
 
 if TYPE_CHECKING:
@@ -64,20 +65,23 @@ BREATH = 1000  # a listing yields to other tasks after this many keys
 
 
 class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
-    """The calls on keys and values. A `Store` has them all, and so has `Coordinator.kv`.
+    """The calls on keys and values. A `Store` has them all, and so has `Coordinator.kv`. Any thread may call them.
 
-    Every call takes a `timeout` in seconds; None means the engine's limit. A follower passes writes on to the leader
-    and returns once it has applied them. If an answer is lost, the write is retried and takes effect only once. It
-    raises `Timeout` if no leader took it in time, and `OutcomeUnknown` if a leader took it but no answer came: it may
-    have taken effect. A TTL is given in seconds (`ex`) or in whole milliseconds (`px`).
+    A key is bytes, or text, which is stored as UTF-8. A value is bytes, by default of at most 32 MiB; `json` stores
+    other values. `kv[key]`, `kv[key] = value`, `del kv[key]` and `key in kv` work as with a dictionary.
 
-    Every duration may also be a `timedelta`. As a timeout, `math.inf` waits without a limit; as a TTL, it means none.
+    Reads are linearizable: they see every acknowledged write. A read with `max_age` may miss what was written through
+    other members in the last `max_age` seconds. In return, followers answer it from their own memory.
 
-    A read with `max_age` may miss what was written through other members in the last `max_age` seconds. In return,
-    followers answer it from their own memory.
+    A follower passes writes on to the leader and returns once it has applied them. If an answer is lost, the write is
+    retried and takes effect only once.
 
-    A key is bytes, or text, which is stored as UTF-8. A value is bytes. `kv[key]`, `kv[key] = value`, `del kv[key]` and
-    `key in kv` work as with a dictionary, within the engine's own time limit.
+    Durations are seconds or a `timedelta`. As a timeout, `math.inf` waits without a limit; as a TTL, it means none. The
+    default timeout is `Config.call_timeout_s` or the `timeout` of `tenure.connect`, both 10 s unless set.
+
+    Errors are in `tenure.errors`, and derive from `TenureError`. A call raises `Timeout` if it could not be carried out
+    in time, `InvalidArgument` for a wrong argument, and `Closed` after `close`. A write raises `OutcomeUnknown` if it
+    was sent but no answer came: it may or may not take effect.
 
     Attributes:
         transactions: creates transactions, for adapters.
@@ -104,18 +108,56 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
     def get_many(
         self, keys: Iterable[Key], *, max_age: Duration | None = None, timeout: Duration | None = None
     ) -> list[bytes | None]:
-        """The values of `keys`, all of the same instant."""
+        """Return the values of several keys, all read at the same instant.
+
+        Args:
+            keys: the keys, each text or bytes.
+            max_age: seconds by which the result may be out of date, so that it can come from local memory. None: the
+                read sees every acknowledged write.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            One value for each key, in the same order; None for a key that does not exist.
+
+        Raises:
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
         now = self._get_many_now(keys, timeout, max_age)
         return key_reads.values(self._groups, key_list(keys), timeout, max_age) if now is UNDECIDED else now
 
     def snapshot(self, *, max_age: Duration | None = None, timeout: Duration | None = None) -> Snapshot:
-        """The newest state, for many reads of one instant: `with kv.snapshot() as then: ...`."""
+        """Return a `Snapshot`, which answers many reads from one instant: `with store.snapshot() as then: ...`.
+
+        Args:
+            max_age: seconds by which the result may be out of date, so that it can come from local memory. None: the
+                read sees every acknowledged write.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
         return key_reads.snapshot(self._groups, self._groups.only("snapshot"), timeout, max_age)
 
     def keys(
         self, prefix: Key = b"", *, max_age: Duration | None = None, timeout: Duration | None = None
     ) -> Iterator[bytes]:
-        """The keys of `items(prefix)`."""
+        """Return an iterator over the keys that begin with `prefix`, as bytes in ascending order.
+
+        The listing shows one instant, as that of `items` does.
+
+        Args:
+            prefix: only keys that begin with this text or these bytes.
+            max_age: seconds by which the result may be out of date, so that it can come from local memory. None: the
+                read sees every acknowledged write.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            Conflict: with `tenure.connect`, while iterating: a part that was already listed has changed.
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
         return (key for key, _ in self.items(prefix, max_age=max_age, timeout=timeout))
 
     def items(
@@ -129,13 +171,38 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
         max_age: Duration | None = None,
         timeout: Duration | None = None,
     ) -> Iterator[tuple[bytes, bytes]]:
-        """Keys and values of one instant; see `Snapshot` and `Snapshot.items`."""
+        """Return an iterator over (key, value) pairs, sorted by the bytes of the keys.
+
+        The listing shows one instant, however long the iteration takes. It leaves out collections that Redis clients
+        have made, such as lists and hashes.
+
+        Args:
+            prefix: only keys that begin with this text or these bytes.
+            start: the lower bound of the keys, inclusive.
+            stop: the upper bound of the keys, exclusive.
+            reverse: whether to list in descending order.
+            limit: the maximum number of items; None: all.
+            max_age: seconds by which the result may be out of date, so that it can come from local memory. None: the
+                read sees every acknowledged write.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            Conflict: with `tenure.connect`, while iterating: a part that was already listed has changed.
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
         return key_reads.items(
             self._groups, timeout, max_age, prefix=prefix, start=start, stop=stop, reverse=reverse, limit=limit
         )
 
     def is_ready(self, *, timeout: Duration = 1.0) -> bool:
-        """Whether a linearizable read succeeds within `timeout`, for a readiness check. If not, it logs the cause."""
+        """Return whether a linearizable read succeeds, for a readiness check.
+
+        An outage or a closed store raises no error: the result is False, and the cause is logged.
+
+        Args:
+            timeout: seconds to wait for the read.
+        """
         return readiness.is_ready(self._groups, timeout)
 
     # ------------------------------------------------------------------------------------------------------ writes
@@ -149,11 +216,36 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
         px: Milliseconds | None = None,
         timeout: Duration | None = None,
     ) -> None:
-        """Set the value of `key`, with a TTL of `ex` seconds or `px` milliseconds; without either it never expires."""
+        """Set the value of `key`. Without `ex` or `px` the key never expires, even if it had a TTL before.
+
+        Args:
+            key: text or bytes.
+            value: bytes; encode text first.
+            ex: the TTL in seconds.
+            px: the TTL in whole milliseconds, instead of `ex`.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
+        """
         self._write((key,), commands.set(key, value, ex, px), timeout)
 
     def set_many(self, pairs: Pairs, *, timeout: Duration | None = None) -> None:
-        """Set the values of several keys at once: no reader sees some without the others."""
+        """Set the values of several keys atomically: no reader sees some without the others.
+
+        The keys never expire, even if they had a TTL before.
+
+        Args:
+            pairs: a mapping from keys (text or bytes) to values (bytes).
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
+        """
         if pairs:
             self._write(pairs, commands.set_many(pairs), timeout)
 
@@ -166,11 +258,40 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
         px: Milliseconds | None = None,
         timeout: Duration | None = None,
     ) -> bool:
-        """Set the value of `key` if it does not exist. Returns whether it was set."""
+        """Set the value of `key` only if the key does not exist. Of several concurrent callers, only one succeeds.
+
+        Args:
+            key: text or bytes.
+            value: bytes; encode text first.
+            ex: the TTL in seconds.
+            px: the TTL in whole milliseconds, instead of `ex`.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            Whether the value was set.
+
+        Raises:
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
+        """
         return bool(self._write((key,), commands.set_if_absent(key, value, ex, px), timeout))
 
     def delete(self, *keys: Key, timeout: Duration | None = None) -> int:
-        """Delete the keys. Returns how many existed."""
+        """Delete keys. A missing key is no error.
+
+        Args:
+            *keys: the keys, each text or bytes.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            How many of the keys existed.
+
+        Raises:
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
         deadline = deadline_of(timeout)
         parts = self._groups.split(key_list(keys))
         return sum(as_int(self._write(part, commands.delete(part), left_of(deadline))) for part in parts)
@@ -180,25 +301,58 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
     @overload
     def pop(self, key: Key, default: T, *, timeout: Duration | None = None) -> bytes | T: ...
     def pop(self, key: Key, default: object = REQUIRED, *, timeout: Duration | None = None) -> object:
-        """Delete `key` and return its value. For a missing key, return `default` or raise `KeyError`."""
+        """Delete `key` and return its value. Of several concurrent callers, only one gets the value.
+
+        Args:
+            key: text or bytes.
+            default: the result for a missing key.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            KeyError: the key does not exist, and no `default` was given.
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
         return or_default(key, self._write((key,), commands.pop(key), timeout), default)
 
     def increment(
         self, key: Key, delta: int = 1, *, ex: Duration | None = None, timeout: Duration | None = None
     ) -> int:
-        """Add `delta` to the number at `key`; a missing key counts as 0. Returns the sum.
+        """Add `delta` to the integer at `key` atomically, and return the sum. A missing key counts as 0.
 
-        With `ex`, the same write gives the key a TTL of that many seconds, unless it has one already.
+        Args:
+            key: text or bytes. Its value is stored as decimal digits, such as `b"42"`.
+            delta: the integer to add, which may be negative.
+            ex: a TTL in seconds, which the same write sets unless the key has a TTL already.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
 
         Raises:
-            InvalidArgument: the value is not a number, or the sum needs more than 64 bits; nothing was changed.
+            InvalidArgument: the value is not an integer, or the sum needs more than 64 bits; nothing was changed.
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
         """
         if ex is not None and ex != math.inf:
             return commands.counted(self._write((key,), commands.increment_with_ttl(key, delta, ex), timeout)[0])[0]
         return as_int(self._write((key,), commands.increment(key, delta), timeout))
 
     def append(self, key: Key, value: bytes, *, timeout: Duration | None = None) -> int:
-        """Append bytes to the value. Returns its new length."""
+        """Append bytes to the value of `key` atomically. A missing key is created; an existing one keeps its TTL.
+
+        Args:
+            key: text or bytes.
+            value: bytes; encode text first.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            The new length of the value in bytes.
+
+        Raises:
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
+        """
         return as_int(self._write((key,), commands.append(key, value), timeout))
 
     def compare_and_set(
@@ -211,7 +365,26 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
         px: Milliseconds | None = None,
         timeout: Duration | None = None,
     ) -> bool:
-        """Set the value of `key` if it is `expected` now; None: if it does not exist. Returns whether it was set."""
+        """Set the value of `key` only if its current value is `expected`, atomically.
+
+        As with `set`, a key that is written without `ex` or `px` loses its TTL.
+
+        Args:
+            key: text or bytes.
+            expected: the bytes that the key must have; None: the key must not exist.
+            value: the new value, as bytes.
+            ex: the TTL in seconds.
+            px: the TTL in whole milliseconds, instead of `ex`.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            Whether the value was set.
+
+        Raises:
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
+        """
         return bool(self._write((key,), commands.compare_and_set(key, expected, value, ex, px), timeout))
 
     def expire(
@@ -226,10 +399,28 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
         lt: bool = False,
         timeout: Duration | None = None,
     ) -> bool:
-        """Set the TTL of `key`, counted from now. Returns whether it was set, which needs an existing key.
+        """Set the TTL of an existing key, counted from now.
 
-        With `nx`, only if the key has no TTL; with `xx`, only if it has one. With `gt`, only if the key then expires
-        later than before; with `lt`, only if earlier. A key without a TTL counts as expiring last.
+        For `gt` and `lt`, a key without a TTL counts as expiring last.
+
+        Args:
+            key: text or bytes.
+            ex: the TTL in seconds, above 0. `math.inf` removes the TTL.
+            px: the TTL in whole milliseconds, instead of `ex`.
+            nx: only if the key has no TTL.
+            xx: only if the key has a TTL.
+            gt: only if the key then expires later than before.
+            lt: only if the key then expires earlier than before.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            Whether the TTL was set. False if the key does not exist, or a condition does not hold.
+
+        Raises:
+            InvalidArgument: not exactly one of `ex` and `px` was given, or the conditions contradict each other.
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `Closed`. All are in `tenure.errors`.
         """
         command = commands.expire(key, ex, px, nx=nx, xx=xx, gt=gt, lt=lt)
         if command is not None:
@@ -244,7 +435,20 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
         return False
 
     def persist(self, key: Key, *, timeout: Duration | None = None) -> bool:
-        """Remove the TTL of `key`. Returns whether it had one."""
+        """Remove the TTL of `key`, so that the key never expires.
+
+        Args:
+            key: text or bytes.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            Whether the key existed and had a TTL.
+
+        Raises:
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
         return bool(self._write((key,), commands.persist(key), timeout))
 
     def _write(self, keys: Iterable[Key], request: bytes, timeout: Duration | None) -> Any:
@@ -261,68 +465,100 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
     # ------------------------------------------------------------------------------------------------ transactions
 
     def transaction(self, *, timeout: Duration | None = None) -> Transaction:
-        """Begin a transaction, for `with` or `async with`. Its writes take effect together, at the end of the block.
+        """Return a `Transaction`, for `with` or `async with`.
+
+        Its writes take effect together at the end of the block, unless the block raises. The errors below come from the
+        block. To retry after a conflict, use `run`.
+
+        Args:
+            timeout: seconds from entering the block until the commit; None: the store's default for each step.
 
         Raises:
-            Conflict: at the end: another client has changed what was read, and nothing was written. `run` tries again.
-            OutcomeUnknown: at the end: the transaction may have taken effect.
+            Conflict: another client has changed something that was read, and nothing was written.
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
         """
         return self.transactions.begin(timeout)
 
     def run(self, function: Callable[[Transaction], T], *, timeout: Duration | None = None) -> T:
-        """Run `function` as a transaction. Returns its result.
+        """Run `function` as a transaction, retry it after conflicts, and return its result.
 
-        After a conflict, `function` is called again. So it must have no effects except its result and its writes. If it
-        raises an exception, nothing is written.
+        The function may be called several times, so it must have no effects except its result and its writes. If it
+        raises an exception, nothing is written, and the exception reaches the caller.
 
         Args:
-            function: it receives the `Transaction`.
-            timeout: seconds for all attempts; None: any number of attempts, each with the engine's own limit.
+            function: takes the `Transaction`, and reads and writes through it.
+            timeout: seconds for all attempts; None: any number of attempts, with the store's default for each step.
+
+        Raises:
+            Timeout: no attempt was committed in time, because of conflicts or an outage. Nothing was written.
+            OutcomeUnknown: no answer to the commit came, so the transaction may or may not take effect.
+            TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
         """
         return self.transactions.run(function, timeout)
 
     # --------------------------------------------------------------------------------------------- watching, locks
 
     def watch(self, prefix: Key = b"", *, after: Cursor | None = None) -> Watch:
-        """Return every change of the keys that begin with `prefix`, once and in order, and wait for the next one.
+        """Return a `Watch`: an iterator over every `Change` of the keys with a prefix, once and in order.
 
-        Several appends to a key, or renames of it, may be reported as one change. Collections are not reported.
+        The iterator waits for the next change, and outlasts an outage. Several appends to a key, or renames of it, may
+        be reported as one change. Collections that Redis clients have made are not reported.
 
         Args:
-            prefix: the beginning of the keys.
+            prefix: only keys that begin with this text or these bytes.
             after: where to begin: the `version` of a snapshot or the `place` of a change, of any member and also from
                 before a restart. None: now.
 
         Raises:
-            Compacted: the changes since then are no longer kept, the store was flushed, or `after` is beyond the
-                store's version, as after a restore: begin with a snapshot.
-            Closed: the member was closed, or removed from its group.
+            Timeout: without `after`: the group did not report its current version in time.
+            Compacted: while iterating: the changes are no longer kept, the store was flushed, or `after` is beyond the
+                store's version, as after a restore. Begin again with a snapshot.
+            Closed: the store was closed, or its member was removed from the group.
         """
         return Watch(self._groups.only("watch"), key_bytes(prefix), after)
 
     def lock(
         self, name: Key, *, ttl: Duration = 10.0, timeout: Duration | None = None, release_on_death: bool = False
     ) -> Lock:
-        """Return a lock with one holder in the whole group: `with kv.lock("nightly") as lock: ...`.
+        """Return a `Lock` with one holder in the whole group: `with store.lock("nightly") as lock: ...`.
+
+        Entering the block takes the lock, and raises the errors below. Waiters get the lock in order of arrival. A
+        background thread renews it. A holder that is paused or cut off can lose it: see `Lock.lost` and `Lock.token`.
 
         Args:
-            name: the name of the lock, which is not a key.
-            ttl: seconds until the lock expires if its holder disappears.
+            name: the name of the lock, of at most 1000 bytes. It is independent of any key of that name.
+            ttl: seconds after the last renewal until the lock expires.
             timeout: seconds to wait for the lock; 0: do not wait; None: wait without a limit.
-            release_on_death: pass the lock on as soon as this process has died. Its subprocesses and SQL statements
-                may still be running then. It needs a shared member that another process holds, such as the keeper.
+            release_on_death: pass the lock on as soon as this process has died. Its subprocesses and SQL statements may
+                still be running then. It needs a shared member that another process holds, such as the keeper.
                 Otherwise the `ttl` applies.
 
         Raises:
-            LockHeld: when the block is entered: another client still has the lock. It is a `Timeout`.
-            Timeout, OutcomeUnknown: the group has not answered one second after `timeout`.
+            LockHeld: another client still has the lock after `timeout`. It is a subclass of `Timeout`.
+            Timeout, OutcomeUnknown: the group has not answered one second after `timeout`. The lock is not held.
         """
         return Lock(self._groups.owner_of(name), key_bytes(name), ttl, timeout, release_on_death=release_on_death)
 
     def elected(
         self, role: Key, *, ttl: Duration = 10.0, timeout: Duration | None = None, release_on_death: bool = False
     ) -> Lock:
-        """Return a lock for a role that one process should always have, such as a scheduler; see `lock`."""
+        """Return a `Lock` that elects one process for a role: `with store.elected("scheduler") as term: ...`.
+
+        Entering the block waits until this process has the role, and raises the errors below. Do the role's work until
+        `term.lost` is set.
+
+        Args:
+            role: the name of the role. It is independent of any key or lock of that name.
+            ttl: seconds after the last renewal until another process can be elected.
+            timeout: seconds to wait for the role; 0: do not wait; None: wait without a limit.
+            release_on_death: pass the role on as soon as this process has died, under the conditions of `lock`.
+
+        Raises:
+            LockHeld: another client still has the role after `timeout`. It is a subclass of `Timeout`.
+            Timeout, OutcomeUnknown: the group has not answered one second after `timeout`. The role is not held.
+        """
         return Lock(
             self._groups.owner_of(role), ROLE + key_bytes(role), ttl, timeout, release_on_death=release_on_death
         )
@@ -336,10 +572,20 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
         timeout: Duration | None = None,
         release_on_death: bool = False,
     ) -> Semaphore:
-        """Return a semaphore of the whole group: `with kv.semaphore("exports", 5) as permit: ...`.
+        """Return a `Semaphore` of the whole group: `with store.semaphore("exports", 5) as permit: ...`.
 
-        A caller enters only while fewer than its own `size` hold it, from 1 to 1000. Waiters enter in order of arrival.
-        The other arguments and the errors are those of `lock`.
+        Entering the block takes a permit, and raises the errors below. Waiters enter in order of arrival.
+
+        Args:
+            name: the name of the semaphore, of at most 950 bytes. It is independent of any key or lock of that name.
+            size: from 1 to 1000. This caller enters only while fewer permits than that are held.
+            ttl: seconds after the last renewal until a permit expires.
+            timeout: seconds to wait for a permit; 0: do not wait; None: wait without a limit.
+            release_on_death: pass the permit on as soon as this process has died, under the conditions of `lock`.
+
+        Raises:
+            LockHeld: no permit was free for this caller within `timeout`. It is a subclass of `Timeout`.
+            Timeout, OutcomeUnknown: the group has not answered in time. No permit is held.
         """
         return Semaphore(self._groups.owner_of(name), key_bytes(name), size, ttl, timeout, release_on_death)
 
@@ -376,17 +622,19 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
 
     @property
     def state_hash(self) -> int:
-        """Equal on all members that have applied the same entries; this member's, without a fence."""
+        """A hash of this member's current data. Members that have applied the same entries have the same hash."""
         return sum(backend.state_hash() for backend in self._groups.backends) % (1 << 64)
 
     @property
     def json(self) -> JsonValues:
-        """The same keys with JSON values: `kv.json["limits"] = {"daily": 100}`."""
+        """The same keys with JSON values: `store.json["limits"] = {"daily": 100}`."""
         return JsonValues(self)
 
     @property
     def aio(self) -> AsyncKeyValue:
-        """The same calls for asyncio; over an engine that has `aio` itself."""
+        """The same calls for asyncio: `await store.aio.get(key)`. A custom engine needs an `aio` of its
+        own for that.
+        """
         if self._aio is not None:
             return self._aio
         for backend in self._groups.backends:
@@ -401,7 +649,11 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
 
 
 class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
-    """The awaitable calls of a `KeyValue`; get it as `kv.aio`. A read that the lease covers never suspends."""
+    """The calls of `KeyValue` for asyncio; get it as `store.aio`.
+
+    Arguments, results and errors are those of the blocking calls. A read that the lease covers never suspends. A write
+    whose task is cancelled may still take effect.
+    """
 
     transactions: Transactions
 
@@ -447,7 +699,7 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
         max_age: Duration | None = None,
         timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> object:
-        """As `KeyValue.get`."""
+        """Return the value of `key` as bytes, or `default` if the key does not exist. See `KeyValue.get`."""
         value = self._store._get_now(key, timeout, max_age)
         if value is UNDECIDED:
             value = await key_reads.one_async(self._groups, VALUE, key_bytes(key), timeout, max_age)
@@ -460,29 +712,36 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
         max_age: Duration | None = None,
         timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> list[bytes | None]:
-        """As `KeyValue.get_many`."""
+        """Return the values of several keys, all read at the same instant. See `KeyValue.get_many`."""
         now = self._store._get_many_now(keys, timeout, max_age)
         return await key_reads.values_async(self._groups, key_list(keys), timeout, max_age) if now is UNDECIDED else now
 
     async def exists(self, key: Key, *, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
-        """As `KeyValue.exists`."""
+        """Return whether `key` exists. The read sees every acknowledged write. See `KeyValue.exists`."""
         return await self.ttl(key, timeout=timeout) is not None
 
     async def ttl(self, key: Key, *, timeout: Duration | None = None) -> float | None:  # noqa: ASYNC109
-        """As `KeyValue.ttl`."""
+        """Return the remaining TTL of `key`. See `KeyValue.ttl`."""
         left_ms = self._store._left_ms_now(key, timeout)
         if left_ms is not UNDECIDED:
             return seconds(left_ms)
         return seconds(await key_reads.one_async(self._groups, TTL_MS, key_bytes(key), timeout))
 
     async def snapshot(self, *, max_age: Duration | None = None, timeout: Duration | None = None) -> Snapshot:  # noqa: ASYNC109
-        """As `KeyValue.snapshot`: `with await kv.aio.snapshot() as then: ...`."""
+        """Return a `Snapshot` of one instant: `with await store.aio.snapshot() as then: ...`.
+
+        With `tenure.connect` it raises `InvalidArgument`, since its reads would block the event loop. Use `run` there.
+        See `KeyValue.snapshot`.
+        """
         return await key_reads.snapshot_async(self._groups, self._groups.only("snapshot"), timeout, max_age)
 
     def keys(
         self, prefix: Key = b"", *, max_age: Duration | None = None, timeout: Duration | None = None
     ) -> AsyncIterator[bytes]:
-        """As `KeyValue.keys`, for `async for`."""
+        """Yield the keys that begin with `prefix`, as bytes in ascending order, for `async for`.
+
+        See `KeyValue.keys`.
+        """
         return (key async for key, _ in self.items(prefix, max_age=max_age, timeout=timeout))
 
     async def items(
@@ -496,7 +755,10 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
         max_age: Duration | None = None,
         timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> AsyncIterator[tuple[bytes, bytes]]:
-        """As `KeyValue.items`, for `async for`. It shows the state at the first step, and lets other tasks run."""
+        """Yield (key, value) pairs, sorted by the bytes of the keys, for `async for`.
+
+        The state is read at the first step. Other tasks can run during a long listing. See `KeyValue.items`.
+        """
         pairs = await key_reads.items_async(
             self._groups, timeout, max_age, prefix=prefix, start=start, stop=stop, reverse=reverse, limit=limit
         )
@@ -506,7 +768,7 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
                 await asyncio.sleep(0)
 
     async def is_ready(self, *, timeout: Duration = 1.0) -> bool:  # noqa: ASYNC109
-        """As `KeyValue.is_ready`."""
+        """Return whether a linearizable read succeeds, for a readiness check. See `KeyValue.is_ready`."""
         return await readiness.is_ready_async(self._groups, timeout)
 
     # ------------------------------------------------------------------------------------------------------ writes
@@ -520,11 +782,17 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
         px: Milliseconds | None = None,
         timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> None:
-        """As `KeyValue.set`."""
+        """Set the value of `key`. Without `ex` or `px` the key never expires, even if it had a TTL before.
+
+        See `KeyValue.set`.
+        """
         await self._write((key,), commands.set(key, value, ex, px), timeout)
 
     async def set_many(self, pairs: Pairs, *, timeout: Duration | None = None) -> None:  # noqa: ASYNC109
-        """As `KeyValue.set_many`."""
+        """Set the values of several keys atomically: no reader sees some without the others.
+
+        See `KeyValue.set_many`.
+        """
         if pairs:
             await self._write(pairs, commands.set_many(pairs), timeout)
 
@@ -537,11 +805,14 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
         px: Milliseconds | None = None,
         timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> bool:
-        """As `KeyValue.set_if_absent`."""
+        """Set the value of `key` only if the key does not exist. Of several concurrent callers, only one succeeds.
+
+        See `KeyValue.set_if_absent`.
+        """
         return bool(await self._write((key,), commands.set_if_absent(key, value, ex, px), timeout))
 
     async def delete(self, *keys: Key, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
-        """As `KeyValue.delete`."""
+        """Delete keys. A missing key is no error. See `KeyValue.delete`."""
         deadline = deadline_of(timeout)
         parts = self._groups.split(key_list(keys))
         return sum([as_int(await self._write(part, commands.delete(part), left_of(deadline))) for part in parts])
@@ -551,7 +822,10 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
     @overload
     async def pop(self, key: Key, default: T, *, timeout: Duration | None = None) -> bytes | T: ...  # noqa: ASYNC109
     async def pop(self, key: Key, default: object = REQUIRED, *, timeout: Duration | None = None) -> object:  # noqa: ASYNC109
-        """As `KeyValue.pop`."""
+        """Delete `key` and return its value. Of several concurrent callers, only one gets the value.
+
+        See `KeyValue.pop`.
+        """
         return or_default(key, await self._write((key,), commands.pop(key), timeout), default)
 
     async def increment(
@@ -562,7 +836,10 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
         ex: Duration | None = None,
         timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> int:
-        """As `KeyValue.increment`."""
+        """Add `delta` to the integer at `key` atomically, and return the sum. A missing key counts as 0.
+
+        See `KeyValue.increment`.
+        """
         if ex is not None and ex != math.inf:
             return commands.counted(
                 (await self._write((key,), commands.increment_with_ttl(key, delta, ex), timeout))[0]
@@ -570,7 +847,10 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
         return as_int(await self._write((key,), commands.increment(key, delta), timeout))
 
     async def append(self, key: Key, value: bytes, *, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
-        """As `KeyValue.append`."""
+        """Append bytes to the value of `key` atomically. A missing key is created; an existing one keeps its TTL.
+
+        See `KeyValue.append`.
+        """
         return as_int(await self._write((key,), commands.append(key, value), timeout))
 
     async def compare_and_set(
@@ -583,7 +863,10 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
         px: Milliseconds | None = None,
         timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> bool:
-        """As `KeyValue.compare_and_set`."""
+        """Set the value of `key` only if its current value is `expected`, atomically.
+
+        See `KeyValue.compare_and_set`.
+        """
         return bool(await self._write((key,), commands.compare_and_set(key, expected, value, ex, px), timeout))
 
     async def expire(
@@ -598,7 +881,7 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
         lt: bool = False,
         timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> bool:
-        """As `KeyValue.expire`."""
+        """Set the TTL of an existing key, counted from now. See `KeyValue.expire`."""
         command = commands.expire(key, ex, px, nx=nx, xx=xx, gt=gt, lt=lt)
         if command is not None:
             return bool(await self._write((key,), command, timeout))
@@ -612,11 +895,15 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
         return False
 
     async def persist(self, key: Key, *, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
-        """As `KeyValue.persist`."""
+        """Remove the TTL of `key`, so that the key never expires. See `KeyValue.persist`."""
         return bool(await self._write((key,), commands.persist(key), timeout))
 
     def transaction(self, *, timeout: Duration | None = None) -> Transaction:
-        """As `KeyValue.transaction`, for `async with`."""
+        """Return a `Transaction`, for `async with`. Its reads and writes need no `await`.
+
+        With `tenure.connect` it raises `InvalidArgument`, since its reads would block the event loop. Use `run` there.
+        See `KeyValue.transaction`.
+        """
         return self.transactions.begin(timeout)
 
     async def run(
@@ -625,23 +912,34 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
         *,
         timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> T:
-        """As `KeyValue.run`; `function` may be a coroutine function."""
+        """Run `function` as a transaction, retry it after conflicts, and return its result.
+
+        `function` may be a coroutine function, except with `tenure.connect`, where it runs in a thread. See
+        `KeyValue.run`.
+        """
         return await self.transactions.run_for_asyncio(function, timeout)
 
     def watch(self, prefix: Key = b"", *, after: Cursor | None = None) -> AsyncWatch:
-        """As `KeyValue.watch`, for `async for`. Without `after`, it begins with `async with` or its first step."""
+        """Return an `AsyncWatch`: every `Change` of the keys with a prefix, once and in order, for `async for`.
+
+        Without `after`, the watch begins at `async with` or at its first step, and not at this call. See
+        `KeyValue.watch`.
+        """
         return AsyncWatch(self._groups.only("watch"), key_bytes(prefix), after)
 
     def lock(
         self, name: Key, *, ttl: Duration = 10.0, timeout: Duration | None = None, release_on_death: bool = False
     ) -> AsyncLock:
-        """As `KeyValue.lock`, for `async with`."""
+        """Return an `AsyncLock` with one holder in the whole group: `async with store.aio.lock("nightly"): ...`.
+
+        See `KeyValue.lock`.
+        """
         return AsyncLock(self._groups.owner_of(name), key_bytes(name), ttl, timeout, release_on_death=release_on_death)
 
     def elected(
         self, role: Key, *, ttl: Duration = 10.0, timeout: Duration | None = None, release_on_death: bool = False
     ) -> AsyncLock:
-        """As `KeyValue.elected`, for `async with`."""
+        """Return an `AsyncLock` that elects one process for a role, for `async with`. See `KeyValue.elected`."""
         return AsyncLock(
             self._groups.owner_of(role), ROLE + key_bytes(role), ttl, timeout, release_on_death=release_on_death
         )
@@ -655,12 +953,12 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
         timeout: Duration | None = None,
         release_on_death: bool = False,
     ) -> AsyncSemaphore:
-        """As `KeyValue.semaphore`, for `async with`."""
+        """Return an `AsyncSemaphore` of the whole group, for `async with`. See `KeyValue.semaphore`."""
         return AsyncSemaphore(self._groups.owner_of(name), key_bytes(name), size, ttl, timeout, release_on_death)
 
     @property
     def json(self) -> AsyncJsonValues:
-        """As `KeyValue.json`."""
+        """The same keys with JSON values: `await store.aio.json.get("limits")`."""
         return AsyncJsonValues(self)
 
     async def _write(self, keys: Iterable[Key], request: bytes, timeout: Duration | None) -> Any:  # noqa: ASYNC109
@@ -672,3 +970,8 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
         answer = outcome(await spans.send_async(backend, request, timeout_s))
         await own_writes.show_async(keys, deadline)
         return answer
+
+
+complete_docstrings(AsyncKeyValue, KeyValue)
+complete_docstrings(JsonValues, KeyValue)
+complete_docstrings(AsyncJsonValues, JsonValues, KeyValue)

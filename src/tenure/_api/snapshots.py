@@ -53,12 +53,12 @@ class Snapshot:
 
     @property
     def age(self) -> float:
-        """The most seconds that it was behind the group when it was taken; 0 without `max_age`."""
+        """An upper bound, in seconds, on how far the snapshot was out of date when taken; 0 without `max_age`."""
         return self._age
 
     @property
     def version(self) -> int:
-        """The state's version, which is the same on all members. Later states have higher versions."""
+        """The version of this state, for `watch(after=...)`. It is the same on all members, and rises with writes."""
         return self._open().state.version
 
     @property
@@ -71,7 +71,17 @@ class Snapshot:
     @overload
     def get(self, key: Key, default: T) -> bytes | T: ...
     def get(self, key: Key, default: object = None) -> object:
-        """The value of `key`, or `default` if the key does not exist."""
+        """Return the value of `key` as bytes, or `default` if the key does not exist.
+
+        Args:
+            key: text or bytes.
+            default: the result for a missing key.
+
+        Raises:
+            Closed: the snapshot or transaction is not open.
+            Conflict: with `tenure.connect`: something that was read before has changed. Start again.
+            Timeout: with `tenure.connect`: no member answered in time.
+        """
         name = key_bytes(key)
         value = self._open(name).get(name)
         if value is not None:
@@ -81,7 +91,16 @@ class Snapshot:
         return default
 
     def keys(self, prefix: Key = b"") -> Iterator[bytes]:
-        """The keys of `items(prefix)`."""
+        """Return an iterator over the keys that begin with `prefix`, as bytes in ascending order.
+
+        Args:
+            prefix: only keys that begin with this text or these bytes.
+
+        Raises:
+            Closed: the snapshot or transaction is not open.
+            Conflict: with `tenure.connect`: something that was read before has changed. Start again.
+            Timeout: with `tenure.connect`: no member answered in time.
+        """
         return (key for key, _ in self.items(prefix))
 
     def items(
@@ -93,14 +112,21 @@ class Snapshot:
         reverse: bool = False,
         limit: int | None = None,
     ) -> Iterator[tuple[bytes, bytes]]:
-        """Keys and values in the order of the keys' bytes; collections, which Redis clients make, are left out.
+        """Return an iterator over (key, value) pairs, sorted by the bytes of the keys.
+
+        It leaves out collections that Redis clients have made, such as lists and hashes.
 
         Args:
-            prefix: what the keys begin with.
-            start: the lower bound, inclusive.
-            stop: the upper bound, exclusive.
-            reverse: from the last one backwards.
-            limit: how many at most.
+            prefix: only keys that begin with this text or these bytes.
+            start: the lower bound of the keys, inclusive.
+            stop: the upper bound of the keys, exclusive.
+            reverse: whether to list in descending order.
+            limit: the maximum number of items; None: all.
+
+        Raises:
+            Closed: the snapshot or transaction is not open.
+            Conflict: with `tenure.connect`: something that was read before has changed. Start again.
+            Timeout: with `tenure.connect`: no member answered in time.
         """
         first, end = span(prefix, start, stop)
         return islice(self._open().items(first, end, backwards=reverse), limit)
@@ -117,7 +143,7 @@ class Snapshot:
     __iter__ = None  # else Python would ask for the keys 0, 1, 2 and so on
 
     def close(self) -> None:
-        """Release the snapshot. May be called repeatedly."""
+        """Release the state; later reads raise `Closed`. A transaction discards its writes. It may be repeated."""
         self._view = None
 
     def __enter__(self) -> Self:

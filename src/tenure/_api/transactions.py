@@ -50,7 +50,7 @@ NEEDS_A_KEY = "this transaction has no group yet: use one of its keys first, or 
 
 
 class Transaction(Snapshot):
-    """Reads and writes that happen at one instant, or not at all. Get it as `coordinator.transaction()`.
+    """Reads and writes that happen at one instant, or not at all. Get it from `store.transaction` or `store.run`.
 
     Use it like a dictionary, inside `with` or `async with`. It commits at the end of the block. Its reads see its own
     writes. An exception ends it without any effect. One thread uses it at a time.
@@ -73,13 +73,24 @@ class Transaction(Snapshot):
         self.made = 0
 
     def set(self, key: Key, value: bytes, *, ex: Duration | None = None, px: Milliseconds | None = None) -> None:
-        """Set the value of `key`, with an optional TTL of `ex` seconds or `px` milliseconds."""
+        """Set the value of `key` at the commit. Without `ex` or `px` the key never expires.
+
+        Args:
+            key: text or bytes.
+            value: bytes; encode text first.
+            ex: the TTL in seconds.
+            px: the TTL in whole milliseconds, instead of `ex`.
+
+        Raises:
+            InvalidArgument: the value is not bytes, or the TTL is not valid.
+            Closed: the transaction is not open.
+        """
         expires_in_ms = 0 if ex is None and px is None else ttl_ms(ex, px)
         name = key_bytes(key)
         self._writable(name).put(name, value_bytes(value), expires_in_ms)
 
     def delete(self, key: Key) -> None:
-        """Delete `key` if it exists."""
+        """Delete `key` at the commit. A missing key is no error."""
         name = key_bytes(key)
         self._writable(name).delete(name)
 
@@ -88,7 +99,18 @@ class Transaction(Snapshot):
     @overload
     def pop(self, key: Key, default: T) -> bytes | T: ...
     def pop(self, key: Key, default: object = REQUIRED) -> object:
-        """Delete `key` and return its value. For a missing key, return `default` or raise `KeyError`."""
+        """Return the value of `key`, and delete the key at the commit.
+
+        Args:
+            key: text or bytes.
+            default: the result for a missing key.
+
+        Raises:
+            KeyError: the key does not exist, and no `default` was given.
+            Closed: the snapshot or transaction is not open.
+            Conflict: with `tenure.connect`: something that was read before has changed. Start again.
+            Timeout: with `tenure.connect`: no member answered in time.
+        """
         value = self.get(key)
         if value is not None:
             self.delete(key)
@@ -164,7 +186,15 @@ class RoutedTransaction(Transaction):
         self._states: dict[Backend, PinnedState] | None = None  # None: it is not open, or it has its group
 
     def items(self, prefix: Key = b"", **wanted: Any) -> Iterator[tuple[bytes, bytes]]:
-        """See `Snapshot.items`. The prefix must contain a {tag}, so that all its keys are in one group."""
+        """Return an iterator over (key, value) pairs, sorted by the bytes of the keys.
+
+        Args:
+            prefix: only keys that begin with it. It must contain a {tag}, so that all its keys are in one group.
+            **wanted: `start`, `stop`, `reverse` and `limit`, as for `Snapshot.items`.
+
+        Raises:
+            SpansGroups: the prefix has no tag, or belongs to another group than the transaction.
+        """
         name = key_bytes(prefix)
         if tag_of(name) is None:
             raise SpansGroups(NEEDS_A_TAG, groups=len(self._all.backends))
@@ -181,7 +211,7 @@ class RoutedTransaction(Transaction):
         return super()._open()
 
     def close(self) -> None:
-        """See `Snapshot.close`."""
+        """End the transaction and discard its writes. It may be repeated."""
         self._states = None
         super().close()
 

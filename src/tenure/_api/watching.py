@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Self
 from tenure._api import reads
 from tenure._api.checked_state import NEWEST_VERSION
 from tenure._api.watchers import WHOLE, Subscription
+from tenure._docstrings import complete_docstrings
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure.config import as_seconds
@@ -78,7 +79,11 @@ class Subscriber:
 
 
 class Watch(Subscriber):
-    """The changes of the keys with a prefix, for `for`; get it as `kv.watch(prefix)`. It also works in `with`."""
+    """An iterator over the changes of the keys with a prefix; get it as `store.watch(prefix)`.
+
+    A `for` loop yields each `Change`, waits for the next, and raises the errors of `next`. The loop ends when the watch
+    is closed, by `close` or at the end of a `with` block.
+    """
 
     def __init__(self, backend: Backend, prefix: bytes, after: Cursor | None) -> None:
         super().__init__(backend, prefix)
@@ -86,10 +91,14 @@ class Watch(Subscriber):
         self._subscribe(Subscription(backend, prefix, place))
 
     def next(self, timeout: Duration | None = None) -> Change:
-        """Wait for the next change.
+        """Wait for the next `Change`, and return it.
+
+        Args:
+            timeout: seconds to wait; None: without a limit.
 
         Raises:
-            Timeout: none came within `timeout`. The watch goes on.
+            Timeout: no change came in time. The watch goes on.
+            Compacted: the next changes are no longer kept. Begin again with a snapshot.
             Closed: the watch or its store is closed.
         """
         if (change := self._next(math.inf if timeout is None else as_seconds("timeout", timeout))) is None:
@@ -122,7 +131,10 @@ class Watch(Subscriber):
 
 
 class AsyncWatch(Subscriber):
-    """The same for `async for` and `async with`; get it as `kv.aio.watch(prefix)`. A cancelled step loses nothing."""
+    """A `Watch` for `async for` and `async with`; get it as `store.aio.watch(prefix)`.
+
+    A step that is cancelled loses no change.
+    """
 
     def __init__(self, backend: Backend, prefix: bytes, after: Cursor | None) -> None:
         super().__init__(backend, prefix)
@@ -130,7 +142,7 @@ class AsyncWatch(Subscriber):
         self._steps = 0
 
     async def next(self, timeout: Duration | None = None) -> Change:  # noqa: ASYNC109
-        """As `Watch.next`."""
+        """Wait for the next `Change`, and return it. See `Watch.next`."""
         if (change := await self._next(math.inf if timeout is None else as_seconds("timeout", timeout))) is None:
             raise Closed("the watch is closed")
         return change
@@ -164,7 +176,7 @@ class AsyncWatch(Subscriber):
         return self._subscription or self._subscribe(Subscription(backend, self._prefix, place))
 
     async def aclose(self) -> None:
-        """`close`, under the name that generators have."""
+        """End the watch, as `close` does. This name suits `contextlib.aclosing`."""
         self.close()
 
     def __aiter__(self) -> Self:
@@ -177,3 +189,6 @@ class AsyncWatch(Subscriber):
 
     async def __aexit__(self, *exc_info: Any) -> None:
         self.close()
+
+
+complete_docstrings(AsyncWatch, Watch)

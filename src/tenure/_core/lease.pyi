@@ -2,18 +2,35 @@ from typing import final
 
 @final
 class Lease:
+    """A right to serve reads locally until an instant of the lease clock (`tenure._core.clock.now_ns`).
+
+    Safe to share between threads. A forked child finds every lease closed.
+    """
+
     def __init__(self) -> None: ...
-    def valid(self) -> bool: ...
-    def valid_at(self, now_ns: int) -> bool: ...
-    def extend(self, until_ns: int, generation: int) -> bool: ...
-    def invalidate(self) -> None: ...
+    def valid(self) -> bool:
+        """Whether the lease covers this very instant; False when the clock cannot be read."""
+    def valid_at(self, now_ns: int) -> bool:
+        """Whether the lease covers `now_ns` (nanoseconds of the lease clock). It ends strictly before its expiry."""
+    def extend(self, until_ns: int, generation: int) -> bool:
+        """Move the end to `until_ns` (nanoseconds, rounded down to 2^20 ns) and return True.
+
+        Changes nothing and returns False when `generation` is no longer current, the lease is closed, or its expiry is
+        already at least as late. Sample `generation` before the operation that proves the quorum.
+        """
+    def invalidate(self) -> None:
+        """Withdraw the lease: the next generation begins without one, and extensions of older generations fail."""
     def __call__(self) -> None: ...
-    def close(self) -> None: ...
+    def close(self) -> None:
+        """End the lease for good; every later call finds generation 0 and no expiry. May be repeated."""
     @property
-    def generation(self) -> int: ...
+    def generation(self) -> int:
+        """The current generation, 1 to 2^24 - 1; 0 once closed."""
     @property
-    def expiry_ns(self) -> int: ...
+    def expiry_ns(self) -> int:
+        """The instant of the lease clock at which the lease ends, in nanoseconds; 0 without a lease."""
     @property
-    def remaining_ns(self) -> int: ...
+    def remaining_ns(self) -> int:
+        """Nanoseconds for which the lease still holds; 0 when it does not."""
 
 def _set_clock_source(clock_id: int) -> None: ...

@@ -12,10 +12,11 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from tenure._api import spans, stand_in
 from tenure._api.checked_state import CheckedState
 from tenure._api.commands import deadline_of, key_bytes, left_of, max_age_s
-from tenure._api.keyvalue import BREATH, AsyncKeyValue
+from tenure._api.keyvalue import BREATH, AsyncKeyValue, KeyValue
 from tenure._api.reads import USE_RUN
 from tenure._api.snapshots import span
 from tenure._api.views import LATER_PAGES
+from tenure._docstrings import complete_docstrings
 from tenure._remote.backend import Remote
 from tenure._remote.threads import in_thread
 from tenure.config import as_seconds, refuse
@@ -52,17 +53,17 @@ class Connected(Store):
 
     @property
     def engine(self) -> Any:  # type: ignore[override]
-        """Raises `AttributeError`."""
+        """Raises `AttributeError`: a store of `tenure.connect` has no member."""
         raise AttributeError(NO_MEMBER.format("engine"))
 
     @property
     def coordinator(self) -> Any:  # type: ignore[override]
-        """Raises `AttributeError`."""
+        """Raises `AttributeError`: a store of `tenure.connect` has no member."""
         raise AttributeError(NO_MEMBER.format("coordinator"))
 
     @property
     def holder_pid(self) -> int:
-        """Raises `AttributeError`."""
+        """Raises `AttributeError`: a store of `tenure.connect` has no member."""
         raise AttributeError(NO_MEMBER.format("holder_pid"))
 
     def _new_aio(self) -> AsyncConnected:
@@ -87,7 +88,7 @@ class AsyncConnected(AsyncKeyValue):
         max_age: float | None = None,
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> object:
-        """As `KeyValue.get`."""
+        """Return the value of `key` as bytes, or `default` if the key does not exist. See `KeyValue.get`."""
         if max_age is not None:
             return await super().get(key, default, max_age=max_age, timeout=timeout)
         # There is no replica to look for, and each layer of coroutines would be passed twice.
@@ -105,7 +106,10 @@ class AsyncConnected(AsyncKeyValue):
         max_age: Duration | None = None,
         timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> AsyncIterator[tuple[bytes, bytes]]:
-        """As `KeyValue.items`, but fetches all items before it yields the first."""
+        """Yield (key, value) pairs, sorted by the bytes of the keys, for `async for`.
+
+        All pairs are fetched before the first is yielded. See `KeyValue.items`.
+        """
         if max_age is not None:
             max_age_s(max_age)
         islice((), limit)  # it refuses a wrong limit
@@ -125,7 +129,11 @@ class AsyncConnected(AsyncKeyValue):
                 await asyncio.sleep(0)
 
     def transaction(self, *, timeout: Duration | None = None) -> Transaction:
-        """Not available, because its reads would block the event loop. Use `run`."""
+        """Raise `InvalidArgument`, since reads over a connection would block the event loop. Use `run` instead.
+
+        Args:
+            timeout: is ignored.
+        """
         raise InvalidArgument(USE_RUN, field="transaction")
 
     async def run(
@@ -134,7 +142,10 @@ class AsyncConnected(AsyncKeyValue):
         *,
         timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> T:
-        """As `KeyValue.run`; `function` runs in a thread of its own and must not be a coroutine function."""
+        """Run `function` as a transaction, retry it after conflicts, and return its result.
+
+        `function` runs in a thread of its own, and must not be a coroutine function. See `KeyValue.run`.
+        """
 
         def attempt(transaction: Transaction) -> T:
             result = function(transaction)
@@ -146,6 +157,9 @@ class AsyncConnected(AsyncKeyValue):
         return await in_thread(lambda: self._store.run(attempt, timeout=left_of(deadline)), deadline)
 
 
+complete_docstrings(AsyncConnected, KeyValue)
+
+
 def connect(
     addresses: str | Iterable[str],
     *,
@@ -153,7 +167,9 @@ def connect(
     tls: ssl.SSLContext | bool | str | os.PathLike[str] | None = None,
     timeout: Duration = CALL_S,
 ) -> Store:
-    """Connect to a group's store from a process that has no member.
+    """Return a `Store` that reaches a group over the network, for a process that has no member.
+
+    Connections are made on first use, so an outage or a wrong password shows at the first call.
 
     Args:
         addresses: where Redis clients reach its members, as "10.0.0.1:7121,10.0.0.2:7121". One is enough; with several,

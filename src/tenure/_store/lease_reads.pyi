@@ -30,7 +30,20 @@ class LeaseReads:
         *,
         max_age: float | timedelta | None = None,
         timeout: float | timedelta | None = None,
-    ) -> bytes | None: ...
+    ) -> bytes | None:
+        """Return the value of `key` as bytes, or `default` if the key does not exist.
+
+        Args:
+            key: text or bytes.
+            default: the result for a missing key.
+            max_age: seconds by which the result may be out of date, so that it can come from local memory. None: the
+                read sees every acknowledged write.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
     @overload
     def get(
         self,
@@ -40,9 +53,32 @@ class LeaseReads:
         max_age: float | timedelta | None = None,
         timeout: float | timedelta | None = None,
     ) -> bytes | _T: ...
-    def exists(self, key: bytes | str, *, timeout: float | timedelta | None = None) -> bool: ...
+    def exists(self, key: bytes | str, *, timeout: float | timedelta | None = None) -> bool:
+        """Return whether `key` exists. The read sees every acknowledged write.
+
+        Args:
+            key: text or bytes.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
     def __contains__(self, key: bytes | str, /) -> bool: ...
-    def ttl(self, key: bytes | str, *, timeout: float | timedelta | None = None) -> float | None: ...
+    def ttl(self, key: bytes | str, *, timeout: float | timedelta | None = None) -> float | None:
+        """Return the remaining TTL of `key`.
+
+        Args:
+            key: text or bytes.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            Seconds; `math.inf` if the key has no TTL; None if the key does not exist.
+
+        Raises:
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
     def _get_now(
         self, key: bytes | str, timeout: float | timedelta | None, max_age: float | timedelta | None
     ) -> bytes | Literal[Answer.UNDECIDED] | None: ...

@@ -6,11 +6,30 @@ from tenure._store.reading import Answer, View
 
 @final
 class KeyValueMachine(EarlierMachine):
+    """The key-value store of one group.
+
+    Reads see the newest committed state, work on any thread, and are linearizable after a fence. A key stays visible
+    until its removal is applied, about a tenth of a second after it expires, and never comes back. With
+    `settled=False`, reads return `UNDECIDED` during that interval, when only the clock says that the key has expired. A
+    request that reads the key then makes the group decide.
+
+    With `now_ms`, a date in milliseconds, expiry is checked against that date instead of the group's time. `seed` is
+    ignored; the first release used it for its hash tables.
+    """
+
     def __new__(cls, *, seed: tuple[int, int] | None = None) -> Self: ...
     @overload
     def get(
         self, key: bytes, settled: Literal[True] = True, database: int = 0, *, now_ms: int | None = None
-    ) -> bytes | None: ...
+    ) -> bytes | None:
+        """Return this member's value of a key, or None. The read is linearizable only after a fence.
+
+        Args:
+            key: the key, as bytes.
+            settled: if False, return `UNDECIDED` while only the clock says that the key has expired.
+            database: the Redis database.
+            now_ms: the date against which expiry is checked, in Unix milliseconds; None: the group's time.
+        """
     @overload
     def get(
         self, key: bytes, settled: bool, database: int = 0, *, now_ms: int | None = None
@@ -18,25 +37,53 @@ class KeyValueMachine(EarlierMachine):
     @overload
     def get_many(
         self, keys: list[bytes], settled: Literal[True] = True, database: int = 0, *, now_ms: int | None = None
-    ) -> list[bytes | None]: ...
+    ) -> list[bytes | None]:
+        """Return this member's values of several keys at one instant, with None for a missing key.
+
+        Args:
+            keys: a list of bytes.
+            settled: if False, return `UNDECIDED` while only the clock says that one of the keys has expired.
+            database: the Redis database.
+            now_ms: the date against which expiry is checked, in Unix milliseconds; None: the group's time.
+        """
     @overload
     def get_many(
         self, keys: list[bytes], settled: bool, database: int = 0, *, now_ms: int | None = None
     ) -> list[bytes | None] | Literal[Answer.UNDECIDED]: ...
     @overload
-    def ttl_ms(self, key: bytes, settled: Literal[True] = True, database: int = 0) -> int | None: ...
+    def ttl_ms(self, key: bytes, settled: Literal[True] = True, database: int = 0) -> int | None:
+        """Return a key's remaining TTL in milliseconds: -1 if it has none, None if the key does not exist.
+
+        Args:
+            key: the key, as bytes.
+            settled: if False, return `UNDECIDED` while only the clock says that the key has expired.
+            database: the Redis database.
+        """
     @overload
     def ttl_ms(self, key: bytes, settled: bool, database: int = 0) -> int | Literal[Answer.UNDECIDED] | None: ...
     @property
     def view(self) -> View: ...
-    def hold(self) -> Snapshot: ...
-    def count(self, database: int = 0) -> int: ...
+    def hold(self) -> Snapshot:
+        """Hold the newest committed state until the returned `tenure._store.held_state.Snapshot` is freed."""
+    def count(self, database: int = 0) -> int:
+        """Return the number of keys in `database`, including expired ones that are not removed yet."""
     @property
-    def state_hash(self) -> int: ...
+    def state_hash(self) -> int:
+        """Equal on all members that have applied the same entries."""
     @property
-    def version(self) -> int: ...
+    def version(self) -> int:
+        """The number of atomic writes in the committed state.
+
+        Equal on all members that have applied the same entries.
+        """
     @property
-    def index(self) -> int: ...
+    def index(self) -> int:
+        """The last entry of the log that changed it."""
     @property
-    def time_ms(self) -> int: ...
-    def date_ms(self) -> int: ...
+    def time_ms(self) -> int:
+        """The group's time as of the committed state. Keys whose expiry is not later have expired."""
+    def date_ms(self) -> int:
+        """The date: milliseconds since 1970 as the group sees them now.
+
+        No wall clock that is wrong for a moment moves it.
+        """

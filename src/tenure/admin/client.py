@@ -30,7 +30,13 @@ DEFECT = 500
 def ask_status(
     address: str, *, timeout: Duration = 2.0, tls: ssl.SSLContext | None = None, token: str | None = None
 ) -> dict[str, Any]:
-    """The status of the member whose admin endpoint listens on `address`. With its `token`, problems name their keys.
+    """Ask a member's admin endpoint for its status, and return the decoded JSON.
+
+    Args:
+        address: the endpoint, as "host:port".
+        timeout: seconds to wait for the connection, and for each part of the answer.
+        tls: a context for HTTPS, as `client_tls` returns it; None: plain HTTP.
+        token: the admin token. With it, reported problems name their keys.
 
     Raises:
         ConnectionError: the connection failed.
@@ -114,15 +120,20 @@ def exchange(
 
 
 class AdminClient:
-    """Asks one of several members, and follows it to the leader. One thread at a time."""
+    """A client of the members' admin endpoints, which follows a member's hint to the leader. One thread at a time."""
 
     def __init__(
         self, addresses: Sequence[str], *, token: str | None = None, tls: ssl.SSLContext | None = None
     ) -> None:
-        """Ask the first of `addresses` ("host:port" of admin endpoints) that can answer; by HTTPS with `tls`.
+        """Prepare the client. Nothing is sent yet.
+
+        Args:
+            addresses: admin endpoints as "host:port", which are tried in order.
+            token: the admin token.
+            tls: a context for HTTPS, as `client_tls` returns it; None: plain HTTP.
 
         Raises:
-            ValueError: one of them is not a valid address.
+            ValueError: an address is not valid.
         """
         for address in addresses:
             split_address(address)
@@ -131,25 +142,35 @@ class AdminClient:
         self._tls = tls
 
     def get(self, path: str, *, timeout: Duration = 5.0) -> dict[str, Any]:
-        """GET `path` from the first member that answers.
+        """Send a GET request to the first member that answers, and return the decoded JSON.
+
+        Args:
+            path: the route, such as "/status".
+            timeout: seconds to wait for each member.
 
         Raises:
             ConnectionError: none of the addresses can be reached.
-            TenureError: the member's error, or one raised by `exchange`.
+            Timeout: no member answered in time.
+            TenureError: the error that the member has reported, or `ProtocolError` from any other server.
         """
         return self._ask("GET", path, None, as_seconds("timeout", timeout))
 
     def post(
         self, path: str, request: Mapping[str, Any] | None = None, *, timeout: Duration = wire.DEFAULT_TIMEOUT_S
     ) -> dict[str, Any]:
-        """Request an operation. It is passed on to the leader if it needs one.
+        """Request an operation, and return the decoded JSON. The request goes on to the leader if it needs one.
 
-        Temporary refusals and failed connections are retried until `timeout`. A request that may have taken effect is
-        never retried.
+        Temporary refusals are retried until `timeout`. A request that may have taken effect is never retried.
+
+        Args:
+            path: the operation's route.
+            request: the fields of the JSON body.
+            timeout: seconds for the operation, including retries.
 
         Raises:
             ConnectionError: none of the addresses can be reached.
-            TenureError: the member's error, or one raised by `exchange`.
+            OutcomeUnknown: the request was sent, but no answer came.
+            TenureError: the error that the member has reported, such as `Unauthorized`.
         """
         deadline = time.monotonic() + as_seconds("timeout", timeout)
         while True:

@@ -75,7 +75,14 @@ class MemberControl:
         return {**self._cluster(), "membership": self.members()}
 
     def change_members(self, request: Mapping[str, Any], who: str) -> dict[str, Any]:
-        """Add, promote, demote or remove; returns the membership that the change made."""
+        """Add, promote, demote, replace or remove members, and return the new membership as JSON data.
+
+        It raises the errors of `tenure.engine.Members`, and `Overloaded` while four operations are in progress.
+
+        Args:
+            request: the decoded body of the HTTP request, with the changes.
+            who: identifies the client in the log.
+        """
         changes, admins = wire.changes_of(request)
         timeout = wire.timeout_of(request)
         with self.operation() as engine:
@@ -91,7 +98,14 @@ class MemberControl:
         return wire.membership_json(made, self.admins)
 
     def transfer_leader(self, request: Mapping[str, Any], who: str) -> dict[str, Any]:
-        """Transfer leadership in every group, and report the new leaders."""
+        """Transfer leadership in every group, and return the new leader as JSON data.
+
+        It raises the errors of `Engine.transfer_leadership`, and `Overloaded` while four operations are in progress.
+
+        Args:
+            request: the decoded body of the HTTP request, with the optional fields `target`, `spread` and `timeout_s`.
+            who: identifies the client in the log.
+        """
         wire.fields(request, "target", "spread", "timeout_s")
         target, timeout, spread = wire.target_of(request), wire.timeout_of(request), request.get("spread", False)
         if not isinstance(spread, bool) or (spread and target is not None):
@@ -114,7 +128,14 @@ class MemberControl:
             return move_leaders(Leaders(self._host, timeout), target, spread=spread)
 
     def take_snapshot(self, request: Mapping[str, Any], who: str) -> dict[str, Any]:
-        """Take a snapshot of this member's state in every group; returns the indexes that they cover."""
+        """Take a snapshot of this member's state in every group, and return the covered indexes as JSON data.
+
+        It raises the errors of `Members.take_snapshot`, and `Overloaded` while four operations are in progress.
+
+        Args:
+            request: the decoded body of the HTTP request, with the optional field `timeout_s`.
+            who: identifies the client in the log.
+        """
         wire.fields(request, "timeout_s")
         timeout = wire.timeout_of(request)
         with self.operation() as engine:
@@ -144,7 +165,7 @@ class MemberControl:
         }
 
     def leader_hint(self, error: NotLeader) -> tuple[int | None, str | None]:
-        """Return the presumed leader and its admin address."""
+        """Return the id and the admin address of the leader that `error` or the engine names; None where unknown."""
         leader = error.leader or self._engine.leader
         if leader is None or leader == self._engine.member_id:
             return None, None

@@ -51,16 +51,21 @@ def at_rank(ordered: list[int], share: float) -> int:
 
 
 class Latencies:
-    """A ring for each kind of call, by name."""
+    """The latest 4096 durations of each kind of call. `latencies[kind].record(duration_ns)` adds one."""
 
     def __init__(self, *kinds: str) -> None:
+        """Prepare to record durations.
+
+        Args:
+            *kinds: the names of the kinds of call.
+        """
         self._rings = {kind: Ring() for kind in kinds}
 
     def __getitem__(self, kind: str) -> Ring:
         return self._rings[kind]
 
     def summary(self) -> dict[str, dict[str, int]]:
-        """The summary of every ring."""
+        """Return `count` for each kind, with `p50_ns` and `p99_ns` of its latest durations if there are any."""
         return {kind: ring.summary() for kind, ring in self._rings.items()}
 
 

@@ -23,6 +23,10 @@ class ServerCertificate:
     def __init__(self, certificate: str, key: str) -> None:
         """Read both files.
 
+        Args:
+            certificate: the path of the certificate chain, in PEM format.
+            key: the path of its private key, in PEM format and without a password.
+
         Raises:
             CredentialsError: they cannot be used.
         """
@@ -74,7 +78,10 @@ def certificate_of(config: Config) -> ServerCertificate | None:
 
 
 def client_tls(authority: str | os.PathLike[str]) -> ssl.SSLContext:
-    """Create a client context that trusts only this authority.
+    """Return a TLS context for clients that trusts only one certificate authority.
+
+    Args:
+        authority: the path of the authority's certificate, in PEM format.
 
     Raises:
         CredentialsError: the file cannot be used.

@@ -41,7 +41,7 @@ class AsyncCoordinator:
     async def dispatch(self, command: bytes, *, timeout: Duration | None = None) -> ProposalResult:  # noqa: ASYNC109
         """Replicate a command, and return the state machine's answer once the command was applied here.
 
-        If the task is cancelled, the command may still take effect.
+        If the task is cancelled, the command may still take effect. See `Coordinator.dispatch`.
         """
         coordinator = self._coordinator
         coordinator._check_may_wait("dispatch")
@@ -56,20 +56,32 @@ class AsyncCoordinator:
         timeout: Duration | None = None,  # noqa: ASYNC109
         max_age: Duration | None = None,
     ) -> T:
-        """Fence, and return `function(machine)` for a state between two commands.
+        """Fence, and return `function(machine)` for a state between two commands. The result is linearizable.
 
-        The function is a plain one, and runs in the event loop. Under a lease or a grant, the call suspends only
-        while a command is being applied.
+        The function runs in the event loop. Under a lease or a grant, the call suspends only while a command is being
+        applied. See `Coordinator.read`.
         """
         return await self._coordinator._machine_reads().read_async(function, timeout, max_age)
 
     async def lease_read(self, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
-        """Fence a read by the lease or a grant, without suspending, or else by a quorum. Returns the applied index."""
+        """Prepare a linearizable read of the state machine, and return the applied index.
+
+        Under a lease or a grant the call does not suspend. Otherwise it asks a quorum.
+
+        Args:
+            timeout: seconds to wait; None: the engine's default.
+
+        Raises:
+            Timeout: no quorum confirmed in time.
+        """
         index = self._coordinator.try_local_read()
         return await self.linearizable_read(timeout) if index is None else index
 
     async def linearizable_read(self, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
-        """Confirm with a quorum, whatever leases say. Returns the applied index."""
+        """Confirm with a quorum, even under a lease, that this member is up to date. Returns the applied index.
+
+        See `Coordinator.linearizable_read`.
+        """
         coordinator = self._coordinator
         coordinator._check_may_wait("linearizable_read")
         if self._needs_threads:

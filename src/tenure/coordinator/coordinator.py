@@ -25,6 +25,7 @@ from tenure._core.lease import Lease
 from tenure._core.read_source import ReadHandle, ReadSource
 from tenure._core.state_lock import LeasedRead
 from tenure._core.state_machine import NativeMachine
+from tenure._docstrings import complete_docstrings
 from tenure.config import timeout_seconds
 from tenure.coordinator._backend import MemberBackend, awaited
 from tenure.coordinator._machine_reads import MachineReads
@@ -127,6 +128,9 @@ class Coordinator:
             command: the command, at least one byte.
             timeout: seconds; None: the engine's own limit.
 
+        Returns:
+            The command's position in the log, and the state machine's answer.
+
         Raises:
             NotLeader: with `forward=False`, this member does not lead; the error names the leader.
             Timeout: no leader took it in time; it never takes effect.
@@ -140,9 +144,14 @@ class Coordinator:
         return self._propose(command, timeout, self.how)
 
     def dispatch_once(self, request: bytes, *, timeout: Duration | None = None) -> ProposalResult:
-        """As `dispatch`, for a request to the native store: after a lost answer it is sent again, and carried out once.
+        """Replicate a request to the built-in store, and resend it after a lost answer. It takes effect only once.
 
-        With `forward=False`, or an engine without deduplication, the request is sent only once.
+        With `forward=False`, or an engine without deduplication, the request is sent only once. The result and the
+        errors are those of `dispatch`.
+
+        Args:
+            request: an encoded request to the `KeyValueMachine`.
+            timeout: seconds to wait; None: the engine's default.
         """
         if not self._repeats:
             return self.dispatch(request, timeout=timeout)
@@ -154,7 +163,12 @@ class Coordinator:
         return result
 
     async def dispatch_once_for_asyncio(self, request: bytes, timeout_s: Duration | None) -> ProposalResult:
-        """Like `dispatch_once`, for asyncio."""
+        """Replicate a request to the built-in store, as `dispatch_once` does, for asyncio.
+
+        Args:
+            request: an encoded request to the `KeyValueMachine`.
+            timeout_s: seconds to wait; None: the engine's default.
+        """
         self.check()
         return await self._propose_async(request, timeout_s, ONCE if self._repeats else self.how)
 
@@ -211,11 +225,24 @@ class Coordinator:
         )
 
     def lease_read_for_key(self, key: bytes, timeout: Duration | None = None) -> int:
-        """A `lease_read` on the group that owns `key`, which is this one."""
+        """Call `lease_read`, and return the applied index. `ShardedCoordinator` has the same call.
+
+        Args:
+            key: is ignored, since this group owns every key.
+            timeout: seconds to wait; None: the engine's default.
+
+        Raises:
+            Timeout: a quorum had to be asked, and did not confirm in time.
+        """
         return self.lease_read(timeout=timeout)
 
     def linearizable_read(self, timeout: Duration | None = None) -> int:
-        """Confirm with a quorum, whatever leases say; returns the applied index.
+        """Confirm with a quorum, even under a lease, that this member is up to date. Returns the applied index.
+
+        Reads of the state machine that follow the call are linearizable.
+
+        Args:
+            timeout: seconds to wait; None: the engine's default.
 
         Raises:
             Timeout: no quorum confirmed in time.
@@ -279,17 +306,34 @@ class Coordinator:
         return MemberBackend(self, self._machine if machine is None else machine)
 
     def transaction(self, *, timeout: Duration | None = None) -> Transaction:
-        """See `KeyValue.transaction`."""
+        """Return a `Transaction` of `kv`, for `with` or `async with`. Its block raises as for
+        `KeyValue.transaction`.
+
+        Args:
+            timeout: seconds from entering the block until the commit; None: the engine's default for each step.
+        """
         return self.kv.transaction(timeout=timeout)
 
     def run(self, function: Callable[[Transaction], T], *, timeout: Duration | None = None) -> T:
-        """See `KeyValue.run`."""
+        """Run `function` as a transaction of `kv`, retry it after conflicts, and return its result.
+
+        The function may be called several times. The errors are those of `KeyValue.run`.
+
+        Args:
+            function: takes the `Transaction`, and reads and writes through it.
+            timeout: seconds for all attempts; None: any number of attempts, with the engine's default for each step.
+        """
         return self.kv.run(function, timeout=timeout)
 
     # --------------------------------------------------------------------------------------------------------- end
 
     def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:
-        """Close the lease and, unless `close_engine` was False, the engine. May be called repeatedly."""
+        """Close the lease and, unless `close_engine` was False, the engine. May be called repeatedly.
+
+        Args:
+            graceful: whether a leader hands leadership over, and accepted calls may finish.
+            timeout: seconds until the engine's stop is forced; None: the engine's default.
+        """
         self._closed = True
         self.lease_read = self._read_by_quorum  # which raises `Closed`, even if the engine stays open
         self.try_lease_read = self.try_local_read = no_lease
@@ -322,6 +366,9 @@ class Coordinator:
 
     def __repr__(self) -> str:
         return f"<Coordinator over {self.engine!r}>"
+
+
+complete_docstrings(AsyncCoordinator, Coordinator)
 
 
 def lease_duration_ns_of(engine: Engine) -> int:

@@ -72,29 +72,56 @@ class ShardedCoordinator:
         return cls([Coordinator(group, forward=forward) for group in engine.groups])
 
     def group_of(self, key: Key) -> Coordinator:
-        """The group that owns `key`."""
+        """Return the coordinator of the group that owns `key`."""
         return self.groups[slot_of(key) * len(self.groups) // SLOTS]
 
     def only_group_of(self, keys: Iterable[Key]) -> Coordinator:
-        """The group that owns all of `keys`.
+        """Return the coordinator of the one group that owns all of `keys`.
+
+        Args:
+            keys: the keys, each text or bytes.
 
         Raises:
-            SpansGroups: several do; nothing has happened.
+            SpansGroups: the keys belong to several groups, or there are no keys.
         """
         return only_owner(map(self.group_of, keys))
 
     def dispatch(self, command: bytes, *, key: Key, timeout: Duration | None = None) -> ProposalResult:
-        """`Coordinator.dispatch` in the group that owns `key`."""
+        """Replicate a command in the group that owns `key`, with the result and errors of `Coordinator.dispatch`.
+
+        Args:
+            command: the command, at least one byte.
+            key: text or bytes that choose the group.
+            timeout: seconds to wait; None: the engine's default.
+        """
         return self.group_of(key).dispatch(command, timeout=timeout)
 
     def lease_read_for_key(self, key: Key, timeout: Duration | None = None) -> int:
-        """`Coordinator.lease_read` in the group that owns `key`."""
+        """Prepare a linearizable read in the group that owns `key`, and return that group's applied index.
+
+        Args:
+            key: text or bytes.
+            timeout: seconds to wait; None: the engine's default.
+
+        Raises:
+            Timeout: a quorum had to be asked, and did not confirm in time.
+        """
         return self.group_of(key).lease_read(timeout=timeout)
 
     def lease_read_for_keys(self, keys: Iterable[Key], timeout: Duration | None = None) -> dict[Coordinator, int]:
-        """One fence in each group that owns any of `keys`; the applied index of each.
+        """Prepare a linearizable read in each group that owns any of `keys`.
 
-        Groups whose lease holds are asked first, all at one instant; the others ask their quorums after that.
+        Groups with a lease or a grant are checked first. The others then ask their quorums, one after the other.
+
+        Args:
+            keys: the keys, each text or bytes.
+            timeout: seconds for all groups together; None: the engine's default for each.
+
+        Returns:
+            The applied index of each of those groups, by its coordinator.
+
+        Raises:
+            Timeout: a quorum had to be asked, and did not confirm in time.
         """
         deadline = deadline_of(timeout)
         found = {group: group.try_local_read() for group in dict.fromkeys(map(self.group_of, keys))}
@@ -104,7 +131,12 @@ class ShardedCoordinator:
         }
 
     def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:
-        """Close every group. May be repeated."""
+        """Close the coordinator of every group. It may be repeated.
+
+        Args:
+            graceful: whether a leader hands leadership over, and accepted calls may finish.
+            timeout: seconds for each group until its stop is forced; None: the engine's default.
+        """
         for group in self.groups:
             group.close(graceful=graceful, timeout=timeout)
 
@@ -143,13 +175,18 @@ class ShardedKeyValue(KeyValue):
         keys: Iterable[Key] | None = None,
         timeout: Duration | None = None,
     ) -> T:
-        """`KeyValue.run` in the group that owns all of `keys`; None: the first key that `function` uses.
+        """Run `function` as a transaction in one group, retry it after conflicts, and return its result.
 
-        The function may use any key of that group.
+        The function may use any key of that group. All else, including the other errors, is as for `KeyValue.run`.
+
+        Args:
+            function: takes the `Transaction`, and reads and writes through it.
+            keys: keys that choose the group; None: the first key that the function uses.
+            timeout: seconds for all attempts; None: any number of attempts, with the engine's default for each step.
 
         Raises:
-            SpansGroups: `keys` belong to several groups, or the function has used a key of another group.
-                Nothing was written.
+            SpansGroups: `keys` belong to several groups, or the function has used a key of another group. Nothing was
+                written.
         """
         store = self if keys is None else only_owner(map(self.of, keys))
         return store.transactions.run(function, timeout)

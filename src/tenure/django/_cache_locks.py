@@ -29,7 +29,10 @@ NOT_HELD = "this lock object is not held: it was not acquired, or its `timeout` 
 
 
 class CacheLock:
-    """With a `timeout` it expires after that time, as in Redis. Without one, it is renewed while its process lives."""
+    """The lock that `cache.lock` returns, for `with`. It has the calls of redis-py's lock.
+
+    With a `timeout` it expires after that time, as in Redis. Without one, it is renewed while its process lives.
+    """
 
     def __init__(
         self,
@@ -52,7 +55,19 @@ class CacheLock:
     def acquire(
         self, sleep: float | None = None, blocking: bool | None = None, blocking_timeout: float | None = None
     ) -> bool:
-        """Take the lock. Returns False if another client still has it. Waiters queue, so `sleep` is ignored."""
+        """Take the lock.
+
+        Args:
+            sleep: is ignored, since waiters queue.
+            blocking: whether to wait for another holder; None: as given to `cache.lock`.
+            blocking_timeout: seconds to wait; None: as given to `cache.lock`.
+
+        Returns:
+            True, or False if another client still has the lock.
+
+        Raises:
+            Timeout, OutcomeUnknown: the store does not answer, also with "fail_open".
+        """
         wait_s = self._blocking_timeout_s if blocking_timeout is None else blocking_timeout
         if not (self._blocking if blocking is None else blocking):
             wait_s = 0
@@ -90,7 +105,15 @@ class CacheLock:
             self._send(held.request(locks.GIVE_BACK))
 
     def extend(self, additional_time: float, replace_ttl: bool = False) -> bool:
-        """Add seconds to the TTL, or replace it. Raises `InvalidArgument` if this object does not hold the lock."""
+        """Extend the TTL, and return True. A lock without a `timeout` is renewed anyway, and does not change.
+
+        Args:
+            additional_time: seconds to add to the remaining TTL.
+            replace_ttl: whether those seconds replace the remaining TTL instead.
+
+        Raises:
+            InvalidArgument: this object does not hold the lock.
+        """
         if isinstance(held := self._held(), Claim):
             asked = now_s()
             ttl_s = additional_time + (0 if replace_ttl else max(0.0, held.expires_at - asked))
@@ -99,7 +122,9 @@ class CacheLock:
         return True
 
     def reacquire(self) -> bool:
-        """Set the TTL back to `timeout`."""
+        """Reset the TTL to `timeout`, and return True. Raises `InvalidArgument` if this object does not
+        hold the lock.
+        """
         return self.extend(self._timeout_s or 0, replace_ttl=True)
 
     def locked(self) -> bool:

@@ -152,7 +152,7 @@ class DeferredStore(Store):
 
     @property
     def holder_pid(self) -> int:
-        """See `Store`."""
+        """The id of the process that holds the member. Reading it opens the store."""
         return self._real().holder_pid
 
     def _read_handle(self) -> ReadHandle:

@@ -18,6 +18,7 @@ from tenure._api.caching.computation import CLAIM, CLAIM_TTL_S, PREVIOUS, Comput
 from tenure._api.caching.outages import is_outage, outage_of
 from tenure._api.codec import UNDECIDED
 from tenure._api.databases import DATABASES, Database
+from tenure._docstrings import complete_docstrings
 from tenure.config import timeout_seconds
 from tenure.django._cache_locks import CacheLock
 from tenure.django._cache_opening import store_for_cache
@@ -198,14 +199,23 @@ class TenureCache(BaseCache):
         return () if seconds is None else (b"EX", b"%d" % seconds) if seconds else None
 
     def get_backend_timeout(self, timeout: Any = DEFAULT_TIMEOUT) -> int | None:
-        """Return whole seconds, or None for no TTL."""
+        """Convert Django's `timeout` to whole seconds, 0 or more, or to None for no TTL."""
         timeout = self.default_timeout if timeout is DEFAULT_TIMEOUT else timeout
         return None if timeout is None else max(0, int(timeout))
 
     # ----------------------------------------------------------------------------------------------------------- reads
 
     def get(self, key: object, default: Any = None, version: int | None = None) -> Any:
-        """See `BaseCache`."""
+        """Return the cached value of `key`, or `default` on a miss. With "fail_open", an outage is a miss.
+
+        Args:
+            key: the cache key.
+            default: the result on a miss.
+            version: the version of the key; None: the cache's `VERSION`.
+
+        Raises:
+            TenureError: the store has failed or does not answer. With "fail_open", an outage raises no error.
+        """
         name = self._key(key, version)
         if self.fails_open:
             data = self._attempt(lambda: self._data.get(name, self.max_age_s), None)
@@ -214,7 +224,10 @@ class TenureCache(BaseCache):
         return default if data is None else self._serializer.loads(data)
 
     async def aget(self, key: object, default: Any = None, version: int | None = None) -> Any:
-        """See `BaseCache`. A read from memory needs no thread; opening the store does."""
+        """Return the cached value of `key`, or `default` on a miss. With "fail_open", an outage is a miss.
+
+        A read from memory needs no thread. See `TenureCache.get`.
+        """
         name = self._key(key, version)
         data: Any = UNDECIDED
         if self._location in opened:
@@ -224,18 +237,46 @@ class TenureCache(BaseCache):
         return default if data is None else self._serializer.loads(data)
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
-        """See `BaseCache`."""
+        """Return a dictionary of those `keys` that are cached, with their values. With "fail_open", an outage is a
+        miss.
+
+        Args:
+            keys: the cache keys.
+            version: the version of the key; None: the cache's `VERSION`.
+
+        Raises:
+            TenureError: the store has failed or does not answer. With "fail_open", an outage raises no error.
+        """
         names = {self._key(key, version): key for key in keys}
         values = self._attempt(lambda: self._data.get_many(list(names), self.max_age_s), None)
         found = () if values is None else zip(names.values(), values, strict=True)
         return {key: self._serializer.loads(data) for key, data in found if data is not None}
 
     def has_key(self, key: object, version: int | None = None) -> bool:
-        """See `BaseCache`."""
+        """Return whether `key` is cached. With "fail_open", an outage is a miss.
+
+        Args:
+            key: the cache key.
+            version: the version of the key; None: the cache's `VERSION`.
+
+        Raises:
+            TenureError: the store has failed or does not answer. With "fail_open", an outage raises no error.
+        """
         return self._ttl_ms(key, version) is not None
 
     def ttl(self, key: object, version: int | None = None) -> int | None:
-        """Return the remaining TTL in seconds, as django-redis does: None if the key has none, 0 without the key."""
+        """Return the remaining TTL of `key`, as django-redis does.
+
+        Args:
+            key: the cache key.
+            version: the version of the key; None: the cache's `VERSION`.
+
+        Returns:
+            Whole seconds; None if the key has no TTL; 0 on a miss.
+
+        Raises:
+            TenureError: the store has failed or does not answer. With "fail_open", an outage raises no error.
+        """
         left_ms = self._ttl_ms(key, version) or 0
         return None if left_ms < 0 else (left_ms + 500) // 1000
 
@@ -243,7 +284,19 @@ class TenureCache(BaseCache):
         return self._attempt(lambda: self._data.ttl_ms(self._key(key, version)), None)
 
     def get_or_set(self, key: object, default: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> Any:
-        """See `BaseCache`. With "compute_once", one caller calls `default`, and the others wait for its result."""
+        """Return the cached value of `key`. On a miss, store `default` and return it.
+
+        With "compute_once", one caller calls `default`, and the others wait for its result.
+
+        Args:
+            key: the cache key.
+            default: the value to store, or a function without arguments that computes it.
+            timeout: the TTL in whole seconds; None: no expiry; 0: expire at once. By default the cache's `TIMEOUT`.
+            version: the version of the key; None: the cache's `VERSION`.
+
+        Raises:
+            TenureError: the store has failed or does not answer. With "fail_open", an outage raises no error.
+        """
         if (computation := self._computation(key, default, timeout, version)) is None:
             return super().get_or_set(key, default, timeout, version)
         return self._serializer.loads(computation.result(lambda: self._dumps(default())))
@@ -265,7 +318,20 @@ class TenureCache(BaseCache):
     # ---------------------------------------------------------------------------------------------------------- writes
 
     def add(self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
-        """See `BaseCache`."""
+        """Store a value only if `key` is not cached, atomically.
+
+        Args:
+            key: the cache key.
+            value: anything that the serializer takes, which is pickle by default.
+            timeout: the TTL in whole seconds; None: no expiry; 0: expire at once. By default the cache's `TIMEOUT`.
+            version: the version of the key; None: the cache's `VERSION`.
+
+        Returns:
+            Whether the value was stored. With "fail_open", False in an outage.
+
+        Raises:
+            TenureError: the store has failed or does not answer. With "fail_open", an outage raises no error.
+        """
         name, data, ttl = self._key(key, version), self._dumps(value), self._ttl(timeout)
         if ttl is None:
             return self._attempt(lambda: self._data.ttl_ms(name) is None, False)
@@ -275,7 +341,20 @@ class TenureCache(BaseCache):
         )
 
     def set(self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> Any:
-        """See `BaseCache`. With "fail_open", it returns whether the value was stored."""
+        """Store a value under `key`.
+
+        Args:
+            key: the cache key.
+            value: anything that the serializer takes, which is pickle by default.
+            timeout: the TTL in whole seconds; None: no expiry; 0: expire at once. By default the cache's `TIMEOUT`.
+            version: the version of the key; None: the cache's `VERSION`.
+
+        Returns:
+            None. With "fail_open", whether the value was stored.
+
+        Raises:
+            TenureError: the store has failed or does not answer. With "fail_open", an outage raises no error.
+        """
         name, data, ttl = self._key(key, version), self._dumps(value), self._ttl(timeout)
         if ttl is None:
             return self._report(lambda: self._delete(name))
@@ -284,7 +363,19 @@ class TenureCache(BaseCache):
     def set_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
-        """See `BaseCache`. With "fail_open", it returns all keys if they were not stored."""
+        """Store several values.
+
+        Args:
+            data: a mapping from cache keys to values.
+            timeout: the TTL in whole seconds; None: no expiry; 0: expire at once. By default the cache's `TIMEOUT`.
+            version: the version of the key; None: the cache's `VERSION`.
+
+        Returns:
+            An empty list. With "fail_open", all keys if an outage kept them from being stored.
+
+        Raises:
+            TenureError: the store has failed or does not answer. With "fail_open", an outage raises no error.
+        """
         pairs = {self._key(key, version): self._dumps(value) for key, value in data.items()}
         seconds = self.get_backend_timeout(timeout)
         if not pairs:
@@ -298,13 +389,35 @@ class TenureCache(BaseCache):
         return list(data) if is_done is False else []
 
     def touch(self, key: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
-        """See `BaseCache`."""
+        """Set the TTL of `key`, counted from now.
+
+        Args:
+            key: the cache key.
+            timeout: the TTL in whole seconds; None: no expiry; 0: expire at once. By default the cache's `TIMEOUT`.
+            version: the version of the key; None: the cache's `VERSION`.
+
+        Returns:
+            Whether the key is cached. With `timeout=None`, whether it had a TTL. With "fail_open", False in an outage.
+
+        Raises:
+            TenureError: the store has failed or does not answer. With "fail_open", an outage raises no error.
+        """
         name, seconds = self._key(key, version), self.get_backend_timeout(timeout)
         command = (b"PERSIST", name) if seconds is None else (b"EXPIRE", name, b"%d" % seconds)
         return bool(self._attempt(lambda: self._change([name], self._data.write, *command), False, writes=True))
 
     def incr(self, key: object, delta: int = 1, version: int | None = None) -> int:
-        """See `BaseCache`."""
+        """Add `delta` to the cached integer atomically, and return the sum.
+
+        Args:
+            key: the cache key.
+            delta: the integer to add, which may be negative.
+            version: the version of the key; None: the cache's `VERSION`.
+
+        Raises:
+            ValueError: the key is not cached, or its value is not an integer.
+            TenureError: the store has failed or does not answer, also with "fail_open".
+        """
         name = self._key(key, version)
         total = self._guarded(lambda: self._change([name], self._data.increment, name, delta), writes=True)
         if total is None:
@@ -312,20 +425,52 @@ class TenureCache(BaseCache):
         return total
 
     def delete(self, key: object, version: int | None = None) -> bool:
-        """See `BaseCache`."""
+        """Delete `key`.
+
+        Args:
+            key: the cache key.
+            version: the version of the key; None: the cache's `VERSION`.
+
+        Returns:
+            Whether the key was cached. With "fail_open", False in an outage.
+
+        Raises:
+            TenureError: the store has failed or does not answer. With "fail_open", an outage raises no error.
+        """
         return bool(self._attempt(lambda: self._delete(self._key(key, version)), False, writes=True))
 
     def delete_many(self, keys: Iterable[Any], version: int | None = None) -> Any:
-        """See `BaseCache`. With "fail_open", it returns whether the keys were deleted."""
+        """Delete several keys.
+
+        Args:
+            keys: the cache keys.
+            version: the version of the key; None: the cache's `VERSION`.
+
+        Returns:
+            None. With "fail_open", whether the store carried out the deletion.
+
+        Raises:
+            TenureError: the store has failed or does not answer. With "fail_open", an outage raises no error.
+        """
         names = [self._key(key, version) for key in keys]
         return self._report(lambda: names and self._delete(*names))
 
     def delete_pattern(
         self, pattern: str, version: int | None = None, prefix: str | None = None, itersize: int | None = None
     ) -> int | None:
-        """Delete the keys that match a Redis pattern, as django-redis does. `itersize` is ignored.
+        """Delete the keys that match a pattern, as django-redis does.
 
-        Returns how many keys were deleted. With "fail_open", it returns None in an outage.
+        Args:
+            pattern: a Redis glob pattern, such as "user:*".
+            version: the version of the key; None: the cache's `VERSION`.
+            prefix: the prefix of the keys; None: the cache's `KEY_PREFIX`.
+            itersize: is ignored.
+
+        Returns:
+            How many keys were deleted. With "fail_open", None in an outage.
+
+        Raises:
+            TenureError: the store has failed or does not answer. With "fail_open", an outage raises no error.
         """
         key_prefix = escape(self.key_prefix if prefix is None else prefix)
         whole = self.key_func(pattern, key_prefix, self.version if version is None else version)
@@ -344,7 +489,14 @@ class TenureCache(BaseCache):
         return self._attempt(delete_claims_and_values, None, writes=True)
 
     def clear(self) -> bool:
-        """Delete the keys of this cache's database, and no others. Returns whether it succeeded."""
+        """Delete all keys of this cache's Redis database, whatever their prefix. Other databases and locks stay.
+
+        Returns:
+            True. With "fail_open", False in an outage.
+
+        Raises:
+            TenureError: the store has failed or does not answer. With "fail_open", an outage raises no error.
+        """
 
         def clear() -> None:
             if self.computes_once:  # without a replica, keys are deleted page by page
@@ -395,7 +547,11 @@ class TenureCache(BaseCache):
     # Django would compose these of single reads and writes, which are not atomic. Its other calls use the ones above.
 
     async def aget_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
-        """As `get_many`."""
+        """Return a dictionary of those `keys` that are cached, with their values. With "fail_open", an outage is a
+        miss.
+
+        See `TenureCache.get_many`.
+        """
         return await sync_to_async(self.get_many)(keys, version)
 
     async def aget_or_set(
@@ -405,7 +561,10 @@ class TenureCache(BaseCache):
         timeout: Any = DEFAULT_TIMEOUT,  # noqa: ASYNC109
         version: int | None = None,
     ) -> Any:
-        """As `get_or_set`. A caller that waits for another one's result needs no thread."""
+        """Return the cached value of `key`. On a miss, store `default` and return it.
+
+        A caller that waits for another one's result needs no thread. See `TenureCache.get_or_set`.
+        """
         if not self.computes_once or self._location in opened:
             computation = self._computation(key, default, timeout, version)
         else:
@@ -419,7 +578,7 @@ class TenureCache(BaseCache):
         return self._serializer.loads(await computation.result_async(compute))
 
     async def ahas_key(self, key: object, version: int | None = None) -> bool:
-        """As `has_key`."""
+        """Return whether `key` is cached. With "fail_open", an outage is a miss. See `TenureCache.has_key`."""
         return await sync_to_async(self.has_key)(key, version)
 
     async def aset_many(
@@ -428,13 +587,16 @@ class TenureCache(BaseCache):
         timeout: Any = DEFAULT_TIMEOUT,  # noqa: ASYNC109
         version: int | None = None,
     ) -> list[Any]:
-        """As `set_many`."""
+        """Store several values. See `TenureCache.set_many`."""
         return await sync_to_async(self.set_many)(data, timeout, version)
 
     async def aincr(self, key: object, delta: int = 1, version: int | None = None) -> int:
-        """As `incr`."""
+        """Add `delta` to the cached integer atomically, and return the sum. See `TenureCache.incr`."""
         return await sync_to_async(self.incr)(key, delta, version)
 
     async def adelete_many(self, keys: Iterable[Any], version: int | None = None) -> Any:
-        """As `delete_many`."""
+        """Delete several keys. See `TenureCache.delete_many`."""
         return await sync_to_async(self.delete_many)(keys, version)
+
+
+complete_docstrings(TenureCache, TenureCache)

@@ -37,7 +37,10 @@ class ParallelSuite(ParallelTestSuite):
 
 
 class Runner(DiscoverRunner):
-    """It also works with `--parallel`: each worker has a sandbox of its own."""
+    """Django's test runner, with a fresh sandbox for each test. Set `TEST_RUNNER` to its path.
+
+    It also works with `--parallel`: each worker has a sandbox of its own.
+    """
 
     parallel_test_suite = ParallelSuite
 
@@ -46,5 +49,5 @@ class Runner(DiscoverRunner):
         super().__init__(*args, **kwargs)
 
     def get_resultclass(self) -> type:
-        """See `DiscoverRunner`."""
+        """Return Django's result class, extended to reset the sandbox before each test."""
         return type("Result", (Fresh, super().get_resultclass() or unittest.TextTestResult), {})

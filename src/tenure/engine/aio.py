@@ -18,12 +18,13 @@ import math
 import time
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from tenure._docstrings import complete_docstrings
 from tenure._host.python.completions import CompletionInbox
 from tenure._host.python.host_core import DELIVER, PROPOSE, READ, STEP_DOWN, TRANSFER
 from tenure._process.mutex import new_mutex
 from tenure.engine._runtime.outcome import OK, Call, given_up, is_transient, timed_out
 from tenure.engine._runtime.submissions import repetition
-from tenure.engine.protocol import ProposalResult
+from tenure.engine.protocol import Engine, ProposalResult
 from tenure.errors import Closed, Overloaded, Timeout
 
 if TYPE_CHECKING:
@@ -166,7 +167,23 @@ class AsyncEngine:
         repeatable: bool = False,
         once: bool = False,
     ) -> ProposalResult:
-        """Replicate a command and return once this member has applied it. If cancelled, the outcome is unknown."""
+        """Replicate a command and return once this member has applied it. If cancelled, the outcome is unknown.
+
+        Args:
+            data: the command, at least one byte.
+            timeout: seconds to wait; None: the engine's `call_timeout_s`.
+            forward: whether a follower passes the command on to the leader. If False, it raises `NotLeader`.
+            repeatable: the state machine deduplicates the command, so it may be resent until its outcome is known.
+            once: the same for any request to the built-in store.
+
+        Returns:
+            The command's position in the log, and the state machine's answer.
+
+        Raises:
+            Timeout: no leader took it before the deadline; it never takes effect.
+            OutcomeUnknown: a leader received it, but its outcome is not known.
+            Refused: any other refusal; the command never takes effect. `GroupEngine.propose` lists them.
+        """
         data = self._calls.command(data)
         kind = DELIVER if forward else PROPOSE
         code, index, term, leader, value = await self._call(
@@ -177,7 +194,10 @@ class AsyncEngine:
         return ProposalResult(index, term, value)
 
     async def linearizable_read(self, *, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
-        """Confirm with a quorum; returns the applied index."""
+        """Confirm with a quorum and wait until this member has applied what was confirmed; returns the applied index.
+
+        See `Engine.linearizable_read`.
+        """
         self._calls.note_miss()
         return (await self._read(timeout))[1]
 
@@ -202,14 +222,26 @@ class AsyncEngine:
             await asyncio.sleep(min(calls.retry_s, max(0.0, deadline - time.monotonic())))
 
     async def lease_read(self, *, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
-        """Fence a read by the lease or a grant, without suspending, or else by a quorum. Returns the applied index."""
+        """Prepare a linearizable read of the state machine, and return the applied index.
+
+        Under a lease or a grant the call does not suspend. Otherwise it asks a quorum.
+
+        Args:
+            timeout: seconds to wait; None: the engine's `call_timeout_s`.
+
+        Raises:
+            Timeout: no quorum confirmed in time.
+        """
         index = self._calls.try_local_read()
         if index is not None:
             return index
         return await self.linearizable_read(timeout=timeout)
 
     async def verify_leader(self, *, timeout: Duration | None = None) -> None:  # noqa: ASYNC109
-        """Confirm with a quorum that this member led at some instant during the call."""
+        """Confirm with a quorum that this member led at some instant during the call.
+
+        See `Engine.verify_leader`.
+        """
         self._calls.verify(await self._read(timeout))
 
     async def transfer_leadership(
@@ -218,7 +250,10 @@ class AsyncEngine:
         *,
         timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> int:
-        """Transfer leadership to `target`, or to the most suitable member. Returns the new leader's id."""
+        """Transfer leadership to `target`, or to the most suitable member. Returns the new leader's id.
+
+        See `Engine.transfer_leadership`.
+        """
         calls = self._calls
         deadline = time.monotonic() + calls.limit_s(timeout)
         kind = STEP_DOWN if target is None else TRANSFER
@@ -235,7 +270,14 @@ class AsyncEngine:
         return successor
 
     async def wait_for_leader(self, *, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
-        """Wait until this member knows a leader; returns its id."""
+        """Wait until this member knows a leader, and return its id.
+
+        Args:
+            timeout: seconds to wait; None: the engine's `call_timeout_s`.
+
+        Raises:
+            Timeout: no leader is known in time.
+        """
         calls = self._calls
         deadline = time.monotonic() + calls.limit_s(timeout)
         while (leader := calls.leader) is None:
@@ -247,7 +289,16 @@ class AsyncEngine:
         return leader
 
     async def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:  # noqa: ASYNC109
-        """Stop the member without blocking the event loop. Cancelling does not stop the shutdown."""
+        """Stop the member without blocking the event loop. Cancelling does not stop the shutdown. It may
+        be repeated.
+
+        Args:
+            graceful: if False, stop immediately. Writes in progress raise `OutcomeUnknown`.
+            timeout: seconds until the stop is forced; None: the engine's `shutdown_timeout_s`.
+
+        Raises:
+            Timeout: the disk or the state machine does not respond, so the member has not stopped yet.
+        """
         await self._calls.end(graceful=graceful, timeout_s=timeout)
 
     async def __aenter__(self) -> AsyncEngine:
@@ -255,3 +306,6 @@ class AsyncEngine:
 
     async def __aexit__(self, *exc_info: Any) -> None:
         await self.close()
+
+
+complete_docstrings(AsyncEngine, Engine)

@@ -147,6 +147,9 @@ class GroupEngine:
             once: the same for any request to the built-in store, which deduplicates it by a number that it gets when it
                 is forwarded.
 
+        Returns:
+            The command's position in the log, and the state machine's answer.
+
         Raises:
             NotLeader: with `forward=False`, this member does not lead; the error names the leader.
             Overloaded: too many requests are in progress; nothing was submitted.
@@ -176,6 +179,9 @@ class GroupEngine:
         Reads from this member's state machine that follow the call are linearizable. A follower asks the leader. If
         there is no leader or it changes, the request is retried under a new id until the timeout.
 
+        Args:
+            timeout: seconds to wait; None: the engine's `call_timeout_s`.
+
         Raises:
             Timeout: no quorum confirmed in time.
             Overloaded: too many reads are waiting.
@@ -188,6 +194,9 @@ class GroupEngine:
 
     def verify_leader(self, *, timeout: Duration | None = None) -> None:
         """Confirm with a quorum that this member led at some instant during the call.
+
+        Args:
+            timeout: seconds to wait; None: the engine's `call_timeout_s`.
 
         Raises:
             NotLeader: it did not; the error names the leader, if known.
@@ -225,6 +234,10 @@ class GroupEngine:
     def transfer_leadership(self, target: int | None = None, *, timeout: Duration | None = None) -> int:
         """Transfer leadership to `target`, or to the most suitable member. Returns the new leader's id.
 
+        Args:
+            target: the id of another voter; None: the most suitable one.
+            timeout: seconds to wait; None: the engine's `call_timeout_s`.
+
         Raises:
             NotLeader: this member does not lead.
             InvalidArgument: the target is not another voter.
@@ -248,6 +261,9 @@ class GroupEngine:
 
     def wait_for_leader(self, *, timeout: Duration | None = None) -> int:
         """Wait until this member knows a leader; returns its id.
+
+        Args:
+            timeout: seconds to wait; None: the engine's `call_timeout_s`.
 
         Raises:
             Timeout: none is known before the time limit.
@@ -273,6 +289,9 @@ class GroupEngine:
         the loss of leadership becomes visible. It is withdrawn at once if this member does not lead, and closed
         permanently when the member fails or the engine closes. Its owner may extend it only after reaching a quorum in
         the term that this member leads, using a generation sampled beforehand.
+
+        Args:
+            fn: a function without arguments, or a `Lease`.
 
         Raises:
             Closed: the engine is closed.
@@ -384,6 +403,9 @@ class GroupEngine:
 
     def take_snapshot(self, *, timeout: Duration | None = None) -> int:
         """Take a snapshot of this member's state now. Returns the last index that a durable snapshot covers.
+
+        Args:
+            timeout: seconds to wait; None: the engine's `call_timeout_s`.
 
         Raises:
             InvalidArgument: this state machine takes no snapshots, or they are switched off.

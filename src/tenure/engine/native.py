@@ -15,6 +15,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
 from tenure._core.state_machine import NativeMachine
+from tenure._docstrings import complete_docstrings
 from tenure._host.python.host_core import CoreError, HostCore
 from tenure._host.python.machine_edge import MachineEdge
 from tenure.config import Config, checked_config, refuse
@@ -52,7 +53,7 @@ from tenure.engine._runtime.outcome import OK, Code, Outcomes, failure_name, ope
 from tenure.engine._runtime.submissions import Submissions, check_member_id
 from tenure.engine._runtime.wall_clock import clock_notices
 from tenure.engine.group import GroupEngine, without_owning
-from tenure.engine.protocol import Change, MemberChange, Membership, Notice, PeerInfo, State
+from tenure.engine.protocol import Change, MemberChange, Members, Membership, Notice, PeerInfo, State
 from tenure.errors import InvalidArgument, StorageError, Timeout
 
 if TYPE_CHECKING:
@@ -379,27 +380,30 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
     # ----------------------------------------------------------------------------------------------------- members
 
     def add_learner(self, id: int, address: str, *, timeout: Duration | None = None) -> Membership:
-        """Add a non-voting member. `tenure.engine.Members` lists the errors of all membership changes."""
+        """Add a non-voting member. It may be started before or after the call. See `Members.add_learner`."""
         return self.change_members([MemberChange(Change.ADD_LEARNER, id, address)], timeout=timeout)
 
     def add_voter(self, id: int, address: str, *, timeout: Duration | None = None) -> Membership:
-        """Add a member as a learner, and promote it as soon as it has caught up."""
+        """Add a member as a learner, and promote it as soon as it has caught up. See `Members.add_voter`."""
         return self.change_members([MemberChange(Change.ADD_VOTER, id, address)], timeout=timeout)
 
     def promote(self, id: int, *, timeout: Duration | None = None) -> Membership:
-        """Give a learner a vote."""
+        """Give a learner a vote. See `Members.promote`."""
         return self.change_members([MemberChange(Change.PROMOTE, id)], timeout=timeout)
 
     def demote(self, id: int, *, timeout: Duration | None = None) -> Membership:
-        """Turn a voter into a learner."""
+        """Turn a voter into a learner. See `Members.demote`."""
         return self.change_members([MemberChange(Change.DEMOTE, id)], timeout=timeout)
 
     def remove(self, id: int, *, timeout: Duration | None = None) -> Membership:
-        """Remove a member from the group permanently."""
+        """Remove a member permanently. A leader that removes itself hands over leadership. See `Members.remove`."""
         return self.change_members([MemberChange(Change.REMOVE, id)], timeout=timeout)
 
     def replace(self, id: int, *, timeout: Duration | None = None) -> Membership:
-        """Replace a voter that lost its disk, and is running again, with a new member at the same address."""
+        """Replace a voter that lost its disk, and is running again, with a new member at the same address.
+
+        See `Members.replace`.
+        """
         deadline_ns = self._calls.deadline_ns(timeout)
         self._membership_status.check_belongs()
         self._replacer.ask(check_member_id("id", id))
@@ -418,7 +422,8 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         """Apply several changes as one, through a joint configuration. Returns when the group has left it.
 
         New voters are added as learners and promoted once they have caught up. The host's other groups follow
-        automatically. The call waits for them until its timeout, so that a removed member can then be stopped.
+        automatically. The call waits for them until its timeout, so that a removed member can then be stopped. See
+        `Members.change_members`.
         """
         deadline_ns = self._calls.deadline_ns(timeout)
         made = self._change_members(changes, timeout=timeout, meet_first=True)
@@ -471,6 +476,9 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
 
     async def __aexit__(self, *exc_info: Any) -> None:
         await self.aio.close()
+
+
+complete_docstrings(NativeEngine, Members)
 
 
 def following(

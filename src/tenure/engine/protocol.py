@@ -52,7 +52,13 @@ class State(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ProposalResult:
-    """The result of an applied command: its position in the log and the state machine's answer."""
+    """The result of an applied command.
+
+    Attributes:
+        index: the command's position in the log.
+        term: the Raft term of its entry.
+        value: the state machine's answer.
+    """
 
     index: int
     term: int
@@ -108,7 +114,7 @@ class Membership:
         return bool(self.outgoing)
 
     def member(self, id: int) -> MemberInfo | None:
-        """The member of that id; None when it does not belong to the group."""
+        """Return the member with this `id`, or None if the group has none."""
         return next((one for one in self.members if one.id == id), None)
 
 
@@ -145,7 +151,13 @@ class Change(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class MemberChange:
-    """One part of a change of the group; `address` ("host:port") is for members that are added."""
+    """One part of a membership change, for `change_members`.
+
+    Attributes:
+        change: the kind of change.
+        id: the id of the member concerned.
+        address: for a member that is added: where the others reach it, as "host:port".
+    """
 
     change: Change
     id: int
@@ -171,8 +183,21 @@ class Notice:
 class Status:
     """A member's status. Each field is exact, but the fields are not read at the same instant.
 
-    `failure` says why a member is in state `failed`. `notices` lists current problems. `counters` holds the engine's
-    other metrics by name. `grant_remaining_ns` is how long a follower may still read from its own memory.
+    Attributes:
+        member_id: this member's id.
+        state: its role, or whether it has failed.
+        term: its current Raft term.
+        leader: the id of the presumed leader; None if none is known.
+        leader_address: where members reach that leader, if known.
+        commit_index: the last log entry that it knows to be committed.
+        applied_index: the last log entry that it has applied.
+        first_index: the first entry that its log still has.
+        last_index: the last entry of its log.
+        lease_remaining_ns: how long its lease still lasts; 0 without one.
+        failure: why it is in state `failed`; otherwise None.
+        counters: the engine's other metrics, by name.
+        notices: its current problems.
+        grant_remaining_ns: how long a follower may still read from its own memory.
     """
 
     member_id: int
@@ -215,6 +240,10 @@ class Engine(Protocol):
 
         An engine may forward the command to the leader. If it does, it also accepts `forward=False` to prevent that.
 
+        Args:
+            data: the command, at least one byte.
+            timeout: seconds to wait; None: the engine's default.
+
         Raises:
             NotLeader: it was not forwarded, and only the leader takes commands; the error names it.
             OutcomeUnknown: submitted, but no outcome was learnt.
@@ -226,6 +255,9 @@ class Engine(Protocol):
     def linearizable_read(self, *, timeout: float | None = None) -> int:
         """Confirm with a quorum; what is read locally afterwards is linearizable. Returns the applied index.
 
+        Args:
+            timeout: seconds to wait; None: the engine's default.
+
         Raises:
             Timeout: no quorum confirmed in time.
         """
@@ -233,6 +265,9 @@ class Engine(Protocol):
 
     def verify_leader(self, *, timeout: float | None = None) -> None:
         """Confirm with a quorum that this member led at some instant during the call.
+
+        Args:
+            timeout: seconds to wait; None: the engine's default.
 
         Raises:
             NotLeader: it did not; the error names the leader, if known.
@@ -242,6 +277,10 @@ class Engine(Protocol):
 
     def transfer_leadership(self, target: int | None = None, *, timeout: float | None = None) -> int:
         """Transfer leadership to `target`, or to the most suitable member. Returns the new leader's id.
+
+        Args:
+            target: the id of another voter; None: the most suitable one.
+            timeout: seconds to wait; None: the engine's default.
 
         Raises:
             NotLeader: this member does not lead.
@@ -260,7 +299,12 @@ class Engine(Protocol):
         ...
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
-        """Stop the member. May be called repeatedly and from several threads; all wait for the same shutdown."""
+        """Stop the member. May be called repeatedly and from several threads; all wait for the same shutdown.
+
+        Args:
+            graceful: whether a leader hands leadership over, and accepted calls may finish.
+            timeout: seconds until the stop is forced; None: the engine's default.
+        """
         ...
 
 
@@ -291,27 +335,59 @@ class Members(Protocol):
     def add_learner(self, id: int, address: str, *, timeout: float | None = None) -> Membership:
         """Add a non-voting member. It may be started before or after the call.
 
+        Args:
+            id: the new member's id, above 0 and never used in this group.
+            address: where the other members reach it, as "host:port".
+            timeout: seconds to wait; None: the engine's default.
+
+        Returns:
+            The new membership, once this member has applied it.
+
         Raises:
             AlreadyMember: the id belongs to the group, or once did.
+            NotLeader: this member does not lead.
+            TenureError: a failure that all changes share, such as `ChangeInProgress`, `WouldLoseQuorum` or
+                `OutcomeUnknown`; see `tenure.engine.Members`.
         """
         ...
 
     def add_voter(self, id: int, address: str, *, timeout: float | None = None) -> Membership:
         """Add a member as a learner, and promote it as soon as it has caught up.
 
+        Args:
+            id: the new member's id, above 0 and never used in this group.
+            address: where the other members reach it, as "host:port".
+            timeout: seconds to wait; None: the engine's default.
+
+        Returns:
+            The new membership, once this member has applied it.
+
         Raises:
             AlreadyMember: the id belongs to the group, or once did.
             LearnerBehind: it is a learner, but has not caught up in time; a retry continues from there.
+            NotLeader: this member does not lead.
+            TenureError: a failure that all changes share, such as `ChangeInProgress`, `WouldLoseQuorum` or
+                `OutcomeUnknown`; see `tenure.engine.Members`.
         """
         ...
 
     def promote(self, id: int, *, timeout: float | None = None) -> Membership:
         """Give a learner a vote.
 
+        Args:
+            id: the member's id.
+            timeout: seconds to wait; None: the engine's default.
+
+        Returns:
+            The new membership, once this member has applied it.
+
         Raises:
             UnknownMember: it does not belong to the group.
             NotALearner: it votes already.
             LearnerBehind: it has not caught up within an election timeout; a retry may succeed.
+            NotLeader: this member does not lead.
+            TenureError: a failure that all changes share, such as `ChangeInProgress`, `WouldLoseQuorum` or
+                `OutcomeUnknown`; see `tenure.engine.Members`.
         """
         ...
 
@@ -320,6 +396,13 @@ class Members(Protocol):
 
         Returns when the new member is a voter. The leader does this automatically, at most a few times a day, unless
         `Config.replace_lost_members` is off.
+
+        Args:
+            id: the voter's old id.
+            timeout: seconds to wait; None: the engine's default.
+
+        Returns:
+            The membership with the new member.
 
         Raises:
             UnknownMember: it does not belong to the group.
@@ -331,30 +414,63 @@ class Members(Protocol):
     def demote(self, id: int, *, timeout: float | None = None) -> Membership:
         """Turn a voter into a learner.
 
+        Args:
+            id: the member's id.
+            timeout: seconds to wait; None: the engine's default.
+
+        Returns:
+            The new membership, once this member has applied it.
+
         Raises:
             UnknownMember: it does not belong to the group.
             InvalidArgument: it is a learner.
+            NotLeader: this member does not lead.
+            TenureError: a failure that all changes share, such as `ChangeInProgress`, `WouldLoseQuorum` or
+                `OutcomeUnknown`; see `tenure.engine.Members`.
         """
         ...
 
     def remove(self, id: int, *, timeout: float | None = None) -> Membership:
         """Remove a member permanently. A leader that removes itself hands over leadership.
 
+        Args:
+            id: the member's id.
+            timeout: seconds to wait; None: the engine's default.
+
+        Returns:
+            The new membership, once this member has applied it.
+
         Raises:
             UnknownMember: it does not belong to the group.
+            NotLeader: this member does not lead.
+            TenureError: a failure that all changes share, such as `ChangeInProgress`, `WouldLoseQuorum` or
+                `OutcomeUnknown`; see `tenure.engine.Members`.
         """
         ...
 
     def change_members(self, changes: Sequence[MemberChange], *, timeout: float | None = None) -> Membership:
         """Apply several changes as one, through a joint configuration. Returns when the group has left it.
 
+        Args:
+            changes: the changes to make together.
+            timeout: seconds to wait; None: the engine's default.
+
+        Returns:
+            The new membership, once this member has applied it.
+
         Raises:
             UnknownMember, AlreadyMember, NotALearner, LearnerBehind: as the single changes.
+            NotLeader: this member does not lead.
+            TenureError: a failure that all changes share, such as `ChangeInProgress`, `WouldLoseQuorum` or
+                `OutcomeUnknown`; see `tenure.engine.Members`.
         """
         ...
 
     def take_snapshot(self, *, timeout: float | None = None) -> int:
         """Take a snapshot now, on any member. Returns the last index that a durable snapshot covers.
+
+        Args:
+            timeout: seconds to wait; None: the engine's default.
 
         Raises:
             InvalidArgument: the state machine cannot be dumped.
@@ -399,5 +515,9 @@ class LeaseReader(Protocol):
         ...
 
     def lease_read(self, *, timeout: float | None = None) -> int:
-        """Fence a read by the lease if it is valid, else by a quorum. Returns the applied index."""
+        """Fence a read by the lease if it is valid, else by a quorum. Returns the applied index.
+
+        Args:
+            timeout: seconds to wait; None: the engine's default.
+        """
         ...

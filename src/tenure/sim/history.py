@@ -240,7 +240,15 @@ def dump_operation(operation: Operation) -> str:
 def read_history(
     source: str | os.PathLike[str] | IO[bytes], *, max_operations: int = MAX_OPERATIONS
 ) -> Iterator[Operation]:
-    """The operations of a file, in its order, one at a time. Blank lines are skipped."""
+    """Yield the operations of a history file, in its order. Blank lines are skipped.
+
+    Args:
+        source: a path, or a file that is open for reading bytes.
+        max_operations: the most operations that the file may have.
+
+    Raises:
+        HistoryError: a line is not a valid operation, or there are too many.
+    """
     if isinstance(source, (str, os.PathLike)):
         with Path(source).open("rb") as stream:
             yield from read_stream(stream, os.fspath(source), max_operations)
@@ -272,7 +280,15 @@ def read_stream(stream: IO[bytes], path: str | None, max_operations: int) -> Ite
 
 
 def write_history(target: str | os.PathLike[str], operations: Iterable[Operation]) -> int:
-    """Write a whole history. Returns the number of operations written."""
+    """Write a whole history to a file, and return the number of operations.
+
+    Args:
+        target: the path of the file, which is overwritten.
+        operations: the operations, in the order of the file.
+
+    Raises:
+        HistoryError: an operation is not valid.
+    """
     count = 0
     with HistoryWriter(target) as writer:
         for operation in operations:
@@ -285,11 +301,12 @@ class HistoryWriter:
     """Writes operations as they come, from any thread, each line whole. `flush` before a process is to be killed."""
 
     def __init__(self, target: str | os.PathLike[str]) -> None:
+        """Create or overwrite the file at the path `target`."""
         self._stream = Path(target).open("wb")  # noqa: SIM115 - closed by close()
         self._lock = threading.Lock()
 
     def write(self, operation: Operation) -> None:
-        """Append one operation; HistoryError, and nothing written, when a reader would refuse it."""
+        """Append `operation`. Raises `HistoryError`, and writes nothing, if a reader would refuse it."""
         line = dump_operation(operation).encode() + b"\n"
         with self._lock:
             self._stream.write(line)

@@ -33,9 +33,11 @@ class Failure:
     decisions: int  # of the whole run
 
     def scenario(self, *, about: Iterable[str] = (), workload: str = "") -> str:
-        """Render a scenario for the data-driven runner, where it fails until the bug is fixed.
+        """Return the text of a scenario for the data-driven runner, where it fails until the bug is fixed.
 
-        `workload`, as "module:name", tells the runner where to find a user's workload.
+        Args:
+            about: further lines for the scenario's opening comment.
+            workload: where the runner finds your own workload, as "module:name".
         """
         found = outcome(Simulation.replay(self.schedule).run())
         head = f"seed {self.seed}, shrunk from {self.decisions} decisions to {self.schedule.size}; {found}"
@@ -68,7 +70,20 @@ def hunt(
     workload: Workload | None = None,
     max_seconds: float = 20.0,
 ) -> Failure | None:
-    """Return the first failing seed, shrunk within `max_seconds`, or None if all pass."""
+    """Simulate one run for each seed until a run fails, and shrink that run.
+
+    Args:
+        seeds: the seeds to try, in order.
+        profile: the simulated group, its clients and its faults.
+        operations: the number of client operations in each run.
+        guards_off: the names of safety mechanisms to switch off.
+        invariants: whether the simulator checks its invariants, besides the clients' history.
+        workload: your own state machine and its requests; None: the built-in ones.
+        max_seconds: the time limit for shrinking.
+
+    Returns:
+        The first `Failure`, or None if all runs pass.
+    """
     off = tuple(guards_off)
     for seed in seeds:
         report = Simulation(seed, profile, off, invariants=invariants, workload=workload).run(operations=operations)

@@ -154,7 +154,16 @@ def integer_of(text: str) -> int | None:
 
 
 def check(history: Iterable[Operation], *, max_steps: int = MAX_STEPS, max_bytes: int = MAX_BYTES) -> Report:
-    """Check a history. An invalid operation raises HistoryError, whose `line` is its position from 1."""
+    """Check whether a history is linearizable, and return a `Report`.
+
+    Args:
+        history: the operations that the clients have recorded.
+        max_steps: the limit on the search's steps. A search that reaches it is undecided.
+        max_bytes: the limit on the search's memory, with the same effect.
+
+    Raises:
+        HistoryError: an operation is not valid. The error's `line` is its position, from 1.
+    """
     operations = list(history)
     interner = Interner()
     keys: dict[str, int] = {}

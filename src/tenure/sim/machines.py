@@ -99,11 +99,11 @@ class Workload:
     max_steps: int = 300_000
 
     def world(self, profile: Profile) -> Profile:
-        """Adapt a profile: a user's machine has no sessions, so clients must not retry writes."""
+        """Return `profile` without retried writes, since a user's machine cannot deduplicate them."""
         return dataclasses.replace(profile, retry_percent=0)
 
     def request(self, seed: int, number: int) -> Request:
-        """Return the request with this number."""
+        """Return the request with this `number` in the run with this `seed`."""
         return self.requests(random.Random(seed << 32 ^ number), number)
 
 

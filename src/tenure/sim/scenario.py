@@ -47,7 +47,14 @@ class Scenario:
     seeds: int = 60
 
     def play(self, name: str, seed: int, *, guarded: bool, invariants: bool = True) -> SimulationReport:
-        """One run, with the guard of this name or without it."""
+        """Simulate one run of the scenario, and return its report.
+
+        Args:
+            name: the guard that the scenario tests.
+            seed: determines the run.
+            guarded: whether that guard is switched on.
+            invariants: whether the simulator checks its invariants, besides the clients' history.
+        """
         profile, off = self.profile, set[str]()
         if not guarded:
             profile = self.without or profile

@@ -65,7 +65,15 @@ class Fault:
 
     @classmethod
     def membership(cls, at_ns: int, member: int, *changes: str, transition: str = "auto") -> Fault:
-        """An order to the leader: `"add 4"`, `"add-learner 4"`, `"remove 2"`; none leaves a joint configuration."""
+        """Return a fault that asks for a membership change.
+
+        Args:
+            at_ns: the simulated time of the request.
+            member: the id of the member that is asked, which should be the leader.
+            *changes: such as "add 4", "add-learner 4" or "remove 2". Without any, the group leaves a joint
+                configuration.
+            transition: how the group passes through a joint configuration: "auto", "implicit" or "explicit".
+        """
         value = 0
         for number, change in enumerate(changes):
             kind, _, id_ = change.partition(" ")
@@ -100,7 +108,7 @@ class Fault:
 
     @classmethod
     def of(cls, record: Record) -> Fault:
-        """Convert from the compiled simulator's record."""
+        """Return the fault that a `record` of the compiled simulator describes."""
         fields: dict[str, Any] = dict(record)
         fields["kind"] = FAULTS[record["kind"]]
         fields["member"] += 1
@@ -230,7 +238,7 @@ class Schedule:
 
     @classmethod
     def load(cls, text: str) -> Schedule:
-        """Parse the output of `dump`."""
+        """Return the schedule in `text`, which `dump` has produced."""
         fields: dict[str, Any] = json.loads(text)
         return cls(
             seed=fields["seed"],

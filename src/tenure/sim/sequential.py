@@ -32,7 +32,7 @@ class SequentialModel(Protocol):
         ...
 
     def step(self, state: Any, data: bytes) -> tuple[Hashable, bytes | None]:
-        """The state after this request, and its answer."""
+        """Return the state after the request `data` was applied to `state`, and the request's answer."""
         ...
 
 

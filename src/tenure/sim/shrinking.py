@@ -285,7 +285,17 @@ def shrink(
     max_seconds: float = 60.0,
     on_progress: Callable[[Shrinking], None] | None = None,
 ) -> Schedule:
-    """A smaller schedule that fails in the same way; ValueError when the given one does not fail at all."""
+    """Return the smallest schedule found that fails in the same way as the given one.
+
+    Args:
+        schedule: a recorded run that fails.
+        max_runs: the limit on simulated runs.
+        max_seconds: the time limit of the search.
+        on_progress: is called with the search each time that it has found a smaller schedule.
+
+    Raises:
+        ValueError: the schedule does not fail.
+    """
     report = Simulation.replay(schedule).run()
     wanted = signature(report)
     if not wanted:

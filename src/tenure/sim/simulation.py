@@ -206,6 +206,18 @@ class Simulation:
         faults: Sequence[Fault] | None = None,
         workload: Workload | None = None,
     ) -> None:
+        """Prepare a run.
+
+        Args:
+            seed: determines every random decision.
+            profile: the simulated group, its clients and its faults.
+            guards_off: the names of safety mechanisms to switch off.
+            invariants: whether the simulator checks its invariants, besides the clients' history.
+            trace: whether the report has a trace of the events.
+            record: whether the run is recorded, so that it can be replayed and shrunk.
+            faults: the faults to play; None: they are drawn at random.
+            workload: your own state machine and its requests; None: the built-in ones.
+        """
         self._begin(
             Schedule(
                 seed=seed,
@@ -223,7 +235,13 @@ class Simulation:
 
     @classmethod
     def replay(cls, schedule: Schedule, *, trace: bool = False, record: bool = False) -> Simulation:
-        """Prepare to replay a recorded or shrunk run; `run()` plays it to its end."""
+        """Return a simulation that replays a run; `run()` plays it to its end.
+
+        Args:
+            schedule: a recorded or shrunk run.
+            trace: whether the report has a trace of the events.
+            record: whether the run is recorded, so that it can be replayed and shrunk.
+        """
         simulation = cls.__new__(cls)
         simulation._begin(schedule, trace, record, None, schedule.compiled())
         return simulation
@@ -258,7 +276,15 @@ class Simulation:
         )
 
     def run(self, *, operations: int | None = None, until_ns: int | None = None) -> SimulationReport:
-        """Run until `operations` client operations have ended in total, until `until_ns`, or until a violation."""
+        """Simulate until a limit or a violation is reached, and return a `SimulationReport`.
+
+        Args:
+            operations: stop once this many client operations have ended in total.
+            until_ns: stop at this simulated time.
+
+        Raises:
+            ValueError: neither limit was given, and the simulation is not a replay.
+        """
         if self._is_replay and operations is None and until_ns is None:
             until_ns = self._world.end_ns
         if operations is None and until_ns is None:

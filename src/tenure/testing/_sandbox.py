@@ -13,6 +13,7 @@ from tenure._api.databases import DATABASES
 from tenure._api.locks.renewals import renewals
 from tenure._api.services.schedules import Schedule
 from tenure._api.views import ReadView
+from tenure._docstrings import complete_docstrings
 from tenure._installation import has_compiled_core
 from tenure._memory.backend import PlainBackend, PlainGroup
 from tenure._process import clock
@@ -45,7 +46,9 @@ def new_backend() -> GroupBackend[Any]:
 
 
 class Sandbox:
-    """Get it from the fixture `tenure_sandbox`, or from `tenure.testing.sandbox()`.
+    """An in-memory store for tests, with control over its time, settings, jobs and outages.
+
+    Get it from the fixture `tenure_sandbox`, or from `tenure.testing.sandbox()`.
 
     Attributes:
         store: what every `tenure.open` and `tenure.connect` of this process returns. Its data is in memory.
@@ -90,16 +93,26 @@ class Sandbox:
     def override(self, settings: object, /, **values: object) -> None:
         """Set fields of an object of `store.settings` for the rest of the test: `override(flags, beta=True)`.
 
+        Args:
+            settings: what `store.settings` has returned.
+            **values: the new values, by the name of their field.
+
         Raises:
             InvalidArgument: the model has no such field, or rejects the value. Nothing is changed then.
         """
         override(self.store, settings, values)
 
     def advance(self, by: Duration) -> None:
-        """Move the store's time on. TTLs and limits follow, and each run that falls due meanwhile is made, in order.
+        """Move the store's time forward. TTLs and limits follow, and each run that falls due is made, in order.
 
         A job's exception reaches the caller, and the time stays at that run. No run is made during an outage. Locks
         that are held stay held, since their holders would have renewed them.
+
+        Args:
+            by: seconds or a `timedelta`, from 0 to 100 years.
+
+        Raises:
+            InvalidArgument: `by` is out of range, or a blocking call would stop the event loop that a due job needs.
         """
         if not 0 <= (seconds := as_seconds("by", by)) <= MAX_ADVANCE_S:
             raise refuse("by", f"expected 0 seconds to 100 years, not {by!r}: the store's time never goes back")
@@ -116,7 +129,10 @@ class Sandbox:
                     self._scheduler.run(one, due_ms)
 
     async def advance_async(self, by: Duration) -> None:
-        """`advance` for a test on whose event loop jobs run."""
+        """Move the store's time forward, in a test on whose event loop jobs run. Due runs are made in order.
+
+        See `Sandbox.advance`.
+        """
         await asyncio.to_thread(self.advance, by)
 
     def _held_claims(self) -> list[Claim]:
@@ -132,9 +148,16 @@ class Sandbox:
         backend.group().advance(by_ms)
 
     def run_job(self, job: str | Schedule[..., Any]) -> Any:
-        """Run a schedule now, by its name or its function, and record the run. Returns or raises as the function does.
+        """Run a schedule now, and record the run. Returns or raises as its function does.
 
-        A blocking function runs in the caller's thread, and so inside the test's database transaction.
+        In `run_job`, a blocking function runs in the caller's thread, and so inside the test's database transaction.
+
+        Args:
+            job: the schedule's name, or the function that `store.every` has decorated.
+
+        Raises:
+            InvalidArgument: no such schedule is declared, or a blocking call would stop the event loop that the job
+                needs.
         """
         name = job._plan.name if isinstance(job, Schedule) else job
         if (known := self._scheduler.declared.get(name)) is None:
@@ -143,14 +166,22 @@ class Sandbox:
         return self._scheduler.run(known, clock.wall_ms())
 
     async def run_job_async(self, job: str | Schedule[..., Any]) -> Any:
-        """`run_job` for a test on whose event loop the job runs."""
+        """Run a schedule now, in a test on whose event loop the job runs. Returns or raises as its function does.
+
+        See `Sandbox.run_job`.
+        """
         return await asyncio.to_thread(self.run_job, job)
 
     @contextmanager
     def unavailable(self) -> Iterator[None]:
-        """Inside the block, calls raise `Timeout` at once and take no effect. Settings keep their values."""
+        """Simulate an outage, for `with`: calls raise `Timeout` at once and have no effect. Settings keep
+        their values.
+        """
         self._backend.outages += 1
         try:
             yield
         finally:
             self._backend.outages = max(0, self._backend.outages - 1)
+
+
+complete_docstrings(Sandbox, Sandbox)

@@ -112,7 +112,14 @@ class Cluster:
         self.wait_for_leader()
 
     def start(self, id: int) -> NativeEngine:
-        """Start a member, or restart a stopped one from its data directory."""
+        """Start a member, or restart a stopped one from its data directory, and return its engine.
+
+        Args:
+            id: the member's id, from 1 to the cluster's size.
+
+        Raises:
+            InvalidArgument: the member is already running.
+        """
         if id in self.engines:
             raise InvalidArgument(f"id: member {id} is already running", field="id")
         engine = NativeEngine(
@@ -131,7 +138,15 @@ class Cluster:
         return engine
 
     def stop(self, id: int, *, graceful: bool = True) -> None:
-        """Stop a member. With `graceful=False`, it stops as if its process had been killed."""
+        """Stop a member. Its data directory stays.
+
+        Args:
+            id: the member's id.
+            graceful: if False, the member stops as if its process had been killed.
+
+        Raises:
+            KeyError: the member is not running.
+        """
         engine = self.engines.pop(id)
         self.stores.pop(id, None)
         engine.close(graceful=graceful)
@@ -139,8 +154,11 @@ class Cluster:
     def wait_for_leader(self, *, timeout: Duration | None = None) -> int:
         """Wait until a member leads and holds the lease, and return its id.
 
+        Args:
+            timeout: seconds to wait; None: the members' `call_timeout_s`.
+
         Raises:
-            Timeout: no member led in time. The default limit is the members' `call_timeout_s`.
+            Timeout: no member led in time.
         """
         limit_s = timeout_seconds(timeout)
         if limit_s is None:

@@ -52,7 +52,7 @@ def tenure_sandbox() -> Sandbox:
 
 @pytest.fixture
 def tenure_store(tmp_path: Path) -> Iterator[Store]:
-    """An empty store of one member. In a sandbox, it is the store of the sandbox."""
+    """An empty store of one member, below `tmp_path`. In a sandbox, it is the store of the sandbox."""
     import tenure
 
     with tenure.open(tmp_path / "tenure") as store:
@@ -61,7 +61,7 @@ def tenure_store(tmp_path: Path) -> Iterator[Store]:
 
 @pytest.fixture
 def tenure_cluster(tmp_path: Path) -> Iterator[Cluster]:
-    """An empty store of three members, one of which leads; see `tenure.testing.Cluster`."""
+    """A `tenure.testing.Cluster` of three members with an empty store, below `tmp_path`. One member leads."""
     from tenure.testing.cluster import Cluster
 
     with Cluster(3, directory=tmp_path / "tenure") as cluster:

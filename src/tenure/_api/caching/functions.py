@@ -16,6 +16,7 @@ from tenure._api.caching.outages import logger
 from tenure._api.codec import UNDECIDED, LeaseReads
 from tenure._api.databases import Database
 from tenure._api.json_values import to_json
+from tenure._docstrings import complete_docstrings
 from tenure.config import refuse
 from tenure.errors import InvalidArgument
 
@@ -47,10 +48,22 @@ class Cached(Protocol[P, R_co]):
     """A function whose results are in the store. `store.cached` returns it."""
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co:
-        """Return the stored result for these arguments, or compute it."""
+        """Return the stored result of a call, or compute and store it. The function's exceptions reach the caller.
+
+        Args:
+            *args: the positional arguments of the call.
+            **kwargs: its keyword arguments.
+
+        Raises:
+            InvalidArgument: an argument has no stable form for a key, or the result is not JSON.
+        """
 
     def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
-        """Delete the result for these arguments. No later call gets one whose computation began before.
+        """Delete the stored result of a call. No later call gets a result whose computation began before.
+
+        Args:
+            *args: the positional arguments of the call.
+            **kwargs: its keyword arguments.
 
         Raises:
             Timeout, OutcomeUnknown: the store has not answered, so the result may still be there.
@@ -58,13 +71,22 @@ class Cached(Protocol[P, R_co]):
 
 
 class AsyncCached(Protocol[P, R_co]):
-    """The same for a coroutine function."""
+    """A coroutine function whose results are in the store. `store.cached` returns it."""
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R_co]:
-        """As for `Cached`."""
+        """Return the stored result of a call, or compute and store it. The function's exceptions reach the caller.
+
+        See `Cached.__call__`.
+        """
 
     async def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
-        """As `Cached.invalidate`."""
+        """Delete the stored result of a call. No later call gets a result whose computation began before.
+
+        See `Cached.invalidate`.
+        """
+
+
+complete_docstrings(AsyncCached, Cached)
 
 
 def dump_json(result: object) -> bytes:
@@ -111,6 +133,7 @@ class Decorator:
         keys = Keys(function, self._name, self._serializer)
         wrap = self._wrap_async if inspect.iscoroutinefunction(function) else self._wrap
         call, invalidate = wrap(function, keys, self._reader(keys))
+        invalidate.__doc__ = Cached.invalidate.__doc__
         functools.update_wrapper(call, function).__dict__["invalidate"] = invalidate
         return call
 

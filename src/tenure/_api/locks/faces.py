@@ -18,6 +18,7 @@ from tenure._api.locks.claims import AsyncLoss, Claim, Loss, Terms, logger
 from tenure._api.locks.renewals import renewals
 from tenure._api.locks.revocation import revoke, revoke_async
 from tenure._api.locks.waits import Wait
+from tenure._docstrings import complete_docstrings
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure.config import as_seconds
@@ -69,12 +70,16 @@ class LockObject(Generic[L]):
 
     @property
     def token(self) -> int:
-        """The fencing token, which is higher than that of every earlier holder."""
+        """The fencing token of this object's latest acquisition; 0 before the first.
+
+        It is higher than the token of every earlier holder. Send it with requests to other systems, so that they can
+        refuse the late requests of a holder that has lost the lock.
+        """
         return 0 if (claim := self._latest()) is None else claim.token
 
     @property
     def holder(self) -> str:
-        """The random id under which the admin page lists this holder."""
+        """The random id under which the admin page lists this object's latest acquisition."""
         return f"{0 if (claim := self._latest()) is None else claim.holder:016x}"
 
     def _loss(self) -> L:
@@ -187,11 +192,19 @@ class Lock(LockObject[Loss]):
 
     @property
     def lost(self) -> threading.Event:
-        """An event that is set once another client may hold the lock, although it was not released."""
+        """A `threading.Event` that is set when the lock may be lost, for example because renewals have failed."""
         return self._loss()
 
     def owner(self, *, timeout: Duration | None = None) -> LockOwner | None:
-        """Ask the group which process holds a lock of this name. Returns None if it is free."""
+        """Return the `LockOwner` that holds the lock of this name, in any process, or None if the lock is free.
+
+        Args:
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
         return owner_from(spans.query(self._terms.backend, self._question(), limit_s))
 
@@ -203,31 +216,43 @@ class Lock(LockObject[Loss]):
 
         Args:
             token: the holder's token, as `owner` returns it.
-            timeout: seconds to wait for the group; None: the engine's limit.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
 
         Returns:
             Whether that holder has the lock. If not, nothing was changed.
 
         Raises:
-            Refused: the store's level still admits releases that know no revocations.
+            Refused: the store's level still admits releases that know no revocations, as just after an upgrade.
+            Timeout: the request was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the holder may or may not be revoked.
         """
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
         return revoke(self._terms.backend, self._terms.name, token, limit_s)
 
     def acquire(self, *, timeout: Duration | None = None) -> Self:
-        """Take the lock until `release`. Unlike `with`, it never re-enters. Returns this object.
+        """Take the lock, and hold it until `release`. Unlike `with`, it never re-enters.
 
         Args:
-            timeout: how long to wait for another holder; None: as long as the object was made with.
+            timeout: seconds to wait for the lock; 0: do not wait; None: the `timeout` that the lock was made with.
+
+        Returns:
+            This object. A failure raises an error, and never returns False.
 
         Raises:
-            LockHeld: another client still has the lock.
+            LockHeld: another client still has the lock after `timeout`. It is a subclass of `Timeout`.
+            Timeout, OutcomeUnknown: the group has not answered one second after `timeout`. The lock is not held.
         """
         self._enter(Entry(), self._deadline(timeout), reenters=False)
         return self
 
     def release(self) -> None:
-        """Give back a lock that `acquire` has taken, from any thread."""
+        """Release the lock after `acquire`. Any thread or task may call it.
+
+        In an outage it returns after at most 3 s without an error, and the background thread completes the release.
+
+        Raises:
+            InvalidArgument: this object was not acquired, or was released already.
+        """
         self._check_held()
         self._leave(None)
 
@@ -286,26 +311,29 @@ class AsyncLock(LockObject[AsyncLoss]):
 
     @property
     def lost(self) -> asyncio.Event:
-        """An event that is set once another client may hold the lock, although it was not released."""
+        """An `asyncio.Event` that is set when the lock may be lost, for example because renewals have failed."""
         return self._loss()
 
     async def owner(self, *, timeout: Duration | None = None) -> LockOwner | None:  # noqa: ASYNC109
-        """As `Lock.owner`."""
+        """Return the `LockOwner` that holds the lock of this name, in any process, or None if the lock is free.
+
+        See `Lock.owner`.
+        """
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
         return owner_from(await spans.query_async(self._terms.backend, self._question(), limit_s))
 
     async def revoke(self, token: int, *, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
-        """As `Lock.revoke`."""
+        """Refuse all further renewals of the holder with this token, in whichever process it is. See `Lock.revoke`."""
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
         return await revoke_async(self._terms.backend, self._terms.name, token, limit_s)
 
     async def acquire(self, *, timeout: Duration | None = None) -> Self:  # noqa: ASYNC109
-        """As `Lock.acquire`."""
+        """Take the lock, and hold it until `release`. Unlike `with`, it never re-enters. See `Lock.acquire`."""
         await self._enter(Entry(), self._deadline(timeout), reenters=False)
         return self
 
     async def release(self) -> None:
-        """As `Lock.release`."""
+        """Release the lock after `acquire`. Any thread or task may call it. See `Lock.release`."""
         self._check_held()
         await self._leave(None)
 
@@ -357,6 +385,9 @@ class AsyncLock(LockObject[AsyncLoss]):
         except BaseException:
             keeper.look_soon()
             raise
+
+
+complete_docstrings(AsyncLock, Lock)
 
 
 def give_back(claim: Claim | None) -> None:

@@ -17,6 +17,7 @@ from tenure._api.locks.claims import SEMAPHORE, AsyncLoss, Loss, Terms
 from tenure._api.locks.faces import check_decorated, give_back, give_back_async
 from tenure._api.locks.renewals import renewals
 from tenure._api.locks.revocation import check_token, revoke, revoke_async
+from tenure._docstrings import complete_docstrings
 from tenure._process.clock import now_s
 from tenure.config import as_seconds, refuse
 from tenure.errors import InvalidArgument
@@ -116,7 +117,7 @@ class PermitObject:
 
     @property
     def token(self) -> int:
-        """A number that no other holder gets. Holders with lower tokens may still be inside, so do not reject those."""
+        """The permit's unique token. Holders with lower tokens may still be inside, so do not reject those."""
         return self._claim.token
 
     def _end(self) -> Claim | None:
@@ -135,15 +136,15 @@ class Permit(PermitObject):
         super().__init__(semaphore, claim)
 
     def release(self) -> None:
-        """Give it back, from any thread. A second call raises `InvalidArgument`."""
+        """Release the permit. Any thread or task may call it. A second call raises `InvalidArgument`."""
         give_back(self._end())
 
 
 class AsyncPermit(PermitObject):
-    """One holder's share of an `AsyncSemaphore`.
+    """One holder's share of an `AsyncSemaphore`, which `async with` and `acquire` return.
 
     Attributes:
-        lost: as `Permit.lost`.
+        lost: an event that is set once another client may have this share, although it was not released.
     """
 
     def __init__(self, semaphore: SemaphoreObject, claim: Claim) -> None:
@@ -151,7 +152,7 @@ class AsyncPermit(PermitObject):
         super().__init__(semaphore, claim)
 
     async def release(self) -> None:
-        """As `Permit.release`."""
+        """Release the permit. Any thread or task may call it. A second call raises `InvalidArgument`."""
         await give_back_async(self._end())
 
 
@@ -162,11 +163,37 @@ class Semaphore(SemaphoreObject):
     """
 
     def owners(self, *, timeout: Duration | None = None) -> list[LockOwner]:
-        """Ask the group which processes have permits, the oldest first. A caller that tries to enter shows briefly."""
+        """Return a `LockOwner` for each permit that is held, in any process, the oldest first.
+
+        A caller that is trying to enter may be listed briefly.
+
+        Args:
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
         return list(map(owner_of, self._permits(deadline_of(timeout))))
 
     def revoke(self, token: int, *, timeout: Duration | None = None) -> bool:
-        """Revoke the permit with this token; see `Lock.revoke`."""
+        """Refuse all further renewals of the permit with this token, in whichever process it is.
+
+        The permit becomes free when its TTL ends, or when its holder releases it. The holder's `lost` is set before
+        that, but its block runs on.
+
+        Args:
+            token: the permit's token, as `owners` returns it.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            Whether a permit with that token is held. If not, nothing was changed.
+
+        Raises:
+            Refused: the store's level still admits releases that know no revocations, as just after an upgrade.
+            Timeout: the request was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the permit may or may not be revoked.
+        """
         check_token(token)
         deadline = deadline_of(timeout)
         names = [one.name for one in self._permits(deadline) if one.token == token]
@@ -177,18 +204,25 @@ class Semaphore(SemaphoreObject):
         return listing_from(terms, spans.query(terms.backend, listing_command(terms), left_of(deadline))).permits
 
     def acquire(self, *, timeout: Duration | None = None) -> Permit:
-        """Return a permit, which is held until its `release`.
+        """Take a permit and return it. It is held until its `release`.
 
         Args:
-            timeout: how long to wait for a vacancy; None: as long as the object was made with.
+            timeout: seconds to wait for a permit; 0: do not wait; None: the `timeout` that the semaphore was made with.
 
         Raises:
-            LockHeld: the semaphore is still full, or earlier callers still wait.
+            LockHeld: the semaphore is still full, or earlier callers still wait. It is a subclass of `Timeout`.
+            Timeout, OutcomeUnknown: the group has not answered in time. No permit is held.
         """
         return Permit(self, self._admission(None, timeout).run())
 
     def release(self) -> None:
-        """Give back the latest permit that this thread has acquired, or else the oldest that another one has."""
+        """Release the latest permit that this thread has acquired through this object, or else the oldest one.
+
+        A permit that `with` has taken is released only at the end of its block.
+
+        Raises:
+            InvalidArgument: no permit that `acquire` has taken is held.
+        """
         give_back(end(required(self._pop(None))))
 
     def __call__(self, function: Callable[P, R]) -> Callable[P, R]:
@@ -223,11 +257,17 @@ class AsyncSemaphore(SemaphoreObject):
     """A `Semaphore` for `async with`; get it as `kv.aio.semaphore(name, size)`. Tasks may share it."""
 
     async def owners(self, *, timeout: Duration | None = None) -> list[LockOwner]:  # noqa: ASYNC109
-        """As `Semaphore.owners`."""
+        """Return a `LockOwner` for each permit that is held, in any process, the oldest first.
+
+        See `Semaphore.owners`.
+        """
         return list(map(owner_of, await self._permits(deadline_of(timeout))))
 
     async def revoke(self, token: int, *, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
-        """As `Semaphore.revoke`."""
+        """Refuse all further renewals of the permit with this token, in whichever process it is.
+
+        See `Semaphore.revoke`.
+        """
         check_token(token)
         deadline = deadline_of(timeout)
         names = [one.name for one in await self._permits(deadline) if one.token == token]
@@ -238,11 +278,14 @@ class AsyncSemaphore(SemaphoreObject):
         return listing_from(self._terms, reply).permits
 
     async def acquire(self, *, timeout: Duration | None = None) -> AsyncPermit:  # noqa: ASYNC109
-        """As `Semaphore.acquire`."""
+        """Take a permit and return it. It is held until its `release`. See `Semaphore.acquire`."""
         return AsyncPermit(self, await self._admission(None, timeout).run_async())
 
     async def release(self) -> None:
-        """As `Semaphore.release`, for this task."""
+        """Release the latest permit that this task has acquired through this object, or else the oldest one.
+
+        See `Semaphore.release`.
+        """
         await give_back_async(end(required(self._pop(None))))
 
     def __call__(self, function: Callable[P, Awaitable[R]]) -> Callable[P, Coroutine[Any, Any, R]]:
@@ -276,3 +319,6 @@ class AsyncSemaphore(SemaphoreObject):
         except BaseException:
             renewals().look_soon()
             raise
+
+
+complete_docstrings(AsyncSemaphore, Semaphore)

@@ -45,19 +45,26 @@ class ServiceCalls:
         time_limit: Duration | None = None,
         take_part: bool = True,
     ) -> Callable[[Callable[P, R]], Schedule[P, R]]:
-        """Return a decorator that runs a function on a schedule. One of the processes that declare it starts each run.
+        """Return a decorator that runs a function on a schedule, in a thread.
 
-        The function runs in a thread. It takes no argument, or a `Run`.
+        Of all processes that declare the schedule, one starts each run. The function takes no argument, or a `Run`. The
+        decorator returns a `Schedule`.
 
         Args:
-            every: a time of day such as "03:00", an interval, a cron line, or a name such as "@daily".
-            name: identifies the schedule in the group.
+            every: a time of day such as "03:00", an interval in seconds or as a `timedelta`, a cron line, or a name
+                such as "@daily". Cron lines need the extra `cron`.
+            name: identifies the schedule in the group; 1 to 200 bytes.
             tz: the time zone of a time of day or a cron line.
             catch_up: whether the latest missed run is started late.
-            retry: whether a run is started again if its process dies. Otherwise it is recorded as failed.
+            retry: whether a run is started again if its process dies, up to five attempts. Otherwise it is recorded as
+                failed.
             ttl: seconds without contact after which the process of a run counts as dead.
-            time_limit: after this, a run counts as failed and is asked to stop, and the next one may begin.
+            time_limit: seconds after which a run counts as failed and is asked to stop, and the next one may begin;
+                None: no limit.
             take_part: whether this process may start runs. If not, it can still ask about them, and `start` later.
+
+        Raises:
+            InvalidArgument: an argument is not valid, or this process already takes part in a schedule of this name.
         """
         self._groups.only("every")
         plan = Plan(every, name, tz, catch_up=catch_up, retry=retry, ttl=ttl, time_limit=time_limit)
@@ -72,7 +79,7 @@ class ServiceCalls:
         Args:
             prefix: the beginning of the keys.
             model: a dataclass or a pydantic model.
-            timeout: how long to wait for the group, before the member's own copy or the defaults are used; None: 2 s.
+            timeout: seconds to wait for the group, before the member's own copy or the defaults are used; None: 2 s.
             strict: raise instead if the group does not answer or a value does not fit. Later, a bad value then keeps
                 all fields from changing.
 
@@ -119,7 +126,10 @@ class AsyncServiceCalls:
         time_limit: Duration | None = None,
         take_part: bool = True,
     ) -> Callable[[Callable[P, R]], Schedule[P, R]]:
-        """As `KeyValue.every`, for a coroutine function. It runs on the event loop that is running now."""
+        """Return a decorator that runs a coroutine function on a schedule, on the event loop that is running now.
+
+        See `KeyValue.every`.
+        """
         self._store._groups.only("every")
         plan = Plan(every, name, tz, catch_up=catch_up, retry=retry, ttl=ttl, time_limit=time_limit)
         return lambda function: self._store._services().schedule(plan, function, on_loop=True, take_part=take_part)
@@ -132,7 +142,10 @@ class AsyncServiceCalls:
         timeout: Duration | None = None,  # noqa: ASYNC109
         strict: bool = False,
     ) -> M:
-        """As `KeyValue.settings`. Reading a field needs no `await`."""
+        """Return a read-only object whose fields follow the keys `prefix + field`. Reading a field needs no `await`.
+
+        See `KeyValue.settings`.
+        """
         self._store._groups.only("settings")
         settings: M = await self._store._services().settings_async(key_bytes(prefix), model, timeout, strict=strict)
         return settings

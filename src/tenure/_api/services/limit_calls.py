@@ -45,23 +45,28 @@ class LimitCalls:
         exact: bool | None = None,
         timeout: Duration | None = None,
     ) -> Decision:
-        """Count a request against a rate limit of the whole group. The result is true if the request may pass.
+        """Count a request against a rate limit of the whole group: `if store.limit("login:42", 5, per=60): ...`.
 
         A limit up to 10 is exact. A larger one is mostly decided in this process's memory, and all processes together
         exceed it by at most a quarter.
 
         Args:
-            key: what is limited, such as "login:42".
+            key: what is limited, as text or bytes, of at most 1000 bytes.
             limit: how many requests may pass in one window.
-            per: the length of a window. A window begins with its first request.
+            per: the length of a window in seconds. A window begins with its first request.
             cost: how many requests this one counts as.
             sliding: limit the last `per` seconds instead, estimated from two windows.
             exact: True: ask the leader in each call, so that no limit is exceeded. False: each process may let a tenth
-                of the limit (at least one request) pass without asking, however many processes there are.
-            timeout: how long to wait if the group must be asked.
+                of the limit (at least one request) pass without asking, however many processes there are. None: as
+                described above.
+            timeout: seconds to wait if the group must be asked; None: the store's default, 10 s unless configured.
+
+        Returns:
+            A `Decision`, which is true if the request may pass. A refusal raises no error.
 
         Raises:
-            Timeout: the group had to be asked and did not answer.
+            Timeout, OutcomeUnknown: the group had to be asked and did not answer. The request may still be counted.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
         """
         if timeout is not None:
             timeout = as_seconds("timeout", timeout)
@@ -90,7 +95,22 @@ class LimitCalls:
         sliding: bool = False,
         timeout: Duration | None = None,
     ) -> Decision:
-        """Say whether `limit` would let a request pass, without counting it. It reads the group's count."""
+        """Return the `Decision` that `limit` would make, without counting a request.
+
+        It reads the group's count, which lacks the requests that other processes have not reported yet.
+
+        Args:
+            key: what is limited, as given to `limit`.
+            limit: how many requests may pass in one window.
+            per: the length of a window in seconds, as given to `limit`.
+            cost: how many requests the next one would count as.
+            sliding: whether to look at the sliding limit of this key, instead of the fixed one.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
         check_amounts(limit, cost)
         name, deadline = name_of(key, per, sliding), deadline_of(timeout)
         if (limiter := self._limiter_of(key)) is not None:
@@ -98,7 +118,20 @@ class LimitCalls:
         return counters.perform(self._groups.owner_of(key), counters.peek(name, limit, cost), deadline)
 
     def reset_limit(self, key: Key, *, per: Duration, timeout: Duration | None = None) -> None:
-        """Set the count of a limit to 0, whether it slides or not. Other processes stop refusing within a second."""
+        """Set the count of a rate limit to 0, whether it slides or not.
+
+        Other processes stop refusing within a second.
+
+        Args:
+            key: what is limited, as given to `limit`.
+            per: the length of a window in seconds, as given to `limit`.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            Timeout: the write was not accepted in time, and has no effect.
+            OutcomeUnknown: no answer came, so the write may or may not take effect.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
         names, deadline = [name_of(key, per, sliding) for sliding in (False, True)], deadline_of(timeout)
         if (limiter := self._limiter_of(key)) is not None:
             limiter.wait(limiter.send_counts(names, deadline))
@@ -140,7 +173,10 @@ class AsyncLimitCalls:
         exact: bool | None = None,
         timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> Decision:
-        """As `KeyValue.limit`. It suspends only if the group must be asked."""
+        """Count a request against a rate limit of the whole group. It suspends only if the group must be asked.
+
+        See `KeyValue.limit`.
+        """
         store = self._store
         if timeout is not None:
             timeout = as_seconds("timeout", timeout)
@@ -169,7 +205,7 @@ class AsyncLimitCalls:
         sliding: bool = False,
         timeout: Duration | None = None,  # noqa: ASYNC109
     ) -> Decision:
-        """As `KeyValue.peek_limit`."""
+        """Return the `Decision` that `limit` would make, without counting a request. See `KeyValue.peek_limit`."""
         check_amounts(limit, cost)
         store, name, deadline = self._store, name_of(key, per, sliding), deadline_of(timeout)
         if (limiter := store._limiter_of(key)) is not None:
@@ -177,7 +213,7 @@ class AsyncLimitCalls:
         return await counters.perform_async(store._groups.owner_of(key), counters.peek(name, limit, cost), deadline)
 
     async def reset_limit(self, key: Key, *, per: Duration, timeout: Duration | None = None) -> None:  # noqa: ASYNC109
-        """As `KeyValue.reset_limit`."""
+        """Set the count of a rate limit to 0, whether it slides or not. See `KeyValue.reset_limit`."""
         names, deadline = [name_of(key, per, sliding) for sliding in (False, True)], deadline_of(timeout)
         if (limiter := self._store._limiter_of(key)) is not None:
             await limiter.wait_async(limiter.send_counts(names, deadline))

@@ -42,7 +42,15 @@ REQUESTS_S = 3.0  # between two looks for runs that other processes have asked f
 @pickled_as_part_of("tenure.coordinator")
 @dataclass(frozen=True, slots=True)
 class LastRun:
-    """What the group remembers of a schedule's latest run; see `Run`. A failed run has the reason in `error`."""
+    """What the store remembers of a schedule's latest run; `Schedule.last_run` returns it.
+
+    Attributes:
+        due: when the run was due.
+        state: "running", "done" or "failed".
+        attempt: 1, or more if earlier attempts were interrupted.
+        token: the fencing token of the attempt.
+        error: why the run failed; otherwise None.
+    """
 
     due: datetime
     state: Literal["running", "done", "failed"]
@@ -65,11 +73,21 @@ class Schedule(Generic[P, R]):
         update_wrapper(self, function, updated=())
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
-        """Call the function here and now."""
+        """Call the function directly with `args` and `kwargs`, and return its result. No run is recorded.
+
+        Args:
+            *args: the function's positional arguments.
+            **kwargs: its keyword arguments.
+        """
         return self._function(*args, **kwargs)
 
     def start(self) -> None:
-        """Take part in the schedule: after `take_part=False`, after `stop`, or in a forked child."""
+        """Let this process start runs: after `take_part=False`, after `stop`, or in a forked child.
+
+        Raises:
+            InvalidArgument: this process takes part in another schedule of the same name, or the schedule is one of
+                `store.aio.every` and no event loop is running.
+        """
         loop = asyncio._get_running_loop() if self._on_loop else None
         if self._on_loop and loop is None:
             raise InvalidArgument("store.aio.every needs a running event loop: outside of one, use store.every")
@@ -80,9 +98,13 @@ class Schedule(Generic[P, R]):
         self._scheduler().stop(self._plan)
 
     def run_now(self) -> None:
-        """Ask for one run outside of the timetable, and return at once. A process that takes part starts it.
+        """Request one run outside the timetable, without waiting for the run. A process that takes part starts it.
 
-        It begins after a run that is under way. Requests that are made before it begins count as one.
+        The run begins after one that is under way. Requests that are made before it begins count as one.
+
+        Raises:
+            Timeout: the request was not accepted within the store's default timeout, and has no effect.
+            OutcomeUnknown: no answer came, so the run may or may not take place.
         """
         scheduler = self._scheduler()
         request = commands.set(self._plan.request_key, b"%d" % (time.time() * 1000), None, None)
@@ -90,7 +112,11 @@ class Schedule(Generic[P, R]):
         scheduler.wake(self._plan.name)
 
     def last_run(self) -> LastRun | None:
-        """Read the latest run of any process from the store. Returns None before the first."""
+        """Return the latest run of any process as a `LastRun`, or None before the first.
+
+        Raises:
+            Timeout: the store did not answer within its default timeout.
+        """
         record = self._record()
         if record is None or record.state == "new":
             return None
@@ -98,7 +124,11 @@ class Schedule(Generic[P, R]):
         return LastRun(due, record.state, record.attempt, record.token, record.error)
 
     def next_run(self) -> datetime:
-        """Return when the next run is due, by the group's date. That is in the past while a missed run waits."""
+        """Return when the next run is due, by the group's clock. That is in the past while a missed run waits.
+
+        Raises:
+            Timeout: the store did not answer within its default timeout.
+        """
         plan, record = self._plan, self._record()
         now_ms = self._scheduler().backend.date_ms()
         after_ms = max(record.due_ms, record.since_ms) if record is not None and plan.is_that_of(record) else now_ms

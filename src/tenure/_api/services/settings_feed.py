@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from tenure._api.services.settings import LiveSettings
 from tenure._api.services.settings_deferred import DeferredFeed
 from tenure._api.services.settings_proxy import source_of
+from tenure._docstrings import complete_docstrings
 from tenure._process.forks import this_process
 from tenure.config import as_seconds
 from tenure.errors import InvalidArgument
@@ -28,7 +29,7 @@ C = TypeVar("C", bound="Callable[[Any, Any], object]")
 
 
 class Feed:
-    """How a settings object follows the store; get it as `tenure.feed_of(settings)`. Any thread."""
+    """The state of a settings object's updates; get it as `tenure.feed_of(settings)`. Any thread may use it."""
 
     def __init__(self, settings: object) -> None:
         source = source_of(settings)
@@ -47,18 +48,34 @@ class Feed:
         return self._live.errors()
 
     def wait(self, timeout: Duration | None = None) -> bool:
-        """Wait until the settings show every acknowledged write. Returns False if `timeout` has passed first."""
+        """Wait until the settings show every write that was acknowledged before this call.
+
+        Args:
+            timeout: seconds to wait; None: without a limit.
+
+        Returns:
+            True, or False if the timeout has passed first.
+        """
         return self._live.wait(math.inf if timeout is None else as_seconds("timeout", timeout))
 
     async def wait_async(self, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
-        """`wait` for asyncio."""
+        """Wait until the settings show every write that was acknowledged before this call. See `Feed.wait`."""
         return await self._live.wait_async(math.inf if timeout is None else as_seconds("timeout", timeout))
 
     def on_change(self, callback: C) -> C:
-        """Have `callback(before, after)` called with two instances of the model after each change. Returns it.
+        """Register a function that is called after each change of the settings.
 
         Callbacks run one after the other in a thread of their own, and changes that arrive meanwhile count as one. A
         coroutine function runs on the event loop that is running now, or else on a new one.
+
+        Args:
+            callback: is called as `callback(before, after)`, with two instances of the model.
+
+        Returns:
+            `callback`, so that this method works as a decorator.
+
+        Raises:
+            InvalidArgument: `callback` does not take two arguments.
         """
         try:
             inspect.signature(callback).bind(None, None)
@@ -68,6 +85,9 @@ class Feed:
             pass
         self._live.add_callback(partial(call_back, callback, asyncio._get_running_loop(), this_process().here))
         return callback
+
+
+complete_docstrings(Feed, Feed)
 
 
 def call_back(
@@ -86,5 +106,12 @@ def call_back(
 
 
 def feed_of(settings: object) -> Feed:
-    """Return the feed of an object that `store.settings` has returned."""
+    """Return the `Feed` of a settings object, which tells whether the object is current and reports its changes.
+
+    Args:
+        settings: what `store.settings` has returned.
+
+    Raises:
+        InvalidArgument: `settings` is any other object, such as a copy.
+    """
     return Feed(settings)

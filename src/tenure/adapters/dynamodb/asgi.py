@@ -44,7 +44,15 @@ class Application:
         region: str = "us-east-1",
         account: str = "000000000000",
     ) -> None:
-        """See `serve` for what the arguments mean."""
+        """Prepare the application.
+
+        Args:
+            store: where tables and items are kept.
+            keys: secrets by access key id. With them every request must be signed; without them any signature is
+                accepted.
+            region: the region in ARNs.
+            account: the account id in ARNs.
+        """
         self._space = space_of(store)
         self._front = Front(Service(self._space, region=region, account=account), Verifier(keys) if keys else None)
 
@@ -53,7 +61,7 @@ class Application:
         await Upkeep(self._space).run()
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
-        """Handle one request, or the server's lifespan events."""
+        """Handle one request, or the server's lifespan events. `scope`, `receive` and `send` are those of ASGI."""
         if scope["type"] == "lifespan":
             await self._live(receive, send)
         elif scope["type"] == "http":

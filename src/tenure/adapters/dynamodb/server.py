@@ -37,7 +37,7 @@ CLOSING_S = 5.0  # for requests that are being answered
 
 
 class Server:
-    """Listens from its construction until `close`."""
+    """A running DynamoDB endpoint, as `serve` returns it. It listens until `close`, or the end of a `with` block."""
 
     def __init__(
         self,

@@ -1,0 +1,143 @@
+"""`help()` explains every public call: each has a docstring, which names all its parameters and no others."""
+
+from __future__ import annotations
+
+import ast
+import importlib
+import inspect
+import re
+import subprocess
+import sys
+from functools import cached_property
+
+import pytest
+from tests.harness.tree import ROOT
+
+import tenure
+from tenure._api import codec_python
+from tenure._docstrings import REFERENCE
+
+# The modules of the reference, and the private classes whose objects public calls return.
+MODULES = re.findall(r"^::: (tenure[a-z_.]*)$", (ROOT / "docs" / "reference.md").read_text(), re.MULTILINE)
+RETURNED = [
+    "tenure._api.transactions:RoutedTransaction",
+    "tenure._memory.store:MemoryStore",
+    "tenure._remote.store:AsyncConnected",
+    "tenure._remote.store:Connected",
+    "tenure._shared.store:SharedStore",
+    "tenure.django._cache_locks:CacheLock",
+]
+NOT_CALLS = {"tenure.django:store", "tenure._api.json_values:from_json"}  # the first would open a store
+# Only tenure calls these. They need a docstring, but no word on their parameters.
+INTERNAL = re.compile(r"Earlier(Calls|Machine)\.|(AsyncKeyValue|CacheLock|GroupEngine|Server|Store)\.__init__")
+STUBS = [
+    "tenure._core.lease:Lease",
+    "tenure._store.json_reads:JsonReads",
+    "tenure._store.lease_reads:LeaseReads",
+    "tenure._store.machine:KeyValueMachine",
+]
+OPTIONAL = {"asgiref", "django", "prometheus_client"}
+
+
+def load(path):
+    module, _, name = path.partition(":")
+    try:
+        found = importlib.import_module(module)
+    except ModuleNotFoundError as error:
+        if error.name.partition(".")[0] in OPTIONAL:
+            pytest.skip(f"{error.name} is not installed")
+        raise
+    return getattr(found, name) if name else found
+
+
+def exports_of(path):
+    found = load(path)
+    if ":" in path:
+        return [found]
+    names = getattr(found, "__all__", None) or [
+        name for name, one in vars(found).items() if name[0] != "_" and getattr(one, "__module__", None) == path
+    ]
+    exported = [getattr(found, name) for name in names if f"{path}:{name}" not in NOT_CALLS]
+    return [inspect.unwrap(one) for one in exported if callable(one)]
+
+
+def calls_of(exported):
+    """Yields the name and the object of a function, or of a class and each of its public methods and properties."""
+    yield exported.__qualname__, exported
+    for owner in getattr(exported, "__mro__", ()):
+        for name, member in vars(owner).items() if owner.__module__.startswith("tenure") else ():
+            member = getattr(member, "__func__", member)
+            is_call = inspect.isroutine(member) or isinstance(member, property | cached_property)
+            is_special = name in {"__init__", "__call__"} and inspect.isfunction(member) and member.__doc__
+            if is_call and (is_special or not name.startswith("_")):
+                yield f"{owner.__name__}.{name}", member
+
+
+def faults_of(name, call):
+    text = inspect.cleandoc(call.__doc__ or "")
+    if not text:
+        return ["has no docstring"]
+    if REFERENCE.search(text):
+        return ["ends with a reference that `complete_docstrings` has not replaced"]
+    if inspect.isclass(call) or not callable(call) or INTERNAL.match(name):
+        return []
+    parameters = set(inspect.signature(call).parameters) - {"self", "cls"}
+    if section := re.search(r"^Args:\n((?: .*\n?)+)", text, re.MULTILINE):
+        named = set(re.findall(r"^    \**(\w+):", section[1], re.MULTILINE))
+    else:  # a short docstring names them in its sentence
+        named = {one for one in parameters if f"`{one}`" in text}
+    omitted = [f"omits `{one}`" for one in sorted(parameters - named)]
+    return omitted + [f"has no parameter `{one}`" for one in sorted(named - parameters)]
+
+
+@pytest.mark.parametrize("path", [*MODULES, *RETURNED])
+def test_every_public_call_documents_exactly_its_parameters(path):
+    calls = {name: call for exported in exports_of(path) for name, call in calls_of(exported)}
+    assert [f"{name} {fault}" for name, call in calls.items() for fault in faults_of(name, call)] == []
+
+
+@pytest.mark.parametrize(
+    ("docstring", "faults"),
+    [
+        ("Read `key` within `timeout`.", []),
+        (None, ["has no docstring"]),
+        ("Read `key`.", ["omits `timeout`"]),
+        ("Read.\n\nArgs:\n    key: a key.\n    limit: seconds.", ["omits `timeout`", "has no parameter `limit`"]),
+    ],
+)
+def test_the_check_finds_each_kind_of_fault(docstring, faults):
+    def read(key, timeout): ...
+
+    read.__doc__ = docstring
+    assert faults_of("read", read) == faults
+
+
+@pytest.mark.parametrize("path", STUBS)
+def test_stubs_repeat_the_compiled_docstrings(path):
+    """Editors and the site read the stub, and `help()` reads the compiled class."""
+    compiled = load(path)
+    stub = ast.parse((ROOT / "src").joinpath(*path.partition(":")[0].split(".")).with_suffix(".pyi").read_text())
+    (declared,) = [one for one in stub.body if getattr(one, "name", None) == compiled.__name__]
+    methods = [one for one in declared.body if isinstance(one, ast.FunctionDef) and not one.name.startswith("_")]
+    first_overloads = {one.name: (ast.get_docstring(one) or "").split() for one in reversed(methods)}
+    assert first_overloads == {name: (getattr(compiled, name).__doc__ or "").split() for name in first_overloads}
+
+
+def test_a_client_without_compiled_code_has_the_same_docstrings():
+    for name in ("get", "exists", "ttl"):
+        assert inspect.getdoc(getattr(codec_python.LeaseReads, name)) == inspect.getdoc(getattr(tenure.Store, name))
+    assert inspect.getdoc(codec_python.JsonReads.get) == inspect.getdoc(load("tenure._store.json_reads:JsonReads").get)
+
+
+def test_help_on_an_open_store_names_the_errors():
+    with tenure.open("memory://") as store:
+        for face in (store, store.aio, store.json, store.aio.json):
+            assert "Timeout:" in inspect.getdoc(face.get)
+            assert "OutcomeUnknown:" in inspect.getdoc(face.delete)
+        assert "OutcomeUnknown:" in inspect.getdoc(store.cached(ttl=1, name="one")(lambda: 1).invalidate)
+
+
+def test_the_store_works_without_docstrings():
+    program = "import tenure; print(tenure.open('memory://').aio.get.__doc__)"
+    ran = subprocess.run([sys.executable, "-OO", "-c", program], capture_output=True, text=True, check=False)
+    assert ran.stdout == "None\n", ran.stderr
