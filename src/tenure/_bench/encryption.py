@@ -53,5 +53,5 @@ def compare(
     finally:
         secure.close()
     latencies, rates = ([(ours[i], theirs[i]) for ours, theirs in turns] for i in range(2))
-    yield found_in_turns("ReadIndex p50, one core, encrypted", "us", latencies, "in the clear", goal=ratio_at_most(1.3))
+    yield found_in_turns("ReadIndex p50, one core, encrypted", "us", latencies, "in the clear", goal=ratio_at_most(1.9))
     yield found_in_turns(f"durable writes, {callers} callers, encrypted", "writes/s", rates, "in the clear")

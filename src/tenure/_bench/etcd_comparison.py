@@ -1,8 +1,8 @@
 """Compares reads, writes, transactions and watches with a three-member etcd cluster.
 
 Both use the same disk, answer linearizably and have each write on the disks of a quorum. Clients written in C load
-them: etcd by `wrk` over the JSON gateway of its v3 API, ours by `redis-benchmark`. The watcher is a service in Python:
-ours has a member inside, etcd's is asked over HTTP.
+them: ours `redis-benchmark`, and etcd `h2load` through gRPC. Without `h2load`, `wrk` asks etcd's JSON gateway. The
+watcher is a service in Python: ours has a member inside, etcd's asks the gateway.
 """
 
 from __future__ import annotations
@@ -10,17 +10,20 @@ from __future__ import annotations
 import base64
 import http.client
 import json
+import shutil
 import time
 from array import array
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from statistics import median
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 from tenure._bench import etcd, redis
-from tenure._bench.live import KEY_SPACE, LiveCluster
-from tenure._bench.results import Finding, found_in_turns
+from tenure._bench.etcd_clients import Clients
+from tenure._bench.etcd_cluster import three_members
+from tenure._bench.live import LiveCluster
+from tenure._bench.results import Finding
 from tenure._bench.suite import PAYLOAD_BYTES, Report
 from tenure._bench.timing import in_turns, summarize
 from tenure._remote.connection import Connection
@@ -28,84 +31,71 @@ from tenure._remote.connection import Connection
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-__all__ = ["run"]
+    from tenure._bench.etcd_clients import Method
 
-ROUNDS = 7
-TURNS_LIMIT_S = 14.0  # of a kind of request
-SECONDS = 1.0
-WATCHED = 300
+__all__ = ["Effort", "measure", "run"]
+
 ANSWER_S = 10.0
 KEY = "bench:watched"
+PIPELINE = 16
 
-# Keys of one length have one length in base 64 as well.
-ENCODE = """
-local letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
-function encode(text)
-  local out = {}
-  for i = 1, #text, 3 do
-    local a, b, c = text:byte(i, i + 2)
-    local n = a * 65536 + (b or 0) * 256 + (c or 0)
-    for k = 3, 0, -1 do
-      local at = math.floor(n / 64 ^ k) %% 64 + 1
-      out[#out + 1] = (k == 0 and not c or k == 1 and not b) and "=" or letters:sub(at, at)
-    end
-  end
-  return table.concat(out)
-end
-local value = encode(string.rep("v", %d))
-function key() return encode(string.format("key:%%012d", math.random(0, %d))) end
-function post(path, body) return wrk.format("POST", "/v3/" .. path, {["Content-Type"] = "application/json"}, body) end
-"""
-RANGE = """request = function() return post("kv/range", '{"key":"' .. key() .. '"}') end"""
-PUT = """request = function() return post("kv/put", '{"key":"' .. key() .. '","value":"' .. value .. '"}') end"""
-# A compare-and-set, which counts as a transaction whether or not it succeeds.
-TXN = """
-request = function()
-  local one = key()
-  return post("kv/txn", '{"compare":[{"key":"' .. one .. '","target":"VERSION","result":"GREATER","version":"0"}],'
-    .. '"success":[{"requestPut":{"key":"' .. one .. '","value":"' .. value .. '"}}],'
-    .. '"failure":[{"requestPut":{"key":"' .. one .. '","value":"' .. value .. '"}}]}')
-end
-"""
+# A compare-and-set, which writes whether or not its comparison succeeds; so does etcd's.
 SCRIPT = b"""
 if redis.call('EXISTS', KEYS[1]) == 1 then return redis.call('SET', KEYS[1], ARGV[1]) end
 return redis.call('SET', KEYS[1], ARGV[1])
 """
 
 
-def compare(port: int, peer_port: int, directory: Path) -> Iterator[Finding]:
-    """Rates, in turn."""
+@dataclass(frozen=True, slots=True)
+class Effort:
+    """How much is measured."""
+
+    rounds: int = 5
+    limit_s: float = 8.0  # of a kind of request: no further round is begun after that
+    scale: float = 1.0  # of the number of requests in a turn; 1 takes about a second
+    watched: int = 300
+
+
+def compare(live: LiveCluster, peer: Clients, effort: Effort, *, grpc: bool) -> Iterator[Finding]:
+    """The rate of each kind of request and its cost to the members, in turn.
+
+    etcd's own clients send many calls through one connection, which costs its members less. So with gRPC, further rows
+    have as many requests under way on fewer connections, on both sides.
+    """
+    port: int = live.on_leader("redis_port")
     client = Connection(("127.0.0.1", port), None, None, ANSWER_S)
     digest: bytes = client.ask([b"SCRIPT", b"LOAD", SCRIPT], ANSWER_S)
     client.close()
     transaction = ["evalsha", digest.decode(), "1", "key:__rand_int__", "v" * PAYLOAD_BYTES]
-    for name, words, script, requests, clients in (
-        ("durable writes", "set", PUT, 25_000, etcd.CLIENTS),
-        ("transactions", transaction, TXN, 25_000, etcd.CLIENTS),
-        ("linearizable reads", "get", RANGE, 100_000, etcd.CLIENTS),
-        ("linearizable reads", "get", RANGE, 20_000, 1),
-    ):
-        path = directory / "load.lua"
-        path.write_text(ENCODE % (PAYLOAD_BYTES, KEY_SPACE - 1) + script)
-        turns = list(
-            in_turns(
-                ROUNDS,
-                TURNS_LIMIT_S,
-                partial(redis.ask, port, words, requests, 1, clients),
-                partial(etcd.ask, peer_port, SECONDS, path, clients),
-            )
-        )
-        yield found_in_turns(
-            f"{name}, {clients} client{'s' if clients > 1 else ''}",
+    many, few = etcd.CLIENTS, etcd.CLIENTS // PIPELINE
+    rows: list[tuple[str, str | list[str], Method, int, int, tuple[int, int]]] = [
+        ("durable writes", "set", "Put", many, 1, (20_000, 4_000)),
+        ("durable writes", "set", "Put", few, PIPELINE, (40_000, 6_000)),
+        ("transactions", transaction, "Txn", many, 1, (20_000, 4_000)),
+        ("linearizable reads", "get", "Range", many, 1, (60_000, 6_000)),
+        ("linearizable reads", "get", "Range", few, PIPELINE, (400_000, 10_000)),
+        ("linearizable reads", "get", "Range", 1, 1, (20_000, 1_500)),
+    ]
+    for kind, command, method, clients, pipeline, counts in rows:
+        if pipeline > 1 and not grpc:
+            continue
+        requests, calls = (round(count * effort.scale) for count in counts)
+        load = partial(redis.ask, port, command, requests, pipeline, clients)
+        if grpc:
+            theirs = partial(peer.grpc, method, calls, clients, pipeline)
+        else:
+            theirs = partial(peer.gateway, method, clients)
+        name = f"{kind}, {clients} client{'s' if clients > 1 else ''}"
+        name += f", {pipeline} at a time" if pipeline > 1 else ""
+        yield from etcd.rate_and_cost(
+            (name, f"processor time of {name}"),
             "requests/s",
-            [(ours.rate, theirs.rate) for ours, theirs in turns],
-            "etcd, three members",
-            note=f"p99 {median(ours.p99_ms for ours, _ in turns):.3g} ms, "
-            f"etcd {median(theirs.p99_ms for _, theirs in turns):.3g} ms",
+            list(in_turns(effort.rounds, effort.limit_s, partial(redis.weighed, live.processes, load), theirs)),
+            f"etcd {peer.members.version}, {'gRPC' if grpc else 'JSON gateway'}",
         )
 
 
-def etcd_watched_ns(port: int) -> array[int]:
+def etcd_watched_ns(port: int, count: int) -> array[int]:
     """From the beginning of a write until its watcher, on another connection, has it."""
     key = base64.b64encode(KEY.encode()).decode()
     watcher, writer = (http.client.HTTPConnection("127.0.0.1", port, timeout=ANSWER_S) for _ in range(2))
@@ -114,7 +104,7 @@ def etcd_watched_ns(port: int) -> array[int]:
         watcher.request("POST", "/v3/watch", json.dumps({"create_request": {"key": key}}))
         changes = watcher.getresponse()
         changes.readline()  # it watches
-        for _ in range(WATCHED):
+        for _ in range(count):
             began = time.perf_counter_ns()
             writer.request("POST", "/v3/kv/put", json.dumps({"key": key, "value": "dg=="}))
             writer.getresponse().read()
@@ -126,6 +116,31 @@ def etcd_watched_ns(port: int) -> array[int]:
     return found
 
 
+def measure(live: LiveCluster, peer: Clients, effort: Effort, tell: Callable[[str, float], None]) -> Report:
+    """Every row, for two clusters that run."""
+    report = Report()
+    grpc = shutil.which("h2load") is not None
+    if not grpc:
+        report.skipped.append(f"etcd through gRPC, which is faster than its JSON gateway: it needs {etcd.H2LOAD}")
+    tell("writes, transactions, reads", 0.1)
+    report.findings.extend(compare(live, peer, effort, grpc=grpc))
+    tell("watchers", 0.9)
+    ours = summarize(live.on_leader("services", effort.watched)["told"])
+    theirs = summarize(etcd_watched_ns(peer.members.port, effort.watched))
+    report.findings.append(
+        Finding(
+            "a write until its watcher has it",
+            ours.p50 / 1e3,
+            "us",
+            reference=theirs.p50 / 1e3,
+            reference_name=f"etcd {peer.members.version}, JSON gateway",
+            samples=ours,
+            reference_samples=theirs,
+        )
+    )
+    return report
+
+
 def run(directory: Path | None, tell: Callable[[str, float], None]) -> Report:
     """Everything, in a minute; `tell` hears what is measured and how far that is.
 
@@ -135,29 +150,12 @@ def run(directory: Path | None, tell: Callable[[str, float], None]) -> Report:
     began = time.monotonic()
     if gone := etcd.missing():
         raise RuntimeError(gone)
-    report = Report()
     with TemporaryDirectory(prefix="tenure-bench-", dir=directory) as place:
         tell("starting three members of each", 0.0)
         live = LiveCluster(Path(place), PAYLOAD_BYTES)
         try:
-            port: int = live.on_leader("redis_port")
-            with etcd.three_members(Path(place)) as peer:
-                tell("writes, transactions, reads", 0.1)
-                report.findings.extend(compare(port, peer.port, Path(place)))
-                tell("watchers", 0.9)
-                ours = summarize(live.on_leader("services", WATCHED)["told"])
-                theirs = summarize(etcd_watched_ns(peer.port))
-                report.findings.append(
-                    Finding(
-                        "a write until its watcher has it",
-                        ours.p50 / 1e3,
-                        "us",
-                        reference=theirs.p50 / 1e3,
-                        reference_name="etcd, three members",
-                        samples=ours,
-                        reference_samples=theirs,
-                    )
-                )
+            with three_members(Path(place)) as members:
+                report = measure(live, Clients(members, Path(place), PAYLOAD_BYTES), Effort(), tell)
         finally:
             live.close()
     report.seconds = time.monotonic() - began

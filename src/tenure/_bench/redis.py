@@ -7,6 +7,8 @@ is not there and nothing is measured.
 from __future__ import annotations
 
 import csv
+import re
+import resource
 import shutil
 import socket
 import subprocess
@@ -18,16 +20,18 @@ from statistics import median
 from typing import TYPE_CHECKING
 
 from tenure._bench.results import Finding, Goal, found_in_turns
-from tenure._bench.timing import in_turns
+from tenure._bench.timing import in_turns, processor_seconds
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
     from pathlib import Path
 
 __all__ = [
     "CLIENTS",
     "Answers",
     "Load",
+    "Server",
+    "Weighed",
     "ask",
     "compare",
     "compare_among_writes",
@@ -35,6 +39,7 @@ __all__ = [
     "missing",
     "program",
     "stand_alone",
+    "weighed",
 ]
 
 START_LIMIT_S = 5.0
@@ -62,6 +67,38 @@ class Answers:
     count: int
 
 
+@dataclass(frozen=True, slots=True)
+class Weighed:
+    """A load with its cost: the processor time for each request, of the servers and of the client."""
+
+    answers: Answers
+    server_us: float
+    client_us: float
+
+
+@dataclass(frozen=True, slots=True)
+class Server:
+    """A running stand-alone server. `name` includes its version."""
+
+    port: int
+    process: int
+    name: str
+
+
+def weighed(processes: Sequence[int], load: Callable[[], Answers]) -> Weighed:
+    """Run `load`, which starts a client and waits for it, against the servers with these process ids."""
+    servers_s, client_s = processor_seconds(processes), ended_children_seconds()
+    answers = load()
+    servers_s, client_s = processor_seconds(processes) - servers_s, ended_children_seconds() - client_s
+    return Weighed(answers, servers_s / answers.count * 1e6, client_s / answers.count * 1e6)
+
+
+def ended_children_seconds() -> float:
+    """The processor time of the child processes that have ended."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
 def program(name: str) -> str | None:
     """`redis-NAME`, or else `valkey-NAME`."""
     return shutil.which(f"redis-{name}") or shutil.which(f"valkey-{name}")
@@ -73,8 +110,15 @@ def missing() -> str | None:
     return f"Redis side by side: {' and '.join(gone)} not found" if gone else None
 
 
+def name_of(server: str) -> str:
+    """What the table calls the program `server`, such as "stand-alone Redis 8.8.0"."""
+    done = subprocess.run([server, "--version"], capture_output=True, text=True, timeout=LOAD_LIMIT_S, check=False)
+    found = re.search(r"(\w+ )?[Ss]erver v=(\S+)", done.stdout)
+    return "stand-alone server" if found is None else f"stand-alone {found[1] or 'server '}{found[2]}"
+
+
 @contextmanager
-def stand_alone(directory: Path) -> Iterator[int]:
+def stand_alone(directory: Path) -> Iterator[Server]:
     """A server that keeps everything in memory and nothing on disk, on a port of loopback."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = int(free.getsockname()[1])
@@ -104,7 +148,7 @@ def stand_alone(directory: Path) -> Iterator[int]:
                 if time.monotonic() > deadline or process.poll() is not None:
                     raise RuntimeError(f"{server} did not start") from None
                 time.sleep(0.02)
-        yield port
+        yield Server(port, process.pid, name_of(server))
     finally:
         process.terminate()
         try:
@@ -153,37 +197,51 @@ def ask_among_writes(port: int, requests: int) -> float:
         writers.wait()
 
 
-def compare_among_writes(port: int, peer_port: int, load: Load) -> Finding:
+def compare_among_writes(port: int, peer: Server, load: Load) -> Finding:
     """p99 of GET while half of the clients write."""
-    asked = [partial(ask_among_writes, one, load.requests) for one in (port, peer_port)]
+    asked = [partial(ask_among_writes, one, load.requests) for one in (port, peer.port)]
     return found_in_turns(
         f"Redis GET p99, half of {CLIENTS} clients write",
         "ms",
         list(in_turns(load.rounds, load.limit_s / 2, *asked)),
-        "stand-alone server",
+        peer.name,
         note="as the client rounds it; here the writes are durable on two disks, there in memory",
     )
 
 
-def compare(port: int, peer_port: int, load: Load) -> Iterator[Finding]:
-    """SET and GET of the leader at `port` against the stand-alone server at `peer_port`, in turn.
+def compare(port: int, processes: Sequence[int], peer: Server, load: Load) -> Iterator[Finding]:
+    """SET and GET of the leader at `port` against the stand-alone server, in turn.
 
-    SET comes first and fills both.
+    SET comes first and fills both. A single GET costs the client more than either server, so its rate says little
+    about them. A further row has the processor time of the servers; `processes` are those of all members.
     """
     for command, pipeline, floor in (("set", 16, None), ("set", 1, None), ("get", 1, 0.9), ("get", 16, 0.6)):
         requests = load.requests if pipeline == 1 else load.pipelined_requests
         if (command, pipeline) == ("get", 1):
             requests *= 3  # the client reports thousandths of seconds, and these are many a second
-        asked = [partial(ask, one, command, requests, pipeline) for one in (port, peer_port)]
+        asked = [
+            partial(weighed, its_processes, partial(ask, its_port, command, requests, pipeline))
+            for its_port, its_processes in ((port, processes), (peer.port, [peer.process]))
+        ]
         turns = list(in_turns(load.rounds, load.limit_s / 4, *asked))
-        p99, peer_p99 = median(ours.p99_ms for ours, _ in turns), median(theirs.p99_ms for _, theirs in turns)
+        p99, peer_p99 = (median(one.answers.p99_ms for one in side) for side in zip(*turns, strict=True))
         yield found_in_turns(
             f"Redis {command.upper()}, {CLIENTS} clients" + (f", {pipeline} at a time" if pipeline > 1 else ""),
             "requests/s",
-            [(ours.rate, theirs.rate) for ours, theirs in turns],
-            "stand-alone server",
+            [(ours.answers.rate, theirs.answers.rate) for ours, theirs in turns],
+            peer.name,
             goal=None if floor is None else Goal("ratio", ">=", 1.0),
             floor=None if floor is None else Goal("ratio", ">=", floor),
             note=f"p99 {p99:g} ms, stand-alone {peer_p99:g} ms"
             + ("" if command == "get" else "; here each is durable on two disks, there in memory"),
         )
+        if (command, pipeline) == ("get", 1):
+            client_us, peer_client_us = (median(one.client_us for one in side) for side in zip(*turns, strict=True))
+            yield found_in_turns(
+                "processor time of a Redis GET",
+                "us",
+                [(ours.server_us, theirs.server_us) for ours, theirs in turns],
+                peer.name,
+                goal=Goal("ratio", "<=", 1.0),
+                note=f"of all three members; the client used {client_us:.3g} us, and {peer_client_us:.3g} us there",
+            )

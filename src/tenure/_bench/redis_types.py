@@ -75,18 +75,18 @@ def rate(port: int, words: Sequence[str], requests: int) -> float:
     return redis.ask(port, words, requests, 1).rate
 
 
-def compare_reads(port: int, peer_port: int) -> Iterator[Finding]:
+def compare_reads(port: int, peer: redis.Server) -> Iterator[Finding]:
     """Each in turn with the other server."""
     digest = prepare(port)
-    prepare(peer_port)
+    prepare(peer.port)
     commands = READ | {"a script with two reads": ["evalsha", digest, "2", "string", "hash"]}
     for name, words in commands.items():
-        asked = [partial(rate, one, words, READS) for one in (port, peer_port)]
+        asked = [partial(rate, one, words, READS) for one in (port, peer.port)]
         yield found_in_turns(
             f"{name}, {redis.CLIENTS} clients",
             "requests/s",
             list(in_turns(ROUNDS, TURNS_LIMIT_S, *asked)),
-            "stand-alone server",
+            peer.name,
             goal=Goal("ratio", ">=", 1.0),
             floor=Goal("ratio", ">=", 0.8),
         )
@@ -151,15 +151,15 @@ def element_bytes(port: int, field: str, kind: str) -> float:
     return (bytes_of(port, field) - before) / ELEMENTS
 
 
-def compare_memory(port: int, peer_port: int) -> Iterator[Finding]:
+def compare_memory(port: int, peer: redis.Server) -> Iterator[Finding]:
     """An element of a large collection."""
     for kind in COLLECTIONS:
         yield Finding(
             f"memory of an element of a {kind}",
             element_bytes(port, "used_memory_dataset", kind),
             "bytes",
-            reference=element_bytes(peer_port, "used_memory", kind),
-            reference_name="stand-alone server",
+            reference=element_bytes(peer.port, "used_memory", kind),
+            reference_name=peer.name,
         )
 
 
@@ -178,15 +178,15 @@ def run(directory: Path | None, tell: Callable[[str, float], None]) -> Report:
         live = LiveCluster(Path(place), PAYLOAD_BYTES)
         try:
             port: int = live.on_leader("redis_port")
-            with redis.stand_alone(Path(place)) as peer_port:
+            with redis.stand_alone(Path(place)) as peer:
                 tell("reads and scripts", 0.1)
-                report.findings.extend(compare_reads(port, peer_port))
+                report.findings.extend(compare_reads(port, peer))
                 tell("writes", 0.4)
                 report.findings.extend(compare_writes(port))
                 tell("a queue", 0.8)
                 report.findings.append(hot_queue(port))
                 tell("memory", 0.9)
-                report.findings.extend(compare_memory(port, peer_port))
+                report.findings.extend(compare_memory(port, peer))
         finally:
             live.close()
     report.seconds = time.monotonic() - began

@@ -24,7 +24,7 @@ TERMS = {
     "skeleton": "the same messages and disk syncs without Raft or a store: what this machine needs anyway",
     "p50": "the median; half of the calls were faster",
     "p99": "99 of 100 calls were faster",
-    "stand-alone server": "one Redis server that neither replicates nor writes to disk",
+    "stand-alone": "one Redis server that neither replicates nor writes to disk",
     "apply loop": "how fast one core turns log entries into keys",
 }
 

@@ -17,6 +17,8 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._bench import encryption, etcd, lmdb_comparison, load, redis
 from tenure._bench.bare import BareCluster
+from tenure._bench.etcd_clients import Clients
+from tenure._bench.etcd_cluster import three_members
 from tenure._bench.live import LiveCluster
 from tenure._bench.processes import Remote
 from tenure._bench.results import Finding, Goal, Shape, found_in_turns, ratio_at_most
@@ -268,26 +270,26 @@ def measure_redis(live: LiveCluster, directory: Path, effort: Effort, report: Re
         report.skipped.append(gone)
         return
     port: int = live.on_leader("redis_port")
-    with redis.stand_alone(directory) as peer_port:
-        for finding in redis.compare(port, peer_port, effort.redis):
+    with redis.stand_alone(directory) as peer:
+        for finding in redis.compare(port, live.processes, peer, effort.redis):
             report.findings.append(finding)
             if time.monotonic() - began > COMPARED_UNTIL_S:
                 report.skipped.append(f"Redis side by side after {finding.name!r}: this machine is too busy now")
                 return
-        report.findings.append(redis.compare_among_writes(port, peer_port, effort.redis))
+        report.findings.append(redis.compare_among_writes(port, peer, effort.redis))
 
 
 def measure_etcd(live: LiveCluster, directory: Path, effort: Effort, report: Report, began: float) -> None:
     """The leader's durable writes beside those of etcd, where it is there."""
-    gone = etcd.missing()
+    gone = etcd.missing_for_writes()
     if gone is not None:
         report.skipped.append(gone)
         return
     if time.monotonic() - began > COMPARED_UNTIL_S:
         report.skipped.append("etcd side by side: this machine is too busy now")
         return
-    with etcd.three_members(directory) as peer:
-        report.findings.extend(etcd.compare(live, peer, directory, effort.redis, PAYLOAD_BYTES))
+    with three_members(directory) as peer:
+        report.findings.extend(etcd.compare(live, Clients(peer, directory, PAYLOAD_BYTES), effort.redis))
 
 
 # -------------------------------------------------------------------------------------------------------------- apply

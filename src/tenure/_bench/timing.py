@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import os
 import time
 from array import array
 from dataclasses import dataclass
-from pathlib import Path
 from statistics import median
 from typing import TYPE_CHECKING, TypeVar
 
@@ -123,11 +121,8 @@ def in_turns(rounds: int, limit_s: float, ours: Callable[[], T], theirs: Callabl
 
 def processor_seconds(processes: Iterable[int]) -> float:
     """What these processes, each with all of its threads, have used so far."""
-    ticks = 0
-    for process in processes:
-        fields = Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split()
-        ticks += int(fields[11]) + int(fields[12])  # in user mode, in the kernel
-    return ticks / os.sysconf("SC_CLK_TCK")
+    # The clock that clock_getcpuclockid(3) names, which Python lacks. /proc counts only in steps of 10 ms.
+    return sum(time.clock_gettime(~process << 3 | 2) for process in processes)
 
 
 def call_ns(call: Callable[[], object], count: int) -> float:

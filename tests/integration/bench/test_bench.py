@@ -13,6 +13,8 @@ from statistics import median
 import pytest
 from tests.harness.speed import took_less
 
+from tenure._bench import redis
+
 pytestmark = pytest.mark.undisturbed("a benchmark measures time")
 
 FIELDS = {"name", "value", "unit", "reference", "ratio", "goal", "met"}
@@ -130,6 +132,19 @@ def test_a_follower_with_a_grant_does_not_ask_its_leader(findings):
 def test_writes_of_many_callers_share_a_sync(findings):
     found = {finding["name"]: finding["value"] for finding in findings}
     assert 2 < found["writes per fdatasync, 64 callers"] <= 64
+
+
+def test_redis_is_named_with_its_version_and_its_processor_time_is_measured(short_run, findings):
+    if gone := redis.missing():
+        assert not os.environ.get("CI"), gone
+        pytest.skip(gone)
+    found = {finding["name"]: finding for finding in findings}
+    if "processor time of a Redis GET" not in found and "too busy now" in short_run[1].stdout:
+        pytest.skip("the run left the comparison out")
+    rate, cost = found["Redis GET, 50 clients"], found["processor time of a Redis GET"]
+    assert re.fullmatch(r"stand-alone \w+ \d+\.\d+\.\d+", rate["reference_name"])
+    assert cost["reference_name"] == rate["reference_name"]
+    assert min(cost["value"], cost["reference"]) > 0.2  # microseconds; a request takes two system calls
 
 
 def test_the_table_shows_every_finding(short_run, findings):

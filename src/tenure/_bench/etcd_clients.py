@@ -1,0 +1,155 @@
+"""Loads etcd's leader through each of its interfaces, with clients that are written in C.
+
+    gRPC                    `h2load`    what etcd's own clients speak
+    the JSON gateway        `wrk`       the same API, translated by the member at some cost
+    the keys API of v2      `wrk`       writes only; its store is in memory, and etcd 3.6 has removed it
+
+`h2load` repeats one message, so every request through gRPC names the same key. That is also the default of etcd's own
+benchmark. The other interfaces get random keys.
+"""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Literal
+
+from tenure._bench.etcd_cluster import metric
+from tenure._bench.live import KEY_SPACE
+from tenure._bench.redis import LOAD_LIMIT_S, Answers, weighed
+from tenure._bench.timing import percentile
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from tenure._bench.etcd_cluster import Members
+    from tenure._bench.redis import Weighed
+
+__all__ = ["GRPC_KEY", "Clients", "Method"]
+
+Method = Literal["Put", "Txn", "Range"]
+
+GRPC_KEY = b"key:000000000000"
+
+WRK_REPORT = re.compile(r"99%\s+([\d.]+)(us|ms|s)\s+(\d+) requests in.*Requests/sec:\s+([\d.]+)", re.DOTALL)
+H2LOAD_REPORT = re.compile(r"finished in \S+ ([\d.]+) req/s.* (\d+) succeeded, 0 failed, 0 errored", re.DOTALL)
+
+KEYS_API_PUT = """
+local value = "value=" .. string.rep("v", %d)
+local headers = {["Content-Type"] = "application/x-www-form-urlencoded"}
+request = function()
+  return wrk.format("PUT", "/v2/keys/key:" .. math.random(0, %d), headers, value)
+end
+"""
+GATEWAY_PRELUDE = """
+local letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
+function encode(text)
+  local out = {}
+  for i = 1, #text, 3 do
+    local a, b, c = text:byte(i, i + 2)
+    local n = a * 65536 + (b or 0) * 256 + (c or 0)
+    for k = 3, 0, -1 do
+      local at = math.floor(n / 64 ^ k) %% 64 + 1
+      out[#out + 1] = (k == 0 and not c or k == 1 and not b) and "=" or letters:sub(at, at)
+    end
+  end
+  return table.concat(out)
+end
+local value = encode(string.rep("v", %d))
+function key() return encode(string.format("key:%%012d", math.random(0, %d))) end
+function post(path, body) return wrk.format("POST", "/v3/" .. path, {["Content-Type"] = "application/json"}, body) end
+"""
+GATEWAY_REQUESTS: dict[Method, str] = {
+    "Range": """request = function() return post("kv/range", '{"key":"' .. key() .. '"}') end""",
+    "Put": """request = function() return post("kv/put", '{"key":"' .. key() .. '","value":"' .. value .. '"}') end""",
+    "Txn": """
+request = function()
+  local one = key()
+  return post("kv/txn", '{"compare":[{"key":"' .. one .. '","target":"VERSION","result":"GREATER","version":"0"}],'
+    .. '"success":[{"requestPut":{"key":"' .. one .. '","value":"' .. value .. '"}}],'
+    .. '"failure":[{"requestPut":{"key":"' .. one .. '","value":"' .. value .. '"}}]}')
+end
+""",
+}
+
+
+def field(number: int, content: bytes) -> bytes:
+    """Encode a field of a protocol buffer that holds bytes or a message."""
+    size, head = len(content), bytearray([number << 3 | 2])
+    while size >= 0x80:
+        head.append(size & 0x7F | 0x80)
+        size >>= 7
+    return bytes([*head, size]) + content
+
+
+def grpc_body(method: Method, value: bytes) -> bytes:
+    """The body of a call of `etcdserverpb.KV`. The transaction writes whether or not its comparison succeeds."""
+    put = field(1, GRPC_KEY) + field(2, value)
+    exists = b"\x08\x01" + field(3, GRPC_KEY) + b"\x20\x00"  # result: GREATER, key, version: 0
+    message = {
+        "Put": put,
+        "Range": field(1, GRPC_KEY),
+        "Txn": field(1, exists) + field(2, field(2, put)) + field(3, field(2, put)),
+    }[method]
+    return b"\x00" + len(message).to_bytes(4, "big") + message  # not compressed
+
+
+@dataclass(frozen=True, slots=True)
+class Clients:
+    """Loads for one cluster. Their files go to `directory`. A load by `wrk` lasts a second."""
+
+    members: Members
+    directory: Path
+    payload_bytes: int
+
+    def grpc(self, method: Method, requests: int, connections: int, pipeline: int = 1) -> Weighed:
+        """Call `method` through gRPC, with `pipeline` calls at a time on each connection."""
+        # A call that fails has the HTTP status 200 too, so only the member can say that it succeeded.
+        succeeded = partial(
+            metric, self.members.port, f'grpc_server_handled_total{{grpc_code="OK",grpc_method="{method}",'
+        )
+        before = succeeded()
+        found = weighed(self.members.processes, partial(self._h2load, method, requests, connections, pipeline))
+        if (count := succeeded() - before) < found.answers.count:
+            raise RuntimeError(f"only {count:.0f} of {found.answers.count} calls of etcd's {method} succeeded")
+        return found
+
+    def gateway(self, method: Method, connections: int) -> Weighed:
+        """Call `method` through the JSON gateway."""
+        script = GATEWAY_PRELUDE % (self.payload_bytes, KEY_SPACE - 1) + GATEWAY_REQUESTS[method]
+        return weighed(self.members.processes, partial(self._wrk, script, connections))
+
+    def keys_api(self, connections: int) -> Weighed:
+        """Write through the keys API of v2."""
+        script = KEYS_API_PUT % (self.payload_bytes, KEY_SPACE - 1)
+        return weighed(self.members.processes, partial(self._wrk, script, connections))
+
+    def _h2load(self, method: Method, requests: int, connections: int, pipeline: int) -> Answers:
+        body, log = self.directory / "request.grpc", self.directory / "requests.tsv"
+        body.write_bytes(grpc_body(method, b"v" * self.payload_bytes))
+        log.unlink(missing_ok=True)  # h2load appends
+        line = [
+            "h2load", f"-c{connections}", f"-m{pipeline}", f"-n{max(requests, connections)}", "-d", str(body),
+            "-H", "content-type: application/grpc", "-H", "te: trailers", f"--log-file={log}",
+            f"http://127.0.0.1:{self.members.port}/etcdserverpb.KV/{method}",
+        ]  # fmt: skip
+        done = subprocess.run(line, capture_output=True, text=True, timeout=LOAD_LIMIT_S, check=False)
+        found = H2LOAD_REPORT.search(done.stdout)
+        if done.returncode or found is None:
+            raise RuntimeError(f"h2load against etcd: {done.stderr.strip() or done.stdout.strip()}")
+        latencies_us = sorted(int(row.split()[2]) for row in log.read_text().splitlines())
+        return Answers(float(found[1]), percentile(latencies_us, 0.99) / 1e3, int(found[2]))
+
+    def _wrk(self, script: str, connections: int) -> Answers:
+        path = self.directory / "load.lua"
+        path.write_text(script)
+        line = ["wrk", "-t1", f"-c{connections}", "-d1s", "--latency", "-s", str(path)]
+        line.append(f"http://127.0.0.1:{self.members.port}")
+        done = subprocess.run(line, capture_output=True, text=True, timeout=LOAD_LIMIT_S, check=False)
+        found = WRK_REPORT.search(done.stdout)
+        if done.returncode or found is None or "Non-2xx" in done.stdout or "Socket errors" in done.stdout:
+            raise RuntimeError(f"wrk against etcd: {done.stderr.strip() or done.stdout.strip()}")
+        p99, unit, count, rate = found.groups()
+        return Answers(float(rate), float(p99) * {"us": 1e-3, "ms": 1.0, "s": 1e3}[unit], int(count))

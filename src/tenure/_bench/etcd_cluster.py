@@ -1,0 +1,114 @@
+"""Starts three members of whichever etcd is first on the PATH, and reads their metrics."""
+
+from __future__ import annotations
+
+import http.client
+import re
+import subprocess
+import time
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from tenure.engine._network.ports import reserved_ports
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+__all__ = ["Members", "installed_version", "leads", "metric", "offers_keys_api", "three_members"]
+
+START_LIMIT_S = 30.0
+ANSWER_S = 10.0
+KEYS_API_REMOVED_IN = (3, 6)
+
+
+@dataclass(frozen=True, slots=True)
+class Members:
+    """A running cluster of etcd. `port` is the client port of its leader."""
+
+    port: int
+    processes: tuple[int, ...]
+    version: str
+    has_keys_api: bool
+
+
+def installed_version() -> str:
+    """The version of the first `etcd` on the PATH, such as "3.4.23"."""
+    done = subprocess.run(["etcd", "--version"], capture_output=True, text=True, timeout=START_LIMIT_S, check=False)
+    found = re.search(r"etcd Version: (\d+\.\d+\S*)", done.stdout)
+    if found is None:
+        raise RuntimeError(f"`etcd --version` names no version: {done.stderr.strip() or done.stdout.strip()}")
+    return found[1]
+
+
+def offers_keys_api(version: str) -> bool:
+    """Whether this version still has the keys API of v2. Later ones refuse to start with its flag."""
+    return tuple(map(int, re.findall(r"\d+", version)[:2])) < KEYS_API_REMOVED_IN
+
+
+def metric(port: int, prefix: str) -> float:
+    """The sum of the metrics of the member at `port` whose lines begin with `prefix`."""
+    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=ANSWER_S)) as connection:
+        connection.request("GET", "/metrics")
+        lines = connection.getresponse().read().decode().splitlines()
+    return sum(float(line.rpartition(" ")[2]) for line in lines if line.startswith(prefix))
+
+
+def leads(port: int) -> bool:
+    """Whether a member answers at `port` and is the leader."""
+    try:
+        return metric(port, "etcd_server_is_leader ") == 1
+    except (OSError, http.client.HTTPException):
+        return False
+
+
+@contextmanager
+def three_members(directory: Path) -> Iterator[Members]:
+    """A cluster of etcd with its directories in `directory`.
+
+    Raises:
+        RuntimeError: a member has ended, or none has become the leader.
+    """
+    version = installed_version()
+    has_keys_api = offers_keys_api(version)
+    logs: dict[subprocess.Popen[bytes], Path] = {}
+    with reserved_ports(6) as ports, ExitStack() as stack:
+        clients, peers = ports[:3], ports[3:]
+        cluster = ",".join(f"m{i}=http://127.0.0.1:{port}" for i, port in enumerate(peers))
+        for i in range(3):
+            command = [
+                "etcd", "--name", f"m{i}", "--data-dir", str(directory / f"etcd-{i}"),
+                "--listen-peer-urls", f"http://127.0.0.1:{peers[i]}",
+                "--initial-advertise-peer-urls", f"http://127.0.0.1:{peers[i]}",
+                "--listen-client-urls", f"http://127.0.0.1:{clients[i]}",
+                "--advertise-client-urls", f"http://127.0.0.1:{clients[i]}",
+                "--initial-cluster", cluster, "--initial-cluster-state", "new",
+                *(["--enable-v2"] if has_keys_api else []),
+            ]  # fmt: skip
+            log = directory / f"etcd-{i}.log"
+            with log.open("wb") as output:
+                process = subprocess.Popen(command, stdout=output, stderr=output)
+            stack.callback(end, process)
+            logs[process] = log
+        yield Members(await_leader(clients, logs), tuple(process.pid for process in logs), version, has_keys_api)
+
+
+def await_leader(ports: list[int], logs: dict[subprocess.Popen[bytes], Path]) -> int:
+    """The client port of the first member that leads."""
+    deadline = time.monotonic() + START_LIMIT_S
+    while (leader := next(filter(leads, ports), None)) is None:
+        for process, log in logs.items():
+            if process.poll() is not None:
+                last_words = log.read_text(errors="replace").strip()[-300:]
+                raise RuntimeError(f"a member of etcd ended with status {process.returncode}: {last_words}")
+        if time.monotonic() > deadline:
+            raise RuntimeError(f"no member of etcd leads after {START_LIMIT_S:g} s")
+        time.sleep(0.05)
+    return leader
+
+
+def end(process: subprocess.Popen[bytes]) -> None:
+    """Kill a member; its data is thrown away anyway."""
+    process.kill()
+    process.wait()
