@@ -87,6 +87,8 @@ cdef void take_answers(ClientSide* s) noexcept nogil:
     cdef Op* op
     cdef Op* following
     count = queue_pop_batch(&s.thread.answers, taken, MAX_CHAINS)
+    if count:       # the answer to a fence may have moved the clock forward since this pass began
+        s.now_ms = store_time_ms(s.front.store)
     for i in range(count):
         op = <Op*>taken[i]
         while op != NULL:
