@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from functools import partial
+from functools import wraps
 from typing import TYPE_CHECKING, Any
 
 from tenure._compat.pickles import pickled_as_part_of
@@ -12,11 +12,12 @@ from tenure._shared.mapped_backend import MappedBackend
 from tenure._shared.tenants import ENGINE_CHANGES, ENGINE_QUERIES, ENGINE_VALUES
 from tenure._store.lease_reads import LeaseReads
 from tenure.engine._arguments import MemberArguments
+from tenure.engine.native import NativeEngine
 from tenure.store import Store
 
 if TYPE_CHECKING:
     import os
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
     from tenure._core.read_source import ReadHandle
 
@@ -34,8 +35,6 @@ class SharedEngine:
     def __getattr__(self, name: str) -> Any:
         if name in ENGINE_VALUES:
             return self._backend.ask_holder(name)
-        if name in ENGINE_QUERIES | ENGINE_CHANGES:
-            return partial(self._backend.ask_holder, name, repeatable=name in ENGINE_QUERIES)
         raise AttributeError(NOT_SHARED.format(f"engine.{name}"))
 
     def _read_handle(self) -> ReadHandle:
@@ -45,7 +44,21 @@ class SharedEngine:
         return LeaseReads(*self._backend.lease_source)._read_handle()
 
     def __dir__(self) -> list[str]:
-        return [*super().__dir__(), *ENGINE_VALUES, *ENGINE_QUERIES, *ENGINE_CHANGES]
+        return [*super().__dir__(), *ENGINE_VALUES]
+
+
+def forwarding_method(name: str) -> Callable[..., Any]:
+    """Return a method that asks the holder. For `help()`, it has the signature and docstring of the engine's call."""
+
+    @wraps(getattr(NativeEngine, name))
+    def method(self: SharedEngine, /, *arguments: Any, **named: Any) -> Any:
+        return self._backend.ask_holder(name, *arguments, repeatable=name in ENGINE_QUERIES, **named)
+
+    return method
+
+
+for _name in ENGINE_QUERIES | ENGINE_CHANGES:
+    setattr(SharedEngine, _name, forwarding_method(_name))
 
 
 class SharedStore(Store):
