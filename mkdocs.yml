@@ -86,7 +86,21 @@ nav:
       - migration.md
       - upgrades.md
   - Look up:
-      - reference.md
+      - Python reference:
+          - Overview: reference.md
+          - reference/store.md
+          - reference/asyncio.md
+          - reference/json.md
+          - reference/transactions.md
+          - reference/locks.md
+          - reference/services.md
+          - reference/config.md
+          - reference/testing.md
+          - reference/simulator.md
+          - reference/django.md
+          - reference/endpoints.md
+          - reference/coordinator.md
+          - reference/engine.md
       - settings.md
       - errors.md
       - command-line.md

@@ -7,7 +7,7 @@ from pathlib import Path
 import griffe
 
 # Loaded by its path, since the site is built without importing tenure.
-DOCSTRINGS = runpy.run_path(str(Path(__file__).parents[1] / "src" / "tenure" / "_docstrings.py"))
+REFERENCE = runpy.run_path(str(Path(__file__).parents[1] / "src" / "tenure" / "_docstrings.py"))["REFERENCE"]
 
 # The special methods that say how a program uses an object.
 SHOWN = {
@@ -23,18 +23,21 @@ class Signatures(griffe.Extension):
         self._classes: list[griffe.Class] = []
 
     def on_package(self, **_: object) -> None:
-        """Complete the docstrings that end with a reference, as tenure does for `help()`."""
+        """Turn the reference that ends a docstring into a link. `help()` shows a copy of the details instead."""
         for cls in self._classes:
             for method in cls.members.values():
                 docstring = None if method.is_alias else method.docstring
-                reference = docstring and DOCSTRINGS["REFERENCE"].search(docstring.value)
-                if reference and (original := self._docstring_of(*reference.groups())):
-                    docstring.value = DOCSTRINGS["completed"](docstring.value, original)
+                reference = docstring and REFERENCE.search(docstring.value)
+                if reference and (link := self._link_to(*reference.groups())):
+                    own = docstring.value[: reference.start()].rstrip()
+                    docstring.value = f"{own}\n\nSee {link} for the details."
 
-    def _docstring_of(self, class_name: str, name: str) -> str | None:
+    def _link_to(self, class_name: str, name: str) -> str | None:
         """Private classes may share the name of the class, so take the one that has the method."""
+        if class_name == "KeyValue":  # its calls are listed only under `Store`
+            return f"[`Store.{name}`][tenure.Store.{name}]"
         methods = [cls.all_members.get(name) for cls in self._classes if cls.name == class_name]
-        return next((one.docstring.value for one in methods if one is not None and one.docstring), None)
+        return next((f"[`{class_name}.{name}`][{one.canonical_path}]" for one in methods if one is not None), None)
 
     def on_class_members(self, *, cls: griffe.Class, **_: object) -> None:
         """Change a class once griffe has read its body."""

@@ -1,8 +1,8 @@
 """Completes the docstrings of calls that repeat another call, such as those for asyncio.
 
 Such a docstring says what the call does, which editors show, and ends with "See `Class.method`." For `help()`, that
-sentence is replaced by the other docstring's details: all but its first paragraph. `docs/signatures.py` does the same
-for the reference. Only docstrings change, so no call becomes slower.
+sentence is replaced by the other docstring's details: all but its first paragraph. For the site, `docs/signatures.py`
+makes it a link. Only docstrings change, so no call becomes slower.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 import inspect
 import re
 
-__all__ = ["REFERENCE", "complete_docstrings", "completed"]
+__all__ = ["REFERENCE", "complete_docstrings"]
 
 REFERENCE = re.compile(r"See\s+`(\w+)\.(\w+)`\.\s*\Z")
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import importlib
 import inspect
+import pydoc
 import re
 import subprocess
 import sys
@@ -18,12 +19,14 @@ from tenure._api import codec_python
 from tenure._docstrings import REFERENCE
 
 # The modules of the reference, and the private classes whose objects public calls return.
-MODULES = re.findall(r"^::: (tenure[a-z_.]*)$", (ROOT / "docs" / "reference.md").read_text(), re.MULTILINE)
+PAGES = "".join(page.read_text() for page in sorted(ROOT.glob("docs/reference/*.md")))
+MODULES = ["tenure", *re.findall(r"^::: (tenure\.(?!open|connect|feed_of)[a-z_.]*)$", PAGES, re.MULTILINE)]
 RETURNED = [
     "tenure._api.transactions:RoutedTransaction",
     "tenure._memory.store:MemoryStore",
     "tenure._remote.store:AsyncConnected",
     "tenure._remote.store:Connected",
+    "tenure._shared.store:SharedEngine",
     "tenure._shared.store:SharedStore",
     "tenure.django._cache_locks:CacheLock",
 ]
@@ -135,6 +138,14 @@ def test_help_on_an_open_store_names_the_errors():
             assert "Timeout:" in inspect.getdoc(face.get)
             assert "OutcomeUnknown:" in inspect.getdoc(face.delete)
         assert "OutcomeUnknown:" in inspect.getdoc(store.cached(ttl=1, name="one")(lambda: 1).invalidate)
+
+
+def test_help_on_the_engine_of_a_shared_store_explains_its_calls():
+    engine = load("tenure._shared.store:SharedEngine")(None)
+    text = pydoc.render_doc(engine.add_voter, renderer=pydoc.plaintext)
+    assert "add_voter(" in text
+    assert "AlreadyMember:" in text
+    assert list(inspect.signature(engine.add_voter).parameters) == ["id", "address", "timeout"]
 
 
 def test_the_store_works_without_docstrings():

@@ -10,7 +10,7 @@ import io
 import math
 import zlib
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -32,6 +32,8 @@ __all__ = [
     "watching",
 ]
 
+T = TypeVar("T")
+
 REDIS, TRANSACTION, ONCE, LOCK = 1, 2, 3, 4  # the first byte of a request
 CLIENT_NUMBER = 1 << 61
 DIGEST_BITS = 24
@@ -52,6 +54,20 @@ class LeaseReads:
     def __init__(self, *lease_source: object) -> None:
         pass
 
+    # The site shows these signatures for `Store.get`.
+    @overload
+    def get(
+        self,
+        key: bytes | str,
+        default: None = None,
+        *,
+        max_age: Duration | None = None,
+        timeout: Duration | None = None,
+    ) -> bytes | None: ...
+    @overload
+    def get(
+        self, key: bytes | str, default: T, *, max_age: Duration | None = None, timeout: Duration | None = None
+    ) -> bytes | T: ...
     def get(
         self,
         key: bytes | str,

@@ -50,7 +50,7 @@ def test_no_page_installs_tenure_by_its_name_alone() -> None:
 @pytest.mark.parametrize("name", ["README.md", "docs/index.md"])
 def test_the_list_of_pages_has_the_groups_and_the_order_of_the_site(name: str) -> None:
     navigation = (ROOT / "mkdocs.yml").read_text(encoding="utf-8").partition("\nnav:\n")[2].partition("- Internals:")[0]
-    in_site = re.findall(r"^ {2}- ([\w ]+):$|^ {6}- ([a-z-]+\.md)$", navigation, re.MULTILINE)
+    in_site = re.findall(r"^ {2}- ([\w ]+):$|^ {6,}- (?:Overview: )?([a-z-]+\.md)$", navigation, re.MULTILINE)
     text = (ROOT / name).read_text(encoding="utf-8")
     listing = text[text.index("**Start") : text.index("**Develop tenure")]
     assert re.findall(r"\*\*([\w ]+):?\*\*|\]\((?:docs/)?([a-z-]+\.md)\)", listing) == in_site

@@ -38,7 +38,8 @@ def site(tmp_path_factory) -> Path:
 @pytest.fixture(scope="module")
 def shown(site) -> set[str]:
     """The dotted names that have a heading in a reference."""
-    text = "".join(page.read_text(encoding="utf-8") for page in site.rglob("reference.html"))
+    pages = [*site.glob("reference/*.html"), site / "internals" / "reference.html"]
+    text = "".join(page.read_text(encoding="utf-8") for page in pages)
     return set(re.findall(r'<h\d id="(tenure[\w.]*)"', text))
 
 
@@ -55,7 +56,8 @@ def test_the_reference_has_every_public_name(shown):
                     homes[f"{module.path}.{name}.{member}"] = f"{one.canonical_path}.{member}"
     assert {"tenure.open", "tenure.Store.close"} <= homes.keys()
     # A name that several modules export is shown once.
-    covered = {homes[path] for path in homes.keys() & (shown | IN_PROSE)}
+    inherited = {path.replace("tenure.Store.", "tenure.KeyValue.") for path in shown}
+    covered = {homes[path] for path in homes.keys() & (shown | inherited | IN_PROSE)}
     assert [path for path, home in homes.items() if home not in covered] == []
 
 
@@ -68,7 +70,23 @@ def test_the_reference_has_inherited_and_compiled_methods_and_nothing_private(sh
 
 def test_the_search_knows_pages_and_signatures(site):
     index = json.loads((site / "search" / "search_index.json").read_text(encoding="utf-8"))
-    assert {entry["location"] for entry in index["docs"]} >= {"guarantees.html#leases", "reference.html#tenure.connect"}
+    places = {entry["location"] for entry in index["docs"]}
+    assert places >= {"guarantees.html#leases", "reference/store.html#tenure.connect"}
+
+
+def test_no_page_is_too_large_for_a_browser(site):
+    assert [page.name for page in site.rglob("*.html") if page.stat().st_size > 800_000] == []
+
+
+def test_a_call_that_repeats_another_links_to_its_details(site):
+    assert 'href="store.html#tenure.Store.get"' in (site / "reference" / "asyncio.html").read_text(encoding="utf-8")
+
+
+def test_get_shows_the_type_of_its_result(site):
+    page = (site / "reference" / "store.html").read_text(encoding="utf-8")
+    section = page.partition('id="tenure.Store.get"')[2].partition("<h3")[0]
+    text = html.unescape(re.sub(r"<[^>]*>", "", section))
+    assert re.findall(r"-> (.*)", text) == ["bytes | None", "bytes | T"]
 
 
 def test_the_site_loads_nothing_from_elsewhere(site):
