@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 from tenure._api.commands import key_bytes
 from tenure._api.json_values import JsonSnapshot
+from tenure.config import refuse
 from tenure.errors import Closed
 
 if TYPE_CHECKING:
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
     from tenure._api.groups import Groups
     from tenure._api.views import ReadView
 
-__all__ = ["Snapshot", "span"]
+__all__ = ["Snapshot", "check_limit", "span"]
 
 T = TypeVar("T")
 
@@ -34,6 +35,14 @@ def span(prefix: Key, start: Key | None, stop: Key | None) -> tuple[bytes, bytes
         last = key_bytes(stop)
         end = last if end is None else min(end, last)
     return begin, end
+
+
+def check_limit(limit: int | None) -> None:
+    """Refuse a `limit` of a listing that `islice` would refuse with a message about itself."""
+    try:
+        islice((), limit)
+    except ValueError:
+        raise refuse("limit", f"expected a number of items from 0, or None for all, not {limit!r}") from None
 
 
 class Snapshot:
@@ -128,6 +137,7 @@ class Snapshot:
             Conflict: with `tenure.connect`: something that was read before has changed. Start again.
             Timeout: with `tenure.connect`: no member answered in time.
         """
+        check_limit(limit)
         first, end = span(prefix, start, stop)
         return islice(self._open().items(first, end, backwards=reverse), limit)
 

@@ -6,7 +6,6 @@ import asyncio
 import os
 import ssl
 from collections.abc import Awaitable, Iterable
-from itertools import islice
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from tenure._api import spans, stand_in
@@ -14,7 +13,7 @@ from tenure._api.checked_state import CheckedState
 from tenure._api.commands import deadline_of, key_bytes, left_of, max_age_s
 from tenure._api.keyvalue import BREATH, AsyncKeyValue, KeyValue
 from tenure._api.reads import USE_RUN
-from tenure._api.snapshots import span
+from tenure._api.snapshots import check_limit, span
 from tenure._api.views import LATER_PAGES
 from tenure._docstrings import complete_docstrings
 from tenure._remote.backend import Remote
@@ -112,7 +111,7 @@ class AsyncConnected(AsyncKeyValue):
         """
         if max_age is not None:
             max_age_s(max_age)
-        islice((), limit)  # it refuses a wrong limit
+        check_limit(limit)
         deadline, (first, end) = deadline_of(timeout), span(prefix, start, stop)
         self._remote.check()
         state = CheckedState(self._remote, None)
