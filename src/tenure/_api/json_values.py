@@ -273,7 +273,8 @@ class JsonValues(JsonReads, JsonMapping[Calls]):
             One value for each key, in the same order; None for a key that does not exist.
 
         Raises:
-            InvalidArgument: a stored value is not JSON.
+            InvalidArgument: a stored value is not JSON, or is a collection that a Redis client has made. A store
+                that does not read a member's memory, such as that of `tenure.connect`, returns None for a collection.
             Timeout: no answer came in time, for example because the group has no leader.
             TenureError: any other failure, such as `Closed`. All are in `tenure.errors`.
         """

@@ -120,8 +120,10 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
             One value for each key, in the same order; None for a key that does not exist.
 
         Raises:
+            InvalidArgument: a key holds a collection that a Redis client has made. A store that does not read a
+                member's memory, such as that of `tenure.connect`, returns None for that key, as Redis's MGET does.
             Timeout: no answer came in time, for example because the group has no leader.
-            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+            TenureError: any other failure, such as `Closed`. All are in `tenure.errors`.
         """
         now = self._get_many_now(keys, timeout, max_age)
         return key_reads.values(self._groups, key_list(keys), timeout, max_age) if now is UNDECIDED else now
@@ -174,7 +176,7 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
         """Return an iterator over (key, value) pairs, sorted by the bytes of the keys.
 
         The listing shows one instant, however long the iteration takes. It leaves out collections that Redis clients
-        have made, such as lists and hashes.
+        have made, such as lists and hashes. It includes tenure's own keys, which begin with `tenure:`.
 
         Args:
             prefix: only keys that begin with this text or these bytes.
@@ -550,7 +552,7 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
         `term.lost` is set.
 
         Args:
-            role: the name of the role. It is independent of any key or lock of that name.
+            role: the name of the role, of at most 994 bytes. It is independent of any key or lock of that name.
             ttl: seconds after the last renewal until another process can be elected.
             timeout: seconds to wait for the role; 0: do not wait; None: wait without a limit.
             release_on_death: pass the role on as soon as this process has died, under the conditions of `lock`.
@@ -622,7 +624,10 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
 
     @property
     def state_hash(self) -> int:
-        """A hash of this member's current data. Members that have applied the same entries have the same hash."""
+        """A hash of this member's current data. Members that have applied the same entries have the same hash.
+
+        With `tenure.connect`, reading it raises `InvalidArgument`.
+        """
         return sum(backend.state_hash() for backend in self._groups.backends) % (1 << 64)
 
     @property

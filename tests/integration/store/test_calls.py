@@ -161,6 +161,9 @@ def test_a_read_with_max_age_sees_the_callers_own_write(store):
         (lambda store: store.get("a", max_age=-1), "max_age"),
         (lambda store: store.get("a", timeout="soon"), "timeout"),
         (lambda store: store.get_many("ab"), "keys"),
+        (lambda store: list(store.items(limit=-1)), "limit"),
+        (lambda store: list(store.json.items(limit=1.5)), "limit"),
+        (lambda store: store.run(lambda transaction: transaction.items("{tag}", limit="1")), "limit"),
         (lambda store: store.set("a", "text"), "value"),
         (lambda store: store.set(None, b""), "key"),
     ],
@@ -288,6 +291,16 @@ def test_locks_and_roles(store, plain, take):
             pass
     with take(plain)("job", timeout=HANG_S) as later:
         assert later.token > lock.token
+
+
+def test_release_inside_a_block_frees_the_lock_once(store, plain):
+    with contextlib.ExitStack() as later:
+        with store.lock("early", ttl=HANG_S) as lock:
+            released = lock.release()
+            if inspect.isawaitable(released):
+                store._finished(released)
+            successor = later.enter_context(plain.lock("early", ttl=HANG_S, timeout=HANG_S))
+        assert successor.owner().token == successor.token
 
 
 def test_semaphore(store, plain):

@@ -250,6 +250,9 @@ class Lock(LockObject[Loss]):
 
         In an outage it returns after at most 3 s without an error, and the background thread completes the release.
 
+        Inside `with`, it releases the lock at once, unless an outer `with` still holds it. The end of the block then
+        releases nothing. So a lock that is acquired again inside the block needs a `release` of its own.
+
         Raises:
             InvalidArgument: this object was not acquired, or was released already.
         """
