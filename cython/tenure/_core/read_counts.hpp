@@ -4,7 +4,8 @@
 // each thread takes one of several cache lines, and two threads that share a line may lose a count.
 #pragma once
 #include <Python.h>
-#include <pthread.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
 #include <cstdint>
 
@@ -12,7 +13,13 @@ namespace tenure {
 
 #ifdef Py_GIL_DISABLED
 constexpr unsigned HIT_STRIPES = 32;
-inline unsigned hit_stripe() noexcept { return (uint64_t(uintptr_t(pthread_self())) * 0x9E3779B97F4A7C15u) >> 59; }
+inline unsigned thread_id() noexcept {
+    thread_local unsigned id = 0;
+    if (__builtin_expect(id == 0, 0)) id = unsigned(syscall(SYS_gettid));
+    return id;
+}
+// The threads of a pool mostly have consecutive ids, and so different stripes.
+inline unsigned hit_stripe() noexcept { return thread_id() % HIT_STRIPES; }
 #else
 constexpr unsigned HIT_STRIPES = 1;
 inline unsigned hit_stripe() noexcept { return 0; }

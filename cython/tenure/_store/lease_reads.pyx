@@ -22,15 +22,21 @@ A read with `max_age` needs no lease if the state is recent enough (rule 12). Th
 A copy that follows a log in PostgreSQL has no fence. `copy_reads.pyx` decides for it.
 
 A store over several groups passes a read of one key to the `LeaseReads` of the group that owns the key.
+
+Without a GIL, `get` writes no cache line that another thread uses. So it passes objects as pointers, for which Cython counts no
+references, and borrows its view (`spare_references.hpp`).
 """
 
 cimport cython
+from cpython.object cimport PyObject
+from libc.stdint cimport uint32_t
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.fence cimport (
     ClosableFence, Cover, ReadCounts, count_hit, count_miss, cover_unless_closed, hits_of, is_whole, misses_of,
 )
 from tenure._core.read_source cimport ReadHandle, ReadSource
+from tenure._core.vec cimport Vec
 from tenure._store.age cimport age_s, at_most_s
 from tenure._store.attached cimport Reader, reader_cover
 from tenure._store.copy_reads cimport CopyCell, CopyReader, age_for, copy_covers, current_of
@@ -42,6 +48,9 @@ from tenure._store.native_reads cimport point_at_reader
 from tenure._store.node cimport Key
 from tenure._store.reading cimport View, is_ours, reads_key, view_get, view_get_many, view_ttl_ms
 from tenure._store.received cimport covers_key
+from tenure._store.spare_references cimport (
+    Loan, Readership, SpareReferences, loan_begin, loan_end, loan_fill, note_reader, spares_drop, spares_free,
+)
 
 import gc
 import math
@@ -49,13 +58,31 @@ import math
 from tenure._store.held_state import Snapshot
 from tenure._store.reading import Answer
 
+
+cdef extern from *:
+    """
+    // The compiler finds Cython's functions too long to inline, and each call is 1 to 2 % of a read.
+    #undef CYTHON_INLINE
+    #define CYTHON_INLINE inline __attribute__((always_inline))
+    """
+
 cdef object UNDECIDED = Answer.UNDECIDED
 cdef object FOR_EVER = math.inf
 
 
-cdef bint is_usual(object timeout) noexcept:
+cdef inline bint is_usual(object timeout) noexcept:
     """Whether the general path would accept this timeout. Its value is irrelevant, because a lease read never waits."""
     return timeout is None or type(timeout) is float or type(timeout) is int
+
+
+cdef inline bint reads_limits(object timeout, object max_age, double* limit_s) except -1:
+    """Whether both are usual and valid. `limit_s` gets `max_age`, and stays as it is without one."""
+    if max_age is None:
+        return is_usual(timeout)
+    if not is_usual(timeout) or not is_usual(max_age):
+        return False
+    limit_s[0] = max_age
+    return limit_s[0] >= 0      # neither negative nor NaN
 
 
 cdef inline bint may_read(View view, Cover cover, object key, Key* name) except -1:
@@ -64,10 +91,7 @@ cdef inline bint may_read(View view, Cover cover, object key, Key* name) except 
 
 cdef inline CopyReader usable_copy(CopyCell cell, object timeout, object max_age, double* limit_s):
     cdef CopyReader reader = current_of(cell)
-    if reader is None or not is_ours(reader.view) or not is_usual(timeout) or not is_usual(max_age):
-        return None
-    limit_s[0] = 0 if max_age is None else <double>max_age
-    return reader if limit_s[0] >= 0 else None
+    return reader if reader is not None and is_ours(reader.view) and reads_limits(timeout, max_age, limit_s) else None
 
 
 cdef inline bint may_read_copy(CopyReader reader, double limit_s, object key, Key* name) except -1:
@@ -117,12 +141,21 @@ cdef object hold_copy(CopyCell cell, double max_age):
 cdef class ReaderCell:
     """The current `Reader` of an attached process, or None. Any thread may replace it, after a takeover or a fork."""
     cdef Reader current
+    cdef SpareReferences spares     # to `current`
     cdef ReadSource source          # shows `current` to the C interface
     cdef ReadCounts counts
     cdef object __weakref__
 
     def __cinit__(self):
         self.source = ReadSource()
+
+    def __dealloc__(self):
+        spares_free(&self.spares)
+
+    cdef inline void lend(self, Loan* loan) noexcept:
+        if not loan_begin(loan, &self.spares):
+            with cython.critical_section(self):
+                loan_fill(loan, <PyObject*>self.current)
 
     cdef inline Reader load(self):
         with cython.critical_section(self):
@@ -137,6 +170,7 @@ cdef class ReaderCell:
         with cython.critical_section(self):
             point_at_reader(self.source, reader)
             self.current, reader = reader, self.current     # the former one is unmapped outside the lock
+        spares_drop(&self.spares)
 
     def note_hit(self) -> None:
         """Count a read of the general path that a lease or a grant has covered."""
@@ -155,13 +189,17 @@ cdef class LeaseReads:
     """The base of `tenure.coordinator.KeyValue`, which implements the general path.
 
     The methods that end in `_now` return UNDECIDED if the general path is needed: there is no valid lease or grant, a
-    key's value or expiry is in doubt, or an argument is unusual or invalid.
+    key's value or expiry is in doubt, or an argument is unusual or invalid. Over PostgreSQL and over several groups,
+    they answer only for database 0.
     """
     cdef ClosableFence fence        # with `view`, in the member's own process
     cdef View view
+    cdef SpareReferences spares     # to `view`
     cdef ReaderCell cell            # in an attached process
     cdef CopyCell copy              # over PostgreSQL
     cdef tuple owners               # over several groups: the `LeaseReads` of each; set once
+    cdef Vec[PyObject*] routes      # the same as pointers
+    cdef Readership readers
 
     def __init__(self, ClosableFence fence, machine):
         """Without a `fence`, everything takes the general path unless `machine` is a `ReaderCell` or a `CopyCell`."""
@@ -173,10 +211,18 @@ cdef class LeaseReads:
         elif isinstance(machine, CopyCell):
             self.copy = machine
 
+    def __dealloc__(self):
+        spares_free(&self.spares)
+        self.routes.release()
+
     def _route_to(self, tuple owners not None):
         """Pass reads of one key to these stores, in the order in which they own the slots. Call it before any read."""
         if not owners or not all(isinstance(one, LeaseReads) for one in owners):
             raise TypeError("owners: one store for each group is needed")
+        self.routes.size = 0
+        for one in owners:
+            if not self.routes.push(<PyObject*>one):
+                raise MemoryError("no memory for the routes to the groups")
         self.owners = owners
 
     def _move_to(self, ClosableFence fence not None, KeyValueMachine machine not None):
@@ -188,99 +234,117 @@ cdef class LeaseReads:
         self.fence.close()
         self.view = machine.view
         gc.collect(0)
+        spares_drop(&self.spares)
         self.fence = fence
 
     @cython.final
-    cdef inline object counted(self, found):
-        """Return `found`, and count a hit if it is an answer. The general path counts all other reads."""
+    cdef inline void count(self, found) noexcept:
+        """Count a hit if `found` is an answer. The general path counts all other reads."""
         if found is not UNDECIDED:
             count_hit(&self.fence.fence.counts if self.cell is None else &self.cell.counts)
+
+    @cython.final
+    cdef inline object counted(self, found):
+        self.count(found)
         return found
 
     @cython.final
-    cdef inline LeaseReads owner(self, Key name):
-        return <LeaseReads>self.owners[owner_of(name, len(self.owners))]
+    cdef inline PyObject* owner(self, Key name) noexcept:
+        """The `LeaseReads` of the key's group."""
+        return <PyObject*>self if self.owners is None else self.routes.data[owner_of(name, self.routes.size)]
 
     @cython.final
-    cdef inline View fenced_view(self, timeout, Cover* cover):
-        """The view to read from as far as `cover` allows, or None."""
-        cdef Reader reader
-        if not is_usual(timeout):
-            return None
+    cdef inline bint lend_view(self, Loan* loan) noexcept:
+        """Borrow the view, which is None in an attached process without a reader. False: nothing was borrowed."""
         if self.fence is not None:
-            cover[0] = cover_unless_closed(self.fence)
-            return self.view if cover.applied >= 0 else None
-        if self.cell is None:
-            return None
-        reader = self.cell.load()
-        if reader is None:
-            return None
-        cover[0] = reader_cover(reader)
-        return reader if cover.applied >= 0 else None
+            if not loan_begin(loan, &self.spares):
+                loan_fill(loan, <PyObject*>self.view)
+        elif self.cell is not None:
+            self.cell.lend(loan)
+        else:
+            return False
+        return True
 
-    cdef inline View open_view(self):
-        """The view of a member that still runs, else None. A dead member's view lacks the writes made through its successor."""
-        cdef Reader reader
+    @cython.final
+    cdef inline Cover cover_for(self, View view) noexcept:
+        """What a lease or a grant allows for a view that was loaded before."""
+        cdef PyObject* fence = <PyObject*>self.fence
+        if fence != <PyObject*>None:
+            # The fence of a later member says nothing about this view.
+            return cover_unless_closed(<ClosableFence>fence) if view is self.view else Cover(-1, 0)
+        return Cover(-1, 0) if view is None else reader_cover(<Reader>view)
+
+    @cython.final
+    cdef inline bint is_open(self, View view) noexcept:
+        """Whether the view's member still runs. A dead member's view lacks the writes made through its successor."""
         if self.fence is not None:
             # relaxed: as in `cover_unless_closed`
-            return self.view if is_ours(self.view) and not self.fence.closed.load(memory_order_relaxed) else None
-        if self.cell is None:
-            return None
-        reader = self.cell.load()
-        return reader if reader is not None and is_ours(reader) and is_alive(reader.words) else None
+            return view is self.view and is_ours(view) and not self.fence.closed.load(memory_order_relaxed)
+        return view is not None and is_ours(view) and is_alive((<Reader>view).words)
+
+    @cython.final
+    cdef inline Cover usable_cover(self, View view, double limit_s) noexcept:
+        """As `cover_for`. A view that is younger than `limit_s` covers every key."""
+        if limit_s > 0 and self.is_open(view) and age_s(view.shared) < limit_s:
+            return Cover(0, 0)
+        return self.cover_for(view)
+
+    @cython.final
+    cdef inline View newest_view(self):
+        if self.fence is not None:
+            return self.view
+        return None if self.cell is None else self.cell.load()
 
     @cython.final
     cdef inline View usable_view(self, timeout, max_age, Cover* cover):
-        """As `fenced_view`. A view that is recent enough covers every key."""
-        cdef View view
-        cdef double limit_s
-        if max_age is not None:
-            if not is_usual(max_age) or not is_usual(timeout):
-                return None
-            limit_s = max_age
-            view = self.open_view()
-            if view is None or age_s(view.shared) < limit_s:
-                cover[0] = Cover(0, 0)
-                return view
-            if not limit_s >= 0:    # negative or NaN
-                return None
-        return self.fenced_view(timeout, cover)
+        """The view to read from as far as `cover` allows, or None."""
+        cdef double limit_s = 0
+        if not reads_limits(timeout, max_age, &limit_s):
+            return None
+        cdef View view = self.newest_view()
+        cover[0] = self.usable_cover(view, limit_s)
+        return view if cover.applied >= 0 else None
 
     @cython.final
-    cdef inline object look_now(self, key, timeout, max_age):
+    cdef inline object look_now(self, key, timeout, max_age, uint32_t database):
+        note_reader(&self.readers, <PyObject*>self)
         if self.copy is not None:
-            return look_in_copy(self.copy, key, timeout, max_age)
+            return look_in_copy(self.copy, key, timeout, max_age) if database == 0 else UNDECIDED
         cdef Key name
-        if not reads_key(key, &name):
+        cdef Loan loan
+        cdef double limit_s = 0
+        if not reads_key(key, &name) or not reads_limits(timeout, max_age, &limit_s):
             return UNDECIDED
-        if self.owners is not None:
-            return self.owner(name).look_up(name, timeout, max_age)
-        return self.look_up(name, timeout, max_age)
-
-    @cython.final
-    cdef inline object look_up(self, Key name, timeout, max_age):
-        cdef Cover cover = Cover(-1, 0)
-        cdef View view = self.usable_view(timeout, max_age, &cover)
-        if view is None or not covers_key(view.shared, cover, name):
+        cdef PyObject* store = self.owner(name) if database == 0 else <PyObject*>self
+        if not (<LeaseReads>store).lend_view(&loan):
             return UNDECIDED
-        found = view_get(view, 0, name, False)
-        return self.counted(found) if max_age is None else found
+        cdef PyObject* view = loan.object
+        cdef Cover cover = (<LeaseReads>store).usable_cover(<View>view, limit_s)
+        try:
+            if cover.applied < 0 or not covers_key((<View>view).shared, cover, name):
+                return UNDECIDED
+            found = view_get(<View>view, database, name, False)
+        finally:
+            loan_end(&loan)
+        if max_age is None:
+            (<LeaseReads>store).count(found)
+        return found
 
     def get(self, key, default=None, *, max_age=None, timeout=None):
         """The value of `key`, or `default` if it has none."""
-        value = self.look_now(key, timeout, max_age)
+        value = self.look_now(key, timeout, max_age, 0)
         if value is UNDECIDED:
             value = self._get_generally(key, timeout, max_age)
         return default if value is None else value
 
-    def _get_now(self, key, timeout, max_age):
+    def _get_now(self, key, timeout, max_age, uint32_t database=0):
         """What `get` returns."""
-        return self.look_now(key, timeout, max_age)
+        return self.look_now(key, timeout, max_age, database)
 
-    def _get_many_now(self, keys, timeout, max_age):
+    def _get_many_now(self, keys, timeout, max_age, uint32_t database=0):
         """The values of several keys at one instant."""
         if self.copy is not None:
-            return many_in_copy(self.copy, keys, timeout, max_age)
+            return many_in_copy(self.copy, keys, timeout, max_age) if database == 0 else UNDECIDED
         cdef Key name
         cdef Cover cover = Cover(-1, 0)
         cdef View view = self.usable_view(timeout, max_age, &cover)
@@ -291,14 +355,14 @@ cdef class LeaseReads:
         for key in wanted:
             if not may_read(view, cover, key, &name):
                 return UNDECIDED
-        found = view_get_many(view, 0, wanted, False)
+        found = view_get_many(view, database, wanted, False)
         return self.counted(found) if max_age is None else found
 
     def _view_now(self, list keys not None):
         """A view that has the linearizable values of these keys, in every database: a grant's filter knows only names."""
         cdef Key name
         cdef Cover cover = Cover(-1, 0)
-        cdef View view = self.fenced_view(None, &cover)
+        cdef View view = self.usable_view(None, None, &cover)
         for key in keys:
             if not may_read(view, cover, key, &name):
                 return UNDECIDED
@@ -316,15 +380,14 @@ cdef class LeaseReads:
         """The newest state and its age, if that is below `max_age`."""
         if self.copy is not None:
             return hold_copy(self.copy, max_age)
-        cdef View view = self.open_view()
-        cdef Cover cover = Cover(-1, 0)
+        cdef View view = self.newest_view()
         cdef double age
-        if view is None:
+        if not self.is_open(view):
             return UNDECIDED
         age = age_s(view.shared)
         if not age < max_age:
             return UNDECIDED
-        if self.fenced_view(None, &cover) is view and is_whole(cover):
+        if is_whole(self.cover_for(view)):
             age = 0
         state = Snapshot(view)
         # A state that still shows an expired key is at least as old as that expiry.
@@ -346,23 +409,25 @@ cdef class LeaseReads:
         cdef double left_ms = found
         return FOR_EVER if left_ms < 0 else left_ms / 1000
 
-    def _left_ms_now(self, key, timeout):
+    def _left_ms_now(self, key, timeout, uint32_t database=0):
         """What is left of a key's TTL in milliseconds, -1 when it has none, None without the key."""
-        return self.left_ms_now(key, timeout)
+        return self.left_ms_now(key, timeout, database)
 
+    @cython.final
     cdef inline object left_ms(self, key, timeout):
-        found = self.left_ms_now(key, timeout)
+        found = self.left_ms_now(key, timeout, 0)
         return self._left_ms_generally(key, timeout) if found is UNDECIDED else found
 
-    cdef inline object left_ms_now(self, key, timeout):
+    @cython.final
+    cdef inline object left_ms_now(self, key, timeout, uint32_t database):
         if self.copy is not None:
-            return left_ms_in_copy(self.copy, key, timeout)
+            return left_ms_in_copy(self.copy, key, timeout) if database == 0 else UNDECIDED
         cdef Key name
         if not reads_key(key, &name):
             return UNDECIDED
-        cdef LeaseReads store = self if self.owners is None else self.owner(name)
+        cdef LeaseReads store = <LeaseReads>self.owner(name) if database == 0 else self
         cdef Cover cover = Cover(-1, 0)
-        cdef View view = store.fenced_view(timeout, &cover)
+        cdef View view = store.usable_view(timeout, None, &cover)
         if view is None or not covers_key(view.shared, cover, name):
             return UNDECIDED
-        return store.counted(view_ttl_ms(view, 0, name, False))
+        return store.counted(view_ttl_ms(view, database, name, False))

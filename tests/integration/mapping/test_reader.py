@@ -1,6 +1,8 @@
 """A reader of the mapping answers what the member's own machine answers."""
 
 import random
+import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -45,6 +47,30 @@ def test_reads_and_snapshots_need_nothing_of_the_member(holder):
     holder.stop()
     assert round_of(reader.get_many(KEYS)) == 0
     assert reader.hold().count(b"", None) == len(KEYS)
+
+
+def test_a_cell_lets_go_of_each_reader_that_is_replaced_during_reads(member):
+    cell, done, value = ReaderCell(), threading.Event(), bytes(1 << 18)  # its copy releases the GIL
+    reads, readers = LeaseReads(None, cell), [attach(member) for _ in range(2)]
+    member.store.set("k", value)
+    before = [sys.getrefcount(one) for one in readers]
+
+    def read():
+        while not done.is_set():
+            assert reads._get_now("k", None, None) in (value, UNDECIDED)
+
+    with ThreadPoolExecutor(3) as pool:
+        threads = [pool.submit(read) for _ in range(3)]
+        try:
+            for number in range(2000):
+                cell.reader = readers[number % 2]
+            wait_until(lambda: reads._get_now("k", None, None) == value)
+            cell.reader = None
+            assert reads._get_now("k", None, None) is UNDECIDED
+        finally:
+            done.set()
+    assert [one.result() for one in threads] == [None] * 3
+    assert [sys.getrefcount(one) for one in readers] == before
 
 
 def test_lease_reads_follow_their_cell(member):

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import enum
+import gc
 import os
+import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -67,6 +70,33 @@ def test_under_the_lease_they_answer(reads):
     assert reads._get_many_now((b"k", "none", "k"), None, None) == [b"v", None, b"v"]
     reads.call(b"PEXPIRE", b"k", b"50000")
     assert 0 < reads._left_ms_now(b"k", None) <= 50_000
+
+
+def test_each_database_has_its_own_keys(reads):
+    reads.host.propose(encode([b"SET", b"k", b"other", b"PX", b"500000"], 3), 0)
+    assert [reads._get_now("k", None, None, number) for number in (0, 3, 4)] == [b"v", b"other", None]
+    assert reads._get_many_now(["k", "ä"], None, None, 3) == [b"other", None]
+    assert reads._left_ms_now("k", None, 3) > 0
+    sharded = LeaseReads(None, None)
+    sharded._route_to((reads,))
+    assert (sharded._get_now("k", None, None), sharded._get_now("k", None, None, 3)) == (b"v", UNDECIDED)
+    assert (sharded._left_ms_now("k", None), sharded._left_ms_now("k", None, 3)) == (-1, UNDECIDED)
+
+
+def test_no_reference_to_a_former_view_stays_behind(reads):
+    """Without a GIL, each thread keeps a spare one."""
+    view, successor = reads.machine.view, Reads()
+    successor.call(b"SET", b"k", b"new")
+    reads.call(b"RPUSH", b"list", b"1")
+    before = sys.getrefcount(view)
+    moving = LeaseReads(reads.fence, reads.machine)
+    with ThreadPoolExecutor(3) as pool:
+        assert set(pool.map(moving.get, [b"k"] * 100)) == {b"v"}
+        assert isinstance(pool.submit(moving.get, b"list").exception(), InvalidArgument)
+        moving._move_to(successor.fence, successor.machine)
+        assert set(pool.map(moving.get, [b"k"] * 100)) == {b"new"}
+    gc.collect()
+    assert sys.getrefcount(view) == before
 
 
 def test_each_call_checks_the_lease_again(reads):
