@@ -4,6 +4,8 @@ The store is a follower in this process, a store that is shared with a follower 
 Each figure is the median of five means over half a second, so it includes the work of the background thread.
 The last case is the worst: each request has a new key, so no two requests share a counter. Its window is short,
 so that the process has had its credit for longer than that, as a worker soon has.
+
+One line compares a field of settings with a dataclass's, each read inside a lambda. The goal is twice its time.
 """
 
 import asyncio
@@ -66,6 +68,16 @@ async def measure(name, store, seconds):
         print(f"{name:9} {case:20} +{added:5.2f} us  {'within' if added <= GOAL_US else 'above'} the goal")
 
 
+def compare_fields(count):
+    """The two alternate, and the best round of each counts."""
+    with tempfile.TemporaryDirectory() as directory, tenure.open(directory) as store:
+        live, plain = store.settings("flags/", Flags), Flags()
+        reads = (lambda: live.beta, lambda: plain.beta)
+        rounds = [[timeit.timeit(read, number=count) / count * 1e9 for read in reads] for _ in range(50)]
+    ours, theirs = map(min, zip(*rounds, strict=True))
+    print(f"a field of settings takes {ours:.0f} ns, a dataclass's {theirs:.0f} ns: {ours / theirs:.2f} times")
+
+
 def run_members(directory, ids, group, redis, ready, over):
     """The members that the measured process does not hold."""
     with contextlib.ExitStack() as stack:
@@ -107,5 +119,6 @@ def measure_kind(kind, seconds):
 if __name__ == "__main__":
     seconds = 0.01 if options.is_quick(__doc__) else 0.5
     print(f"time.monotonic_ns() takes {min(timeit.repeat(time.monotonic_ns, number=10**5)) * 1e4:.0f} ns here")
+    compare_fields(int(seconds * 40_000))
     for kind in ("follower", "shared", "connect"):
         measure_kind(kind, seconds)

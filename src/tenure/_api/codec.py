@@ -17,6 +17,7 @@ if TYPE_CHECKING or has_compiled_core():
     from tenure._store.lease_reads import LeaseReads
     from tenure._store.limit_shortcut import LimitShortcut, Tally
     from tenure._store.reading import UNDECIDED
+    from tenure._store.settings_reads import SettingsCell, SettingsReads, read_from
 else:
     from tenure._api.codec_python import (
         UNDECIDED,
@@ -24,12 +25,15 @@ else:
         LeaseReads,
         LimitShortcut,
         ReplyError,
+        SettingsCell,
+        SettingsReads,
         Tally,
         decode,
         deduplication,
         encode,
         locks,
         pin,
+        read_from,
         transaction,
         watching,
     )
@@ -40,12 +44,15 @@ __all__ = [
     "LeaseReads",
     "LimitShortcut",
     "ReplyError",
+    "SettingsCell",
+    "SettingsReads",
     "Tally",
     "decode",
     "deduplication",
     "encode",
     "locks",
     "pin",
+    "read_from",
     "transaction",
     "watching",
 ]

@@ -22,12 +22,15 @@ __all__ = [
     "LeaseReads",
     "LimitShortcut",
     "ReplyError",
+    "SettingsCell",
+    "SettingsReads",
     "Tally",
     "decode",
     "deduplication",
     "encode",
     "locks",
     "pin",
+    "read_from",
     "transaction",
     "watching",
 ]
@@ -94,6 +97,23 @@ class JsonReads:
         """The value of `key`, or `default` if the key does not exist."""
         value = self._get(key, max_age=max_age, timeout=timeout)
         return default if value is None else self._decode(key, value)
+
+
+class SettingsCell:
+    """The base of `LiveSettings`, whose `current` and `here` are plain attributes."""
+
+
+class SettingsReads:
+    """The base of a settings object. Each one has a class of its own, in which `read` serves every read."""
+
+    __slots__ = ()
+
+    def __init__(self, read: Callable[[Any, str], Any], for_reader: object) -> None:
+        type(self).__getattribute__ = read  # type: ignore[method-assign]
+
+
+def read_from(proxy: SettingsReads, cell: SettingsCell) -> None:
+    """There is no shortcut to the cell."""
 
 
 class LimitShortcut:

@@ -151,6 +151,21 @@ def test_a_forked_child_follows_the_keys_too(addresses):
     assert run_program(addresses, program).split() == ["current", "current"]
 
 
+def test_a_child_without_fork_hooks_does_not_show_its_parents_values(addresses):
+    program = """
+        import ctypes
+        from dataclasses import make_dataclass
+        store.json["app/n"] = 1
+        settings = store.settings("app/", make_dataclass("Model", [("n", int, 0)]))
+        assert settings.n == 1
+        type(settings)._tenure_source.resume = lambda: os._exit(7)  # all that such a child may safely do
+        if ctypes.PyDLL(None).fork() == 0:
+            os._exit(settings.n)
+        print(os.waitstatus_to_exitcode(os.wait()[1]), settings.n)
+    """
+    assert run_program(addresses, program).split() == ["7", "1"]
+
+
 def test_a_child_that_is_forked_during_an_outage_has_its_parents_values_until_it_is_over(tmp_path):
     address = free_addresses([1])[1]
     program = f"""

@@ -14,6 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tenure._api import own_writes, problems, reads
+from tenure._api.codec import SettingsCell, read_from
 from tenure._api.services.settings_catalog import keep_listed
 from tenure._api.services.settings_copies import own_copy
 from tenure._api.services.settings_fields import fields_of
@@ -86,7 +87,7 @@ class Follower:
         self.stale_since: float | None = None  # set once that was reported
 
 
-class LiveSettings:
+class LiveSettings(SettingsCell):
     """Any thread, unless noted.
 
     Attributes:
@@ -115,6 +116,7 @@ class LiveSettings:
         self.current: Any = None
         self.here = NOWHERE
         self.proxy = proxy_of(self, model)
+        read_from(self.proxy, self)
 
     # ------------------------------------------------------------------------------------------------------- for users
 

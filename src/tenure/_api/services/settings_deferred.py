@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, cast
 
+from tenure._api.codec import read_from
 from tenure._api.services.settings_models import Builder
 from tenure._api.services.settings_proxy import proxy_of, source_of
 from tenure._process.forks import NOWHERE
@@ -35,6 +36,7 @@ class DeferredFeed:
     def _feed(self) -> LiveSettings:
         if self._live is None:
             self._live = cast("LiveSettings", source_of(self._declare()))
+            read_from(self.proxy, self._live)
         return self._live
 
     @property

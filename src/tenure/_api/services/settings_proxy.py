@@ -3,7 +3,8 @@
 Only reading a name of the model or all its values, copying and comparing count as use. gevent and debuggers look at
 every object of the heap, at moments when no thread may be started and no socket touched.
 
-Each reader gets its own copy of a mutable value, such as a list.
+Each reader gets its own copy of a mutable value, such as a list. The compiled `SettingsReads` answers the usual
+read of a scalar, and calls the functions here for all others.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ import logging
 from typing import TYPE_CHECKING, Any, NoReturn, Protocol
 
 from tenure._api import problems
+from tenure._api.codec import SettingsReads
 from tenure._api.services.settings_copies import copied_items, copiers_of
 
 if TYPE_CHECKING:
@@ -69,18 +71,19 @@ def proxy_of(source: Source, model: type) -> Any:
             source.resume()
         return source.current
 
-    class Settings:
+    def attribute_for_reader(instance: object, name: str, value: Any) -> Any:
+        return getattr(for_reader(instance, instance), name) if name in shallow else for_reader(instance, value)
+
+    def read(_: object, name: str) -> Any:
+        if not source.here[0] and (name in names or name in (getattr(source.current, "model_extra", None) or ())):
+            source.resume()
+        value = getattr(instance := source.current, name)
+        return value if type(value) in SCALARS else attribute_for_reader(instance, name, value)
+
+    class Settings(SettingsReads):
         __slots__ = ()
         __hash__ = None  # type: ignore[assignment]
         _tenure_source = source
-
-        def __getattribute__(self, name: str) -> Any:
-            if not source.here[0] and (name in names or name in (getattr(source.current, "model_extra", None) or ())):
-                source.resume()
-            value = getattr(instance := source.current, name)
-            if type(value) in SCALARS:
-                return value
-            return getattr(for_reader(instance, instance), name) if name in shallow else for_reader(instance, value)
 
         def __dir__(self) -> list[str]:
             return dir(source.current)  # Python's own would read `__dict__`
@@ -99,7 +102,7 @@ def proxy_of(source: Source, model: type) -> Any:
 
     if dataclasses.is_dataclass(model):  # `asdict` and `replace` look at the type, and not at `__class__`
         Settings.__dataclass_fields__ = model.__dataclass_fields__  # type: ignore[attr-defined]
-    return Settings()
+    return Settings(read, attribute_for_reader)
 
 
 def source_of(settings: object) -> object:
