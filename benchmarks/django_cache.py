@@ -1,16 +1,19 @@
-"""`cache.get` of Django: `TenureCache` beside Django's `RedisCache` with a local redis-server.
+"""`cache.get` of Django: `TenureCache` beside Django's `LocMemCache`, and its `RedisCache` with a local redis-server.
 
 The candidates alternate in each round, and the medians are compared. Each is called through a proxy like Django's
-`cache`, with a small pickled value. The goal is a tenth of `RedisCache`'s time wherever `get` reads from memory.
+`cache`, with a small pickled value. Wherever `get` reads from memory, the goals are a tenth of `RedisCache`'s time and
+0.8 of `LocMemCache`'s. The first table has more calls of a worker, also without the proxy.
 """
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import subprocess
 import sys
 import tempfile
 import time
+import timeit
 from pathlib import Path
 
 import options
@@ -26,6 +29,14 @@ from tenure.engine._network.ports import free_ports
 from tenure.testing import Cluster
 
 VALUE = {"id": 42, "name": "green tea", "tags": ["hot", "loose"]}
+WORKER = "a worker of the leader's machine"
+KEYS = [f"product:{number}" for number in range(40, 50)]
+CALLS = {
+    "get": "cache.get('product:42')",
+    "get that misses": "cache.get('product:0')",
+    "get_many of 10": "cache.get_many(keys)",
+    "has_key": "cache.has_key('product:42')",
+}
 HOLDER = "import sys, tenure; store = tenure.open(sys.argv[1], shared=True); print(flush=True); sys.stdin.read()"
 
 
@@ -47,7 +58,7 @@ def open_stores(stack: contextlib.ExitStack, folder: Path) -> dict[str, tenure.S
     usual = stack.enter_context(Cluster(3, redis=True))
     granting = stack.enter_context(Cluster(3, config=tenure.Config(reads="everywhere")))
     return {
-        "a worker of the leader's machine": stack.enter_context(tenure.open(folder / "shared", shared=True)),
+        WORKER: stack.enter_context(tenure.open(folder / "shared", shared=True)),
         'a follower with reads="everywhere"': granting.followers[0],
         "a follower with max_age": usual.followers[0],
         "a follower otherwise": usual.followers[0],
@@ -70,6 +81,35 @@ def timer(alias: str, count: int):
     return get_us
 
 
+def call_timer(cache, statement: str, count: int):
+    timer = timeit.Timer(statement, globals={"cache": cache, "keys": KEYS})
+    return lambda: timer.timeit(count) / count * 1e6
+
+
+def aget_timer(cache, count: int):
+    async def aget_us() -> float:
+        await cache.aget("product:42")
+        began = time.perf_counter()
+        for _ in range(count):
+            await cache.aget("product:42")
+        return (time.perf_counter() - began) / count * 1e6
+
+    return lambda: asyncio.run(aget_us())
+
+
+def compare_calls(rounds: int, count: int) -> None:
+    aliases = (WORKER, "LocMemCache")
+    for alias in aliases:
+        caches[alias].set_many(dict.fromkeys(KEYS, VALUE), 3600)
+    print(f"{'':44}    worker  LocMemCache")
+    for way, reach in {"proxy": lambda alias: ConnectionProxy(caches, alias), "backend": caches.__getitem__}.items():
+        rows = {name: {one: call_timer(reach(one), call, count) for one in aliases} for name, call in CALLS.items()}
+        rows["aget"] = {one: aget_timer(reach(one), count) for one in aliases}
+        for name, timers in rows.items():
+            ours, theirs = interleaved(timers, rounds).values()
+            print(f"{f'{name}, through the {way}':42} {ours:8.2f} us {theirs:8.2f} us {ours / theirs:7.2f}")
+
+
 def main() -> None:
     rounds, count = (3, 10) if options.is_quick(__doc__) else (41, 100)
     with contextlib.ExitStack() as stack:
@@ -78,10 +118,16 @@ def main() -> None:
         theirs = {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": start_redis(stack, folder)}
         ours = {name: {"BACKEND": "tenure.django.cache.TenureCache", "LOCATION": name} for name in opened}
         ours["a follower with max_age"]["OPTIONS"] = {"max_age": 0.5}
-        settings.configure(CACHES={"RedisCache": theirs, **ours})
+        ours["a worker with fail_open"] = {**ours[WORKER], "OPTIONS": {"fail_open": True}}
+        local = {"BACKEND": "django.core.cache.backends.locmem.LocMemCache"}
+        settings.configure(CACHES={"RedisCache": theirs, "LocMemCache": local, **ours})
+        compare_calls(rounds, count)
         found = interleaved({alias: timer(alias, count) for alias in settings.CACHES}, rounds)
+    print(f"\n{'get, through the proxy':48} RedisCache LocMemCache")
     for name, took_us in found.items():
-        print(f"{name:36} {took_us:8.1f} us {took_us / found['RedisCache']:7.3f}")
+        print(
+            f"{name:36} {took_us:8.1f} us {took_us / found['RedisCache']:10.3f} {took_us / found['LocMemCache']:11.2f}"
+        )
 
 
 if __name__ == "__main__":

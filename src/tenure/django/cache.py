@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from asgiref.sync import sync_to_async
 from django.conf import settings
-from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
+from django.core.cache.backends.base import DEFAULT_TIMEOUT, MEMCACHE_MAX_KEY_LENGTH, BaseCache
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string
 
 from tenure._api import commands, eviction_marks
 from tenure._api.caching.computation import CLAIM, CLAIM_TTL_S, PREVIOUS, Computation, Policy
 from tenure._api.caching.outages import is_outage, outage_of
-from tenure._api.codec import UNDECIDED
+from tenure._api.codec import UNDECIDED, LeaseReads
 from tenure._api.databases import DATABASES, Database
 from tenure.config import timeout_seconds
 from tenure.django._cache_locks import CacheLock
@@ -36,6 +36,7 @@ OPTIONS = ("database", "evictable", "max_age", "timeout", "serializer", "fail_op
 FAIL_OPEN_TIMEOUT_S = 1.0
 PICKLED = pickle.PROTO[0]
 CACHE_SESSIONS = "django.contrib.sessions.backends.cache"
+NOT_OPEN = LeaseReads(None, None)  # it answers no read
 
 T = TypeVar("T")
 F = TypeVar("F")
@@ -110,10 +111,13 @@ class TenureCache(BaseCache):
             location = location[0] if len(location) == 1 else tuple(location)
         self._location = location or None
         self.evictable = bool(options["evictable"]) if "evictable" in options else None
+        self._reads = NOT_OPEN
+        self._is_validated_by_django = super().validate_key.__module__ == BaseCache.__module__
 
     @cached_property
     def _backend(self) -> Backend:
-        backend: Backend = store_for_cache(self._location, fails_open=self.fails_open)._backend
+        self._reads = store = store_for_cache(self._location, fails_open=self.fails_open)
+        backend: Backend = store._backend
         return backend
 
     @cached_property
@@ -185,6 +189,13 @@ class TenureCache(BaseCache):
                 raise
         return write(*arguments)
 
+    def validate_key(self, key: Any) -> None:
+        """See `BaseCache`."""
+        # Django's search for its warnings takes longer than a read. None applies to a short key of visible characters.
+        is_plain = type(key) is str and len(key) <= MEMCACHE_MAX_KEY_LENGTH and key.isprintable() and " " not in key
+        if not (is_plain and self._is_validated_by_django):
+            super().validate_key(key)
+
     def _key(self, key: object, version: int | None) -> bytes:
         return commands.key_bytes(self.make_and_validate_key(key, version=version))
 
@@ -203,21 +214,27 @@ class TenureCache(BaseCache):
         return None if timeout is None else max(0, int(timeout))
 
     # ----------------------------------------------------------------------------------------------------------- reads
+    # Each first tries the store's compiled read, which never waits. `Database` is the general path.
+
+    def _is_skipping(self) -> bool:
+        return outage_of(self._backend).skips_reads()
 
     def get(self, key: object, default: Any = None, version: int | None = None) -> Any:
         """See `BaseCache`."""
-        name = self._key(key, version)
-        if self.fails_open:
-            data = self._attempt(lambda: self._data.get(name, self.max_age_s), None)
-        else:
-            data = self._data.get(name, self.max_age_s)
+        name = self.make_and_validate_key(key, version=version)
+        data: Any = self._reads._get_now(name, None, self.max_age_s, self.database)
+        if data is UNDECIDED or (self.fails_open and self._is_skipping()):
+            data = self._get_generally(commands.key_bytes(name))
         return default if data is None else self._serializer.loads(data)
+
+    def _get_generally(self, name: bytes) -> bytes | None:
+        return self._attempt(lambda: self._data.get(name, self.max_age_s), None)
 
     async def aget(self, key: object, default: Any = None, version: int | None = None) -> Any:
         """See `BaseCache`. A read from memory needs no thread; opening the store does."""
         name = self._key(key, version)
-        data: Any = UNDECIDED
-        if self._location in opened:
+        data: Any = self._reads._get_now(name, None, self.max_age_s, self.database)
+        if (data is UNDECIDED or (self.fails_open and self._is_skipping())) and self._location in opened:
             data = self._attempt(lambda: self._data.get_now(name, self.max_age_s), None)
         if data is UNDECIDED:
             return await super().aget(key, default, version)
@@ -226,7 +243,9 @@ class TenureCache(BaseCache):
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         """See `BaseCache`."""
         names = {self._key(key, version): key for key in keys}
-        values = self._attempt(lambda: self._data.get_many(list(names), self.max_age_s), None)
+        values: Any = self._reads._get_many_now(list(names), None, self.max_age_s, self.database)
+        if values is UNDECIDED or (self.fails_open and self._is_skipping()):
+            values = self._attempt(lambda: self._data.get_many(list(names), self.max_age_s), None)
         found = () if values is None else zip(names.values(), values, strict=True)
         return {key: self._serializer.loads(data) for key, data in found if data is not None}
 
@@ -240,7 +259,11 @@ class TenureCache(BaseCache):
         return None if left_ms < 0 else (left_ms + 500) // 1000
 
     def _ttl_ms(self, key: object, version: int | None) -> int | None:
-        return self._attempt(lambda: self._data.ttl_ms(self._key(key, version)), None)
+        name = self._key(key, version)
+        left_ms = self._reads._left_ms_now(name, None, self.database)
+        if left_ms is UNDECIDED or (self.fails_open and self._is_skipping()):
+            return self._attempt(lambda: self._data.ttl_ms(name), None)
+        return left_ms
 
     def get_or_set(self, key: object, default: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> Any:
         """See `BaseCache`. With "compute_once", one caller calls `default`, and the others wait for its result."""

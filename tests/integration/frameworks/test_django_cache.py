@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import sys
 import time
+import warnings
 from dataclasses import replace
 from unittest import mock
 
@@ -28,6 +29,7 @@ from tenure.errors import InvalidArgument, Timeout
 pytest.importorskip("django")
 redis = pytest.importorskip("redis")
 
+from django.core.cache.backends.base import BaseCache  # noqa: E402
 from django.core.cache.backends.redis import RedisCache  # noqa: E402
 
 from tenure._api.databases import Database  # noqa: E402
@@ -140,6 +142,50 @@ def test_a_leader_reads_from_memory_and_a_follower_does_with_max_age():
         assert (cache.get("a"), cache.get_many(["a"]), asyncio.run(cache.aget("a"))) == ([1], {"a": [1]}, [1])
         with pytest.raises(Timeout):
             cache_over(follower, timeout=0.05).get("a")
+
+
+def test_under_a_lease_reads_skip_the_general_path_and_return_fresh_copies():
+    with LocalCluster(1, config=STABLE) as cluster:
+        store = cluster.leader
+        opened["here"] = store
+        cache = TenureCache("here", {"KEY_FUNCTION": lambda key, prefix, version: f"{key}/{version}"})
+        store["a/1"] = b"of database 0"
+        cache.set("a", [1], 1000)
+        cache.set("a", [2], None, version=2)
+
+        def answers():
+            cache.get("a").append(0)
+            found = cache.get("a"), cache.get("a", version=2), cache.get("b", 7), asyncio.run(cache.aget("a"))
+            return *found, cache.get_many(["a", "b"]), cache.has_key("a"), cache.has_key("b"), cache.ttl("a", 2)
+
+        def need_no_general_path():
+            with mock.patch.object(cache, "_data", wraps=cache._data) as general:
+                assert answers() == ([1], [2], 7, [1], {"a": [1]}, True, False, None)
+            return not general.mock_calls
+
+        wait_until(need_no_general_path)
+
+
+def test_keys_get_the_warnings_of_django():
+    def warned(cache, key):
+        with warnings.catch_warnings(record=True) as caught:
+            warnings.simplefilter("always")
+            cache.validate_key(key)
+        return [(one.category, str(one.message)) for one in caught]
+
+    ours, djangos = TenureCache("", {}), BaseCache({})
+    keys = ["", "a" * 250, "a" * 251, "é" * 250, " " * 251, "\ud800", *(f"a{chr(code)}b" for code in range(256))]
+    assert [warned(ours, key) for key in keys] == [warned(djangos, key) for key in keys]
+
+
+def test_a_mixin_validates_every_key():
+    class Strict(BaseCache):
+        def validate_key(self, key):
+            raise LookupError(key)
+
+    for bases in ((Strict, TenureCache), (TenureCache, Strict)):
+        with pytest.raises(LookupError, match=":1:a"):
+            type("Cache", bases, {})("", {}).get("a")
 
 
 def test_a_location_names_a_store_and_redis_cache_reads_the_same_values(tmp_path):

@@ -91,6 +91,17 @@ def test_a_lock_that_meets_the_outage_first_raises_and_spares_the_next_calls(mon
         assert cache.set("a", 1) is False
 
 
+def test_while_reads_are_skipped_a_lease_does_not_answer_them():
+    with LocalCluster(1) as cluster:
+        cache = cache_over(cluster.leader, fail_open=True)
+        cache_over(cluster.leader).set("a", 1)
+        wait_until(lambda: cache.get("a") == 1)
+        outage = outages.outage_of(cluster.leader._backend)
+        with mock.patch.multiple(outage, _skips_reads=True, _probe_checked_at=math.inf):
+            assert (cache.get("a"), cache.get_many(["a"]), cache.has_key("a")) == (None, {}, False)
+            assert asyncio.run(cache.aget("a")) is None
+
+
 def test_without_its_database_the_cache_misses_and_comes_back():
     with Server() as server, tenure.open(server.url) as store:
         cache = cache_over(store, fail_open=True)

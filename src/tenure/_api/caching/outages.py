@@ -56,6 +56,10 @@ class Outage:
         self._probe: asyncio.Task[None] | None = None
         self._probe_checked_at = 0.0
 
+    def skips_reads(self) -> bool:
+        """Whether `guard` may refuse a read."""
+        return self._skips_reads
+
     @contextlib.contextmanager
     def guard(self, data: Database, *, writes: bool) -> Iterator[None]:
         """Wrap a call of the store, and count its failure. Raises `Timeout` at once if the call would wait in vain."""
