@@ -1,4 +1,7 @@
-"""Compares `get` on a leader with a read of LMDB, a local store that is also mapped into the reader's memory."""
+"""Compares `get` on a leader with a read of LMDB, a local store that is also mapped into the reader's memory.
+
+One open transaction and a million keys would take too long here: `benchmarks/large_store.py` measures them.
+"""
 
 from __future__ import annotations
 

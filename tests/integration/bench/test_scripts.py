@@ -33,6 +33,7 @@ ENDS = {
     "fence": r"compiled ratio +\d",
     "grants": r"slow holder: \d+ of [1-9]",
     "groups": r"GET: io_threads=2 / 0 +\d",
+    "large_store": r"dict +\d",
     "limits": r"connect +always a new key +\+ *-?\d",
     "long_log": r"^(bounded|NOT as it should be)$",
     "machine_read": r"ratio +\d",
@@ -42,6 +43,7 @@ ENDS = {
     "segments": r"60 KiB +\d",
     "signed_reads": r"GetItem a second: [1-9]",
     "snapshots": r"with dumps: p50 \d",
+    "threads": r"a field of settings +\d",
     "wal": r"64 entries of 1 KiB +off +\d",
     "web_service": r"get\(\) +[1-9]",
 }
