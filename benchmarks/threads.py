@@ -2,13 +2,13 @@
 
 All threads call `store.get` of one store, a global variable as in a service. Each thread has a core of its own.
 The first row shares nothing, and so shows what the machine allows. Under a GIL, every ratio is about 1.
+Any other process takes a core from the two threads, so the best of many short, alternating rounds are compared.
 """
 
 from __future__ import annotations
 
 import contextlib
 import os
-import statistics
 import subprocess
 import sys
 import tempfile
@@ -53,7 +53,7 @@ def rate(statement: str, names: dict[str, object], threads: int, passes: int) ->
 
 
 def main() -> None:
-    rounds, passes = (1, 2) if options.is_quick(__doc__) else (11, 300)
+    rounds, passes = (1, 2) if options.is_quick(__doc__) else (101, 30)
     with contextlib.ExitStack() as stack:
         folder = stack.enter_context(tempfile.TemporaryDirectory())
         command = [sys.executable, "-c", HOLDER, f"{folder}/shared"]
@@ -71,8 +71,8 @@ def main() -> None:
         print(f"{'':34} one thread   two threads / one")
         for name, case in cases.items():
             turns = [(rate(*case, 1, passes), rate(*case, 2, passes)) for _ in range(rounds)]
-            one_ns = 1e6 / statistics.median(one for one, _ in turns)
-            print(f"{name:34} {one_ns:7.0f} ns {statistics.median(two / one for one, two in turns):8.2f}", flush=True)
+            one, two = map(max, zip(*turns, strict=True))
+            print(f"{name:34} {1e6 / one:7.0f} ns {two / one:8.2f}", flush=True)
 
 
 if __name__ == "__main__":
