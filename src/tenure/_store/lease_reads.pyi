@@ -80,10 +80,14 @@ class LeaseReads:
             TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
         """
     def _get_now(
-        self, key: bytes | str, timeout: float | timedelta | None, max_age: float | timedelta | None
+        self, key: bytes | str, timeout: float | timedelta | None, max_age: float | timedelta | None, database: int = 0
     ) -> bytes | Literal[Answer.UNDECIDED] | None: ...
     def _get_many_now(
-        self, keys: Iterable[bytes | str], timeout: float | timedelta | None, max_age: float | timedelta | None
+        self,
+        keys: Iterable[bytes | str],
+        timeout: float | timedelta | None,
+        max_age: float | timedelta | None,
+        database: int = 0,
     ) -> list[bytes | None] | Literal[Answer.UNDECIDED]: ...
     def _view_now(self, keys: list[bytes]) -> View | Literal[Answer.UNDECIDED]: ...
     def _route_to(self, owners: tuple[LeaseReads, ...]) -> None: ...
@@ -91,5 +95,5 @@ class LeaseReads:
     def _read_handle(self) -> ReadHandle: ...
     def _hold_now(self, max_age: float | timedelta) -> tuple[Snapshot, float] | Literal[Answer.UNDECIDED]: ...
     def _left_ms_now(
-        self, key: bytes | str, timeout: float | timedelta | None
+        self, key: bytes | str, timeout: float | timedelta | None, database: int = 0
     ) -> int | Literal[Answer.UNDECIDED] | None: ...
