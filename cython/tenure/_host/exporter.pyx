@@ -34,13 +34,14 @@ from tenure._host.front_end cimport FrontCalls, FrontEnd, HostPlace
 from tenure._host.member cimport Member
 from tenure._raft.holding cimport raft_add_grant_word
 from tenure._raft.lease_rule cimport lease_add_dependent
-from tenure._store.journal cimport journal_bytes
+from tenure._store.journal cimport Journal, journal_bytes, journal_notify
 from tenure._store.machine cimport KeyValueMachine
 from tenure._store.mapping cimport (
     HOLD_CELLS, SlotPage, Words, alive_end, alive_guard, alive_unguard, clock_offset_ns, is_alive, round_wake, seal_size,
     slot_file_new, slot_page_map, slots_begin, words_begin,
 )
 from tenure._store.node cimport Root
+from tenure._store.prefix_filter cimport filter_wake
 from tenure._store.read_log cimport ReadLog, read_log_add, read_log_drain, read_log_follow
 from tenure._store.reading cimport View, is_ours, view_check
 from tenure._store.slab cimport SLAB_BYTES
@@ -83,6 +84,7 @@ cdef struct Export:
     atomic[uint32_t] holders    # the Python object and the host
     Store* store
     Words* words
+    const Journal* journal
     uint64_t layout             # this and the next three go into each slot page
     uint32_t shared_place
     uint32_t words_place
@@ -98,6 +100,7 @@ cdef struct Export:
     int64_t now_ns              # at the beginning of this pass; 0 before the first
     int64_t swept_ns
     int64_t announced           # the applied index when the round last moved
+    uint64_t examined           # the end of the journal when watchers were last notified
 
 
 # ---------------------------------------------------------------------------------------------------------- attachments
@@ -213,7 +216,7 @@ cdef uint64_t everything_pinned(void* self) noexcept nogil:
 
 cdef void wake_sleepers(Export* x) noexcept nogil:
     cdef Attachment* a
-    x.words.round.fetch_add(1, memory_order_seq_cst)    # seq_cst: see sleep_until
+    x.words.round.fetch_add(1, memory_order_seq_cst)    # seq_cst: see sleep_until_applied
     a = attachments(x)
     while a != NULL and a.page.sleepers.load(memory_order_seq_cst) == 0:
         a = a.next
@@ -221,13 +224,28 @@ cdef void wake_sleepers(Export* x) noexcept nogil:
         round_wake(x.words)
 
 
+cdef void notify_watchers(Export* x) noexcept nogil:
+    """Wake only the processes that watch a key of the new records."""
+    cdef uint64_t newest = x.journal.newest.load(memory_order_relaxed)      # relaxed: this thread stores it
+    cdef Attachment* a = attachments(x) if newest != x.examined else NULL
+    while a != NULL:
+        journal_notify(x.journal, x.examined, &a.page.prefix_filter)
+        a = a.next
+    x.examined = newest
+
+
 cdef void announce_end(Export* x) noexcept nogil:
     """A1: first the lease, then the alive word. The host frees the directory's lock later."""
+    cdef Attachment* a
     if is_alive(x.words):
         lease_close(&x.words.lease)
         lease_close(&x.words.grant)
         alive_end(x.words)
         wake_sleepers(x)
+        a = attachments(x)
+        while a != NULL:
+            filter_wake(&a.page.prefix_filter)
+            a = a.next
 
 
 cdef void export_begin(Export* x) noexcept nogil:
@@ -252,6 +270,7 @@ cdef bint export_flush(void* self) noexcept nogil:
         x.announced = applied
         publish_applied(x, applied)
         wake_sleepers(x)
+    notify_watchers(x)
     if x.member.stopped:
         announce_end(x)
     elif until_ns < lease_expiry_ns(&x.words.lease):    # not by Raft: Python may invalidate a lease, too
@@ -438,6 +457,7 @@ cdef class Exporter(FrontEnd):
         self.x.holders.store(1, memory_order_relaxed)           # relaxed: no other thread has it yet
         self.x.store = store_retain(machine.store)
         self.x.words = words
+        self.x.journal = self.view.journal
         self.x.layout = LAYOUT
         self.x.shared_place = space_place(self.view.base, self.view.shared)
         self.x.words_place = space_place(self.view.base, words)
@@ -478,6 +498,7 @@ cdef class Exporter(FrontEnd):
             self.x.announced = index
             publish_applied(self.x, index)
             wake_sleepers(self.x)
+        notify_watchers(self.x)
         export_tick(self.x, self.x.now_ns)
 
     def end(self) -> None:

@@ -19,6 +19,7 @@ from tenure._core.fence cimport is_whole
 from tenure._store.journal cimport Journal
 from tenure._store.mapping cimport HOLD_CELLS, READABLE_BYTES, clock_offset_ns, round_sleep, slot_page_map, store_map
 from tenure._store.node cimport Root
+from tenure._store.prefix_filter cimport filter_sleep
 from tenure._store.reading cimport Held, view_check
 from tenure._store.space cimport space_at
 from tenure._store.versions cimport Shared
@@ -29,8 +30,6 @@ from tenure.errors import Overloaded
 cdef enum:
     SLICE_NS = 100000000        # A12: a member that dies wakes no waiter
 
-ctypedef bint (*Condition)(Reader reader, uint64_t argument) noexcept
-
 # A10. The handshake compares the versions of tenure; this tells builds of one version for different ABIs apart.
 LAYOUT = zlib.crc32(f"{sizeof(SlotPage)} {sizeof(Words)} {sizeof(Shared)} {sizeof(Journal)} {sizeof(Root)}".encode())
 
@@ -39,15 +38,7 @@ class Incompatible(Exception):
     """This process cannot read the member's memory; the text says why."""
 
 
-cdef bint has_applied(Reader reader, uint64_t index) noexcept:
-    return <uint64_t>reader.words.applied.load(memory_order_seq_cst) >= index
-
-
-cdef bint journal_has_left(Reader reader, uint64_t version) noexcept:
-    return reader.journal.version.load(memory_order_seq_cst) != version
-
-
-cdef bint sleep_until(Reader reader, Condition condition, uint64_t argument, int64_t deadline_ns) except -1:
+cdef bint sleep_until_applied(Reader reader, uint64_t index, int64_t deadline_ns) except -1:
     """False: time is up, or the member has ended."""
     cdef uint32_t round
     cdef int64_t left_ns
@@ -56,7 +47,7 @@ cdef bint sleep_until(Reader reader, Condition condition, uint64_t argument, int
     try:
         while True:
             round = reader.words.round.load(memory_order_seq_cst)
-            if condition(reader, argument):
+            if <uint64_t>reader.words.applied.load(memory_order_seq_cst) >= index:
                 return True
             left_ns = deadline_ns - clock_monotonic_ns()
             if left_ns <= 0 or not is_alive(reader.words):
@@ -119,6 +110,7 @@ cdef class Reader(View):
         self.journal = <Journal*>space_at(self.base, self.page.journal_place)
         self.slots = &self.page.slots
         self.reads = &self.page.reads
+        self.prefix_filter = &self.page.prefix_filter
 
     def __dealloc__(self):
         if not is_ours(self):   # a child did not inherit the mappings, and may have others at their addresses
@@ -150,8 +142,11 @@ cdef class Reader(View):
                     self.cell_users.clear()
                 write_cell(self, held.cell, 0)
 
-    cdef int await_journal(self, uint64_t version, int64_t deadline_ns) except -1:
-        return sleep_until(self, journal_has_left, version, deadline_ns)
+    cdef bint await_journal(self, uint32_t round, int64_t deadline_ns) noexcept nogil:
+        if not is_alive(self.words):
+            return False
+        filter_sleep(self.prefix_filter, round, min(deadline_ns, clock_monotonic_ns() + <int64_t>SLICE_NS))
+        return True
 
     @cython.annotation_typing(False)    # else Cython checks the type of the result it has just built
     def try_lease_read(self) -> int | None:
@@ -179,7 +174,7 @@ cdef class Reader(View):
     def wait_applied(self, uint64_t index, double timeout_s) -> bool:
         """Wait until the member has applied `index`. False: time is up, or the member has ended before."""
         view_check(self, 0)
-        return sleep_until(self, has_applied, index, clock_monotonic_ns() + <int64_t>(min(timeout_s, 1e9) * 1e9))
+        return sleep_until_applied(self, index, clock_monotonic_ns() + <int64_t>(min(timeout_s, 1e9) * 1e9))
 
     def hold(self):
         """The newest committed state, for as long as the `Snapshot` that is returned."""

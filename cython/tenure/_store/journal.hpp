@@ -6,7 +6,7 @@
 #include <cstdlib>
 #include <new>
 
-#include "tenure/_core/wakeup.hpp"
+#include "tenure/_store/prefix_filter.hpp"
 
 namespace tenure {
 
@@ -19,8 +19,7 @@ struct Journal {
     std::atomic<uint64_t> recorded;             // the version to which the records up to `newest` lead
     std::atomic<uint64_t> version;              // the announced one; no write from `recorded` up to it concerns a watcher
     bool filters;                               // the writer's own: other databases than 0 have been in use
-    std::atomic<uint32_t> readers;              // readers that want to be woken
-    Wakeup wakeup;
+    uint64_t examined;                          // the writer's own: `newest` at the last announcement
     uintptr_t distance;                         // from this struct to the ring: no pointer, since other processes may map both
     uint64_t mask;
     std::atomic<uint64_t> landmarks[JOURNAL_LANDMARKS];  // for each part of the ring, where a record in it begins
@@ -28,12 +27,15 @@ struct Journal {
     std::atomic<uint64_t>* words() const noexcept {
         return reinterpret_cast<std::atomic<uint64_t>*>(reinterpret_cast<uintptr_t>(this) + distance);
     }
+
+    // That of the member's own process. It follows the ring, where it takes no memory until it is used.
+    PrefixFilter* prefix_filter() const noexcept { return reinterpret_cast<PrefixFilter*>(words() + mask + 1); }
 };
 
 inline Journal* journal_make(uint64_t words) noexcept {
     Journal* j = new (std::nothrow) Journal();
     if (j == nullptr) return nullptr;
-    void* ring = std::calloc(words, sizeof(uint64_t));  // pages are only allocated when they are written
+    void* ring = std::calloc(1, 8 * words + sizeof(PrefixFilter));  // pages are only allocated when they are written
     if (ring == nullptr) {
         delete j;
         return nullptr;
@@ -47,6 +49,7 @@ inline Journal* journal_make_at(void* memory, uint64_t words) noexcept {
     Journal* j = new (memory) Journal();
     j->distance = sizeof(Journal);
     j->mask = words - 1;
+    new (j->prefix_filter()) PrefixFilter();
     return j;
 }
 
@@ -61,6 +64,11 @@ inline uint64_t journal_word(const Journal* j, uint64_t at) noexcept {
 }
 inline void journal_set_word(Journal* j, uint64_t at, uint64_t word) noexcept {
     j->words()[at & j->mask].store(word, std::memory_order_relaxed);
+}
+
+// Only for the writer, and for bytes that do not wrap around.
+inline const char* journal_in_place(const Journal* j, uint64_t at) noexcept {
+    return reinterpret_cast<const char*>(j->words() + (at & j->mask));
 }
 
 // Before anything from `oldest` on is written over, and after anything was read: a reader of a new word sees the new `oldest`.

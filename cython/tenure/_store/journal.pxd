@@ -15,7 +15,7 @@ from libc.stdint cimport uint32_t, uint64_t
 from libcpp.atomic cimport atomic
 
 from tenure._core.vec cimport Vec
-from tenure._core.wakeup cimport Wakeup
+from tenure._store.prefix_filter cimport PrefixFilter
 
 cdef enum:
     JOURNAL_WORDS = 1 << 19     # 4 MiB
@@ -30,9 +30,9 @@ cdef extern from "tenure/_store/journal.hpp" namespace "tenure" nogil:
         atomic[uint64_t] recorded
         atomic[uint64_t] version
         bint filters
-        atomic[uint32_t] readers
-        Wakeup wakeup
+        uint64_t examined
         atomic[uint64_t]* landmarks
+        PrefixFilter* prefix_filter() noexcept
 
 cdef struct Record:
     uint64_t before
@@ -48,7 +48,7 @@ cdef enum JournalCode:
     JOURNAL_NO_MEMORY = 3
 
 cdef inline uint64_t journal_bytes() noexcept nogil:
-    return sizeof(Journal) + 8 * JOURNAL_WORDS
+    return sizeof(Journal) + 8 * JOURNAL_WORDS + sizeof(PrefixFilter)
 
 # An empty journal that starts after `version`, with one holder; null without memory. `memory` is null, or
 # `journal_bytes()` that the caller owns and that outlive every holder.
@@ -61,6 +61,9 @@ cdef void journal_release(Journal* j) noexcept nogil   # the last one frees it; 
 # Readers can see a record at once. Those that wait learn of it from the next `journal_announce`, which names its version.
 cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil
 cdef void journal_announce(Journal* j, uint64_t version) noexcept nogil
+# Wakes the process of `f` if it must read the announced records from the position `at` on. `journal_announce` does this for the
+# member's own process.
+cdef void journal_notify(const Journal* j, uint64_t at, PrefixFilter* f) noexcept nogil
 # The state was replaced, so earlier records no longer lead to it.
 cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil
 

@@ -7,8 +7,8 @@ from libcpp.atomic cimport (
     memory_order_acq_rel, memory_order_acquire, memory_order_relaxed, memory_order_release, memory_order_seq_cst,
 )
 
-from tenure._core.wakeup cimport wakeup_notify
-from tenure._store.journal_summary cimport SUMMARY, SUMMARY_BYTES, atomic_write_bytes, summarise
+from tenure._store.journal_summary cimport SUMMARY, SUMMARY_BYTES, atomic_write_bytes, effects_match, summarise
+from tenure._store.prefix_filter cimport filter_is_empty, filter_wake
 
 
 cdef extern from "tenure/_store/journal.hpp" namespace "tenure" nogil:
@@ -17,6 +17,7 @@ cdef extern from "tenure/_store/journal.hpp" namespace "tenure" nogil:
     void journal_unmake(Journal* j) noexcept
     uint64_t journal_word(const Journal* j, uint64_t at) noexcept
     void journal_set_word(Journal* j, uint64_t at, uint64_t word) noexcept
+    const char* journal_in_place(const Journal* j, uint64_t at) noexcept
     void journal_give_up_until(Journal* j, uint64_t oldest) noexcept
     bint journal_was_there(const Journal* j, uint64_t at) noexcept
 
@@ -24,6 +25,9 @@ cdef enum:
     HEAD_WORDS = 3
     EFFECTS = 1                             # the first byte of a record that is no SUMMARY
     LARGEST_WORDS = JOURNAL_WORDS // 2      # of a record
+    # A process with watchers is woken once for each part of the ring. Its cursor is then never overwritten, and a change
+    # never waits behind more than one part of other keys.
+    PART_WORDS = JOURNAL_WORDS // 16
 
 
 cdef Journal* journal_new(uint64_t version, void* memory) noexcept nogil:
@@ -50,10 +54,30 @@ cdef inline uint64_t words_of(uint64_t size) noexcept nogil:
 
 
 cdef void journal_announce(Journal* j, uint64_t version) noexcept nogil:
-    # seq_cst: a thread that begins to wait announces that, and then checks once more; one of us sees the other
-    j.version.store(version, memory_order_seq_cst)
-    if j.readers.load(memory_order_seq_cst):
-        wakeup_notify(&j.wakeup)
+    j.version.store(version, memory_order_seq_cst)      # seq_cst: see prefix_filter.hpp
+    journal_notify(j, j.examined, j.prefix_filter())
+    j.examined = j.newest.load(memory_order_relaxed)    # relaxed: our own word
+
+
+cdef void journal_notify(const Journal* j, uint64_t at, PrefixFilter* f) noexcept nogil:
+    if not filter_is_empty(f) and must_be_read(j, at, f):
+        filter_wake(f)
+
+
+cdef bint must_be_read(const Journal* j, uint64_t at, const PrefixFilter* f) noexcept nogil:
+    cdef uint64_t newest = j.newest.load(memory_order_relaxed), size    # relaxed: our own words
+    cdef const char* entry
+    if at // PART_WORDS != newest // PART_WORDS or at < j.oldest.load(memory_order_relaxed):
+        return True
+    while at < newest:          # within one part, no record wraps around
+        size, entry = journal_word(j, at + 2), journal_in_place(j, at + HEAD_WORDS)
+        if entry[0] == EFFECTS:
+            if effects_match(entry + 1, entry + size, f):
+                return True
+        elif size > 2:          # a summary that has keys
+            return True
+        at += words_of(size)
+    return False
 
 
 cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil:

@@ -8,6 +8,7 @@ A watcher of other keys goes on. One whose range may be affected has missed some
 from libc.stdint cimport uint64_t
 
 from tenure._store.node cimport Key
+from tenure._store.prefix_filter cimport PrefixFilter
 
 cdef enum:
     SUMMARY = 0x80              # in place of the format of an entry
@@ -20,3 +21,5 @@ cdef uint64_t atomic_write_bytes(const char* at, const char* end, bint* is_watch
 cdef uint64_t summarise(const char* effects, uint64_t size, char* into) noexcept nogil
 # Whether a key with first <= key < end may have changed. An `end` with null bytes is no bound.
 cdef bint summary_touches(const char* summary, uint64_t size, Key first, Key end) noexcept nogil
+# Whether these effects may concern a watcher of a prefix in `f`.
+cdef bint effects_match(const char* at, const char* end, const PrefixFilter* f) noexcept nogil

@@ -1,4 +1,4 @@
-"""Writes and reads the summaries of large atomic writes. Pure."""
+"""Finds which effects concern watchers, and writes and reads the summaries of large atomic writes."""
 
 from libc.stdint cimport uint8_t, uint32_t
 from libc.string cimport memcpy, memset
@@ -8,6 +8,7 @@ from tenure._store.changes cimport (
     EFFECT_STRING, EFFECT_SWAP, Change, take_change,
 )
 from tenure._store.codec cimport Reader, take_bytes
+from tenure._store.prefix_filter cimport filter_matches
 from tenure._store.tree cimport key_compare
 
 cdef enum:
@@ -44,6 +45,24 @@ cdef inline bint concerns_watchers(const Change* c) noexcept nogil:
     if c.kind in (EFFECT_MOVE, EFFECT_COPY, EFFECT_SWAP):
         return c.database == 0 or c.other == 0
     return c.kind == EFFECT_FLUSH and (c.number == 0 or c.number == ALL_DATABASES)
+
+
+cdef bint effects_match(const char* at, const char* end, const PrefixFilter* f) noexcept nogil:
+    cdef Reader r = Reader(at, end, False)
+    cdef Change c
+    memset(&c, 0, sizeof(c))
+    c.kind = EFFECT_ATOMIC_WRITE
+    while r.at < r.end:
+        take_change(&r, &c)
+        if r.bad:
+            return True
+        if not concerns_watchers(&c):
+            continue
+        if c.kind in (EFFECT_FLUSH, EFFECT_SWAP) or filter_matches(f, c.key.bytes, c.key.size):
+            return True
+        if c.kind in (EFFECT_MOVE, EFFECT_COPY) and filter_matches(f, c.second.bytes, c.second.size):
+            return True
+    return False
 
 
 cdef bint add_all(Writer* w, Reader r) noexcept nogil:

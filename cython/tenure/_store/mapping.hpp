@@ -7,6 +7,7 @@
 #include "tenure/_core/lease.hpp"
 #include "tenure/_core/posix.hpp"
 #include "tenure/_core/time_namespace.hpp"
+#include "tenure/_store/prefix_filter.hpp"
 #include "tenure/_store/read_log.hpp"
 #include "tenure/_store/versions.hpp"
 
@@ -40,6 +41,7 @@ struct SlotPage {
     std::atomic<uint64_t> cells_changes;
     Slots slots;
     ReadLog reads;
+    PrefixFilter prefix_filter;
     std::atomic<uint64_t> cells[HOLD_CELLS];    // a held version plus 1; 0 = free, so that unused cells take no memory
 };
 

@@ -4,6 +4,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
 
 from tenure._core.lease cimport LeaseWord
+from tenure._store.prefix_filter cimport PrefixFilter
 from tenure._store.read_log cimport ReadLog
 from tenure._store.versions cimport Slots
 
@@ -30,6 +31,7 @@ cdef extern from "tenure/_store/mapping.hpp" namespace "tenure" nogil:
         atomic[uint64_t] cells_changes
         Slots slots
         ReadLog reads
+        PrefixFilter prefix_filter
         atomic[uint64_t]* cells
 
     uint64_t lease_load(const LeaseWord* lease) noexcept

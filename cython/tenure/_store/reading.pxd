@@ -11,6 +11,7 @@ from libcpp.atomic cimport atomic, memory_order_relaxed
 
 from tenure._store.journal cimport Journal
 from tenure._store.node cimport Item, Key, Root
+from tenure._store.prefix_filter cimport PrefixFilter
 from tenure._store.read_log cimport ReadLog
 from tenure._store.store cimport Store
 from tenure._store.versions cimport Hold, Shared, Slots
@@ -32,13 +33,14 @@ cdef class View:
     cdef Slots* slots
     cdef ReadLog* reads
     cdef Journal* journal
+    cdef PrefixFilter* prefix_filter    # of this process
     cdef const atomic[uint64_t]* current_generation
     cdef uint64_t generation    # of the process that made the view
 
     cdef int begin_hold(self, Held* held) except -1     # of `held.root`, which the caller has pinned
     cdef void end_hold(self, Held* held) noexcept
-    # Sleeps while the journal leads to `version`, at most until that instant of the monotonic clock.
-    cdef int await_journal(self, uint64_t version, int64_t deadline_ns) except -1
+    # Sleeps on `prefix_filter`, as `filter_sleep` does. False: the member has ended.
+    cdef bint await_journal(self, uint32_t round, int64_t deadline_ns) noexcept nogil
 
 
 cdef inline bint is_ours(View view) noexcept:

@@ -11,17 +11,15 @@ cimport cython
 from libc.stdint cimport UINT32_MAX
 from libc.string cimport memcpy
 from libcpp.atomic cimport memory_order_relaxed, memory_order_release, memory_order_seq_cst
-from posix.unistd cimport usleep
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from cpython.unicode cimport PyUnicode_AsUTF8AndSize
 
-from tenure._core.clock cimport clock_monotonic_ns
-from tenure._core.wakeup cimport wakeup_wait
 from tenure._store.effects cimport end_of, state_digest
 from tenure._store.elements cimport TYPE_STRING, value_bytes
 from tenure._store.journal cimport journal_release
 from tenure._store.node cimport DATABASES
+from tenure._store.prefix_filter cimport filter_sleep
 from tenure._store.read_log cimport note_read
 from tenure._store.received cimport received_time_ms
 from tenure._store.space cimport space_at
@@ -40,7 +38,6 @@ cdef extern from "tenure/_core/generation.hpp" namespace "tenure" nogil:
 cdef enum:
     LARGE_BYTES = 1 << 18       # a copy of this size takes long enough to release the GIL for it
     PINNED_ATTEMPTS = 2         # a read that was revoked this often takes a hold, which is never revoked
-    POLL_US = 2000
 
 cdef struct Pin:
     const Root* root
@@ -309,8 +306,9 @@ cdef class View:
     cdef void end_hold(self, Held* held) noexcept:
         pass
 
-    cdef int await_journal(self, uint64_t version, int64_t deadline_ns) except -1:
-        raise NotImplementedError
+    cdef bint await_journal(self, uint32_t round, int64_t deadline_ns) noexcept nogil:
+        filter_sleep(self.prefix_filter, round, deadline_ns)
+        return True
 
     def get(self, bytes key not None, bint settled=True, uint32_t database=0):
         cdef Key name
@@ -370,24 +368,13 @@ cdef class LocalView(View):
     cdef void end_hold(self, Held* held) noexcept:
         hold_end(self.store.versions, held.hold)
 
-    cdef int await_journal(self, uint64_t version, int64_t deadline_ns) except -1:
-        """One thread sleeps until it is woken; others that wait at the same time poll."""
-        cdef Journal* j = self.journal
-        cdef bint sleeps = j.readers.fetch_add(1, memory_order_seq_cst) == 0    # seq_cst: see `publish` in journal.pyx
-        with nogil:
-            while j.version.load(memory_order_seq_cst) == version and clock_monotonic_ns() < deadline_ns:
-                if sleeps:
-                    wakeup_wait(&j.wakeup, deadline_ns)
-                else:
-                    usleep(POLL_US)
-        j.readers.fetch_sub(1, memory_order_seq_cst)
-        return 0
-
 
 cdef View local_view(Store* store, Journal* journal):
     cdef LocalView view = LocalView.__new__(LocalView)
     view.store = store
     view.journal = journal
+    if journal != NULL:
+        view.prefix_filter = journal.prefix_filter()
     view.base = store.versions.base
     view.shared = store.versions.shared
     view.slots = &store.versions.shared.slots

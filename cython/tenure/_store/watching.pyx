@@ -9,7 +9,7 @@ is reported instead.
 cimport cython
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
-from libcpp.atomic cimport memory_order_acquire
+from libcpp.atomic cimport memory_order_acquire, memory_order_seq_cst
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 
@@ -24,7 +24,8 @@ from tenure._store.journal cimport (
 )
 from tenure._store.journal_summary cimport SUMMARY, summary_touches
 from tenure._store.node cimport Key
-from tenure._store.reading cimport View, key_of, view_check, view_get_unchanged, view_of
+from tenure._store.prefix_filter cimport filter_count, filter_matches, filter_wake
+from tenure._store.reading cimport View, is_ours, key_of, view_check, view_get_unchanged, view_of
 from tenure._store.tree cimport key_compare
 
 
@@ -126,7 +127,7 @@ cdef JournalCode watch_next(Watch* w) noexcept nogil:
     while code == JOURNAL_GONE:         # no loss if the member is still catching up with the watcher's cursor
         if not find_place(w):
             return JOURNAL_GONE
-        reached = w.journal.version.load(memory_order_acquire)      # acquire: the records that lead to it
+        reached = w.journal.version.load(memory_order_seq_cst)      # seq_cst: its records, and see prefix_filter.hpp
         recorded = w.journal.recorded.load(memory_order_acquire)
         code = journal_read(w.journal, w.at, False, &w.record)
         w.placed = code != JOURNAL_GONE
@@ -153,22 +154,75 @@ class Forgotten(Exception):
 
 
 @cython.final
+cdef class Interest:
+    """Prefixes for which the member wakes this process. Changes of other keys wake it only now and then.
+
+    Add a prefix, note the `round`, take from a `Watcher` until it has no more, and then `wait`. That misses no change. All
+    interests of one view share a filter, and so wake each other. Any thread may wait or wake; one at a time does the rest.
+    """
+    cdef readonly View view
+    cdef set prefixes
+
+    def __cinit__(self, machine):
+        self.prefixes = set()
+        self.view = view_of(machine)
+
+    def add(self, bytes prefix not None) -> None:
+        view_check(self.view, 0)
+        if prefix not in self.prefixes:
+            self.prefixes.add(prefix)
+            self.count(prefix, 1)
+
+    def discard(self, bytes prefix not None) -> None:
+        if prefix in self.prefixes:
+            self.prefixes.remove(prefix)
+            self.count(prefix, -1)
+
+    def close(self) -> None:
+        """Discard all prefixes, and end the waits. Without this call, the prefixes stay in the view's filter."""
+        while self.prefixes:
+            self.count(self.prefixes.pop(), -1)
+        if is_ours(self.view):
+            filter_wake(self.view.prefix_filter)
+
+    cdef int count(self, bytes prefix, int step) except -1:
+        cdef Key key
+        key_of(prefix, &key)
+        if is_ours(self.view):
+            filter_count(self.view.prefix_filter, key.bytes, key.size, step)
+        return 0
+
+    @property
+    def round(self) -> int:
+        """A number that changes after each change of a key with one of the prefixes."""
+        view_check(self.view, 0)
+        return self.view.prefix_filter.round.load(memory_order_seq_cst)     # seq_cst: see prefix_filter.hpp
+
+    def wait(self, uint32_t seen, double timeout_s) -> bool:
+        """Wait without the GIL until the round is not `seen`. False: time is up, or an attached member has ended."""
+        cdef int64_t deadline_ns = clock_monotonic_ns() + <int64_t>(timeout_s * 1e9)
+        cdef bint goes_on = True
+        view_check(self.view, 0)
+        with nogil:
+            while goes_on and self.view.prefix_filter.round.load(memory_order_seq_cst) == seen:     # seq_cst: as above
+                goes_on = clock_monotonic_ns() < deadline_ns and self.view.await_journal(seen, deadline_ns)
+        return goes_on
+
+
+@cython.final
 cdef class Watcher:
     """Watches first <= key < end (None: no upper bound) in database 0, after a cursor. One thread at a time.
 
-    With `prefixes`, it reports only keys that begin with one of them. The cost of a change grows with the number of their
-    lengths, not with their number.
+    With `filtered`, it passes over most keys that have no prefix of an `Interest` of this view.
     """
     cdef View view
-    cdef frozenset prefixes
-    cdef tuple lengths
+    cdef bint filtered
     cdef tuple bounds           # `watch` points into them
     cdef Watch watch
 
     def __cinit__(self, machine, uint64_t version, uint64_t number=WHOLE, *,
-                  bytes first=b"", bytes end=None, frozenset prefixes=None):
-        self.prefixes = prefixes
-        self.lengths = tuple(sorted({len(prefix) for prefix in prefixes or ()}))
+                  bytes first=b"", bytes end=None, bint filtered=False):
+        self.filtered = filtered
         self.view = view_of(machine)
         view_check(self.view, 0)
         self.bounds = (first, end)
@@ -182,15 +236,8 @@ cdef class Watcher:
     def __dealloc__(self):
         watch_release(&self.watch)
 
-    cdef bint is_wanted(self, Key key) except -1:
-        cdef uint32_t length
-        for length in self.lengths:
-            if length <= key.size and PyBytes_FromStringAndSize(key.bytes, length) in self.prefixes:
-                return True
-        return self.prefixes is None
-
     cdef int report(self, list found, const KeyChange* one) except -1:
-        if not self.is_wanted(one.key):
+        if self.filtered and not filter_matches(self.view.prefix_filter, one.key.bytes, one.key.size):
             return 0
         if one.kind == EFFECT_DROP:
             value = None
@@ -230,14 +277,6 @@ cdef class Watcher:
             for i in range(self.watch.found.size):
                 self.report(found, &self.watch.found.data[i])
         return found
-
-
-def await_change(machine, uint64_t version, double timeout_s) -> bool:
-    """Wait until the journal leads to another state than `version`. False: time is up, or an attached member has ended."""
-    cdef View view = view_of(machine)
-    view_check(view, 0)
-    view.await_journal(version, clock_monotonic_ns() + <int64_t>(timeout_s * 1e9))
-    return journal_version(view) != version
 
 
 def journal_version(machine) -> int:

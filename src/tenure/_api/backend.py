@@ -141,6 +141,10 @@ class Backend(ABC):
     async def query_async(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
         """See `query`."""
 
+    def covering(self, prefixes: frozenset[bytes]) -> Collection[bytes]:
+        """Return the prefixes that `changes_async` would ask for in place of these: fewer and shorter, or the same."""
+        return prefixes
+
     async def changes_async(self, prefixes: Collection[bytes], after: Place, wait_s: float) -> ChangePage:
         """Ask the leader for the next changes of keys with these prefixes. The page may have other keys, too.
 

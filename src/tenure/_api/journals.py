@@ -10,18 +10,21 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from tenure._api.changes import Change, ChangePage, page_of, range_around
+from tenure._api.changes import Change, ChangePage, page_of
 from tenure._api.codec import watching
-from tenure._process.background import background
+from tenure._process.background import background, sleep
 from tenure._process.clock import now_s
 from tenure._process.hosts import may_keep_threads
 from tenure.errors import Compacted, MemberFailed
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from tenure._api.backend import Backend
     from tenure._api.changes import Place
+    from tenure._api.watched_prefixes import WatchedPrefixes
     from tenure._store.reading import View
-    from tenure._store.watching import Watcher
+    from tenure._store.watching import Interest, Watcher
 
 __all__ = ["ChangeReader", "JournalSleep"]
 
@@ -31,34 +34,74 @@ PAGE = 1000
 WAIT_S = 3.0  # for which the leader keeps a question open
 SLEEP_S = 0.5  # between two checks whether the member has ended
 POLL_S = 0.01  # where no thread can sleep
-PAUSE_S = 0.004  # after a write to other keys, so that a busy store wakes this process at a bounded rate
+PAUSE_S = 0.004  # between wakeups for nothing, as for a busy key that passes the member's filter by chance
 
 
 class JournalSleep:
-    """Waits until a replica's journal grows.
+    """Waits until a replica's journal has a change of a watched key.
 
-    The member announces that by a futex, for which `poll` cannot wait. So a helper thread sleeps there and does nothing
-    else. A reader that is cancelled leaves the sleep to its successor.
+    The member announces that by a futex, for which `poll` cannot wait. So a helper thread sleeps there. It also hands
+    the change out, in place of the background thread: waking that one would take as long again. A reader that is
+    cancelled leaves the helper to its successor.
     """
 
     def __init__(self) -> None:
         self._task: asyncio.Task[None] | None = None
+        self._waiting: tuple[ChangeReader, Callable[[ChangePage], bool]] | None = None
 
-    async def wait(self, view: View, version: int) -> None:
-        """It may return early."""
+    async def wait(self, reader: ChangeReader, hand_out: Callable[[ChangePage], bool]) -> None:
+        """Return when `reader` should be asked for its next page. Pages that come earlier go to `hand_out`.
+
+        `hand_out` returns whether the page had a watched key. It must not use the event loop.
+        """
+        if reader.interest is None:
+            return
         if self._task is None or self._task.done():
-            self._task = background().spawn(self._sleep(view, version))
-        del view
-        await asyncio.shield(self._task)
+            self._task = background().spawn(self._sleep(reader.interest, reader.round))
+        self._waiting = waiting = (reader, hand_out)
+        try:
+            await asyncio.shield(self._task)
+        finally:
+            if self._waiting is waiting:
+                self._waiting = None
 
-    async def _sleep(self, view: View, version: int) -> None:
+    def stop_reading(self) -> None:
+        """Let the helper take no further page from the reader that waits now."""
+        self._waiting = None
+
+    async def _sleep(self, interest: Interest, seen: int) -> None:
         try:
             if may_keep_threads():
-                await background().aside(watching.await_change, view, version, SLEEP_S)
+                await background().aside(self._follow, interest, seen)
                 return
         except RuntimeError:  # no thread can be started
             pass
         await asyncio.sleep(POLL_S)
+
+    def _follow(self, interest: Interest, seen: int) -> None:
+        """Runs in the helper thread."""
+        owner, deadline, pause_until = background(), now_s() + SLEEP_S, 0.0
+        while (left_s := deadline - now_s()) > 0 and interest.wait(seen, left_s):
+            seen = interest.round
+            was_wanted = owner.stand_in(self._pass_page, interest)
+            if was_wanted is None:
+                return
+            if was_wanted:
+                pause_until = 0.0
+            else:
+                if now_s() < pause_until:
+                    sleep(PAUSE_S)
+                pause_until = now_s() + PAUSE_S
+
+    def _pass_page(self, interest: Interest) -> bool | None:
+        """Returns what `hand_out` does, or None if the background thread must go on."""
+        if self._waiting is None:
+            return None
+        reader, hand_out = self._waiting
+        if reader.interest is not interest or (page := reader.next_now()) is None:
+            return None
+        was_wanted = hand_out(page)
+        return None if page.more or self._waiting is None else was_wanted
 
 
 class ChangeReader:
@@ -67,18 +110,26 @@ class ChangeReader:
     Attributes:
         place: the cursor after the last page.
         has_asked_leader: whether the last page came from the leader.
+        round: that of `interest` before the last page was read.
     """
 
-    def __init__(self, backend: Backend, prefixes: frozenset[bytes], after: Place) -> None:
+    def __init__(self, backend: Backend, prefixes: WatchedPrefixes, after: Place, *, waits: bool) -> None:
+        """With `waits`, the leader keeps a question open for a while, and a replica's member announces changes."""
         self.place = after
         self.has_asked_leader = False
+        self.round = 0
         self._backend = backend
         self._prefixes = prefixes
+        self._waits = waits
         self._view: View | None = None
         self._watcher: Watcher | None = None
-        self._seen = 0  # the journal's version before the last page was read
-        self._was_unrelated = False
+        self._error: Exception | None = None  # of `next_now`
         self._is_checked = False  # the cursor, against this view
+
+    @property
+    def interest(self) -> Interest | None:
+        """What announces the changes after the last page, if that came from a replica."""
+        return self._prefixes.interest if self._waits else None
 
     async def _check_cursor(self) -> None:
         """Raise `Compacted` if the cursor is beyond the store's version."""
@@ -91,20 +142,31 @@ class ChangeReader:
                 raise Compacted(BEYOND)
         self._is_checked = True
 
-    async def next(self, sleep: JournalSleep | None) -> ChangePage:
-        """Return the next page, which may be empty or have other keys, too. With `sleep`, wait a while for changes."""
-        if sleep is not None and self._view is not None and self._journal_version() == self._seen:
-            if self._was_unrelated:
-                await asyncio.sleep(PAUSE_S)
-            await sleep.wait(self._view, self._seen)
-        before = self.place
+    async def next(self) -> ChangePage:
+        """Return the next page, which may be empty or have other keys, too."""
+        if self._error is not None:
+            try:
+                raise self._error
+            finally:
+                self._error = None  # its traceback would keep this reader, and so a member's memory
         page = self._from_replica()
         if page is None:
-            page = await self._from_elsewhere(waits=sleep is not None)
+            page = await self._from_elsewhere()
         elif not self._is_checked and not page.changes:
             await self._check_cursor()
         self.place = page.place
-        self._was_unrelated = not page.changes and page.place != before
+        return page
+
+    def next_now(self) -> ChangePage | None:
+        """Return the next page of the same replica. None: call `next`, which may raise what has happened here."""
+        if self._watcher is None or self._error is not None:
+            return None
+        try:
+            page = self._read(self._watcher)
+        except Exception as error:  # noqa: BLE001 - `next` raises it
+            self._error = error.with_traceback(None)
+            return None
+        self.place = page.place
         return page
 
     def _from_replica(self) -> ChangePage | None:
@@ -115,12 +177,14 @@ class ChangeReader:
             if page.changes:
                 return page
         view = self._backend.watched_view()
+        if self._waits:
+            self._prefixes.register_with(view)
         if view is self._view:
             return page
         self._use(view)
         return None if self._watcher is None else self._read(self._watcher)
 
-    async def _from_elsewhere(self, *, waits: bool) -> ChangePage:
+    async def _from_elsewhere(self) -> ChangePage:
         try:
             is_replica_back = await self._backend.fence_async(now_s() + WAIT_S) is not None  # waits for the next holder
         except MemberFailed:  # `watched_view` raises if no other member follows
@@ -128,10 +192,10 @@ class ChangeReader:
             is_replica_back = True
         if is_replica_back:
             return ChangePage([], self.place, True)
-        if waits:
-            page = await self._backend.changes_async(self._prefixes, self.place, WAIT_S)
+        if self._waits:
+            page = await self._backend.changes_async(self._prefixes.covering(self._backend), self.place, WAIT_S)
         else:
-            first, end = range_around(self._prefixes)
+            first, end = self._prefixes.first, self._prefixes.end
             command = [b"TENURE.CHANGES", b"%d" % self.place[0], b"%d" % self.place[1], first, end or b""]
             page = page_of(await self._backend.query_async(command, None))
         self.has_asked_leader = True
@@ -142,22 +206,19 @@ class ChangeReader:
         self._view, self._watcher, self.has_asked_leader = view, None, False
         self._is_checked = False
         if view is not None:
-            first, end = range_around(self._prefixes)
-            self._watcher = watching.Watcher(view, *self.place, first=first, end=end, prefixes=self._prefixes)
-
-    def _journal_version(self) -> int:
-        assert self._view is not None
-        return watching.journal_version(self._view)
+            first, end = self._prefixes.first, self._prefixes.end
+            self._watcher = watching.Watcher(view, *self.place, first=first, end=end, filtered=self._waits)
 
     def _read(self, watcher: Watcher) -> ChangePage:
-        self._seen = self._journal_version()
+        assert self._view is not None
+        if (interest := self.interest) is not None:
+            self.round = interest.round  # first: what has changed it is announced, and so within `version`
+        version = watching.journal_version(self._view)
         try:
             found = watcher.take(PAGE)
         except watching.Forgotten:
             self.place = max(self.place, watcher.place)
             raise Compacted(FORGOTTEN) from None
-        if more := bool(found) and watcher.place[0] < self._seen:
-            self._seen = -1
-        return ChangePage(
-            [Change(key, value, version, number) for version, number, key, value in found], watcher.place, more
-        )
+        changes = [Change(key, value, written, number) for written, number, key, value in found]
+        place = watcher.place
+        return ChangePage(changes, place, bool(found) and place[0] < version)

@@ -7,7 +7,7 @@
 A live subscription has every change up to the common reader's cursor, so it never falls behind while nothing concerns
 it. The common reader may go back for one that joins. Each subscription skips what it has had already.
 
-Only the background thread runs this code, except where a docstring says "any thread".
+Only the background thread runs this code, or a helper in its place, except where a docstring says "any thread".
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 
 from tenure._api import reads
 from tenure._api.journals import ChangeReader, JournalSleep
+from tenure._api.watched_prefixes import WatchedPrefixes
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess, this_process
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from tenure._api.backend import Backend
-    from tenure._api.changes import Change, Place
+    from tenure._api.changes import Change, ChangePage, Place
 
 __all__ = ["POLLS_PER_AGE", "WHOLE", "Subscription", "Watchers"]
 
@@ -97,10 +98,10 @@ class Subscription:
             self._catching_up = self._background.spawn(self._read_alone())
 
     async def _read_alone(self) -> None:
-        reader = ChangeReader(self.backend, frozenset({self.prefix}), self.place)
+        reader = ChangeReader(self.backend, WatchedPrefixes(self.prefix), self.place, waits=False)
         while True:
             try:
-                page = await reader.next(None)
+                page = await reader.next()
             except PASSING:
                 await asyncio.sleep(RETRY_S)
                 continue
@@ -113,7 +114,7 @@ class Subscription:
                 self.pause()
                 return
             if not page.more:
-                watchers_of(self.backend).add(self)
+                watchers_for(self).add(self)
                 return
             await asyncio.sleep(0)
 
@@ -162,27 +163,31 @@ class Watchers:
         confirmed_at: when the leader was last known to have nothing else.
     """
 
-    def __init__(self, backend: Backend, after: Place) -> None:
+    def __init__(self, backend: Backend, prefix: bytes, after: Place) -> None:
         self.handed_out = after
         self.confirmed_at = now_s()
         self._backend = backend
         self._live: dict[bytes, set[Subscription]] = {}
         self._lengths: collections.Counter[int] = collections.Counter()  # of the prefixes
-        self._asked: frozenset[bytes] = frozenset()
+        self._prefixes = WatchedPrefixes(prefix)
+        self._full: set[Subscription] = set()  # to be paused
+        self._has_reader = False
         self._sleep = JournalSleep()
         self._reading = background().spawn(self._read())
         self._confirming = background().spawn(self._confirm())
 
     def add(self, subscription: Subscription) -> None:
         """Make a subscription live that has caught up."""
-        if subscription.prefix not in self._live:
+        if is_new := subscription.prefix not in self._live:
             self._lengths[len(subscription.prefix)] += 1
+            self._prefixes.add(subscription.prefix)
         self._live.setdefault(subscription.prefix, set()).add(subscription)
         is_behind = subscription.place < self.handed_out
         self.handed_out = min(self.handed_out, subscription.place)
         subscription.watchers = self
-        if self._asked and (is_behind or subscription.prefix not in self._asked):
-            self._asked = frozenset()  # until the new reader begins, so that many subscriptions share one restart
+        if self._has_reader and (is_behind or is_new):
+            self._has_reader = False  # until the new reader begins, so that many subscriptions share one restart
+            self._sleep.stop_reading()
             self._reading.cancel()
             self._reading = background().spawn(self._read())
 
@@ -191,20 +196,24 @@ class Watchers:
         subscription.place = max(subscription.place, self.handed_out)
         subscription.watchers = None
         self._live[subscription.prefix].discard(subscription)
+        self._full.discard(subscription)
         if not self._live[subscription.prefix]:
             del self._live[subscription.prefix]
+            self._prefixes.remove(subscription.prefix)
             self._lengths -= collections.Counter([len(subscription.prefix)])
         if not self._live:
             del everyone()[self._backend]
+            self._sleep.stop_reading()
+            self._prefixes.register_with(None)
             self._reading.cancel()
             self._confirming.cancel()
 
     async def _read(self) -> None:
-        self._asked = frozenset(self._live)
-        reader = ChangeReader(self._backend, self._asked, self.handed_out)
+        self._has_reader = True
+        reader = ChangeReader(self._backend, self._prefixes, self.handed_out, waits=True)
         while True:
             try:
-                page = await reader.next(self._sleep)
+                page = await reader.next()
             except PASSING:
                 await asyncio.sleep(RETRY_S)
                 continue
@@ -218,20 +227,28 @@ class Watchers:
                 return
             if reader.has_asked_leader:
                 self.confirmed_at = now_s()
-            self._hand_out(page.changes, page.place)
+            self._hand_out(page)
+            if not page.more and not self._full:
+                await self._sleep.wait(reader, self._hand_out)
+            for subscription in self._full.copy():
+                self.remove(subscription)
+                subscription.pause()
             await asyncio.sleep(0)
 
-    def _hand_out(self, changes: list[Change], place: Place) -> None:
+    def _hand_out(self, page: ChangePage) -> bool:
+        """Returns whether the page had a watched key."""
         by_prefix: dict[bytes, list[Change]] = {}
-        for change in changes:
+        for change in page.changes:
             for length in self._lengths:
                 if len(change.key) >= length and (prefix := change.key[:length]) in self._live:
                     by_prefix.setdefault(prefix, []).append(change)
-        full = [one for prefix, found in by_prefix.items() for one in self._live[prefix] if not one.receive(found)]
-        self.handed_out = place
-        for subscription in full:
-            self.remove(subscription)
-            subscription.pause()
+        self._full.update(
+            one for prefix, found in by_prefix.items() for one in self._live[prefix] if not one.receive(found)
+        )
+        self.handed_out = page.place
+        if self._full:
+            self._sleep.stop_reading()
+        return bool(by_prefix)
 
     async def _confirm(self) -> None:
         """The journal of a member that was cut off or removed is as silent as that of an idle group."""
@@ -262,7 +279,8 @@ class Watchers:
 everyone = PerProcess(dict["Backend", Watchers]).get
 
 
-def watchers_of(backend: Backend) -> Watchers:
+def watchers_for(subscription: Subscription) -> Watchers:
+    backend = subscription.backend
     if backend not in everyone():
-        everyone()[backend] = Watchers(backend, (1 << 64, 0))
+        everyone()[backend] = Watchers(backend, subscription.prefix, subscription.place)
     return everyone()[backend]

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 __all__ = ["Compared", "measure_rounds"]
 
 P50, P99 = ("p50", 0.5, 1.3, 1.6), ("p99", 0.99, 2.0, None)  # label, fraction, goal, floor
-WRITE_P50 = ("p50", 0.5, 1.25, 1.6)
+WRITE_P50 = ("p50", 0.5, 1.2, 1.6)
 
 
 @dataclass(frozen=True, slots=True)

@@ -229,7 +229,10 @@ def measure_services(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
     """Compare operations on several keys with a write of one key, from one Python caller."""
     found: dict[str, array[int]] = live.on_leader("services", effort.writes)
     write = summarize(found["write"])
-    for name, kind in (("transaction over one key", "transaction"), ("a change until its watcher has it", "told")):
+    for name, kind, goal in (
+        ("transaction over one key", "transaction", None),
+        ("a change until its watcher has it", "told", ratio_at_most(1.2)),
+    ):
         samples = summarize(found[kind])
         yield Finding(
             name,
@@ -237,6 +240,7 @@ def measure_services(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
             "us",
             reference=write.p50 / 1e3,
             reference_name="a write",
+            goal=goal,
             samples=samples,
             reference_samples=write,
         )

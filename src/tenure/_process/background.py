@@ -1,7 +1,8 @@
 """`Background`: the one thread of a process on which tenure's services wait, as tasks of a private event loop.
 
 It is an OS thread, also under gevent, so it goes on while the application computes. Tasks never block it, and the
-application's code never runs on it. State that only tasks touch needs no lock.
+application's code never runs on it. State that only tasks touch needs no lock. While the thread
+sleeps, a helper thread may take its place for a moment: see `stand_in`.
 
 Other threads hand work over by `post`, which appends to a queue and writes a byte to a socket. That takes no lock, so
 it is safe in a signal handler, in a finaliser, and for a caller that is interrupted. `post` starts the thread if it is
@@ -34,15 +35,17 @@ from tenure._process.hosts import block_uwsgi_signals, may_keep_threads, stack_o
 from tenure._process.waiting import Bell, new_lock, thread_id
 
 if TYPE_CHECKING:
+    import threading
     from collections.abc import Callable, Coroutine
 
-__all__ = ["Background", "Overdue", "background"]
+__all__ = ["Background", "Overdue", "background", "sleep"]
 
 logger = logging.getLogger("tenure.background")
 
 T = TypeVar("T")
 
 IDLE_S = 3.0  # without work, after which a thread ends
+STAND_IN_S = 0.01  # for which a helper waits until the thread sleeps
 NO_DESCRIPTOR_S = 0.02  # between two attempts to make the event loop
 ON_ITS_OWN_THREAD = "a finaliser cannot wait for the store: the collector has run it on tenure's background thread"
 
@@ -61,13 +64,23 @@ class Doorbell(_socket.socket):
         pass
 
 
-def new_loop() -> asyncio.AbstractEventLoop:
-    """`poll` keeps no state in the kernel. With `epoll`, a forked child could change what its parent waits for."""
+def new_loop(turn: threading.Lock) -> asyncio.AbstractEventLoop:
+    """Return a loop that releases `turn` while it sleeps.
+
+    `poll` keeps no state in the kernel. With `epoll`, a forked child could change what its parent waits for.
+    """
     if not hasattr(select, "poll"):
         return asyncio.SelectorEventLoop()
 
     class Selector(selectors.PollSelector):
         _selector_cls = unpatched("select", "poll")
+
+        def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+            turn.release()
+            try:
+                return super().select(timeout)
+            finally:
+                turn.acquire()
 
     return asyncio.SelectorEventLoop(Selector())
 
@@ -119,6 +132,9 @@ class Background:
         self._notes: collections.deque[tuple[Callable[..., object], tuple[Any, ...]]] = collections.deque()
         self._driving = new_lock()  # only the thread itself takes it, so it shows that the thread lives
         self._thread: int | None = None
+        self._turn = new_lock()  # free only while the thread sleeps and no helper stands in for it
+        self._turn.acquire()
+        self._stand_in: int | None = None
         self._starting: set[object] = set()  # an entry for each thread that has not run yet
         self._needs: set[object] = set()
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -209,8 +225,23 @@ class Background:
             sleep(0.0002)
 
     def is_current_thread(self) -> bool:
-        """Whether the caller runs on the thread, as a finaliser may."""
-        return self._thread == thread_id()
+        """Whether the caller runs on the thread, as a finaliser may, or in its place."""
+        return thread_id() in (self._thread, self._stand_in)
+
+    def stand_in(self, function: Callable[..., T], *arguments: object) -> T | None:
+        """In a function given to `aside`: call `function` while no task runs, so it may touch the tasks' state.
+
+        That saves waking the thread. Like a task, `function` must not block. It must not use the event loop either.
+        Returns None without the call if the thread stays busy.
+        """
+        if not self._turn.acquire(timeout=STAND_IN_S):
+            return None
+        try:
+            self._stand_in = thread_id()
+            return function(*arguments)
+        finally:
+            self._stand_in = None
+            self._turn.release()
 
     def _is_wanted(self) -> bool:
         return bool(self._needs) or may_keep_threads()
@@ -323,7 +354,7 @@ class Background:
             try:
                 with contextlib.closing(_socket.socket()), contextlib.closing(_socket.socket()):
                     pass  # a loop that is half made would print an error when it is collected
-                return new_loop()
+                return new_loop(self._turn)
             except OSError as error:
                 if error.errno not in (errno.EMFILE, errno.ENFILE):
                     raise

@@ -166,6 +166,10 @@ class Remote(Backend):
             own.had_large_answer = True
         return answer
 
+    def covering(self, prefixes: frozenset[bytes]) -> Collection[bytes]:
+        """See `Backend`."""
+        return frozenset(coarsened(prefixes))
+
     async def changes_async(self, prefixes: Collection[bytes], after: Place, wait_s: float) -> ChangePage:
         """See `Backend`."""
         if self._route.current.old_until < now_s():

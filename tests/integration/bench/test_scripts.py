@@ -43,6 +43,7 @@ ENDS = {
     "signed_reads": r"GetItem a second: [1-9]",
     "snapshots": r"with dumps: p50 \d",
     "wal": r"64 entries of 1 KiB +off +\d",
+    "watches": r"a change reaches settings +\d",
     "web_service": r"get\(\) +[1-9]",
 }
 NEEDS = {

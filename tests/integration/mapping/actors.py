@@ -18,7 +18,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tenure._core.clock import now_ns
 from tenure._host.exporter import Exporter
 from tenure._store.attached import Reader
-from tenure._store.watching import await_change, journal_version
+from tenure._store.watching import Interest
 from tenure.errors import ForkedProcess
 
 ROOT = Path(__file__).parents[3]
@@ -142,7 +142,8 @@ class Attached:
         return self.reader.wait_applied(index, 10 * HANG_S)
 
     def await_change(self):
-        return await_change(self.reader, journal_version(self.reader), 10 * HANG_S)
+        interest = Interest(self.reader)
+        return interest.wait(interest.round, 10 * HANG_S)
 
     def fork(self, handlers):
         def child():

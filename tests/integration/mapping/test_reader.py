@@ -10,7 +10,7 @@ from tenure._host.exporter import Exporter
 from tenure._redis.codec import encode
 from tenure._store.lease_reads import LeaseReads, ReaderCell
 from tenure._store.reading import UNDECIDED
-from tenure._store.watching import Watcher, await_change
+from tenure._store.watching import Interest, Watcher
 from tenure.errors import Closed, InvalidArgument
 
 from .actors import KEYS, attach, round_of
@@ -89,12 +89,31 @@ def test_a_watcher_reads_the_journal_in_the_mapping(member):
     reader = attach(member)
     version = reader.version
     watcher = Watcher(reader, version)
-    assert not await_change(reader, version, 0.01)
+    interest = Interest(reader)
+    interest.add(b"k")
+    seen = interest.round
     member.store.set("k", b"a")
     member.store.append("k", b"b")
     member.store.delete(KEYS[0])
-    assert await_change(reader, version, HANG_S)
+    assert interest.wait(seen, HANG_S)
     assert [change[2:] for change in watcher.take()] == [(b"k", b"a"), (b"k", b"ab"), (KEYS[0], None)]
+
+
+def test_the_member_wakes_only_the_processes_that_watch_a_changed_key(member):
+    concerned, other = Interest(attach(member)), Interest(attach(member))
+    concerned.add(b"flags/")
+    other.add(b"inbox/")
+    member.store.set("inbox/first", b"")
+    assert other.wait(0, HANG_S)
+    member.store.set("flags/first", b"")
+    assert concerned.wait(0, HANG_S)
+    member.store.set("nobody", b"")  # by its end, the member has notified everyone of the writes before it
+    before = other.round
+    for _ in range(20):
+        seen = concerned.round
+        member.store.increment("flags/number")
+        assert concerned.wait(seen, HANG_S)
+    assert other.round - before <= 1  # for a new part of the ring
 
 
 def test_only_an_unused_machine_is_exported_and_only_a_running_member_admits(member):

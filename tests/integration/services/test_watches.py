@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import random
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from itertools import islice
@@ -15,6 +16,8 @@ from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure._api import journals, watchers
+from tenure._process.background import background
+from tenure.coordinator import Coordinator
 from tenure.errors import Closed, Compacted, InvalidArgument, Timeout
 
 from .programs import run_program
@@ -88,6 +91,110 @@ def test_large_writes_end_only_the_watches_of_their_keys(store):
     assert (before.next(HANG_S).key, behind.next(HANG_S).key) == (b"a/flag", b"z/flag")
     with pytest.raises(Compacted):
         concerned.next(HANG_S)
+
+
+@pytest.fixture(params=["open", "shared"])
+def replica(request, tmp_path, monkeypatch):
+    """A store with a journal. Its reader looks only when the member wakes it."""
+    monkeypatch.setattr(journals, "SLEEP_S", 10 * HANG_S)
+    with tenure.open(tmp_path / "data", shared=request.param == "shared", config=STABLE) as opened:
+        yield opened
+
+
+def live(changes):
+    common = wait_until(lambda: changes._subscription.watchers, "the watch is live")
+    wait_until(lambda: common._sleep._waiting, "the reader sleeps")
+    return changes
+
+
+def test_writes_of_other_keys_do_not_wake_the_reader(replica, monkeypatch):
+    reads, read = [], journals.ChangeReader._read
+    with live(replica.watch("a/")), live(replica.watch("z/")) as changes:
+        monkeypatch.setattr(journals.ChangeReader, "_read", lambda *given: reads.append(None) or read(*given))
+        for _ in range(200):
+            replica.increment("m/other")
+        replica["z/flag"] = b""
+        assert changes.next(HANG_S).key == b"z/flag"
+        assert len(reads) <= 4
+
+
+def test_watches_that_come_and_go_beside_a_writer_are_woken_for_every_change(replica):
+    is_over = threading.Event()
+
+    def write():
+        while not is_over.is_set():
+            replica.increment("m/count")
+
+    with replica.watch("m/") as steady, ThreadPoolExecutor(1) as pool:
+        writing = pool.submit(write)
+        try:
+            for number in range(100):
+                key = b"%c/%d" % (b"az"[number % 2], number % 7)
+                with replica.watch(key) as changes:
+                    if number % 3:
+                        live(changes)
+                    replica[key] = b"%d" % number
+                    assert changes.next(HANG_S).json == number
+        finally:
+            is_over.set()
+        writing.result()
+        count = int(replica["m/count"])
+        assert [steady.next(HANG_S).json for _ in range(count)] == list(range(1, count + 1))
+
+
+def test_two_stores_over_one_replica_keep_each_others_prefixes(tmp_path, monkeypatch):
+    monkeypatch.setattr(journals, "SLEEP_S", 10 * HANG_S)
+    with tenure.open(tmp_path, config=STABLE) as store:
+        other = Coordinator(store.engine, close_engine=False).kv
+        with live(store.watch("a/")) as changes:
+            live(other.watch("a/")).close()
+            wait_until(lambda: len(watchers.everyone().keys() & {*other._groups.backends}) == 0, "the other ends")
+            store["a/flag"] = b""
+            assert changes.next(HANG_S).key == b"a/flag"
+
+
+def test_a_sleeping_reader_learns_of_a_full_queue_and_of_a_lost_change(replica, monkeypatch):
+    monkeypatch.setattr(watchers, "QUEUE_BYTES", 2000)
+    with live(replica.watch("a/")) as changes:
+        for _ in range(30):
+            replica.increment("a/count")
+        wait_until(lambda: changes._subscription.watchers is None, "the watch is paused")
+        assert [changes.next(HANG_S).json for _ in range(30)] == list(range(1, 31))
+        with pytest.raises(Timeout):
+            changes.next(0)
+        live(changes)
+        replica["a/large"] = bytes(3 << 20)
+        with pytest.raises(Compacted):
+            changes.next(HANG_S)
+
+
+def test_a_busy_key_that_passes_the_filter_wakes_the_reader_at_a_bounded_rate(replica, monkeypatch):
+    pauses, shared = [], "x" * 70  # the filter knows only the beginning of a prefix
+    monkeypatch.setattr(journals, "PAUSE_S", HANG_S)
+    monkeypatch.setattr(journals, "sleep", pauses.append)
+    with live(replica.watch(shared + "watched")) as changes:
+        wait_until(lambda: replica.increment(shared + "other") and pauses, "the reader pauses")
+        replica[shared + "watched"] = b"on"
+        assert changes.next(HANG_S).value == b"on"
+
+
+def test_a_helper_stands_in_only_while_no_task_runs():
+    owner, outcomes = background(), []
+
+    def finaliser():
+        with pytest.raises(RuntimeError, match="a finaliser cannot wait"):
+            owner.run(lambda: asyncio.sleep(0))
+        return True
+
+    async def work():
+        helper = threading.Thread(target=lambda: outcomes.append(owner.stand_in(finaliser)))
+        helper.start()
+        helper.join()
+        while outcomes[-1] is None:
+            outcomes.append(await owner.aside(owner.stand_in, finaliser))
+
+    owner.run(work, HANG_S)
+    assert (outcomes[0], outcomes[-1]) == (None, True)
 
 
 def test_a_watch_on_a_removed_member_raises():

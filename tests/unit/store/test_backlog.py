@@ -13,7 +13,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tenure._bench.load import apply_all, evaluated
 from tenure._store.machine import KeyValueMachine
 from tenure._store.store_by_hand import StoreByHand
-from tenure._store.watching import Watcher, await_change, journal_version
+from tenure._store.watching import Interest, Watcher, journal_version
 
 from .model import HASH, Model
 
@@ -136,9 +136,11 @@ def test_a_watcher_gets_every_change_with_its_own_version():
 
 def test_a_watcher_that_waits_is_woken_by_a_run():
     machine = KeyValueMachine()
+    interest = Interest(machine)
+    interest.add(b"")
     with ThreadPoolExecutor(1) as pool:
         thread_id = pool.submit(threading.get_native_id).result()
-        woken = pool.submit(await_change, machine, 0, 3 * HANG_S)
+        woken = pool.submit(interest.wait, interest.round, 3 * HANG_S)
         wait_until(woken.running)
         wait_until_asleep(thread_id)
         apply_all(machine, evaluated(100, value_bytes=8, key_space=20))

@@ -10,7 +10,7 @@ import pytest
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
 from tenure._store.store_by_hand import HostByHand
-from tenure._store.watching import Forgotten, Watcher, await_change
+from tenure._store.watching import Forgotten, Interest, Watcher
 
 FIRST_MS = 1_700_000_000_000
 
@@ -31,6 +31,19 @@ def group():
 
 def seen(watcher):
     return [(key, value) for _, _, key, value in watcher.take()]
+
+
+def interest_in(group, *prefixes):
+    interest = Interest(group.machine)
+    for prefix in prefixes:
+        interest.add(prefix)
+    return interest
+
+
+def wakes(group, interest, *words):
+    before = interest.round
+    group.write(*words)
+    return interest.wait(before, 0)
 
 
 def test_every_change_is_told_once_with_its_value(group):
@@ -158,14 +171,74 @@ def test_a_reader_concurrent_with_a_writer_sees_every_change_or_is_told_of_the_g
 
 
 def test_a_waiting_watcher_is_woken_by_a_change(group):
-    assert not await_change(group.machine, 0, 0.01)
-    waiting = [threading.Thread(target=await_change, args=(group.machine, 0, 60.0)) for _ in range(3)]
+    interest = interest_in(group, b"k")
+    assert not interest.wait(interest.round, 0.01)
+    waiting = [threading.Thread(target=interest.wait, args=(interest.round, 60.0)) for _ in range(3)]
     for one in waiting:
         one.start()
     group.write(b"SET", b"k", b"")
     for one in waiting:
         one.join(30)
         assert not one.is_alive()
+
+
+@pytest.mark.parametrize(
+    ("command", "is_woken"),
+    [
+        ("SET a/ 1", True),
+        ("MSET b 1 a/new 1", True),
+        ("DEL a/old", True),
+        ("APPEND a/old 1", True),
+        ("EXPIRE a/old 100", True),
+        ("RENAME a/old b", True),
+        ("RENAME other a/new", True),
+        ("COPY other a/new", True),
+        ("FLUSHALL", True),
+        ("SWAPDB 0 1", True),
+        ("SET a 1", False),
+        ("SET b/a/ 1", False),
+        ("RENAME other b", False),
+        ("HSET b field 1", False),
+    ],
+)
+def test_only_a_change_of_a_watched_key_wakes_the_process(group, command, is_woken):
+    group.write(b"MSET", b"a/old", b"1", b"other", b"1")
+    assert wakes(group, interest_in(group, b"a/", b"some/other/prefix"), *command.encode().split()) == is_woken
+
+
+@pytest.mark.parametrize("length", [0, 1, 62, 63, 64, 300])
+def test_a_prefix_of_any_length_wakes_the_process(group, length):
+    prefix = b"\xff" * length
+    interest = interest_in(group, prefix)
+    assert wakes(group, interest, b"SET", prefix, b"")
+    assert wakes(group, interest, b"SET", prefix + b"more", b"")
+    assert wakes(group, interest, b"SET", b"other", b"") == (length == 0)
+
+
+def test_removing_prefixes_never_silences_another(group):
+    kept = [b"kept/%d/" % number for number in range(300)] + [bytes(100)]
+    interest = interest_in(group, *kept)
+    # More long ones than a counter holds, which are all the same once they are cut.
+    others = [b"gone/%d/" % number for number in range(20_000)] + [bytes(100) + b"%d" % n for n in range(255)]
+    interest_in(group, *kept, *others).close()
+    interest.discard(b"never added")
+    assert all(wakes(group, interest, b"SET", prefix, b"") for prefix in kept)
+    assert sum(wakes(group, interest, b"SET", prefix, b"") for prefix in others[:300]) <= 1
+    interest.discard(kept[0])
+    assert not wakes(group, interest, b"SET", kept[0], b"")
+
+
+@pytest.mark.parametrize("size", [10_000, 3 << 20])
+def test_writes_of_other_keys_wake_the_process_before_its_cursor_is_overwritten(group, size):
+    interest, watcher = interest_in(group, b"a/"), Watcher(group.machine, 0, first=b"a/", end=b"a0", filtered=True)
+    wakeups = 0
+    for _ in range((10 << 20) // size):
+        if wakes(group, interest, b"SET", b"other", bytes(size)):
+            wakeups += 1
+            assert seen(watcher) == []
+    assert 0 < wakeups <= 41
+    assert wakes(group, interest, b"SET", b"a/flag", b"on")
+    assert seen(watcher) == [(b"a/flag", b"on")]
 
 
 def test_a_watcher_moves_to_a_member_that_replays_more_than_its_journal_keeps(group):
@@ -206,7 +279,8 @@ def test_an_entry_that_is_too_large_for_the_journal_ends_only_the_watchers_of_it
 
 
 def test_a_watcher_of_prefixes_passes_over_the_keys_between_them(group):
-    watcher = Watcher(group.machine, 0, prefixes=frozenset({b"a", b"c/1"}))
+    interest_in(group, b"a", b"c/1")
+    watcher = Watcher(group.machine, 0, filtered=True)
     group.write(b"MSET", b"a1", b"", b"b", b"", b"c/", b"", b"c/12", b"")
     group.write(b"SET", b"b", b"")
     assert [key for key, _ in seen(watcher)] == [b"a1", b"c/12"]
