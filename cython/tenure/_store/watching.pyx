@@ -281,6 +281,6 @@ cdef class Watcher:
 
 def journal_version(machine) -> int:
     """The version up to which watchers can take changes. It follows the state's version after a moment."""
-    cdef View view = view_of(machine)
+    cdef View view = machine if isinstance(machine, View) else view_of(machine)
     view_check(view, 0)
     return view.journal.version.load(memory_order_acquire)      # acquire: the records that lead to it

@@ -124,7 +124,7 @@ class Subscription:
             self._bytes = 0
         if fresh := [change for change in changes if change[2:] > self.place]:
             self.queue += fresh
-            self.place = fresh[-1].place
+            self.place = fresh[-1][2:]
             self._bytes += bytes_of(fresh)
             self.bell.ring()
         if self._bytes < QUEUE_BYTES:
@@ -152,7 +152,10 @@ class Subscription:
 
 
 def bytes_of(changes: Iterable[Change]) -> int:
-    return sum(CHANGE_BYTES + len(change.key) + len(change.value or b"") for change in changes)
+    total = 0
+    for key, value, _, _ in changes:  # a generator would be noticeable in the delay of a single change
+        total += CHANGE_BYTES + len(key) + len(value or b"")
+    return total
 
 
 class Watchers:
@@ -242,9 +245,10 @@ class Watchers:
             for length in self._lengths:
                 if len(change.key) >= length and (prefix := change.key[:length]) in self._live:
                     by_prefix.setdefault(prefix, []).append(change)
-        self._full.update(
-            one for prefix, found in by_prefix.items() for one in self._live[prefix] if not one.receive(found)
-        )
+        for prefix, found in by_prefix.items():
+            for subscription in self._live[prefix]:
+                if not subscription.receive(found):
+                    self._full.add(subscription)
         self.handed_out = page.place
         if self._full:
             self._sleep.stop_reading()
