@@ -45,6 +45,8 @@ def ttl_arguments(ex: Duration | None, px: Milliseconds | None) -> tuple[bytes, 
 
 def set(key: Key, value: bytes, ex: Duration | None, px: Milliseconds | None) -> bytes:  # noqa: A001 - as Redis calls it
     """Build the request that sets a key."""
+    if ex is None and px is None and type(value) is bytes:  # the commonest write passes as few calls as it can
+        return encode((b"SET", key if type(key) is bytes else key_bytes(key), value))
     return encode((b"SET", key_bytes(key), value_bytes(value), *ttl_arguments(ex, px)))
 
 

@@ -146,7 +146,8 @@ class Coordinator:
         """
         if not self._repeats:
             return self.dispatch(request, timeout=timeout)
-        self._check_may_wait("dispatch_once")
+        if self._closed or self._reads is not None:  # otherwise it has nothing to check
+            self._check_may_wait("dispatch_once")
         if self._own is not None:
             return self._propose(request, timeout_seconds(timeout), ONCE)
         engine: Any = self.engine

@@ -28,7 +28,7 @@ from tenure.engine._membership.changes import membership_of
 from tenure.engine._runtime.events import ROLES
 from tenure.engine._runtime.outcome import OK, Call, Code, failure_name, is_transient
 from tenure.engine._runtime.read_counts import ReadCounts
-from tenure.engine._runtime.submissions import repetition
+from tenure.engine._runtime.submissions import ENDLESS_S, ONCE, REPEATABLE
 from tenure.engine.protocol import Membership, Notice, ProposalResult, State, Status
 from tenure.errors import Closed, InvalidArgument, Timeout
 
@@ -50,6 +50,8 @@ __all__ = ["GroupEngine", "without_owning"]
 
 Arguments = ParamSpec("Arguments")
 Result = TypeVar("Result")
+
+WRITE = Call.WRITE
 
 # The gauges that `Status` has as fields. All others go into `Status.counters`.
 NAMED_GAUGES = frozenset(
@@ -102,6 +104,7 @@ class GroupEngine:
         self._keeps = keeps
         self._dynamodb_reads = ReadCounts()
         self._lease_duration_ns = max(0, config.lease_ns - max(1, granularity_ns())) if config.lease_ns else 0
+        self._call_timeout_ns = None if config.call_timeout_s > ENDLESS_S else int(config.call_timeout_s * 1e9)
         self._first_attempt_ns = round(min(config.election_timeout_s, config.call_timeout_s) * 1e9)
         self.try_lease_read = core.fence.try_lease_read
         self.try_local_read = core.fence.try_local_read
@@ -159,13 +162,16 @@ class GroupEngine:
             MemberFailed: the member has stopped for good.
             Timeout: no leader took it before the deadline; it never takes effect.
         """
-        data = self._calls.command(data)
-        kind = DELIVER if forward else PROPOSE
-        code, index, term, leader, value = self._calls.call(
-            Call.WRITE, kind, data, repetition(repeatable, once), self._calls.deadline_ns(timeout)
-        )
+        # After a wait for the disk the processor's caches are cold, and each Python call costs about two microseconds.
+        calls = self._calls
+        if type(data) is not bytes or not data:
+            data = calls.command(data)
+        kind, argument = DELIVER if forward else PROPOSE, ONCE if once else REPEATABLE if repeatable else 0
+        limit_ns = self._call_timeout_ns if timeout is None else None
+        deadline_ns = calls.deadline_ns(timeout) if limit_ns is None else time.monotonic_ns() + limit_ns
+        code, index, term, leader, value = calls.call(WRITE, kind, data, argument, deadline_ns)
         if code != OK:
-            raise self._calls.error(Call.WRITE, code, leader, size_bytes=len(data), index=index, value=value)
+            raise calls.error(WRITE, code, leader, size_bytes=len(data), index=index, value=value)
         return ProposalResult(index, term, value)
 
     # ------------------------------------------------------------------------------------------------------- reads

@@ -1,4 +1,4 @@
-"""Under a lease, `get` is one compiled call on every way that has a replica."""
+"""Under a lease, `get` is one compiled call on every way that has a replica. A write passes few calls."""
 
 from __future__ import annotations
 
@@ -8,20 +8,55 @@ import pytest
 from tests.harness.waiting import wait_until
 from tests.integration.store.ways import WAYS
 
+from tenure._api import own_writes, spans
+from tenure._redis.codec import encode
+from tenure.coordinator import Coordinator
+from tenure.errors import Closed, InvalidArgument, Timeout
 
-def python_calls_of_get(store):
+
+def python_calls(function, *arguments):
+    """Returns the names of the calls, and the result."""
     calls = []
     sys.setprofile(lambda frame, event, _: event == "call" and calls.append(frame.f_code.co_name))
     try:
-        value = store.get("key")
+        return calls, function(*arguments)
     finally:
         sys.setprofile(None)
-    assert value == b"value"
-    return calls
 
 
 @pytest.mark.parametrize("way", ["member", "attached"])
 def test_get_passes_no_python_frame(way, tmp_path):
     with WAYS[way].open(tmp_path / "data") as store:
         store["key"] = b"value"
-        wait_until(lambda: python_calls_of_get(store) == [])  # the first read maps the store, and a lease may lapse
+        wait_until(lambda: python_calls(store.get, "key") == ([], b"value"))  # the first read maps the store
+
+
+def test_a_write_passes_as_many_python_calls_as_the_architecture_says(tmp_path, monkeypatch):
+    monkeypatch.setattr(spans, "modules", {})
+    monkeypatch.setattr(own_writes, "followers", {})
+    with WAYS["member"].open(tmp_path / "data") as store:
+        wait_until(lambda: len(python_calls(store.__setitem__, "key", b"value")[0]) == 14)  # the collector adds some
+
+
+def test_writes_beside_the_short_path_are_converted_or_refused(tmp_path):
+    with WAYS["member"].open(tmp_path / "data") as store:
+        store[bytearray(b"a")] = memoryview(b"1")
+        store[memoryview(b"b")] = b"2"
+        store.set("c", b"3", ex=1000)
+        store.set("d", b"4", px=1_000_000)
+        store.engine.propose(bytearray(encode([b"SET", b"e", b"5"])))
+        assert store.get_many(list("abcde")) == [b"1", b"2", b"3", b"4", b"5"]
+        assert max(store.ttl("c"), store.ttl("d")) <= 1000
+        for key, value in (("a", "text"), ("a", 1), (1, b"")):
+            with pytest.raises(InvalidArgument):
+                store[key] = value
+        with pytest.raises(InvalidArgument, match="at least one byte"):
+            store.engine.propose(b"")
+        with pytest.raises(Timeout):
+            store.set("a", b"", timeout=0)
+        coordinator = Coordinator(store.engine, close_engine=False)
+        kv = coordinator.kv
+        coordinator.close()
+        with pytest.raises(Closed):
+            kv["a"] = b""
+        assert store["a"] == b"1"

@@ -24,9 +24,11 @@ if TYPE_CHECKING:
     from tenure.engine._runtime.outcome import Call, Outcome, Outcomes
     from tenure.errors import TenureError
 
-__all__ = ["Submissions", "check_member_id", "repetition"]
+__all__ = ["ENDLESS_S", "ONCE", "REPEATABLE", "Submissions", "check_member_id", "repetition"]
 
 NO_DEADLINE = -1
+ENDLESS_S = 1e9  # a longer timeout is none
+REPEATABLE, ONCE = 1, 2  # see `repetition`
 
 
 class Submissions:
@@ -160,7 +162,7 @@ class Submissions:
         limit_s = self.limit_s(timeout_s)
         if limit_s <= 0:
             raise Timeout("the deadline passed before anything was submitted")
-        return NO_DEADLINE if limit_s > 1e9 else time.monotonic_ns() + int(limit_s * 1e9)
+        return NO_DEADLINE if limit_s > ENDLESS_S else time.monotonic_ns() + int(limit_s * 1e9)
 
     def call(self, call: Call, kind: int, data: bytes | None, argument: int, deadline_ns: int) -> Outcome:
         """Submit and wait, without an event loop."""
@@ -183,7 +185,7 @@ class Submissions:
 
 def repetition(repeatable: bool, once: bool) -> int:
     """Encode whether a command may be resent, as `DeliverArgument` of `_host/forwarder.pxd`."""
-    return 2 if once else int(repeatable)
+    return ONCE if once else REPEATABLE if repeatable else 0
 
 
 def check_member_id(field: str, id: object) -> int:
