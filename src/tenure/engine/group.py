@@ -162,7 +162,7 @@ class GroupEngine:
             MemberFailed: the member has stopped for good.
             Timeout: no leader took it before the deadline; it never takes effect.
         """
-        # After a wait for the disk the processor's caches are cold, and each Python call costs about two microseconds.
+        # After a wait for the disk the processor's caches are cold, so the usual case avoids Python calls.
         calls = self._calls
         if type(data) is not bytes or not data:
             data = calls.command(data)
