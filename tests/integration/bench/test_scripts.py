@@ -45,6 +45,7 @@ ENDS = {
     "snapshots": r"with dumps: p50 \d",
     "threads": r"a field of settings +\d",
     "wal": r"64 entries of 1 KiB +off +\d",
+    "watches": r"a change reaches settings +\d",
     "web_service": r"get\(\) +[1-9]",
 }
 NEEDS = {
