@@ -191,7 +191,7 @@ class TenureCache(BaseCache):
         return write(*arguments)
 
     def validate_key(self, key: Any) -> None:
-        """See `BaseCache`."""
+        """Warn if Memcached would refuse `key`, as every cache backend of Django does."""
         # Django's search for its warnings takes longer than a read. None applies to a short key of visible characters.
         is_plain = type(key) is str and len(key) <= MEMCACHE_MAX_KEY_LENGTH and key.isprintable() and " " not in key
         if not (is_plain and self._is_validated_by_django):
