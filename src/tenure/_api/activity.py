@@ -1,4 +1,4 @@
-"""`Activity`: what the callers of one store have met in this process, counted for its metrics.
+"""`Activity`: counters of cache, rate-limit and lock events, kept for the metrics of one store in this process.
 
 Any thread. Counting takes no lock, so a caller may be interrupted anywhere. A forked child begins at zero.
 """
@@ -20,7 +20,7 @@ MAX_TOTAL = 2**62
 
 
 class Activity:
-    """Sums that only grow.
+    """The event counters of one backend in this process. The counters only grow.
 
     Attributes:
         cache_outages: outages that caches have met.
@@ -28,10 +28,10 @@ class Activity:
         cache_failed_writes: writes of caches that have failed in an outage.
         limit_refusals: requests that a rate limit has refused.
         lock_attempts: calls that have asked the group for a lock or a role, and have ended.
-        lock_wait_us: the time that they have taken.
-        lock_timeouts: those of them that another holder has outlasted.
+        lock_wait_us: the total time that those calls have taken.
+        lock_timeouts: those calls that timed out because another client held the lock.
         locks_lost: locks and roles that were lost while their block ran.
-        posted_limits: the limits whose refusals were posted to the group, and until when that is not repeated.
+        posted_limits: the limits whose refusals were posted to the group in this period, and when the period ends.
     """
 
     def __init__(self) -> None:
@@ -50,12 +50,12 @@ activities: PerProcess[WeakKeyDictionary[Backend, Activity]] = PerProcess(WeakKe
 
 
 def activity_of(backend: Backend) -> Activity:
-    """Return the sums of a backend."""
+    """Return this process's counters for `backend`, creating them on first use."""
     known = activities.get()
     return known.get(backend) or known.setdefault(backend, Activity())
 
 
 def count(tally: Tally, amount: int = 1) -> None:
-    """Add to one of the sums."""
+    """Add `amount` to a counter of `Activity`. An amount below 1 is ignored."""
     if amount > 0:
         tally.add(amount, MAX_TOTAL)

@@ -1,7 +1,8 @@
 """What a watcher reports: every change of a key, once and in order.
 
-A position in the sequence of changes means the same on all members. So a watcher can continue on another member, or
-after a restart. A position beyond the store's version comes from other data, as before a restore, and is refused.
+A *cursor* (`Place`) is a position in the sequence of changes. It means the same on all members, so a watcher can
+continue on another member, or after a restart. A cursor beyond the store's version comes from other data, as before a
+restore, and is refused.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
 __all__ = ["Change", "ChangePage", "Cursor", "Place", "page_of", "range_around"]
 
 Cursor: TypeAlias = "int | tuple[int, int]"
-Place: TypeAlias = "tuple[int, int]"  # a version, and how many of its changes are behind
+Place: TypeAlias = "tuple[int, int]"  # a version, and a position among the changes of that version
 
 
 @pickled_as_part_of("tenure.coordinator")
@@ -48,11 +49,11 @@ class Change(NamedTuple):
 
 
 class ChangePage(NamedTuple):
-    """The next changes after a place.
+    """One batch of the changes that follow a cursor.
 
     Attributes:
-        changes: in order.
-        place: where to continue. It also advances over changes that were not asked for.
+        changes: the changes, oldest first.
+        place: the cursor for the next page. It also advances over changes that were not asked for.
         more: whether later changes may be there already.
     """
 
@@ -70,6 +71,9 @@ def page_of(reply: list[Any]) -> ChangePage:
 
 
 def range_around(prefixes: Collection[bytes]) -> tuple[bytes, bytes | None]:
-    """Return the smallest range of keys that has all keys with these prefixes. Its end is exclusive, or None."""
+    """Return the smallest key range (first, end) that contains all keys with these prefixes.
+
+    `end` is exclusive, or None for no upper bound.
+    """
     ends = [whole[:-1] + bytes([whole[-1] + 1]) for prefix in prefixes if (whole := prefix.rstrip(b"\xff"))]
     return min(prefixes), max(ends) if len(ends) == len(prefixes) else None

@@ -1,14 +1,15 @@
-"""`CheckedState`: one instant of a store, for a backend that has no replica.
+"""`CheckedState`: a consistent snapshot for a backend that has no replica (no copy of the store in local memory).
 
-Members keep no state for such a reader. Each read names what was read before, and succeeds only if that is unchanged.
-So all reads show one instant, even if different members serve them.
+Members keep no state for such a reader. Instead, each read sends its *footprint*: the keys and ranges that were read
+before. The read succeeds only if they are unchanged. So all reads show one instant, even if different members serve
+them.
 
-That *footprint* grows with each read. Beyond `MAX_NAMED`, a read first tries two proofs of constant size:
+The footprint grows with each read. Beyond `MAX_NAMED` entries, a read first tries two proofs of constant size:
 
 - A key that exists and has not changed since the version of the earlier reads had the same value then.
-- A *cover* is a range around all earlier reads. If it has not changed, neither have they.
+- A *cover* is a range around all earlier reads. If the cover has not changed, neither have the keys that were read.
 
-Only where both fail, as for a missing key among keys that others are writing, does a read name the whole footprint.
+A read sends the whole footprint only if both proofs fail, as for a missing key among keys that others are writing.
 """
 
 from __future__ import annotations
@@ -35,10 +36,10 @@ MAX_NAMED = 64  # keys and ranges that a read names without trying a shorter pro
 
 
 class CheckedState:
-    """A `PinnedState` of database 0 whose reads raise `Conflict` once they cannot show one instant.
+    """A `PinnedState` of database 0 whose reads raise `Conflict` once something that was read before has changed.
 
     Attributes:
-        deadline: when all reads must have ended. Without one, each read has the state's timeout.
+        deadline: when all reads must have ended. None: each read has the timeout `timeout_s`.
     """
 
     def __init__(self, backend: Backend, timeout_s: float | None) -> None:
@@ -48,13 +49,13 @@ class CheckedState:
         self._ranges: list[Range] = []
         self._version = 0
         self.deadline: float | None = None
-        self._was_found = True  # the last key; the next one is likely to be alike
+        self._was_found = True  # whether the last key existed; the next key is likely to be alike
         self._cover: tuple[bytes, int] | None = None  # a prefix, and how many keys have it
         self._covers_from = 0  # no cover is tried for a smaller footprint
 
     @property
     def version(self) -> int:
-        """The newest version in which all reads so far are known to hold."""
+        """The newest version of the store in which all results so far are known to be valid."""
         return self._version or int(self._ask(b"", None, b"+", 0)[0])
 
     def _ask(self, first: bytes, end: bytes | None, order: bytes, most: int) -> list[Any]:
@@ -68,7 +69,7 @@ class CheckedState:
         return len(self._keys) + len(self._ranges)
 
     def _ask_within_cover(self, first: bytes, end: bytes | None, order: bytes, most: int) -> list[Any] | None:
-        """Returns None if the read must name the whole footprint."""
+        """Read a range, sending the cover in place of the footprint. Returns None if the whole footprint is needed."""
         bounds, cover, self._cover = [first, end or b""], self._cover, None
         if is_new := cover is None or not all(one.startswith(cover[0]) for one in bounds):
             if self._size() < self._covers_from:
@@ -99,10 +100,10 @@ class CheckedState:
         return [b"TENURE.READ", footprint, first, end or b"", order, b"%d" % most]
 
     def get(self, key: bytes, database: int = 0) -> bytes | None:
-        """See `PinnedState`."""
+        """Return the value of `key`, or None, and add the key to the footprint."""
         found, lookup = [], (key, key + b"\0", b"+", 1)
         if self._size() > MAX_NAMED and self._was_found and self._cover is None:
-            with contextlib.suppress(Conflict):  # it is missing, or newer
+            with contextlib.suppress(Conflict):  # the key is missing, or newer than the earlier reads
                 found = self._query(self._command({key: True}, [], *lookup))[:-3]
         found = found or self._ask(*lookup)[:-3]
         self._keys[key] = self._was_found = bool(found)
@@ -111,13 +112,16 @@ class CheckedState:
         return found[1] if found else None
 
     def count_live(self, first: bytes, end: bytes | None, database: int = 0) -> int:
-        """See `PinnedState`."""
+        """Count the keys with first <= key < end that have not expired."""
         return 0 if end == b"" else int(self._ask(first, end, b"+", 0)[1])
 
     def page(
         self, first: bytes, end: bytes | None, backwards: bool = False, most: int = 1000, database: int = 0
     ) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
-        """See `PinnedState`."""
+        """Return up to `most` pairs of a range, and the bound of the next page; None after the last page.
+
+        The part of the range that was read is added to the footprint.
+        """
         if end == b"":
             return [], None
         return self._page_of(self._ask(first, end, b"-" if backwards else b"+", most), first, end, backwards)
@@ -151,7 +155,10 @@ def common_prefix(keys: list[bytes]) -> bytes:
 async def checked_range_async(
     backend: Backend, first: bytes, end: bytes | None, deadline: float | None
 ) -> tuple[dict[bytes, bytes], int]:
-    """Return a whole range of one instant, and its version. It begins again if a page that was read changes."""
+    """Return all keys and values of a range at one instant, and the version of that instant.
+
+    The listing starts again if a page changes after it was read.
+    """
     pairs: dict[bytes, bytes] = {}
     at, version, count = first, 0, 0
     while True:

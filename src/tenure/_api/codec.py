@@ -1,4 +1,4 @@
-"""The encodings of requests and answers: compiled where the compiled core is installed, else those of `portable`.
+"""The encoders of requests and answers: the compiled ones if they are installed, else those of `codec_python`.
 
 Code that `tenure.connect` runs imports compiled modules only through this one.
 """

@@ -78,12 +78,15 @@ def delete(keys: list[bytes]) -> bytes:
 
 
 def increment(key: Key, delta: int) -> bytes:
-    """Add to a number."""
+    """Build the request that adds `delta` to the integer at `key`."""
     return encode((b"INCRBY", key_bytes(key), number(checked_delta(delta))))
 
 
 def count(counters: Iterable[tuple[bytes, int, int]]) -> bytes:
-    """Add to several numbers. Each comes as its key, the amount, and the TTL in milliseconds if it has none yet."""
+    """Build the request that adds to several counters.
+
+    Each counter is a triple: its key, the amount to add, and a TTL in milliseconds that is set if the key has none.
+    """
     arguments = [b"TENURE.COUNT"]
     for key, delta, first_ttl_ms in counters:
         arguments += (key, b"%d" % delta, b"%d" % first_ttl_ms)
@@ -91,24 +94,24 @@ def count(counters: Iterable[tuple[bytes, int, int]]) -> bytes:
 
 
 def increment_with_ttl(key: Key, delta: int, ex: Duration) -> bytes:
-    """Add to a number, and set its TTL if it has none yet. The answer is that of `count`."""
+    """Build the request that adds to an integer, and sets its TTL if it has none. The answer is as for `count`."""
     return count([(key_bytes(key), checked_delta(delta), ttl_ms(ex, None))])
 
 
 def pop(key: Key) -> bytes:
-    """Delete a key and return its value."""
+    """Build the request that deletes a key and returns its value."""
     return encode((b"GETDEL", key_bytes(key)))
 
 
 def append(key: Key, value: bytes) -> bytes:
-    """Add to the end of a value."""
+    """Build the request that appends to a value."""
     return encode((b"APPEND", key_bytes(key), value_bytes(value)))
 
 
 def expire(
     key: Key, ex: Duration | None, px: Milliseconds | None, *, nx: bool, xx: bool, gt: bool, lt: bool
 ) -> bytes | None:
-    """Build the request that sets a key's TTL. Returns None for an infinite one, which no single request sets."""
+    """Build the request that sets a key's TTL. Returns None for an infinite TTL, which no single request can set."""
     if (nx and (xx or gt or lt)) or (gt and lt):
         raise InvalidArgument(
             "nx cannot be combined with xx, gt or lt, and gt cannot be combined with lt", field="nx" if nx else "gt"
@@ -125,12 +128,18 @@ def persist(key: Key) -> bytes:
 
 
 def mark_evictable(database: int, *choice: bytes) -> bytes:
-    """Build the request that says whether a database is evictable. Release 01a181e4 takes it only without a choice."""
+    """Build the request that records whether a database's keys may be evicted.
+
+    `choice` is YES, NO or DEFAULT. A leader of release 01a181e4 accepts the request only without a choice.
+    """
     return encode((b"TENURE.EVICTABLE", b"%d" % database, *choice))
 
 
 def confirm_expiries(database: int) -> bytes:
-    """Build an empty transaction. If a key has expired, the leader logs the time before it checks a transaction."""
+    """Build a request that makes the leader confirm which keys have expired.
+
+    The request is an empty transaction. If a key has expired, the leader logs the time before it checks a transaction.
+    """
     return transaction.encode(database, (1 << 64) - 1, {}, [(b"", b"", 0)], {})
 
 
@@ -141,7 +150,7 @@ def outcome(answer: bytes) -> Any:
     """Decode the store's answer to a request.
 
     Raises:
-        InvalidArgument: the store refused it; nothing was changed.
+        InvalidArgument: the store refused the request; nothing was changed.
         StoreFull: the store is full; nothing was changed.
     """
     if not answer:
@@ -153,14 +162,14 @@ def outcome(answer: bytes) -> Any:
 
 
 def counted(answer: Any) -> tuple[int, int]:
-    """One element of the answer to `count`: the sum, and the milliseconds until the key expires."""
+    """Decode one element of the answer to `count`: the new sum, and the milliseconds until the key expires."""
     if isinstance(answer, ReplyError):
         raise refusal(str(answer))
     return answer[0], answer[1]
 
 
 def or_default(key: Key, value: bytes | None, default: Any) -> Any:
-    """What `pop` returns for the value that it found."""
+    """Return the result of `pop`: `value`, or `default` for a missing key. Raises `KeyError` without a default."""
     if value is None and default is REQUIRED:
         raise KeyError(key)
     return default if value is None else value
@@ -245,7 +254,7 @@ def as_bytes(field: str, given: object, wanted: str) -> bytes:
 
 
 def max_age_s(max_age: object) -> float:
-    """Check the `max_age` of a read."""
+    """Validate the `max_age` of a read, and return it in seconds."""
     if isinstance(max_age, timedelta):
         max_age = max_age.total_seconds()
     if isinstance(max_age, bool) or not isinstance(max_age, Real) or not float(max_age) >= 0:
@@ -254,17 +263,17 @@ def max_age_s(max_age: object) -> float:
 
 
 def deadline_of(timeout: Duration | None) -> float | None:
-    """The instant at which a time limit ends."""
+    """Convert a timeout to a deadline on the clock `now_s`. None stays None."""
     return None if timeout is None else now_s() + as_seconds("timeout", timeout)
 
 
 def left_of(deadline: float | None) -> float | None:
-    """The time left until `deadline`, as a timeout."""
+    """Return the seconds left until `deadline`, for use as a timeout. None stays None."""
     return None if deadline is None else deadline - now_s()
 
 
 def duration_ms(field: str, given: Duration) -> int:
-    """A positive duration, in milliseconds."""
+    """Convert a duration to milliseconds, rounding up. Raises `InvalidArgument` for `field` unless it is positive."""
     given = as_seconds(field, given)
     if not 0 < given * 1000 < INT64_MAX // 2:
         raise InvalidArgument(f"{field}: expected more than 0 seconds and less than 2**62 ms, not {given}", field=field)
@@ -272,7 +281,7 @@ def duration_ms(field: str, given: Duration) -> int:
 
 
 def ttl_ms(ex: Duration | None, px: Milliseconds | None) -> int:
-    """A TTL of `ex` seconds or of `px` milliseconds, whichever is given, in milliseconds. Infinity is `NO_TTL`."""
+    """Convert a TTL of `ex` seconds or `px` milliseconds to milliseconds. An infinite TTL becomes `NO_TTL`."""
     if (ex is None) == (px is None):
         raise InvalidArgument("give a TTL either in seconds (ex) or in milliseconds (px)", field="ex")
     if ex is not None:

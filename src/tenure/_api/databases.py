@@ -1,7 +1,9 @@
-"""`Database`: strings in another Redis database than 0, over any backend. Any thread.
+"""`Database`: string keys in a Redis database other than 0, over any backend. The caches use it. Any thread.
 
 Reads follow the rules of `reads.py`. `Backend.query` knows only database 0, so a read without a replica travels inside
-`TENURE.CALL`, and the leader answers it. Only requests that members accept from `tenure.connect` are sent there.
+`TENURE.CALL`, and the leader answers it. Such a backend gets only requests that members accept from `tenure.connect`.
+
+The docstring of `tenure._api` explains replica, fence, lease, grant and `UNDECIDED`.
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ ANY_VERSION = (1 << 64) - 1
 
 
 def is_committed(answer: bytes) -> bool:
-    """Decode the answer to a transaction. Raises `StoreFull`."""
+    """Return whether the answer to a transaction says that it was committed. Raises `StoreFull`."""
     said, _ = transaction.decode(answer)
     if said == transaction.FULL:
         raise commands.refusal("OOM")
@@ -49,7 +51,7 @@ def scan_command(cursor: bytes, prefix: bytes) -> list[bytes]:
 
 
 class Database:
-    """`timeout_s` limits each call; None: the backend's own limit."""
+    """Reads and writes the Redis database `number`. `timeout_s` limits each call; None: the backend's default."""
 
     def __init__(self, backend: Backend, number: int, timeout_s: float | None = None) -> None:
         self.backend = backend
@@ -59,20 +61,20 @@ class Database:
     # ----------------------------------------------------------------------------------------------------------- reads
 
     def get_now(self, key: bytes, max_age_s: float | None) -> Any:
-        """Return a value, or None without one, or `UNDECIDED` instead of waiting."""
+        """Read a key from local memory. Returns its value, None if it is missing, or `UNDECIDED` instead of waiting."""
         if max_age_s and (state := self._recent(max_age_s)) is not None:
             return state.get(key, self.number)
         view = self.backend.view(leased=True) or self._covering([key])
         return UNDECIDED if view is None else view.get(key, False, self.number)
 
     def get(self, key: bytes, max_age_s: float | None) -> bytes | None:
-        """As `KeyValue.get`."""
+        """Return the value of `key`, or None. With `max_age_s`, the value may be that many seconds out of date."""
         found = self.get_now(key, max_age_s)
         value: bytes | None = self.get_many([key], None)[0] if found is UNDECIDED else found
         return value
 
     def get_many(self, keys: list[bytes], max_age_s: float | None) -> list[bytes | None]:
-        """As `KeyValue.get_many`."""
+        """Return the values of `keys` at one instant, with None for a missing key. `max_age_s` is as for `get`."""
         if not keys:
             return []
         if max_age_s and (state := self._recent(max_age_s)) is not None:
@@ -94,7 +96,7 @@ class Database:
         return list(outcome(await spans.query_async(backend, command, left_of(deadline))))
 
     def version(self) -> int:
-        """Return a version of the store that has every acknowledged write."""
+        """Return a version of the store that includes every acknowledged write."""
         if (view := self.backend.fence(deadline := deadline_of(self.timeout_s))) is not None:
             return view.version
         return int(spans.query(self.backend, NEWEST_VERSION, left_of(deadline))[0])
@@ -106,7 +108,7 @@ class Database:
         return int((await spans.query_async(self.backend, NEWEST_VERSION, left_of(deadline)))[0])
 
     def keys(self, prefix: bytes) -> Iterator[bytes]:
-        """Yield at least the keys with this prefix that exist during the whole listing."""
+        """Yield the keys with `prefix`. A key that is created or deleted during the listing may be included or not."""
         if self.backend.fence(deadline_of(self.timeout_s)) is not None:
             state = reads.newest_state(self.backend, self.timeout_s, self.number)
             yield from (key for key, _ in ReadView(state, self.number).items(*range_around([prefix])))
@@ -123,12 +125,15 @@ class Database:
         return is_committed(spans.send(self.backend, request, self.timeout_s))
 
     def ttl_ms(self, key: bytes) -> int | None:
-        """Return the remaining TTL: -1 if the key has none, None without the key."""
+        """Return the remaining TTL in milliseconds: -1 if the key has no TTL, None if the key does not exist."""
         found = self._read(lambda view, confirmed: view.ttl_ms(key, confirmed, self.number), b"PTTL", [key])
         return None if found in (None, reads.NO_KEY) else int(found)
 
     def _recent(self, max_age_s: float) -> Snapshot | None:
-        """Like `reads.recent_state`. A state that still shows an expired key is at least as old as that expiry."""
+        """Pin the replica's state if it is at most `max_age_s` out of date; otherwise return None.
+
+        A state that still shows an expired key is at least as old as that expiry.
+        """
         if self.backend.view() is None:
             return None
         found = LeaseReads(*self.backend.lease_source)._hold_now(max_age_s)
@@ -137,7 +142,10 @@ class Database:
         return found[0]
 
     def _covering(self, keys: list[bytes]) -> View | None:
-        """Return the replica under a lease, or under a grant if no write under way touches these keys."""
+        """Return the replica if `keys` can be read from it without a fence; otherwise None.
+
+        That needs a lease, or a grant while no write under way touches these keys.
+        """
         view = LeaseReads(*self.backend.lease_source)._view_now(keys)
         return None if view is UNDECIDED else view
 
@@ -167,9 +175,10 @@ class Database:
         return outcome(await spans.send_async(self.backend, encode(command, self.number), self.timeout_s))
 
     def commit(self, version: int | None, exists: dict[bytes, bool], writes: Writes) -> bool:
-        """Write atomically, if each key of `exists` does or does not exist, and is unchanged since `version`.
+        """Apply `writes` atomically if the keys of `exists` are as expected. Returns whether they were applied.
 
-        Returns whether it did. With `version` None, only their existence counts.
+        `exists` says for each key whether it must exist. Unless `version` is None, these keys must also be unchanged
+        since that version.
         """
         request = transaction.encode(self.number, ANY_VERSION if version is None else version, exists, [], writes)
         return is_committed(spans.send(self.backend, request, self.timeout_s))
@@ -187,7 +196,7 @@ class Database:
         return deleted
 
     def set_many(self, pairs: Mapping[bytes, bytes], ttl_ms: int) -> None:
-        """Set several keys at once; a TTL of 0 is none."""
+        """Set several keys atomically, with a TTL of `ttl_ms` milliseconds; 0: no TTL."""
         if not ttl_ms:
             self.write(b"MSET", *(part for pair in pairs.items() for part in pair))
             return
@@ -199,7 +208,10 @@ class Database:
         raise Timeout("the leader is still removing expired keys: try again")
 
     def increment(self, key: bytes, delta: int) -> int | None:
-        """Add to an existing number. Returns None without the key. A key that expires meanwhile gets its TTL again."""
+        """Add `delta` to an existing integer, and return the sum; None if the key does not exist.
+
+        If the key expires between the check and the write, it is created anew with the TTL that it had left.
+        """
         amount = commands.number(commands.checked_delta(delta))
         deadline = deadline_of(self.timeout_s)
         if (left_ms := self.ttl_ms(key)) is None:
@@ -210,7 +222,7 @@ class Database:
         return commands.counted(write(b"TENURE.COUNT", key, amount, commands.number(max(left_ms, 1)))[0])[0]
 
     def clear(self) -> None:
-        """Delete all keys: at once where a replica is at hand, and otherwise page by page."""
+        """Delete all keys: by one `FLUSHDB` if the backend has a replica, and otherwise page by page."""
         if self.backend.fence(deadline_of(self.timeout_s)) is not None:
             self.write(b"FLUSHDB")
             return

@@ -1,7 +1,8 @@
-"""Records in the group whether the databases of caches may be evicted. Any thread.
+"""Records in the group whether the keys of a cache's database may be evicted. Such a record is a *mark*. Any thread.
 
-A leader of release 01a181e4 refuses these marks, and ignores those that were recorded. Its own kind of mark confines
-the policy for good, so it gets one only when a cache's write is refused without it.
+A leader of release 01a181e4 refuses these marks, and ignores those that were recorded. That release has its own kind of
+mark, which restricts eviction to the marked databases for good. So such a leader gets a mark only after it has refused
+a cache's write.
 """
 
 from __future__ import annotations
@@ -37,7 +38,10 @@ def is_accepted(backend: Backend, request: bytes, timeout_s: float | None) -> bo
 
 
 def mark(backend: Backend, database: int, evictable: bool | None, timeout_s: float | None) -> None:
-    """Record a choice, once in a process or until a leader accepts it. None: evictable, unless False is recorded."""
+    """Record whether `database` is evictable. None means evictable, unless False is recorded.
+
+    A process sends each mark once. A refused mark is sent again by a call after `ASK_AGAIN_S`.
+    """
     due, key = due_at.setdefault(backend, {}), (database, evictable)
     if due.get(key, 0) > now_s():
         return
@@ -50,7 +54,10 @@ def mark(backend: Backend, database: int, evictable: bool | None, timeout_s: flo
 
 
 def mark_for_older_leader(backend: Backend, database: int, timeout_s: float | None) -> bool:
-    """After `StoreFull`. Return whether a leader of 01a181e4 now evicts the database. No other leader gets a mark."""
+    """Mark `database` as evictable if the leader runs release 01a181e4. Returns whether it was marked.
+
+    Call this after a write has raised `StoreFull`. No other leader gets a mark.
+    """
     try:
         commands.outcome(spans.send(backend, commands.mark_evictable(database, b"?"), timeout_s))
     except InvalidArgument as error:  # newer leaders object to the choice, and not to its presence

@@ -1,4 +1,4 @@
-"""`Groups`: which backend a key belongs to. Most stores have one group, and then nothing is hashed.
+"""`Groups`: routes each key to the backend of its Raft group. Most stores have one group, and then nothing is hashed.
 
 A key belongs to a group by Redis Cluster's 16384 slots (Redis Cluster specification, "Keys distribution model"): only
 the text between the first `{` and the next `}` is hashed, so related keys can share a group.
@@ -31,7 +31,7 @@ OWN_RECORDS = b"tenure:"  # of limits and schedules, which stay in the group tha
 
 
 def tag_of(key: bytes) -> bytes | None:
-    """The part of a key in braces, which alone decides its group."""
+    """Return a key's hash tag: the part in braces, which alone decides its group. None if the key has no tag."""
     begin = key.find(b"{")
     end = key.find(b"}", begin + 1)
     return key[begin + 1 : end] if 0 <= begin < end - 1 else None
@@ -44,7 +44,7 @@ def slot_of(key: Key) -> int:
 
 
 def only_owner(owners: Iterable[T]) -> T:
-    """Return the one group that all of `owners` are, or raise `SpansGroups`."""
+    """Return the common value of `owners`, or raise `SpansGroups` if they name different groups."""
     found = list(dict.fromkeys(owners))
     if len(found) != 1:
         raise SpansGroups(
@@ -58,11 +58,11 @@ class Groups:
 
     Attributes:
         backends: one for each group.
-        sole: the backend, if there is one and it takes every key. Hot paths look here first.
+        sole: the only backend if it owns every key; otherwise None. Hot paths look here first.
     """
 
     def __init__(self, backends: tuple[Backend, ...], owns: Callable[[bytes], bool] | None = None) -> None:
-        """With `owns`, there is one backend, whose group is one among several."""
+        """If `owns` is given, the only backend is one group among several, and `owns` tests whether it owns a key."""
         self.backends = backends
         self.sole = backends[0] if len(backends) == 1 and owns is None else None
         self._owns = owns
@@ -73,20 +73,26 @@ class Groups:
             backend.check()
 
     def of(self, key: Key, *, with_records: bool = False) -> Groups:
-        """Return only the group that owns `key`. `with_records`: it takes the records of services under any key."""
+        """Return a `Groups` of only the group that owns `key`.
+
+        With `with_records`, that group also accepts all keys that begin with `OWN_RECORDS`, whatever their slot.
+        """
         owner = self.owner_of(key)
         return Groups(
             (owner,), lambda one: self.owner_of(one) is owner or (with_records and one.startswith(OWN_RECORDS))
         )
 
     def only(self, call: str) -> Backend:
-        """Return the backend for a call that needs one order of all changes, which several groups do not have."""
+        """Return the only backend, or raise `SpansGroups`, naming `call`, if there are several groups.
+
+        This is for calls that need one order of all changes, which several groups do not have.
+        """
         if (count := len(self.backends)) > 1:
             raise SpansGroups(f"`{call}` needs one group, but this store has {count}: use `of(key)`", groups=count)
         return self.backends[0]
 
     def owner_of(self, key: Key) -> Backend:
-        """Return the backend that reads a key, and that has the lock or the limit of this name."""
+        """Return the backend of the group that owns `key`. Locks and rate limits are routed by their names likewise."""
         backends = self.backends
         return backends[0] if len(backends) == 1 else backends[slot_of(key) * len(backends) // SLOTS]
 
@@ -99,7 +105,7 @@ class Groups:
         return self.backends[0]
 
     def split(self, keys: list[bytes]) -> Iterable[list[bytes]]:
-        """Return the keys of each group that has any."""
+        """Split `keys` into one list for each group that owns some of them."""
         if len(self.backends) == 1:
             return [keys] if keys else []
         parts: dict[Backend, list[bytes]] = {}
@@ -108,7 +114,10 @@ class Groups:
         return parts.values()
 
     def check_key(self, key: bytes) -> None:
-        """Raise `SpansGroups` for a key of a group that is not here. Only its owner can say that it does not exist."""
+        """Raise `SpansGroups` if `key` belongs to a group that this object does not reach.
+
+        Reads call this for a missing key, because only the owning group can say that a key does not exist.
+        """
         if self._owns is not None and not self._owns(key):
             raise SpansGroups(
                 f"the key {key!r} belongs to another group; keys with the same {{tag}} belong to one", groups=2
@@ -116,5 +125,5 @@ class Groups:
 
 
 def groups_of(source: Groups | Backend | BackendSource, machine: object = None) -> Groups:
-    """Return the groups that a constructor's argument stands for."""
+    """Return `source` as a `Groups`. A single backend or coordinator becomes one group."""
     return source if isinstance(source, Groups) else Groups((backend_of(source, machine),))

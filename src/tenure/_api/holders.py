@@ -1,4 +1,8 @@
-"""Who holds a lock. A holder sends a note with its process id and its machine's name, and the group keeps it."""
+"""Lists the holders of locks, and decodes which process each holder is.
+
+A holder sends a *note*, which the group keeps with the lock. Its first line is `pid@host`, and the rest is the
+*remark*. A *notice* is a lock that only publishes its name and its note; see `problems.py`.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +49,7 @@ class LockOwner:
 
 
 class Held(NamedTuple):
-    """An element of the reply to `TENURE.HOLDERS`. `remark` is what the note has after its first line."""
+    """One held lock, as `TENURE.HOLDERS` lists it. `remark` is the holder's note after its first line."""
 
     name: bytes
     token: int
@@ -57,23 +61,26 @@ class Held(NamedTuple):
 
     @property
     def is_revoked(self) -> bool:
-        """Whether its renewals are refused."""
+        """Whether the holder was revoked, so that the group refuses its renewals."""
         return self.remark.rpartition("\n")[2] == "revoked"
 
 
 def holders_command(first: bytes = b"", end: bytes = b"") -> list[bytes]:
-    """The query for the locks with first <= name < end. An empty `end` is no bound."""
+    """Build the query that lists the held locks with first <= name < end. An empty `end` is no bound."""
     return [b"TENURE.HOLDERS", first, end]
 
 
 def notice_request(kind: int, name: bytes, ttl_s: float = 0, note: bytes = b"") -> bytes:
-    """Build a request for a lock that serves as a notice. All processes share it: its name decides its holder."""
+    """Build the request that posts (`locks.TAKE`) or removes (`locks.GIVE_BACK`) a notice.
+
+    The holder id is a hash of the name, so all processes share one notice.
+    """
     holder = int.from_bytes(hashlib.sha256(name).digest()[:8])
     return locks.encode(kind, name, holder, int(ttl_s * 1000), 0, note)
 
 
 def held_from(element: list[Any]) -> Held:
-    """Interpret an element of the reply. Any client may have written the note."""
+    """Decode one element of the reply to `TENURE.HOLDERS`. The note may be malformed, since any client can write it."""
     name, token, left_ms, age_ms, note = element
     line, _, remark = note.partition(b"\n")
     pid, _, host = line.partition(b"@")
@@ -82,12 +89,12 @@ def held_from(element: list[Any]) -> Held:
 
 
 def owner_from(reply: list[Any]) -> LockOwner | None:
-    """Interpret the reply about one name."""
+    """Decode the reply to `TENURE.HOLDERS` for a single lock. Returns None if the lock is free."""
     return owner_of(held_from(reply[0])) if reply else None
 
 
 def owner_of(held: Held) -> LockOwner:
-    """Return what users see of a holder."""
+    """Convert a `Held` to the public `LockOwner`."""
     since = None if held.pid is None else datetime.now(UTC) - timedelta(seconds=held.age_s)
     return LockOwner(held.token, held.host, held.pid, since)
 

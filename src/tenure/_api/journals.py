@@ -1,8 +1,13 @@
-"""`ChangeReader`: the changes of some prefixes, from a replica's journal or the leader. Background thread only.
+"""`ChangeReader`: reads the changes of some prefixes, from a replica's journal or from the leader.
 
-A cursor beyond the store's version is refused. It comes from other data, as before a restore, and its watcher would
-miss every change until the store had caught up. A replica that is merely behind looks the same, so only a fenced read
-can decide. The leader checks the cursors of those who ask it.
+A replica's *journal* is its list of recent changes, and a *cursor* is a position in that list. In a shared store, the
+*holder* is the process that runs the member. When another process takes over, the replica is replaced. Only the
+background thread runs this code, or a helper thread in its place. The docstring of `tenure._api` explains the other
+terms.
+
+A cursor beyond the store's version is refused. Such a cursor comes from other data, as before a restore, and its
+watcher would miss every change until the store had caught up. A replica that is merely behind looks the same, so only a
+fenced read can decide. Without a replica, the leader checks the cursor.
 """
 
 from __future__ import annotations
@@ -31,18 +36,18 @@ __all__ = ["ChangeReader", "JournalSleep"]
 BEYOND = "this position is beyond the store's version, as after a restore: take a snapshot, and watch from its version"
 FORGOTTEN = "the changes since then are no longer kept: take a snapshot, and watch from its version"
 PAGE = 1000
-WAIT_S = 3.0  # for which the leader keeps a question open
+WAIT_S = 3.0  # how long the leader keeps a query for changes open
 SLEEP_S = 0.5  # between two checks whether the member has ended
-POLL_S = 0.01  # where no thread can sleep
+POLL_S = 0.01  # between two polls, where no helper thread can be started
 PAUSE_S = 0.004  # between wakeups for nothing, as for a busy key that passes the member's filter by chance
 
 
 class JournalSleep:
     """Waits until a replica's journal has a change of a watched key.
 
-    The member announces that by a futex, for which `poll` cannot wait. So a helper thread sleeps there. It also hands
-    the change out, in place of the background thread: waking that one would take as long again. A reader that is
-    cancelled leaves the helper to its successor.
+    The member announces changes by a futex, for which an event loop cannot wait. So a helper thread sleeps on the
+    futex. The helper also delivers the change, because waking the background thread would double the delay. If a
+    waiting reader is cancelled, the next reader reuses the helper.
     """
 
     def __init__(self) -> None:
@@ -50,7 +55,7 @@ class JournalSleep:
         self._waiting: tuple[ChangeReader, Callable[[ChangePage], bool]] | None = None
 
     async def wait(self, reader: ChangeReader, hand_out: Callable[[ChangePage], bool]) -> None:
-        """Return when `reader` should be asked for its next page. Pages that come earlier go to `hand_out`.
+        """Wait until the caller should call `reader.next` again. Pages that arrive meanwhile go to `hand_out`.
 
         `hand_out` returns whether the page had a watched key. It must not use the event loop.
         """
@@ -66,7 +71,7 @@ class JournalSleep:
                 self._waiting = None
 
     def stop_reading(self) -> None:
-        """Let the helper take no further page from the reader that waits now."""
+        """Stop the helper thread from reading further pages for the reader that is waiting now."""
         self._waiting = None
 
     async def _sleep(self, interest: Interest, seen: int) -> None:
@@ -79,7 +84,7 @@ class JournalSleep:
         await asyncio.sleep(POLL_S)
 
     def _follow(self, interest: Interest, seen: int) -> None:
-        """Runs in the helper thread."""
+        """Wait for changes and deliver them, for up to `SLEEP_S` seconds. Runs in the helper thread."""
         owner, deadline, pause_until = background(), now_s() + SLEEP_S, 0.0
         while (left_s := deadline - now_s()) > 0 and interest.wait(seen, left_s):
             seen = interest.round
@@ -94,7 +99,10 @@ class JournalSleep:
                 pause_until = now_s() + PAUSE_S
 
     def _pass_page(self, interest: Interest) -> bool | None:
-        """Returns what `hand_out` does, or None if the background thread must go on."""
+        """Read one page and pass it to `hand_out`. Returns whether the page had a watched key.
+
+        Returns None if the background thread must take over the reading.
+        """
         if self._waiting is None:
             return None
         reader, hand_out = self._waiting
@@ -105,16 +113,20 @@ class JournalSleep:
 
 
 class ChangeReader:
-    """It moves from one holder's journal to the next.
+    """Reads the changes of some prefixes page by page, and continues in the new journal if the replica is replaced.
 
     Attributes:
         place: the cursor after the last page.
         has_asked_leader: whether the last page came from the leader.
-        round: that of `interest` before the last page was read.
+        round: the wakeup counter of `interest`, as it was before the last page was read.
     """
 
     def __init__(self, backend: Backend, prefixes: WatchedPrefixes, after: Place, *, waits: bool) -> None:
-        """With `waits`, the leader keeps a question open for a while, and a replica's member announces changes."""
+        """Begin after the cursor `after`.
+
+        With `waits`, the reader prepares to wait for changes: the leader keeps its queries open for a while, and a
+        replica's member wakes this process.
+        """
         self.place = after
         self.has_asked_leader = False
         self.round = 0
@@ -123,12 +135,12 @@ class ChangeReader:
         self._waits = waits
         self._view: View | None = None
         self._watcher: Watcher | None = None
-        self._error: Exception | None = None  # of `next_now`
-        self._is_checked = False  # the cursor, against this view
+        self._error: Exception | None = None  # caught by `next_now`, and raised by `next`
+        self._is_checked = False  # whether the cursor was checked against this view's version
 
     @property
     def interest(self) -> Interest | None:
-        """What announces the changes after the last page, if that came from a replica."""
+        """The registration by which the replica's member wakes this process. None without a replica or `waits`."""
         return self._prefixes.interest if self._waits else None
 
     async def _check_cursor(self) -> None:
@@ -143,7 +155,7 @@ class ChangeReader:
         self._is_checked = True
 
     async def next(self) -> ChangePage:
-        """Return the next page, which may be empty or have other keys, too."""
+        """Return the next page of changes. It may be empty, and may include keys outside the prefixes."""
         if self._error is not None:
             try:
                 raise self._error
@@ -158,7 +170,10 @@ class ChangeReader:
         return page
 
     def next_now(self) -> ChangePage | None:
-        """Return the next page of the same replica. None: call `next`, which may raise what has happened here."""
+        """Return the next page of the current replica, without waiting.
+
+        Returns None if the caller must use `next` instead. If the read has failed, `next` raises its error.
+        """
         if self._watcher is None or self._error is not None:
             return None
         try:
@@ -170,7 +185,10 @@ class ChangeReader:
         return page
 
     def _from_replica(self) -> ChangePage | None:
-        """A former holder's journal is read to its end first, since the next one's may begin later."""
+        """Return the next page from the replica's journal, or None without a replica.
+
+        A replaced replica's journal is read to its end first, since the new journal may begin later.
+        """
         page = None if self._watcher is None else self._read(self._watcher)
         if page is not None:
             self.place = page.place
@@ -202,7 +220,10 @@ class ChangeReader:
         return page
 
     def _use(self, view: View | None) -> None:
-        """An ended member's memory is released before the next one loads its data."""
+        """Switch to the journal of `view`, or to none.
+
+        Dropping the old view releases an ended member's memory before the next member loads its data.
+        """
         self._view, self._watcher, self.has_asked_leader = view, None, False
         self._is_checked = False
         if view is not None:
@@ -212,7 +233,7 @@ class ChangeReader:
     def _read(self, watcher: Watcher) -> ChangePage:
         assert self._view is not None
         if (interest := self.interest) is not None:
-            self.round = interest.round  # first: what has changed it is announced, and so within `version`
+            self.round = interest.round  # read first, so `version` includes every change that this round counts
         version = watching.journal_version(self._view)
         try:
             found = watcher.take(PAGE)

@@ -33,7 +33,7 @@ def to_json(value: object) -> bytes:
 
 @functools.cache
 def fast_decoder() -> Callable[[bytes], Any] | None:
-    """That of msgspec, if it is installed. Its older versions turn large integers into floats."""
+    """Return msgspec's JSON decoder, or None if msgspec is missing or so old that it turns large integers to floats."""
     try:
         from msgspec.json import Decoder
 
@@ -52,7 +52,7 @@ def from_json(key: Key, value: bytes | None, default: Any = None) -> Any:
     if len(value) <= MAX_FAST_BYTES and (decode := fast_decoder()) is not None:
         try:
             return decode(value)
-        except (ValueError, RecursionError):  # `json` accepts more, such as NaN or UTF-16, and words the error
+        except (ValueError, RecursionError):  # `json` accepts more, such as NaN or UTF-16, and gives the error message
             pass
     try:
         return json.loads(value)
@@ -74,7 +74,7 @@ def is_same(one: Any, other: Any) -> bool:
     return True
 
 
-# The results of the calls on bytes. Their classes import this module, so it cannot name them.
+# These protocols describe the stores, snapshots and transactions that work on bytes. Their modules import this one.
 
 
 class Reads(Protocol):
@@ -199,7 +199,7 @@ class JsonSnapshot(Generic[R]):
 
 
 class JsonMapping(JsonSnapshot[W]):
-    """What the JSON values of a transaction and of a store have in common."""
+    """The base of `JsonTransaction` and `JsonValues`, which adds writes to the JSON reads."""
 
     def set(self, key: Key, value: Any, *, ex: Duration | None = None, px: Milliseconds | None = None) -> None:
         """Set `key` to `value`, encoded as JSON. Without `ex` or `px` the key never expires.

@@ -1,6 +1,8 @@
 """The reads of a store over its groups: each key is read from its owner, and listings are merged.
 
 Nothing is ordered between groups. So a read of several groups shows one instant of each, but not the same one.
+
+A *snapshot* is one state of one group. The docstring of `tenure._api` explains group, backend and lease.
 """
 
 from __future__ import annotations
@@ -30,7 +32,10 @@ Values: TypeAlias = "list[bytes | None]"
 
 
 def one(groups: Groups, kind: Read, key: bytes, timeout: Duration | None, max_age: Duration | None = None) -> Any:
-    """Read one key. Returns None if it does not exist. Only `reads.VALUE` takes a `max_age`."""
+    """Read the value or the TTL of one key, as `kind` says. Returns None if the key does not exist.
+
+    `max_age` is allowed only with `reads.VALUE`.
+    """
     backend = groups.owner_of(key)
     recent = reads.recent_state(backend, max_age)
     found = reads.read(backend, kind, [key], timeout) if recent is None else recent[0].get(key)
@@ -52,7 +57,7 @@ async def one_async(
 
 
 def values(groups: Groups, keys: list[bytes], timeout: Duration | None, max_age: Duration | None) -> Values:
-    """Read the values of any number of keys."""
+    """Return the values of `keys` in their order, with None for a missing key. Each group is read once."""
     deadline, answers = deadline_of(timeout), []
     for part in groups.split(keys):
         backend = groups.owner_of(part[0])
@@ -77,7 +82,7 @@ def recent_values(backend: Backend, keys: list[bytes], max_age: Duration | None)
 
 
 def in_order(groups: Groups, keys: list[bytes], answers: list[tuple[list[bytes], Values]]) -> Values:
-    """Join the answers of the groups, each of which comes with its keys."""
+    """Merge the groups' answers into one list in the order of `keys`. Each answer is a pair (keys, values)."""
     if not keys:
         groups.check()
     elif groups.sole is not None:
@@ -93,7 +98,7 @@ def in_order(groups: Groups, keys: list[bytes], answers: list[tuple[list[bytes],
 
 
 def snapshot(groups: Groups, backend: Backend, timeout: Duration | None, max_age: Duration | None) -> Snapshot:
-    """Take a snapshot of one of the groups."""
+    """Take a snapshot of the group that `backend` reaches."""
     state, age = reads.recent_state(backend, max_age) or (reads.newest_state(backend, timeout), 0.0)
     return Snapshot(ReadView(state), age, groups)
 
@@ -109,7 +114,7 @@ async def snapshot_async(
 def items(
     groups: Groups, timeout: Duration | None, max_age: Duration | None, **wanted: Any
 ) -> Iterator[tuple[bytes, bytes]]:
-    """List all groups in one order. `wanted` has the arguments of `Snapshot.items`."""
+    """List the (key, value) pairs of all groups, sorted by key. `wanted` has the arguments of `Snapshot.items`."""
     if (leased := leased_snapshot(groups, max_age, wanted["prefix"])) is not None:
         return leased.items(**wanted)
     if groups.sole is not None:
@@ -132,7 +137,10 @@ async def items_async(
 
 
 def leased_snapshot(groups: Groups, max_age: Duration | None, prefix: Key) -> Snapshot | None:
-    """Return a state in which only the keys below `prefix` are known to be the newest."""
+    """Return a snapshot without waiting, if a lease covers all keys with `prefix`; otherwise None.
+
+    The snapshot's other keys may be out of date.
+    """
     view = None if groups.sole is None or max_age is not None else groups.sole.leased_view(key_bytes(prefix))
     return None if view is None else Snapshot(ReadView(pin(view)), 0.0, groups)
 
@@ -148,7 +156,10 @@ def merged(groups: Groups, snapshots: list[Snapshot], wanted: dict[str, Any]) ->
 
 
 def each_key_once(groups: Groups, rows: Iterator[tuple[tuple[bytes, bytes], Backend]]) -> Iterator[tuple[bytes, bytes]]:
-    """A Redis client may have stored a key in the first group, too. The owner's value wins, since `get` returns it."""
+    """Yield each key of a merged listing once, with the value of its owning group if several groups have the key.
+
+    A Redis client may have stored the key in the first group, too. The owner's value wins, since `get` returns it.
+    """
     for key, same in groupby(rows, lambda row: row[0][0]):
         (item, _), *others = same
         if others:

@@ -7,6 +7,8 @@ write. Any thread may call anything; `aio` is the same for asyncio.
 
 A key may have a TTL. Once a read has reported it as expired, no read on any member shows it again, whatever their
 clocks do. Around the moment of expiry, a read asks the leader.
+
+The docstring of `tenure._api` explains group, fence and lease.
 """
 
 from __future__ import annotations
@@ -98,11 +100,11 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
     # ------------------------------------------------------------------------------------------------------- reads
 
     def _get_generally(self, key: Key, timeout: Duration | None, max_age: Duration | None) -> Any:
-        """The general path of `get`, for reads that the lease does not cover."""
+        """Read a value on the slow path. The compiled `get` calls this for a read that no lease covers."""
         return key_reads.one(self._groups, VALUE, key_bytes(key), timeout, max_age)
 
     def _left_ms_generally(self, key: Key, timeout: Duration | None) -> Any:
-        """The same for `ttl` and `exists`."""
+        """Read a key's remaining TTL in milliseconds on the slow path, for the compiled `ttl` and `exists`."""
         return key_reads.one(self._groups, TTL_MS, key_bytes(key), timeout)
 
     def get_many(

@@ -1,6 +1,7 @@
-"""Lets a process see its own writes in its settings objects: a write to one of their keys returns once they show it.
+"""Lets a process read its own writes from its settings objects (see `store.settings`).
 
-The writer waits, so that reading a field never does. All other writes pay for one look at `followers`.
+A write to a key of a settings object returns only once the object shows the new value. The writer waits, so that
+reading a field never has to. Without settings objects, a write only checks that `followers` is empty.
 """
 
 from __future__ import annotations
@@ -18,11 +19,11 @@ if TYPE_CHECKING:
 
 __all__ = ["Follower", "add", "followers", "remove", "show", "show_async"]
 
-WAIT_S = 1.0  # the write has succeeded, so it does not wait for long, and raises nothing
+WAIT_S = 1.0  # the write has succeeded, so the wait for the settings is short and raises nothing
 
 
 class Follower(Protocol):
-    """A settings object."""
+    """What a writer needs of a `LiveSettings`, which keeps one settings object current."""
 
     prefix: bytes
 
@@ -31,23 +32,23 @@ class Follower(Protocol):
     async def refresh_async(self, limit_s: float) -> bool: ...
 
 
-followers: dict[bytes, set[Follower]] = {}  # by prefix; of all stores, since two of them may be ways to one group
+followers: dict[bytes, set[Follower]] = {}  # by prefix; of all stores, since two stores may reach the same group
 lengths: set[int] = set()  # of the prefixes
 
 
 def add(follower: Follower) -> None:
-    """Have writes wait for a settings object. Any thread."""
+    """Register a settings object, so that writes to its keys wait for it. Any thread."""
     lengths.add(len(follower.prefix))
     followers.setdefault(follower.prefix, set()).add(follower)
 
 
 def remove(follower: Follower) -> None:
-    """The reverse of `add`. The prefix stays, since another thread may be adding to it."""
+    """Unregister a settings object. Its prefix stays in `followers`, since another thread may be adding to that set."""
     followers.get(follower.prefix, set()).discard(follower)
 
 
 def show(keys: Iterable[Key], deadline: float | None) -> None:
-    """Wait until the settings show a write to `keys`, which must end at `deadline`."""
+    """Wait until the settings objects show a finished write to `keys`: at most `WAIT_S`, and not beyond `deadline`."""
     deadline = min(now_s() + WAIT_S, deadline or math.inf)
     for follower in concerned(keys):
         follower.refresh(deadline - now_s())

@@ -1,7 +1,10 @@
-"""Problems of running processes, which they post to the group, so that the status and the metrics show them.
+"""Publishes the problems of running processes in the group, so that the status and the metrics can show them.
 
-A notice is a lock that nobody waits for, with the message as its note. So it is no key, fits into a full store, and
-expires when its processes have gone. Its holder follows from its name: all processes with one problem share one notice.
+A problem is stored as a *notice*: a lock that no client waits for, with the message as the lock's note. So a notice is
+not a key, fits into a full store, and expires when its processes have gone. The lock's holder id is derived from its
+name, so all processes with the same problem share one notice.
+
+Notices are sent by the background thread, which runs tenure's own tasks.
 """
 
 from __future__ import annotations
@@ -42,7 +45,7 @@ Name: TypeAlias = "tuple[Backend, Kind, bytes]"
 KINDS: tuple[Kind, ...] = get_args(Kind)
 PREFIX = b"\0problem:"
 LASTING_S = 30.0  # the TTL of a notice that is renewed
-PASSING_S = 60.0  # for which an event is shown
+PASSING_S = 60.0  # the TTL of a notice that is not renewed
 RENEWAL_S = 10.0
 MAX_NOTICES = 100  # of one process
 MAX_SUBJECT = 900
@@ -50,14 +53,14 @@ REMOVED = ""  # in place of the message, while the removal is on its way
 
 
 class Problem(NamedTuple):
-    """A notice.
+    """One problem that a process has reported, decoded from its notice.
 
     Attributes:
         kind: what is wrong.
         subject: the key of a setting, the prefix of a settings object, or the name of a schedule or a lock.
-        message: the cause and the remedy. It has no stored value.
+        message: the cause and the remedy. It never quotes a value from the store.
         host: the machine of the process that has reported it last.
-        pid: that process.
+        pid: the id of that process.
         age_s: seconds since that report.
     """
 
@@ -84,7 +87,10 @@ def problem_of(held: Held) -> Problem | None:
 
 
 def report(backend: Backend, kind: Kind, subject: bytes, message: str, *, lasting: bool) -> None:
-    """Post a notice in the background. A lasting one stays until `resolve`, any other for a minute. Any thread."""
+    """Post a notice in the background. Any thread.
+
+    A `lasting` notice stays until `resolve`. Any other notice expires after a minute.
+    """
     background().post(lambda: board().show((backend, kind, subject[:MAX_SUBJECT]), message, lasting=lasting))
 
 
@@ -94,7 +100,11 @@ def resolve(backend: Backend, kind: Kind, subject: bytes) -> None:
 
 
 def log(logger: logging.Logger, level: int, message: str, *arguments: object, **options: Any) -> None:
-    """Log from any thread. Handlers are the application's code and may block, so the background thread calls none."""
+    """Log a message from any thread.
+
+    Log handlers are the application's code and may block, so the background thread passes its records to another
+    thread.
+    """
     record = partial(logger.log, level, message, *arguments, **options)
     if background().is_current_thread():
         board().log_aside(record)
@@ -103,7 +113,10 @@ def log(logger: logging.Logger, level: int, message: str, *arguments: object, **
 
 
 class Board:
-    """The notices and log records of one process. Only the background thread, except for `write_records`."""
+    """Keeps the notices of one process posted, and queues the background thread's log records.
+
+    Only the background thread calls the methods, except for `write_records`.
+    """
 
     def __init__(self) -> None:
         self._notices: dict[Name, tuple[str, asyncio.Task[None]]] = {}
@@ -111,7 +124,7 @@ class Board:
         self._writing: asyncio.Task[None] | None = None
 
     def show(self, name: Name, message: str, *, lasting: bool) -> None:
-        """An event that repeats itself costs one notice in `RENEWAL_S`."""
+        """Post a notice, or replace its message. Unless `lasting`, a notice is posted at most once in `RENEWAL_S`."""
         if name in self._notices:
             if (shown := self._notices[name][0]) == message or (shown != REMOVED and not lasting):
                 return

@@ -1,4 +1,4 @@
-"""A service's readiness check: one linearizable read of each group. Under a lease it leaves no process."""
+"""A service's readiness check: one linearizable read of each group. With a valid lease, it needs no network call."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ logger = logging.getLogger("tenure.coordinator")
 
 
 def is_ready(groups: Groups, timeout: Duration) -> bool:
-    """See `KeyValue.is_ready`."""
+    """Return whether every group answers a linearizable read within `timeout`. A failure is logged, not raised."""
     deadline = deadline_of(timeout)
     try:
         for backend in groups.backends:

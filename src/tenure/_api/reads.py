@@ -1,9 +1,12 @@
-"""Every read that the compiled `LeaseReads` does not answer, over any backend.
+"""The slow path of reads: every read that the compiled `LeaseReads` does not answer, over any backend.
 
-A read takes a fence and then looks at the replica. Without a replica, it sends a Redis command to the group.
+A read first takes a *fence*, which waits until the *replica* (the local copy of the store) shows every acknowledged
+write. Then it reads the replica. Without a replica, the read sends a Redis command to the group. The docstring of
+`tenure._api` explains the other terms.
 
-A key may have expired by this machine's clock while the replica still has it. The read then makes the leader look at
-that key, takes a second fence, and believes the replica. So no member can show a key that a read has found expired.
+A key may have expired by this machine's clock while the replica still has it. The read then asks the leader about that
+key, which confirms the expiry, and trusts the replica after a second fence. So no member can show a key that a read has
+found expired.
 """
 
 from __future__ import annotations
@@ -52,7 +55,7 @@ USE_RUN = "reads over a connection would block the event loop: use `run`, whose 
 
 
 class PinningBackend(Backend):
-    """A way without a replica whose store is in this process, so that it can keep a state for a reader."""
+    """A backend that has no replica, but whose data is in this process, so that it can pin a state for a reader."""
 
     @abstractmethod
     def pin(self, database: int) -> PinnedState:
@@ -60,7 +63,7 @@ class PinningBackend(Backend):
 
 
 class Read(NamedTuple):
-    """A kind of read of named keys.
+    """How to make one kind of read, such as GET or PTTL, with a replica and without one.
 
     Attributes:
         look: answers from a replica. Unless its last argument is true, it returns `UNDECIDED` for an expiry in doubt.
@@ -81,7 +84,7 @@ TTL_MS = Read(
 
 
 def read(backend: Backend, kind: Read, keys: list[bytes], timeout: Duration | None) -> Any:
-    """Return what one key or more hold at one instant."""
+    """Make a linearizable read of `keys`, all at one instant. `kind` says whether it returns values or a TTL."""
     view = spans.fence(backend, deadline := deadline_of(timeout), kind.command)
     if view is not None:
         if (found := kind.look(view, keys, False)) is not UNDECIDED:
@@ -148,7 +151,10 @@ async def newest_state_async(backend: Backend, timeout: Duration | None, databas
 
 
 def unconfirmed(backend: Backend, state: PinnedState, view: View, database: int, refusal: TenureError) -> PinnedState:
-    """Return what can be read of a fenced state although PostgreSQL takes no writes. Any other refusal is raised."""
+    """Return `state` as an `UnconfirmedState`, after PostgreSQL has refused the write that confirms expiries.
+
+    Raises `refusal` for any other backend, database or kind of error.
+    """
     if not backend.is_polled or database or type(refusal) not in {Refused, DiskFull, Unauthorized}:
         raise refusal
     return UnconfirmedState(state, view, refusal)
@@ -157,7 +163,7 @@ def unconfirmed(backend: Backend, state: PinnedState, view: View, database: int,
 async def range_async(
     backend: Backend, first: bytes, end: bytes | None, timeout_s: float | None
 ) -> tuple[dict[bytes, bytes], int]:
-    """Return all keys and values of a range in the newest state, and its version. It never blocks the event loop."""
+    """Return all keys and values of a range in the newest state, and that state's version. Never blocks the loop."""
     if (view := await backend.fence_async(deadline := deadline_of(timeout_s))) is not None:
         state = held if (held := pin(view)).is_settled(0) else await newest_state_async(backend, left_of(deadline))
         if not isinstance(state, CheckedState):
@@ -166,14 +172,20 @@ async def range_async(
 
 
 async def replica_age_async(backend: Backend, max_age_s: float) -> float | None:
-    """Return by how much the replica may be behind; if that may exceed `max_age_s`, fence it. None: there is none."""
+    """Return the most seconds by which the replica can be out of date, or None without a replica.
+
+    If the age could exceed `max_age_s`, this takes a fence and returns 0.
+    """
     if (recent := recent_state(backend, max_age_s)) is not None:
         return recent[1]
     return None if await backend.fence_async(deadline_of(max_age_s)) is None else 0.0
 
 
 def state_now(backend: Backend, database: int = 0, *, fenced: bool) -> PinnedState | None:
-    """Return the newest state, or the replica's present one if not `fenced`. Return None instead of waiting."""
+    """Pin the replica's state without waiting, or return None if that is not possible.
+
+    With `fenced`, the state must show every acknowledged write and no expired key. Otherwise it may be out of date.
+    """
     backend.check()
     if (view := backend.view(leased=fenced)) is None:
         return None
@@ -182,7 +194,7 @@ def state_now(backend: Backend, database: int = 0, *, fenced: bool) -> PinnedSta
 
 
 def recent_state(backend: Backend, max_age: Duration | None) -> tuple[PinnedState, float] | None:
-    """Return the replica's state and its age, if that is known to be below `max_age`."""
+    """Return the replica's state and its age in seconds, if the age is known to be below `max_age`; otherwise None."""
     if max_age is None:
         return None
     limit_s = commands.max_age_s(max_age)
@@ -194,7 +206,10 @@ def recent_state(backend: Backend, max_age: Duration | None) -> tuple[PinnedStat
 
 @contextmanager
 def as_a_read() -> Iterator[None]:
-    """Wrap a request that at most confirms expiries. Its caller only reads, so it has no outcome to worry about."""
+    """Turn `OutcomeUnknown` into `Timeout`, around a write that only confirms expiries.
+
+    The user has called a read, and so has no write whose outcome could be unknown.
+    """
     try:
         yield
     except OutcomeUnknown as unknown:

@@ -1,7 +1,7 @@
-"""Marks a request that is sent again while an earlier copy has no outcome.
+"""Marks a request as a repetition: it is sent again while the outcome of an earlier copy is unknown.
 
 The earlier copy may still arrive. So the leader keeps its answer to a marked request even if nothing changed, and gives
-every other copy the same. `_store/deduplication.pxd` and `_store/locks.pxd` describe the mark.
+the same answer to every other copy. `_store/deduplication.pxd` and `_store/locks.pxd` describe the mark.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ NUMBERED_HEAD = re.compile(rb"\x03.{8}(?:[\x80-\xff]*[\x00-\x7f]){2}", re.DOTALL
 
 
 def as_repetition(request: bytes) -> bytes:
-    """Return a first copy with the mark. A request that needs no mark is returned as it is."""
+    """Return the unmarked `request` with the mark added. Only numbered writes and lock acquisitions need a mark."""
     if head := NUMBERED_HEAD.match(request):
         end = head.end()
     elif locks.kind_of(request) == locks.TAKE:

@@ -1,8 +1,8 @@
-"""`Session`: numbers writes, so that one that is resent after a lost answer is executed only once.
+"""`Session`: numbers writes, so that a write that is resent after a lost answer is executed only once.
 
-The leader keeps what it answered to a numbered request that changed something, and a retry gets the same answer. Each
-request also carries the lowest number that the session still waits for, and the leader drops earlier answers. The last
-answers are dropped by the session's last word, or some minutes after its end.
+The leader keeps its answer to a numbered request that changed something, and a retry gets the same answer. Each request
+also carries the lowest number that the session still waits for, and the leader drops earlier answers. The last answers
+are dropped by the session's closing request (`last_word`), or some minutes after the session's end.
 """
 
 from __future__ import annotations
@@ -25,14 +25,17 @@ __all__ = ["REPEATED_S", "SMALL_ANSWER_BYTES", "Session"]
 
 T = TypeVar("T")
 
-NUMBERED = b"\x03"  # the language of numbered requests
+NUMBERED = b"\x03"  # the first byte of a numbered request
 SMALL_ANSWER_BYTES = 64  # the group keeps such an answer in any case
 REPEATED_S = 43200.0  # how long a write may be resent; members forget their answers after a day
 UNDER_WAY_S = 10.0  # how long an abandoned request may still arrive at a member
 
 
 class Session:
-    """The requests of one process, or of a part of it. Any thread, and a signal handler that interrupts a call."""
+    """Numbers the write requests of one process, or of a part of it.
+
+    Any thread may call it, and so may a signal handler that interrupts a call.
+    """
 
     def __init__(self) -> None:
         self._id = secrets.randbits(64)
@@ -46,7 +49,7 @@ class Session:
         return math.inf not in list(self._open.values())
 
     def last_word(self) -> bytes:
-        """The request that drops this session's stored answers. Anybody may send it once the session has ended."""
+        """Build the request that drops this session's stored answers. Any client may send it after the session ends."""
         return NUMBERED + self._id.to_bytes(8, "little")
 
     def once(self, request: bytes, send: Callable[[bytes], T]) -> T:
@@ -89,12 +92,12 @@ class Session:
                     self._open[number] = now_s() + UNDER_WAY_S
 
     def _begin(self, request: bytes, ticket: list[int]) -> bytes:
-        """Return the numbered request. The number goes into `ticket`, so that an interrupted caller has it, too."""
+        """Return `request` with a new number. The number is added to `ticket`, so an interrupted caller has it, too."""
         number, oldest = under_lock(self._lock, self._next_numbers, ticket)
         return deduplication.encode_for_client(self._id, number, oldest, request)
 
     def _next_numbers(self, ticket: list[int]) -> tuple[int, int]:
-        self._last = number = self._last + 1  # no call until it is open: a signal handler could run there
+        self._last = number = self._last + 1  # no call before the next line: a signal handler could run there
         self._open[number] = math.inf
         ticket += (number,)
         oldest, now = self._oldest, now_s()

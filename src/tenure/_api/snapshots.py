@@ -25,7 +25,7 @@ LAST_BYTE = b"\xff"
 
 
 def span(prefix: Key, start: Key | None, stop: Key | None) -> tuple[bytes, bytes | None]:
-    """Return the bounds (first, end) of a range. `end` is exclusive, or None for no bound."""
+    """Return the bounds (first, end) of the keys with `prefix` from `start` to `stop`. `end` is exclusive, or None."""
     begin = key_bytes(prefix)
     whole = begin.rstrip(LAST_BYTE)
     end = whole[:-1] + bytes([whole[-1] + 1]) if whole else None
@@ -38,7 +38,7 @@ def span(prefix: Key, start: Key | None, stop: Key | None) -> tuple[bytes, bytes
 
 
 def check_limit(limit: int | None) -> None:
-    """Refuse a `limit` of a listing that `islice` would refuse with a message about itself."""
+    """Raise `InvalidArgument` for a listing's invalid `limit`. The error of `islice` would not name the argument."""
     try:
         islice((), limit)
     except ValueError:
@@ -164,7 +164,7 @@ class Snapshot:
         self.close()
 
     def _open(self, key: bytes | None = None) -> ReadView:
-        """Return what serves a call, which concerns `key`."""
+        """Return the view that serves a call, or raise `Closed`. `RoutedTransaction` chooses its group by `key`."""
         if self._view is None:
             raise Closed("this snapshot or transaction is not open")
         return self._view

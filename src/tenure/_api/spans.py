@@ -1,9 +1,12 @@
-"""OpenTelemetry spans for what a caller waits for, once the application has set a tracer provider.
+"""OpenTelemetry spans for the calls that a caller waits for, once the application has set a tracer provider.
 
-This module never imports OpenTelemetry first. Without it, each function costs one look into `sys.modules`. Many
-libraries import it without setting a provider. A read from memory gets no span. Neither does the background thread,
-where an exporter would delay the renewal of locks. A span has no key and no value, since both may be personal data.
-Any thread.
+This module never imports OpenTelemetry itself. Until the application does, each function costs one lookup in
+`sys.modules`. Many libraries import OpenTelemetry without setting a provider, and then there are no spans either.
+
+A read from memory gets no span. Neither does tenure's background thread, where an exporter would delay the renewal of
+locks. A span has no key and no value, since both may be personal data. Any thread.
+
+A *fence* waits until the *replica*, the local copy of the store, shows every acknowledged write.
 """
 
 from __future__ import annotations
@@ -37,7 +40,7 @@ modules = sys.modules
 
 
 def tracer() -> Any:
-    """Return the tracer for the caller, or None."""
+    """Return the OpenTelemetry tracer, or None if tracing is off or the caller is the background thread."""
     if API not in modules:
         return None
     try:
@@ -57,7 +60,7 @@ def tracer_of(provider: Any) -> Any:
 
 
 def call(operation: str, attributes: Mapping[str, str] | None = None) -> AbstractContextManager[object]:
-    """Return the span of a call that leaves the process."""
+    """Return a context manager that records a client span for a call to the group."""
     if (found := tracer()) is None:
         return NO_SPAN
     facts = {"db.system.name": "tenure", "db.operation.name": operation, **(attributes or {})}
@@ -73,7 +76,10 @@ def work(name: str, attributes: Mapping[str, object]) -> AbstractContextManager[
 
 
 class Ending(AbstractContextManager[object]):
-    """Ends a span that is never the current one, so an interrupted caller leaves the context as it was."""
+    """A context manager that ends a span, and records the class of an exception.
+
+    The span never becomes the current span, so an interrupted caller leaves the tracing context unchanged.
+    """
 
     def __init__(self, span: Any) -> None:
         self._span = span
@@ -89,7 +95,7 @@ class Ending(AbstractContextManager[object]):
 
 
 def send(backend: Backend, request: bytes, timeout_s: float | None) -> bytes:
-    """See `Backend.send`."""
+    """Send a write by `Backend.send`, in a span if tracing is on."""
     if API not in modules or tracer() is None:
         return backend.send(request, timeout_s)
     with call(operation_of(request)):
@@ -97,14 +103,14 @@ def send(backend: Backend, request: bytes, timeout_s: float | None) -> bytes:
 
 
 def send_async(backend: Backend, request: bytes, timeout_s: float | None) -> Awaitable[bytes]:
-    """See `Backend.send`."""
+    """See `send`."""
     if API not in modules or tracer() is None:
         return backend.send_async(request, timeout_s)
     return awaited(operation_of(request), backend.send_async, request, timeout_s)
 
 
 def query(backend: Backend, command: Sequence[bytes], timeout_s: float | None) -> Any:
-    """See `Backend.query`."""
+    """Send a read command by `Backend.query`, in a span if tracing is on."""
     if API not in modules or tracer() is None:
         return backend.query(command, timeout_s)
     with call(command[0].decode()):
@@ -112,14 +118,14 @@ def query(backend: Backend, command: Sequence[bytes], timeout_s: float | None) -
 
 
 def query_async(backend: Backend, command: Sequence[bytes], timeout_s: float | None) -> Awaitable[Any]:
-    """See `Backend.query`."""
+    """See `query`."""
     if API not in modules or tracer() is None:
         return backend.query_async(command, timeout_s)
     return awaited(command[0].decode(), backend.query_async, command, timeout_s)
 
 
 def fence(backend: Backend, deadline: float | None, operation: bytes) -> View | None:
-    """See `Backend.fence`."""
+    """Call `Backend.fence`, in a span named after `operation` if tracing is on and no lease spares the wait."""
     if API not in modules:
         return backend.fence(deadline)
     if (view := backend.view(leased=True)) is not None:
@@ -129,7 +135,7 @@ def fence(backend: Backend, deadline: float | None, operation: bytes) -> View | 
 
 
 def fence_async(backend: Backend, deadline: float | None, operation: bytes) -> Awaitable[View | None]:
-    """See `Backend.fence`."""
+    """See `fence`."""
     return awaited_fence(backend, deadline, operation) if API in modules else backend.fence_async(deadline)
 
 
@@ -146,12 +152,16 @@ async def awaited(operation: str, function: Callable[..., Awaitable[T]], *argume
 
 
 def fence_span(backend: Backend, operation: bytes) -> AbstractContextManager[object]:
-    """The fence of a backend without a replica does nothing. Its query gets the span."""
+    """Return the span for a fence. A backend without a replica gets none: its fence does nothing, and it queries."""
     return NO_SPAN if type(backend).fence is Backend.fence else call(operation.decode())
 
 
 def operation_of(request: bytes) -> str:
-    """A Redis command's name follows the language, protocol and database, the number of arguments, and its size."""
+    """Return the operation name for a request's span: the Redis command, "commit", "revoke" or "release".
+
+    In a Redis request, the command's name follows three header bytes (language, protocol and database), the number of
+    arguments, and the name's length.
+    """
     if request[0] != REDIS:
         return {0: "commit", locks.REVOKE: "revoke"}.get(locks.kind_of(request), "release")
     size_at = 4

@@ -21,7 +21,10 @@ has_real_store = False
 
 
 def install(make_store: Callable[[], Any]) -> None:
-    """Raises `InvalidArgument` if the process may have a real store already."""
+    """Make `tenure.open` and `tenure.connect` return the result of `make_store` from now on.
+
+    Raises `InvalidArgument` if the process may have opened a real store already.
+    """
     global make
     if has_real_store:
         raise InvalidArgument(TOO_LATE)
@@ -29,12 +32,12 @@ def install(make_store: Callable[[], Any]) -> None:
 
 
 def is_installed() -> bool:
-    """Whether this process opens no real store."""
+    """Whether `install` was called, so that this process opens no real store."""
     return make is not None
 
 
 def store() -> Any:
-    """Return the store that stands in. After None, the caller opens a real one."""
+    """Return the test's replacement store. Without one, return None and note that the caller opens a real store."""
     global has_real_store
     if make is not None:
         return make()

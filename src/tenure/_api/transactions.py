@@ -5,6 +5,9 @@ anything that it read has changed. If so, it raises `Conflict` and has no effect
 So transactions are serializable, and a read-only one sends nothing to commit.
 
 Transactions of this process that conflicted on the same key take turns instead of racing again.
+
+A *turn* is a local lock, chosen by the hash of the conflicting key. A *fence* waits until the local copy of the store
+shows every acknowledged write. An *adapter* is code that offers another protocol on top of the store.
 """
 
 from __future__ import annotations
@@ -142,7 +145,7 @@ class Transaction(Snapshot):
         self._view = WriteBuffer(state)
 
     def _end(self, kind: object) -> WriteBuffer | None:
-        """End the transaction, and return what must be committed."""
+        """End the transaction. Returns the buffer to commit; None if the block raised (`kind`) or wrote nothing."""
         buffer, self._view = self._view, None
         return buffer if kind is None and buffer is not None and buffer.writes else None
 
@@ -177,13 +180,13 @@ class Transaction(Snapshot):
 class RoutedTransaction(Transaction):
     """A transaction of a store over several groups. It belongs to the group of the first key that it uses.
 
-    A blocking one takes its fence at that key. With asyncio a read cannot wait, so all groups are fenced at the start.
+    With `with`, it takes its fence at that key. With `async with` a read cannot wait, so it fences all groups first.
     """
 
     def __init__(self, groups: Groups, timeout: Duration | None) -> None:
         super().__init__(groups, None, timeout)
         self._all = groups
-        self._states: dict[Backend, PinnedState] | None = None  # None: it is not open, or it has its group
+        self._states: dict[Backend, PinnedState] | None = None  # None: not open, or the group is chosen
 
     def items(self, prefix: Key = b"", **wanted: Any) -> Iterator[tuple[bytes, bytes]]:
         """Return an iterator over (key, value) pairs, sorted by the bytes of the keys.
@@ -234,8 +237,8 @@ def commit_version(buffer: WriteBuffer, answer: bytes) -> int:
     """Return the version that a commit created.
 
     Raises:
-        Conflict: it was not carried out, since something that it has read has changed.
-        StoreFull: it was not carried out, since the store is full.
+        Conflict: nothing was committed, since something that the transaction has read has changed.
+        StoreFull: nothing was committed, since the store is full.
     """
     said, number = transaction.decode(answer)
     if said == transaction.CHANGED:
@@ -260,7 +263,7 @@ class Transactions:
         self._awaited_turns: WeakValueDictionary[tuple[int, int], asyncio.Lock] = WeakValueDictionary()
 
     def begin(self, timeout: Duration | None) -> Transaction:
-        """One transaction, for `with` or `async with`."""
+        """Return a new transaction, for `with` or `async with`."""
         groups = self._groups
         return Transaction(groups, None, timeout) if len(groups.backends) == 1 else RoutedTransaction(groups, timeout)
 
@@ -284,13 +287,13 @@ class Transactions:
             if turn is not None:
                 try:
                     turn.release()
-                except RuntimeError:  # it has not had the turn
+                except RuntimeError:  # this thread never acquired the lock
                     pass
 
     async def run_for_asyncio(
         self, function: Callable[[Transaction], T | Awaitable[T]], timeout_s: Duration | None
     ) -> T:
-        """The same; `function` may be a coroutine function."""
+        """Run `function`, which may be a coroutine function, as a transaction, and retry it after conflicts."""
 
         async def attempt(left_s: float | None) -> T:
             async with self.begin(left_s) as transaction:
@@ -300,7 +303,7 @@ class Transactions:
         return await self._repeat(attempt, timeout_s)
 
     async def write(self, function: Callable[[WriteBuffer], T], database: int) -> T:
-        """The same for an adapter, which uses raw keys and values."""
+        """Run an adapter's `function` on a `WriteBuffer` of `database`, commit, and retry after conflicts."""
         backend = self._groups.only("write")
 
         async def attempt(left_s: float | None) -> T:
@@ -313,16 +316,19 @@ class Transactions:
         return await self._repeat(attempt, None)
 
     def date_ms(self) -> int:
-        """The group's date: Unix time in milliseconds."""
+        """Return the time by the group's clock, as Unix time in milliseconds."""
         return self._groups.only("date_ms").date_ms()
 
     def instant_now(self, database: int, *, fenced: bool) -> ReadView | None:
-        """Return the newest state, or this member's current one without a fence. None if that needs waiting."""
+        """Return a read view of `database`, or None if that would need waiting.
+
+        With `fenced`, the view shows every acknowledged write. Otherwise it shows what this member has now.
+        """
         state = reads.state_now(self._groups.only("instant"), database, fenced=fenced)
         return None if state is None else ReadView(state, database)
 
     async def instant(self, database: int, *, fenced: bool) -> ReadView:
-        """The same, but waits if necessary."""
+        """Return a read view of `database`. Where `instant_now` would return None, wait for the newest state."""
         now = self.instant_now(database, fenced=fenced)
         if now is not None:
             return now

@@ -1,7 +1,7 @@
-"""`UnconfirmedState`: a state with expired keys, in a store that cannot log their expiry just now.
+"""`UnconfirmedState`: a state with keys whose TTL has passed, in a store that refuses writes just now.
 
-A key counts as expired only once the log says so. All other keys can be read, so only a read that touches such a key
-raises the error of the refused write.
+A key counts as expired only once a write has confirmed the expiry in the log. All other keys can be read, so only a
+read that touches such a key raises the error of the refused write.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ __all__ = ["UnconfirmedState"]
 
 
 class UnconfirmedState:
-    """A `PinnedState` of database 0."""
+    """Wraps a `PinnedState` of database 0, and raises `refusal` for a key whose expiry is not confirmed."""
 
     def __init__(self, state: PinnedState, view: View, refusal: TenureError) -> None:
         self._state, self._view, self._refusal = state, view, refusal
@@ -30,16 +30,16 @@ class UnconfirmedState:
 
     @property
     def version(self) -> int:
-        """See `PinnedState`."""
+        """The version of the wrapped state."""
         return self._state.version
 
     def get(self, key: bytes, database: int = 0) -> bytes | None:
-        """See `PinnedState`."""
+        """Return the value of `key`, or None. Raises the refusal if the key's expiry is not confirmed."""
         self._check(key)
         return self._state.get(key, database)
 
     def count_live(self, first: bytes, end: bytes | None, database: int = 0) -> int:
-        """See `PinnedState`."""
+        """Count the keys of a range. Raises the refusal if the range has a key whose expiry is not confirmed."""
         more: bytes | None = first
         while more is not None:
             more = self.page(more, end, database=database)[1]
@@ -48,7 +48,7 @@ class UnconfirmedState:
     def page(
         self, first: bytes, end: bytes | None, backwards: bool = False, most: int = 1000, database: int = 0
     ) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
-        """See `PinnedState`."""
+        """Return a page of a range, as `PinnedState.page` does. Raises the refusal if a key's expiry is unconfirmed."""
         found, more = self._state.page(first, end, backwards, most, database)
         for key, _ in found:
             self._check(key)

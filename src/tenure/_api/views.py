@@ -43,12 +43,12 @@ class PinnedState(Protocol):
 
 
 def count_keys(view: View) -> int:
-    """Count the keys of database 0 that have not expired by the logged time, as `DBSIZE` does."""
+    """Count the keys of database 0, as `DBSIZE` does: a key counts until the leader has logged its expiry."""
     return pin(view).count_live(b"", None)
 
 
 class ReadView:
-    """The keys and values of one database as a committed state has them."""
+    """Reads the keys and values of one database in one committed state."""
 
     __slots__ = ("database", "state")
 
@@ -63,7 +63,7 @@ class ReadView:
     def items(
         self, first: bytes = b"", end: bytes | None = None, *, backwards: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:
-        """Keys and values with first <= key < end, in the order of their bytes; collections are left out."""
+        """Yield the (key, value) pairs with first <= key < end, in byte order. Redis collections are left out."""
         most = FIRST_PAGE
         while True:
             found, more = self.state.page(first, end, backwards, most, self.database)
@@ -78,7 +78,7 @@ class ReadView:
 
 
 class WriteBuffer(ReadView):
-    """A transaction that is being written: its reads see its own writes."""
+    """Records the reads and buffers the writes of one transaction. Its reads see its own writes."""
 
     __slots__ = ("_emptied", "_keys", "_ordered", "_ranges", "_writes")
 
@@ -91,7 +91,7 @@ class WriteBuffer(ReadView):
         self._emptied: tuple[bytes, bytes | None] | None = None  # a range in which all keys were deleted
 
     def get(self, key: bytes) -> bytes | None:
-        """The value of `key` as it will be, or None."""
+        """Return the value of `key`, including this transaction's writes, or None. The read is recorded."""
         if key in self._writes:
             written = self._writes[key]
             return None if written is None else written[0]
@@ -103,7 +103,7 @@ class WriteBuffer(ReadView):
     def items(
         self, first: bytes = b"", end: bytes | None = None, *, backwards: bool = False
     ) -> Iterator[tuple[bytes, bytes]]:
-        """Keys and values including this transaction's writes. Writes made during the iteration may be left out."""
+        """Yield the pairs of a range, including this transaction's writes. Writes during the loop may be left out."""
         low, high = self._without_emptied(first, end, backwards=backwards)
         own = self._written_keys(low, high, backwards=backwards)
         stored = super().items(low, high, backwards=backwards)
@@ -124,7 +124,10 @@ class WriteBuffer(ReadView):
         self._ranges[place] = (first, end)
 
     def _without_emptied(self, first: bytes, end: bytes | None, *, backwards: bool) -> tuple[bytes, bytes | None]:
-        """Leave out the deleted keys at the start of a listing. Draining a queue would pass them again and again."""
+        """Narrow a range so that its listing skips the leading keys that this transaction has deleted.
+
+        Otherwise a transaction that drains a queue would pass over those keys again and again.
+        """
         if self._emptied is not None:
             low, high = self._emptied
             if backwards and (high is None or (end is not None and end <= high)):
@@ -134,7 +137,7 @@ class WriteBuffer(ReadView):
         return first, end
 
     def _written_keys(self, first: bytes, end: bytes | None, *, backwards: bool) -> Iterator[bytes]:
-        """The keys in this range that are written by now, in order."""
+        """Yield the keys of a range that this transaction had set or deleted when the listing began, in order."""
         ordered, count = self._ordered, len(self._writes)
         fresh = zip(islice(reversed(self._writes), count - len(ordered)), range(count - 1, -1, -1), strict=False)
         if count > 2 * len(ordered):
@@ -164,7 +167,7 @@ class WriteBuffer(ReadView):
             self._emptied = None
 
     def delete(self, key: bytes) -> None:
-        """Drop `key`; one that is not there is fine."""
+        """Delete `key` at the commit. A missing key is no error."""
         self._writes[key] = None
 
     @property
@@ -173,7 +176,7 @@ class WriteBuffer(ReadView):
         return bool(self._writes)
 
     def written_keys(self) -> list[bytes]:
-        """The keys that it sets or deletes."""
+        """Return the keys that the transaction sets or deletes."""
         return list(self._writes)
 
     def request(self) -> bytes:
@@ -186,6 +189,6 @@ class WriteBuffer(ReadView):
         return transaction.encode(self.database, self.state.version, self._keys, ranges, self._writes)
 
     def read(self, number: int) -> bytes | None:
-        """Return the key that the leader reports by this number: a key that was read, or the start of a range."""
+        """Return the key, or the start of the range, that the leader names by `number` when it reports a conflict."""
         read = [*self._keys, *(first for first, end in self._ranges if first != end)]
         return read[number] if number < len(read) else None

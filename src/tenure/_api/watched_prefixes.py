@@ -1,7 +1,10 @@
-"""`WatchedPrefixes`: what one reader of changes asks for. Background thread only.
+"""`WatchedPrefixes`: the key prefixes whose changes one `ChangeReader` asks for. Background thread only.
 
-Adding or removing a prefix costs the same beside any number of others. So the range around them never shrinks, and
-the leader may be asked for prefixes that were removed. Both only let a page have other keys, too.
+Adding or removing a prefix takes constant time. To that end, the range around the prefixes never shrinks, and the
+leader may be asked for prefixes that were removed. The only effect is that a page of changes may include other keys.
+
+An *interest* registers the prefixes with the member of a replica (a local copy of the store), which then wakes this
+process when one of their keys changes.
 """
 
 from __future__ import annotations
@@ -25,8 +28,8 @@ class WatchedPrefixes:
     """A set of prefixes.
 
     Attributes:
-        first, end: a range that has all their keys, as `range_around` returns it.
-        interest: has the member of the current replica wake this process for them.
+        first, end: a range that contains the keys of all prefixes, as `range_around` returns it.
+        interest: the registration with the current replica's member; None without a replica.
     """
 
     def __init__(self, prefix: bytes) -> None:
@@ -38,7 +41,7 @@ class WatchedPrefixes:
         self._removals = 0  # since it was computed from `_all`
 
     def add(self, prefix: bytes) -> None:
-        """Readers that exist already may miss its keys."""
+        """Add a prefix. A `ChangeReader` that exists already may miss its keys, so the caller makes a new one."""
         first, end = range_around([prefix])
         self.first = min(self.first, first)
         self.end = None if self.end is None or end is None else max(self.end, end)
@@ -48,7 +51,7 @@ class WatchedPrefixes:
             self.interest.add(prefix)
 
     def remove(self, prefix: bytes) -> None:
-        """The reverse of `add`."""
+        """Remove a prefix. The range from `first` to `end` does not shrink."""
         self._all.remove(prefix)
         self._added.discard(prefix)
         self._removals += 1
@@ -56,7 +59,10 @@ class WatchedPrefixes:
             self.interest.discard(prefix)
 
     def register_with(self, view: View | None) -> None:
-        """Move the interest to this replica. None ends it, which releases the former replica's memory."""
+        """Register the prefixes with the replica `view`, and unregister them from the former replica.
+
+        With None, only unregister them. Unregistering releases the former replica's memory.
+        """
         if self.interest is not None and self.interest.view is not view:
             self.interest.close()
             self.interest = None
@@ -66,7 +72,7 @@ class WatchedPrefixes:
                 self.interest.add(prefix)
 
     def covering(self, backend: Backend) -> Collection[bytes]:
-        """Return the prefixes to ask the leader for."""
+        """Return the prefixes to ask the leader for. The backend may have merged them into fewer and shorter ones."""
         if self._removals >= len(self._all):
             self._covering, self._added, self._removals = (), self._all.copy(), 0
         if self._added:

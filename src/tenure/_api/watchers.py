@@ -4,10 +4,13 @@
                  ^                                        |
                  +-- its queue was full and is empty again, or the common reader has missed something
 
-A live subscription has every change up to the common reader's cursor, so it never falls behind while nothing concerns
-it. The common reader may go back for one that joins. Each subscription skips what it has had already.
+A *cursor* is a position in the sequence of changes. The *common reader* is the one `ChangeReader` that all *live*
+subscriptions share. A live subscription has every change up to that reader's cursor, so it never falls behind while
+its own keys are idle. The common reader may go back for a subscription that joins. Each subscription skips the changes
+that it has received already.
 
-Only the background thread runs this code, or a helper in its place, except where a docstring says "any thread".
+Only the background thread runs this code, or a helper thread in its place, except where a docstring says "any thread".
+The docstring of `tenure._api` explains the other terms.
 """
 
 from __future__ import annotations
@@ -44,14 +47,14 @@ PASSING = (Timeout, Overloaded, OutcomeUnknown)  # a watcher outlasts any outage
 
 
 class Subscription:
-    """The changes of one prefix after a cursor.
+    """A queue of the changes of one prefix after a cursor, which one watch or settings object consumes.
 
     Attributes:
         queue: the changes that were not taken yet. Any thread may take from its left.
-        bell: rung when there is news.
-        error: why it has ended. It counts once the queue is empty.
-        place: it has had all changes up to this cursor.
-        watchers: those that it is live in.
+        bell: the notifier that wakes the consumer when `has_news` may have become true.
+        error: why the subscription has ended. The consumer raises it once the queue is empty.
+        place: the cursor up to which the subscription has received all changes.
+        watchers: the `Watchers` that fill the queue; None unless the subscription is live.
     """
 
     def __init__(self, backend: Backend, prefix: bytes, after: Place, bell: Bell | None = None) -> None:
@@ -65,8 +68,8 @@ class Subscription:
         self.watchers: Watchers | None = None
         self.is_closed = False
         self._background = background()
-        self._paused: dict[None, bool] = {}  # so that only one caller resumes it
-        self._bytes = 0  # at least those in the queue
+        self._paused: dict[None, bool] = {}  # a flag whose atomic `pop` lets only one caller resume
+        self._bytes = 0  # an upper bound on the size of the queue
         self._catching_up: asyncio.Task[None] | None = None
 
     def start(self) -> None:
@@ -74,26 +77,32 @@ class Subscription:
         self._background.post(self.catch_up)
 
     def close(self) -> None:
-        """End it. Any thread, and a finaliser."""
+        """End the subscription. Any thread may call this, and so may a finaliser."""
         if not self.is_closed:
             self.is_closed = True
             self._background.post(self._leave)
 
     def has_news(self) -> bool:
-        """Whether there is a change or an end. Any thread."""
+        """Whether a change is queued or the subscription has ended. Any thread.
+
+        This also resumes a paused subscription whose queue is empty.
+        """
         if self._paused and not self.queue and self._paused.pop(None, False):
             self.start()
         return bool(self.queue) or self.error is not None or self.is_closed
 
     def copy(self) -> Subscription:
-        """Return one that continues in a forked child. The parent's thread may have stopped anywhere."""
+        """Return a subscription that continues this one in a forked child.
+
+        The fork may have stopped the parent's background thread anywhere, so the cursor is derived from the queue, too.
+        """
         place = self.place if self.watchers is None else max(self.place, self.watchers.handed_out)
         copy = Subscription(self.backend, self.prefix, max(place, self.queue[-1].place) if self.queue else place)
         copy.queue += self.queue
         return copy
 
     def catch_up(self) -> None:
-        """Read alone up to the present, and then become live."""
+        """Start a task that reads the changes up to the present, and then joins the common reader."""
         if not self.is_closed and self.watchers is None and (self._catching_up is None or self._catching_up.done()):
             self._catching_up = self._background.spawn(self._read_alone())
 
@@ -119,7 +128,7 @@ class Subscription:
             await asyncio.sleep(0)
 
     def receive(self, changes: Iterable[Change]) -> bool:
-        """Append the changes that are new to it. Returns whether it has room for more."""
+        """Queue those of `changes` that come after the cursor. Returns whether the queue has capacity for more."""
         if not self.queue:
             self._bytes = 0
         if fresh := [change for change in changes if change[2:] > self.place]:
@@ -133,12 +142,12 @@ class Subscription:
         return self._bytes < QUEUE_BYTES // 2
 
     def pause(self) -> None:
-        """Stop until the queue is empty."""
+        """Mark the subscription as paused. `has_news` resumes it once the consumer has emptied the queue."""
         self._paused[None] = True
         self.bell.ring()
 
     def fail(self, error: Exception) -> None:
-        """End it with an error."""
+        """End the subscription with `error`, and wake its consumer."""
         self.error = error.with_traceback(None)  # the frames would keep a member's memory
         self.bell.ring()
 
@@ -159,11 +168,11 @@ def bytes_of(changes: Iterable[Change]) -> int:
 
 
 class Watchers:
-    """The live subscriptions of one backend. It ends with the last of them.
+    """Runs the common reader for the live subscriptions of one backend, until the last subscription is removed.
 
     Attributes:
-        handed_out: the cursor up to which all of them have their changes.
-        confirmed_at: when the leader was last known to have nothing else.
+        handed_out: the cursor up to which all live subscriptions have received their changes.
+        confirmed_at: when the reader was last known to be up to date with the leader.
     """
 
     def __init__(self, backend: Backend, prefix: bytes, after: Place) -> None:
@@ -180,7 +189,7 @@ class Watchers:
         self._confirming = background().spawn(self._confirm())
 
     def add(self, subscription: Subscription) -> None:
-        """Make a subscription live that has caught up."""
+        """Make a subscription live once it has caught up. A new prefix or an earlier cursor restarts the reader."""
         if is_new := subscription.prefix not in self._live:
             self._lengths[len(subscription.prefix)] += 1
             self._prefixes.add(subscription.prefix)
@@ -195,7 +204,7 @@ class Watchers:
             self._reading = background().spawn(self._read())
 
     def remove(self, subscription: Subscription) -> None:
-        """The reverse of `add`."""
+        """Stop delivering to a subscription. Removing the last one stops the common reader."""
         subscription.place = max(subscription.place, self.handed_out)
         subscription.watchers = None
         self._live[subscription.prefix].discard(subscription)
@@ -220,7 +229,7 @@ class Watchers:
             except PASSING:
                 await asyncio.sleep(RETRY_S)
                 continue
-            except Compacted:  # each finds out for itself whether it has missed something
+            except Compacted:  # each subscription finds out for itself whether it has missed something
                 self.handed_out = reader.place
                 for subscription in self._remove_all():
                     subscription.catch_up()
@@ -239,7 +248,7 @@ class Watchers:
             await asyncio.sleep(0)
 
     def _hand_out(self, page: ChangePage) -> bool:
-        """Returns whether the page had a watched key."""
+        """Deliver a page's changes to the subscriptions of their prefixes. Returns whether any key was watched."""
         by_prefix: dict[bytes, list[Change]] = {}
         for change in page.changes:
             for length in self._lengths:
@@ -255,7 +264,10 @@ class Watchers:
         return bool(by_prefix)
 
     async def _confirm(self) -> None:
-        """The journal of a member that was cut off or removed is as silent as that of an idle group."""
+        """Check periodically that the replica follows the leader. Fail all subscriptions if its member was removed.
+
+        Silence proves nothing: a member that was cut off or removed reports no changes, just as an idle group does.
+        """
         max_age_s = max(CONFIRM_S, POLLS_PER_AGE * self._backend.poll_interval_s)
         while True:
             await asyncio.sleep(CONFIRM_S)

@@ -1,4 +1,7 @@
-"""`Watch` and `AsyncWatch`: the iterators over changes. They take from a queue that the background thread fills."""
+"""`Watch` and `AsyncWatch`: the iterators over changes. They take from a queue that the background thread fills.
+
+The background thread runs tenure's own tasks. A *cursor* is a position in the sequence of changes.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,7 @@ BREATH = 100  # an asyncio watch lets other tasks run after this many changes
 
 
 def place_of(after: object) -> Place:
-    """A cursor that was stored as JSON is a list."""
+    """Validate `after`, and return it as a cursor. A list is accepted, since JSON turns tuples into lists."""
     place = (after, WHOLE) if isinstance(after, int) else tuple(after) if isinstance(after, tuple | list) else ()
     if len(place) != 2 or not all(isinstance(part, int) and 0 <= part < 1 << 63 for part in place):
         raise InvalidArgument("after: expected the `version` of a snapshot or the `place` of a change", field="after")
@@ -36,7 +39,7 @@ def place_of(after: object) -> Place:
 
 
 class Subscriber:
-    """What both faces share."""
+    """The base of `Watch` and `AsyncWatch`, which owns their `Subscription`."""
 
     _subscription: Subscription | None = None
 
@@ -66,16 +69,16 @@ class Subscriber:
         return subscription if subscription.here[0] else self._subscribe(subscription.copy())
 
     def _take(self, subscription: Subscription) -> Change | None:
-        """Return the next change if it is there."""
+        """Return the next queued change. If there is none, raise the subscription's error, or return None."""
         self._backend.check()
-        error = subscription.error  # first: changes come before it
+        error = subscription.error  # read first, so that the changes before the error are in the queue
         try:
             return subscription.queue.popleft()
         except IndexError:
             pass
         if error is None:
             return None
-        raise copy.copy(error) if isinstance(error, TenureError) else error  # other watches have the same one
+        raise copy.copy(error) if isinstance(error, TenureError) else error  # other watches share the error
 
 
 class Watch(Subscriber):

@@ -23,7 +23,7 @@ def checked_ms(field: str, given: Duration) -> int:
 
 
 class CacheCalls:
-    """A base of both faces. The decorated function decides whether calls block or are awaited."""
+    """Provides `cached` to `KeyValue` and `AsyncKeyValue`. The decorated function decides whether calls are awaited."""
 
     def cached(
         self,

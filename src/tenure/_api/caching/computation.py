@@ -1,9 +1,10 @@
-"""`Computation`: one call that has missed an entry. It gets another caller's value, or computes and publishes one.
+"""`Computation`: handles one cache miss. The call gets another caller's value, or computes and publishes the value.
 
-An entry has up to three keys in one database: the value, a *claim*, and a copy of the value that outlives it.
+A cache entry has up to three keys in one database: the value, a *claim* that names the caller that is computing it,
+and a *stale copy* that outlives the value. The background thread is the thread that runs tenure's own tasks.
 
 1. A caller sets the claim to a random token, in a transaction that finds neither a value nor a claim. Others poll.
-2. It computes only after that. Meanwhile the background thread renews the claim, which expires if the process dies.
+2. Only then does it compute. Meanwhile the background thread renews the claim, which expires if the process dies.
 3. One transaction checks that the claim still has this token, writes the value and its copy, and deletes the claim.
 
 An invalidation deletes all three keys. So whatever a linearizable read finds afterwards was claimed, and therefore
@@ -51,17 +52,17 @@ warned_at: dict[type, float] = {}
 
 
 def keys_of(key: bytes) -> list[bytes]:
-    """Return the keys of an entry's value, claim and copy."""
+    """Return the three keys of a cache entry: those of its value, its claim and its stale copy."""
     return [key, CLAIM + key, PREVIOUS + key]
 
 
 class Policy(NamedTuple):
-    """How entries are stored.
+    """The TTLs of a cache's entries, and how the cache handles outages and eviction.
 
     Attributes:
-        ttl_ms: of a value; 0: none.
-        stale_ms: for how much longer its copy is kept; 0: there is no copy.
-        claim_ttl_ms: after which the claim of a dead process expires.
+        ttl_ms: the TTL of a value; 0: no TTL.
+        stale_ms: how much longer the stale copy is kept; 0: there is no copy.
+        claim_ttl_ms: the TTL of a claim, after which the claim of a dead process expires.
         fails_open: whether a call computes without storing in an outage. Otherwise it raises.
         mark: records whether the database is evictable. It may block, and is called before each claim.
     """
@@ -74,7 +75,7 @@ class Policy(NamedTuple):
 
 
 class AsyncCalls:
-    """What the steps wait for."""
+    """The store calls and sleeps that a `Computation` awaits, for asyncio."""
 
     def __init__(self, data: Database) -> None:
         self.data = data
@@ -99,7 +100,7 @@ class AsyncCalls:
 
 
 class BlockingCalls(AsyncCalls):
-    """The same, without ever suspending."""
+    """The calls of `AsyncCalls` in a form that blocks the thread and never suspends."""
 
     async def read(self, keys: list[bytes]) -> list[bytes | None]:
         return self.data.get_many(keys, None)
@@ -121,6 +122,7 @@ class BlockingCalls(AsyncCalls):
 
 
 def run_blocking(steps: Coroutine[Any, Any, T]) -> T:
+    """Run a coroutine that never suspends, without an event loop, and return its result."""
     try:
         steps.send(None)
     except StopIteration as end:
@@ -130,7 +132,7 @@ def run_blocking(steps: Coroutine[Any, Any, T]) -> T:
 
 
 class Computation:
-    """It serves one call, and belongs to that call's thread or task."""
+    """Gets or computes the value for one cache miss. Only the calling thread or task uses the object."""
 
     def __init__(self, data: Database, key: bytes, policy: Policy) -> None:
         self._data, self._policy = data, policy
@@ -174,7 +176,10 @@ class Computation:
     # ----------------------------------------------------------------------------------------------------------- steps
 
     async def _find_or_claim(self, calls: AsyncCalls) -> bytes | None:
-        """Returns None if this call must compute, with the claim or without it."""
+        """Wait for another caller's value, or take the claim. Returns the value, or None if this call must compute.
+
+        After an outage, in a full store or in a recursive call, the call computes without the claim.
+        """
         backend, policy = self._data.backend, self._policy
         keys = [self._key, self._claim, self._previous][: 3 if policy.stale_ms else 2]
         pause_s, max_pause_s = FIRST_PAUSE_S, MAX_POLLED_PAUSE_S if backend.is_polled else MAX_PAUSE_S
@@ -206,7 +211,7 @@ class Computation:
         return self._is_claimed
 
     async def _publish(self, calls: AsyncCalls, value: bytes) -> bytes:
-        """Returns `value`, unless another one was stored meanwhile."""
+        """Store `value` if this call still has the claim. Returns `value`, or a value that was stored meanwhile."""
         if not self._is_claimed:
             return value
         policy = self._policy
@@ -224,7 +229,7 @@ class Computation:
         return value
 
     async def _release(self, calls: AsyncCalls) -> None:
-        """Let the next caller compute. If this fails, the claim's TTL does that."""
+        """Release the claim, so that the next caller can compute. If that fails, the claim expires by its TTL."""
         if self._token:
             with contextlib.suppress(TenureError, OSError):
                 await calls.write(b"SET", self._claim, b"", b"IFEQ", self._token, b"PX", b"1")

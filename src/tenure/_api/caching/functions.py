@@ -1,4 +1,8 @@
-"""The functions that `store.cached` returns. A hit under a lease is answered here; all else is a `Computation`."""
+"""The decorator that `store.cached` returns, and the functions that it makes.
+
+A cache hit is answered here if a lease or a grant allows reading local memory (see `tenure._api`). Every other call
+goes to a `Computation`.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +35,7 @@ __all__ = ["SERIALIZERS", "AsyncCached", "Cached", "Decorator", "mark_evictable"
 P = ParamSpec("P")
 R = TypeVar("R")
 R_co = TypeVar("R_co", covariant=True)
-Entry: TypeAlias = "tuple[bytes, list[bytes], LeaseReads]"  # the key, a list of it alone, and what reads it
+Entry: TypeAlias = "tuple[bytes, list[bytes], LeaseReads]"  # the key, `[key]`, and the reader of the key's group
 
 MAX_REMEMBERED = 4096  # keys of one function
 PICKLE_PROTOCOL = 5  # every supported Python reads it
@@ -103,7 +107,7 @@ SERIALIZERS: dict[str, tuple[Callable[[Any], bytes], Callable[[bytes], Any]]] = 
 
 
 def mark_evictable(data: Database) -> None:
-    """Let the store evict the entries, unless that would expose other keys of their database."""
+    """Mark the cache's database as evictable, unless it also has keys of others, which could then be evicted."""
     known = has_other_keys.setdefault(data.backend, {})
     if data.number not in known:
         known[data.number] = not data.has_only(PREFIX)
@@ -114,7 +118,10 @@ def mark_evictable(data: Database) -> None:
 
 
 class Decorator:
-    """What `store.cached(...)` returns. Decorating does not use the store, so a deferred one stays closed."""
+    """The decorator that `store.cached(...)` returns.
+
+    Decorating makes no call to the store, so a store that opens on first use stays unopened.
+    """
 
     def __init__(
         self, store: Any, policy: Policy, *, name: str | None, serializer: str, database: int, timeout_s: float | None
@@ -142,7 +149,11 @@ class Decorator:
         return Database(groups.sole or groups.writer_of([key]), self._database, self._timeout_s)
 
     def _reader(self, keys: Keys) -> Callable[[tuple[Any, ...], dict[str, Any]], tuple[bytes, Any]]:
-        """Return the hot path. It gives a call's key, and its value if a lease or a grant covers that, or else None."""
+        """Return the function that looks a call up in local memory, which is the hot path.
+
+        That function returns the call's key and the cached value. The value is None after a miss, or if no lease or
+        grant allows the read.
+        """
         remembered: dict[object, Entry] = {}
         store, database = self._store, self._database
 

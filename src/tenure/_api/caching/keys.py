@@ -1,6 +1,7 @@
-"""The keys of a cached function. They depend only on its name and on the values of its arguments. Any thread.
+"""Builds the store keys of a cached function, from its name and the values of its arguments. Any thread.
 
-Stored entries are found by these forms, and so are invalidations by other releases. So no form may ever change.
+Each argument is turned into its *form*: text that is the same in every process. The key has a hash of these forms.
+Stored entries, and invalidations by other releases, rely on the same keys. So no form may ever change.
 """
 
 from __future__ import annotations
@@ -39,18 +40,21 @@ def is_small_scalar(value: object) -> bool:
 
 
 def name_of(thing: Any) -> str:
-    """A child of `multiprocessing` imports the main module under another name."""
+    """Return the module and qualified name of a function or class.
+
+    A child of `multiprocessing` imports the main module as `__mp_main__`, which is mapped back to `__main__`.
+    """
     return f"{'__main__' if thing.__module__ == '__mp_main__' else thing.__module__}.{thing.__qualname__}"
 
 
 def is_anonymous_wrapper(function: Any) -> bool:
-    """Whether it looks like the work of a decorator without `functools.wraps`."""
+    """Whether `function` looks like a wrapper that a decorator has made without `functools.wraps`."""
     takes_anything = function.__code__.co_flags & VARIADIC == VARIADIC
     return takes_anything and "<locals>" in function.__qualname__ and not hasattr(function, "__wrapped__")
 
 
 def form_of(value: object) -> str:
-    """Return text that is the same in every process. Raises `TypeError` with the name of a type that has none."""
+    """Return the form of a value. Raises `TypeError`, with the type's name, for a type that has no stable form."""
     if isinstance(value, Enum):
         return f"{name_of(type(value))}.{value.name or form_of(value.value)}"
     if value is None or isinstance(value, bool):
@@ -89,7 +93,7 @@ def form_of_collection(value: object) -> str:
 
 
 class Keys:
-    """Makes the keys of one function. `serializer` is part of them, so no process reads a format it does not expect."""
+    """Builds the keys of one function. They include `serializer`, so no process reads a format it does not expect."""
 
     def __init__(self, function: Callable[..., object], name: str | None, serializer: str) -> None:
         if name is None:
@@ -105,7 +109,10 @@ class Keys:
         self._signature = inspect.signature(function)
 
     def of(self, args: tuple[object, ...], kwargs: dict[str, object]) -> bytes:
-        """Return the key of a call. Raises `TypeError` if the function would, and `InvalidArgument`."""
+        """Return the key of a call.
+
+        Raises `TypeError` if the arguments do not fit the signature, and `InvalidArgument` if one has no stable form.
+        """
         bound = self._signature.bind(*args, **kwargs)
         bound.apply_defaults()
         text = ",".join(self._form(name, value) for name, value in bound.arguments.items())

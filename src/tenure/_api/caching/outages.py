@@ -1,7 +1,8 @@
 """`Outage`: a circuit breaker, which keeps the caches of a process from waiting for a store that does not answer.
 
-The first call that has waited in vain opens it. Later calls fail at once, until a probe on the background thread gets
-an answer. Calls that fail without waiting are never skipped, since trying them costs nothing. Any thread.
+The breaker opens when a call fails after waiting. Later calls fail at once, until a probe on tenure's background thread
+gets an answer. A call that fails without waiting does not open the breaker, since trying such calls costs nothing. Any
+thread.
 """
 
 from __future__ import annotations
@@ -33,20 +34,20 @@ logger = logging.getLogger("tenure.cache")
 WAITED_S = 0.25  # a failed call that took this long, or half its timeout, has waited
 PROBE_TIMEOUT_S = 2.0
 PROBE_PAUSE_S = 0.25
-UNPROBED_SKIP_S = 5.0  # for which calls are skipped where no thread may probe, as in uWSGI without threads
+UNPROBED_SKIP_S = 5.0  # how long calls are skipped where no thread may probe, as in uWSGI without threads
 PROBE_KEY = b"tenure:cached:probe"
 SKIPPED = "the store has stopped answering, so the call was not sent: try again later"
 
 
 def is_outage(error: TenureError, backend: Backend | None = None) -> bool:
-    """Whether an error comes from the store's condition. Mistakes of the program and a full store do not count."""
+    """Whether an error means that the store is unavailable. Mistakes of the program and a full store do not count."""
     if isinstance(error, Closed):  # also raised while a failed member is opened again
         return backend is not None and not backend.is_closed()
     return not isinstance(error, InvalidArgument | StoreFull | SpansGroups | ForkedProcess)
 
 
 class Outage:
-    """Get it from `outage_of`. It keeps no reference to its backend, except during a probe."""
+    """The circuit breaker of one backend; get it from `outage_of`. It refers to the backend only during a probe."""
 
     def __init__(self) -> None:
         self._began: dict[None, float] = {}  # `setdefault` chooses the one caller that logs
@@ -62,7 +63,7 @@ class Outage:
 
     @contextlib.contextmanager
     def guard(self, data: Database, *, writes: bool) -> Iterator[None]:
-        """Wrap a call of the store, and count its failure. Raises `Timeout` at once if the call would wait in vain."""
+        """Wrap a call to the store, and count its failure. Raises `Timeout` at once while the breaker is open."""
         began = now_s()
         skips = self._skips_writes if writes else self._skips_reads
         if skips and (may_keep_threads() or began < self._waited_at + UNPROBED_SKIP_S):
@@ -110,7 +111,11 @@ class Outage:
             problems.log(logger, level, "the store answers again after %.1f s%s", now_s() - began, remark)
 
     async def _is_answered(self, data: Database) -> bool:
-        """Reads may work long before writes do, as in a database that has lost its synchronous standby."""
+        """Probe the store with a read and a write. Returns whether both were answered.
+
+        Reads are allowed again as soon as the read succeeds. They may work long before writes do, as in a database that
+        has lost its synchronous standby.
+        """
         try:
             await data.get_many_async([PROBE_KEY])
             self._skips_reads = False

@@ -5,11 +5,11 @@ request, and stops a little earlier than the group because clocks differ. So a h
 in time. But messages that it has already sent may arrive later, which is what the *token* is for. Tokens only increase,
 so a service that remembers the highest one can reject a stale holder.
 
-A lock belongs to its block, and not to a thread. A web framework may enter and leave a block in different threads of a
-pool, and give one thread to many requests.
+A *block* is the code between acquiring a lock and releasing it. A lock belongs to its block, and not to a thread. A web
+framework may enter and leave a block in different threads of a pool, and give one thread to many requests.
 
-Callers take a lock and give it back themselves, so a free lock costs two writes and no change of thread. The background
-thread renews it, and gives back what a caller could not.
+Callers acquire and release a lock themselves, so a free lock costs two writes and no change of thread. The background
+thread, which runs tenure's own tasks, renews the lock. It also completes a release that a caller could not.
 
 A semaphore is made of locks; see `admission`.
 """

@@ -8,6 +8,10 @@ A listing omits a permit only once the log has decided its expiry, so the caller
 The *queue* is one more lock, whose name ends with the zero byte. A caller that finds the semaphore full, or the queue
 taken, waits for that lock. Only its holder polls for a vacancy, so waiters enter in order of arrival. The holder renews
 the queue itself: a waiter that hangs must not keep the others out.
+
+A *claim* (`Claim`) is one attempt to hold a lock. A lock's *token* is higher than those of locks that were granted
+earlier. A *listing* is the result of a query for a semaphore's locks. The steps are generators that yield their calls,
+so they are written once for threads and for asyncio.
 """
 
 from __future__ import annotations
@@ -49,19 +53,22 @@ Steps: TypeAlias = "Generator[Step, Any, T]"
 
 
 class Listing(NamedTuple):
-    """One state of a semaphore. The permits are in the order of their tokens."""
+    """A semaphore's held permits, in the order of their tokens, and whether a caller waits in its queue."""
 
     permits: list[Held]
     has_waiters: bool
 
 
 def listing_command(queue: Terms) -> list[bytes]:
-    """The query for a semaphore's locks."""
+    """Build the query that lists a semaphore's permits and its queue lock."""
     return holders_command(queue.name, queue.family + b"\1")
 
 
 def listing_from(queue: Terms, reply: list[Any]) -> Listing:
-    """Interpret the reply. It also has the semaphores whose names continue with a zero byte."""
+    """Decode the reply to `listing_command`.
+
+    The reply also has the locks of semaphores whose names extend this name by a zero byte. Those are left out.
+    """
     own = [held_from(one) for one in reply if one[0].rpartition(b"\0")[0] == queue.family]
     permits = sorted((one for one in own if one.name != queue.name), key=lambda one: one.token)
     return Listing(permits, len(permits) < len(own))
@@ -73,21 +80,28 @@ def size_of(permit: Held) -> float:
 
 
 def count_ahead(permits: list[Held], token: int, size: int) -> int:
-    """Later callers have counted this one, so they are left out. But a larger size lets them in where it is full."""
+    """Count the other permits that weigh against the caller whose permit has `token`.
+
+    Later permits are left out, because their callers have counted this permit. But if one of those callers has a larger
+    `size`, it may have entered a semaphore that is full for this caller. Then all permits count.
+    """
     later = [one for one in permits if one.token > token]
     return len(permits) - 1 - (len(later) if all(size_of(one) <= size for one in later) else 0)
 
 
 class Admission:
-    """For one call of `run` or `run_async`. `terms` has the name of the queue and the TTL of the permit."""
+    """One caller's attempt to get a permit, for a single call of `run` or `run_async`.
+
+    `terms` has the name of the queue lock and the TTL of the permit.
+    """
 
     def __init__(self, terms: Terms, size: int, entry: Entry, deadline: float) -> None:
         self._terms, self._size, self._entry, self._deadline = terms, size, entry, deadline
         self._backend = terms.backend
-        self._claims: list[Claim] = []  # that are not given back
+        self._claims: list[Claim] = []  # those that are not released yet
 
     def run(self) -> Claim:
-        """Return the permit's claim, or raise `LockHeld` at the deadline."""
+        """Wait for a permit and return its claim. Raises `LockHeld` at the deadline."""
         steps = self._steps(blocks=True)
         try:
             with Wait(self._terms):
@@ -149,7 +163,7 @@ class Admission:
         return permit
 
     def _check_thread(self) -> None:
-        """Refuse to block a thread whose tasks wait ahead, or have all the permits."""
+        """Raise instead of blocking a thread whose own tasks hold all permits, or wait ahead in the queue."""
         caller, terms = Caller(), self._terms
         stopped = [
             one.terms.name
@@ -161,7 +175,7 @@ class Admission:
             raise (InvalidArgument if self._deadline == math.inf else LockHeld)(BLOCKS_ITS_HOLDERS)
 
     def _wait_as_first(self, turn: Claim) -> Steps[Claim | None]:
-        """Returns None at the deadline, or if the queue has passed on."""
+        """Poll for a permit while holding the queue lock `turn`. Returns None at the deadline, or if `turn` is lost."""
         pause_s, bell = FIRST_POLL_S, turn.terms.bell
         while (permit := (yield from self._try((yield from self._list())))) is None and now_s() < self._deadline:
             if now_s() >= turn.renew_at:
@@ -177,7 +191,10 @@ class Admission:
         return permit
 
     def _try(self, seen: Listing) -> Steps[Claim | None]:
-        """If `seen` has a vacancy, take a permit. Keep it if the vacancy is still there."""
+        """Take a permit if the listing `seen` has a vacancy, and list again to confirm the vacancy.
+
+        Returns the permit's claim, or None if the semaphore is full.
+        """
         if len(seen.permits) >= self._size:
             return None
         shared, began = self._terms, now_s()
@@ -199,9 +216,11 @@ class Admission:
         return None
 
     def _take_again(self, permit: Claim) -> Steps[bool]:
-        """A failover since the take may have lost the renewals of other holders, whom the listing then omits.
+        """Repeat the request for a permit, on PostgreSQL. Returns whether the permit still has its token.
 
-        It pauses all takes until such holders have stopped. Returns whether the permit still has its token.
+        A failover since the first request may have lost the renewals of other holders, which the listing then omits.
+        After a failover, the store delays all acquisitions until such holders have stopped, so this request waits for
+        them.
         """
         left_s = max(0.0, self._deadline - now_s())
         request = permit.request(locks.TAKE, math.ceil(min(left_s * 1000, locks.FOR_EVER_MS)))
@@ -214,9 +233,11 @@ class Admission:
         return listing_from(self._terms, reply)
 
     def _list_promptly(self) -> Steps[Listing]:
-        """A member of release 01a181e4 lists by its own clock. If it stalls after its fence, it omits renewed permits.
+        """List the semaphore, repeating until an answer is fast enough to trust. Raises `Timeout` if none is.
 
-        A holder stops before its TTL ends. So a listing that takes less than that margin omits no holder of that TTL.
+        A member of release 01a181e4 lists by its own clock. If it stalls between its fence (the wait for the newest
+        state) and the listing, it omits renewed permits. A holder stops some time before its TTL ends. So a listing
+        that takes less than that margin omits no holder with the same TTL.
         """
         margin_s = self._terms.ttl_ms / 1000 - self._terms.certain_s
         ends_at = max(self._deadline, now_s()) + claims.GRACE_S
@@ -240,6 +261,7 @@ class Admission:
 
 
 def advance(resume: Callable[[Any], Step], outcome: object) -> Step | Claim:
+    """Resume the steps with `outcome`. Returns the next step, or the permit's claim once the steps have ended."""
     try:
         return resume(outcome)
     except StopIteration as end:

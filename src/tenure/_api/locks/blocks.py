@@ -1,7 +1,11 @@
-"""Which code is inside a lock: the caller that has taken it, and each `with` or `acquire` that has not ended.
+"""Tracks which code is inside a lock.
+
+An *entry* is one `with` or `acquire` that has not ended. A *block* is the entries of one holder: the entry that took
+the lock, and those nested in it. A block is *open* until its last entry ends.
 
 A signal handler may raise on entry of `__exit__`, before any `try` in it. The lock would then be renewed for ever. So
-each `with` gets an exit object of its own. Only the interpreter refers to it, and the block has ended once it is gone.
+each `with` gets an *exit object* of its own: the callable that the interpreter keeps as `__exit__`. Nothing else refers
+to that object, so the entry has ended once the object is gone.
 """
 
 from __future__ import annotations
@@ -32,8 +36,8 @@ class Entry:
     """One `with`, `acquire` or direct call of `__enter__`.
 
     Attributes:
-        exit: refers to the exit object of a `with` statement; None for the others.
-        block: where it was admitted.
+        exit: a weak reference to the exit object of a `with` statement; None for the others.
+        block: the block that the entry belongs to; None until it has one.
     """
 
     __slots__ = ("block", "exit")
@@ -43,12 +47,15 @@ class Entry:
         self.block: Block | None = None
 
     def is_open(self) -> bool:
-        """Whether its caller can still leave it."""
+        """Whether the entry can still be left: false once the interpreter has dropped its exit object."""
         return (reference := self.exit) is None or reference() is not None
 
 
 class ExitOfBlock:
-    """A descriptor for `__exit__` and `__aexit__`. Outside of a `with` statement, it is the plain method."""
+    """A descriptor for `__exit__` and `__aexit__` that gives each `with` statement its own exit object.
+
+    Any other lookup returns the plain method.
+    """
 
     def __init__(self, method: Callable[..., object]) -> None:
         self._method = method
@@ -66,7 +73,7 @@ class ExitOfBlock:
 
 
 class Caller:
-    """The thread or greenlet that runs now, and its task."""
+    """Identifies the current thread or greenlet, and its asyncio task if there is one."""
 
     __slots__ = ("task", "thread")
 
@@ -81,14 +88,17 @@ class Caller:
 
 
 def life_of_caller() -> Callable[[], bool]:
-    """Return a test whether the calling thread or greenlet still runs. `threading` thinks that no greenlet ends."""
+    """Return a function that tests whether the current thread or greenlet is still alive.
+
+    Under gevent it asks the greenlet, because `threading` reports every greenlet as alive for ever.
+    """
     if gevent_monkey() is None:
         return threading.current_thread().is_alive
     return partial(bool, sys.modules["greenlet"].getcurrent())
 
 
 class Block:
-    """The entries of one holder. Any thread; each change is a single operation."""
+    """The open entries of one lock holder. Any thread may use it, since each change is one atomic operation."""
 
     __slots__ = ("_is_alive", "_token", "caller", "entries")
 
@@ -100,19 +110,19 @@ class Block:
         entry.block = self
 
     def is_open(self) -> bool:
-        """Whether any code is inside."""
+        """Whether any entry is still open, so that code is inside the lock."""
         return any(map(Entry.is_open, self.entries.copy()))
 
     def has_no_with(self) -> bool:
-        """Whether only a call can end it."""
+        """Whether no entry is a `with` statement, so that only an explicit call can end the block."""
         return all(entry.exit is None for entry in self.entries.copy())
 
     def was_acquired(self) -> bool:
-        """Whether `acquire` has begun it."""
+        """Whether the block cannot be re-entered, as when `acquire` began it and not `with`."""
         return self._token is None
 
     def has_inside(self, caller: Caller) -> bool:
-        """Whether the caller has the thread, the task and the very context that entered by `with`."""
+        """Whether `caller` runs inside this block: in the same thread, task and `contextvars` context as its `with`."""
         if self._token is None or not caller.is_like(self.caller):
             return False
         fresh = entering.set(None)
@@ -128,14 +138,14 @@ class Block:
         return True
 
     def needs_thread_of(self, caller: Caller) -> bool:
-        """Whether it cannot end while the caller, which is not inside it, blocks its thread."""
+        """Whether the block could not end while `caller`, which is outside it, blocks their shared thread."""
         task = self.caller.task
         return caller.thread == self.caller.thread and (
             caller.task is not None or (task is not None and not task.done())
         )
 
     def runs_beside(self, caller: Caller) -> bool:
-        """Whether its code may be running in another thread or task than the caller's."""
+        """Whether the block's code may be running in another thread or task than that of `caller`."""
         if caller.is_like(self.caller) or not self.is_open():
             return False
         has_with = any(entry.exit is not None for entry in self.entries.copy())
@@ -144,12 +154,15 @@ class Block:
         return has_with or self._is_alive is None or self._is_alive()
 
     def add(self, entry: Entry) -> None:
-        """Admit a `with` inside the first one."""
+        """Add the entry of a nested `with`, which re-enters the lock."""
         entry.block = self
         self.entries[entry] = None
 
     def remove(self, entry: Entry | None) -> bool:
-        """Forget an entry; None: the latest that has no exit object, or else any. Returns whether it was the last."""
+        """Remove an entry. Returns whether that has ended the block.
+
+        With None, remove the latest entry that is not a `with` statement, or else the latest entry.
+        """
         if entry is None:
             present = list(self.entries)
             entry = ([one for one in present if one.exit is None] or present or [Entry()])[-1]

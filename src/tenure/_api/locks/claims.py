@@ -1,4 +1,10 @@
-"""`Claim`: one attempt to hold a lock, with its requests to the leader, and until when it is certainly held."""
+"""`Claim`: one attempt to hold a lock, with its requests to the leader, and until when the lock is certainly held.
+
+A lock's *terms* are its validated arguments. A claim's *block* is the code inside the lock (see `Block`). The group
+knows a claim by its random *holder id*, and keeps a *note* that names its process. `Renewals` renews the lock on the
+background thread, which runs tenure's own tasks. Roles and the parts of semaphores are locks, too, with a prefix in
+their *stored name*.
+"""
 
 from __future__ import annotations
 
@@ -49,11 +55,11 @@ logger = logging.getLogger("tenure.locks")
 ROLE = b"\0role:"  # keeps roles separate from the names of locks
 SEMAPHORE = b"\0semaphore:"  # begins the names of a semaphore's locks; see `admission`
 CERTAIN = 7 / 9  # the share of the TTL that is certain when two clocks are each off by an eighth
-RENEWALS = 6  # within that time
+RENEWALS = 6  # the number of renewals within the certain part of the TTL
 MAX_NAME = 1000
 GRACE_S = 1.0  # for the group's answer, after the wait for another holder has ended
-OVERDUE_S = 0.25  # of that time, for the leader to end a long wait by itself
-ASKS_AGAIN = b"\n"  # ends the note of a client that understands the next answer; see `_store/locks.pxd`
+OVERDUE_S = 0.25  # the part of `GRACE_S` for the leader to end a long wait by itself
+ASKS_AGAIN = b"\n"  # ends the note of a client that understands `DISMISSED`; see `_store/locks.pxd`
 DISMISSED = b"\x80\0"
 STEP_S = 0.25  # between two readings of the clock, because timeouts ignore a suspend
 
@@ -62,7 +68,7 @@ Steps: TypeAlias = "Generator[tuple[bytes, float | None], bytes | TenureError, N
 
 
 def described(name: bytes) -> tuple[Literal["lock", "role", "semaphore"], bytes]:
-    """Return what a stored name stands for, and the name that its user has given it."""
+    """Split a stored name into the kind of lock and the name that the user gave it."""
     if name.startswith(SEMAPHORE):
         return "semaphore", name.removeprefix(SEMAPHORE).rpartition(b"\0")[0]
     return "role" if name.startswith(ROLE) else "lock", name.removeprefix(ROLE)
@@ -76,10 +82,12 @@ def is_listed(name: bytes) -> bool:
 
 
 class Terms:
-    """The checked arguments of a lock.
+    """The validated arguments of a lock, and the renewal times that follow from its TTL.
 
     Attributes:
-        bell: rung when one of its claims is lost or has ended.
+        bell: the notifier that wakes waiters when a claim with these terms is lost or has ended.
+        certain_s: how long the lock is certainly held after a successful request was sent.
+        pause_s: the time between two renewals.
     """
 
     __slots__ = ("backend", "bell", "certain_s", "name", "pause_s", "releases_on_death", "ttl_ms")
@@ -104,7 +112,7 @@ class Terms:
 
     @property
     def is_of_semaphore(self) -> bool:
-        """Whether it is a permit, or a semaphore's queue."""
+        """Whether the lock is a semaphore's permit or queue."""
         return self.name.startswith(SEMAPHORE)
 
     @property
@@ -113,24 +121,24 @@ class Terms:
         return self.name.rpartition(b"\0")[0] if self.is_of_semaphore else self.name
 
     def held(self) -> LockHeld:
-        """The error for a caller that did not get it."""
+        """Return the `LockHeld` error for a caller that did not get the lock."""
         cause = f"{self} is full" if self.is_of_semaphore else f"another client has {self}"
         return LockHeld(f"{cause}: try again later, or pass a longer `timeout`")
 
 
 class Claim:
-    """Its caller takes and ends it, and the background thread renews it in between.
+    """One attempt to hold a lock. The caller acquires and releases the lock, and the background thread renews it.
 
     Attributes:
-        block: the code that holds it or waits for it.
-        token: higher than that of every earlier holder.
-        until: the instant until which it is certainly held; 0 before it is granted and after its end.
-        expires_at: when its TTL ends, as far as this process knows; 0 before it is granted.
-        renew_at: when it is renewed next.
-        may_be_held: whether the group may have it as the holder or in the queue.
-        is_unwanted: whether its store is closing.
-        was_warned: whether its own holder has asked for it again.
-        successor: has the next claim of the same lock object, under the key None.
+        block: the code that holds the lock or waits for it.
+        token: the fencing token, higher than that of every earlier holder.
+        until: the instant until which the lock is certainly held; 0 before it is granted and after the claim's end.
+        expires_at: when the lock's TTL ends, as far as this process knows; 0 before it is granted.
+        renew_at: when the next renewal is due.
+        may_be_held: whether the group may list this claim as the holder or as a waiter.
+        is_unwanted: whether the store is closing.
+        was_warned: whether a warning was logged that the holder waits for its own lock.
+        successor: the next claim of the same lock object, under the key None, so that `setdefault` sets it atomically.
     """
 
     def __init__(self, terms: Terms, block: Block) -> None:
@@ -150,22 +158,28 @@ class Claim:
         self._unreported = {None: True}
 
     def request(self, kind: int, wait_ms: int = 0, note: bytes = b"") -> bytes:
-        """Build a request for this lock."""
+        """Build a request of `kind` (`locks.TAKE`, `locks.KEEP` or `locks.GIVE_BACK`) for this claim."""
         return locks.encode(kind, self.terms.name, self.holder, self.terms.ttl_ms, wait_ms, note)
 
     def last_request(self) -> bytes:
-        """Build a request after whose answer no earlier one can take the lock. It may take the lock for an instant."""
+        """Build the request that voids this claim's earlier requests, which may still be on their way.
+
+        Once it is answered, no earlier request can take the lock. It may itself take the lock, with a TTL of 1 ms.
+        """
         return as_repetition(locks.encode(locks.TAKE, self.terms.name, self.holder, 1, 0, own_note()))
 
     def release_on_death(self, *, is_wanted: bool) -> None:
-        """If the terms say so, leave the request that releases it with the backend, or withdraw that request."""
+        """Register with the backend the request that releases the lock if this process dies, or withdraw it.
+
+        Does nothing unless the lock was made with `release_on_death`.
+        """
         if self.terms.releases_on_death:
             self.terms.backend.release_on_death(self.request(locks.GIVE_BACK), is_wanted=is_wanted)
 
     # ---------------------------------------------------------------------------------------------------------- taking
 
     def take(self, deadline: float) -> None:
-        """Get it, or raise `LockHeld` if another client still has it at `deadline`."""
+        """Acquire the lock, or raise `LockHeld` if another client still has it at `deadline`."""
         steps, send = self._steps(deadline), self.terms.backend.send
         step: tuple[bytes, float | None] | None = next(steps)
         while step is not None:
@@ -202,7 +216,7 @@ class Claim:
                 if note and (refuses_notes(answer) or refuses_notes(answer.__cause__)):
                     note = b""
                     continue
-                # A new leader or holder has begun the wait anew, unless this is an outage. A release tells which.
+                # A new leader or holder has begun the wait anew, unless this is an outage. A release shows which.
                 if is_long and isinstance(answer, Timeout | OutcomeUnknown) and now_s() >= deadline:
                     released = yield self.request(locks.GIVE_BACK), ends_at - now_s()
                     if isinstance(released, bytes):
@@ -241,7 +255,7 @@ class Claim:
         self.hold(asked)
 
     def _change_holder(self) -> None:
-        """Prepare a new request. The leader may have kept its answer to the former holder."""
+        """Choose a new holder id for the next request, since the leader may replay its answer to the former id."""
         self.release_on_death(is_wanted=False)
         self.holder = secrets.randbits(64)
         if self.is_unwanted:  # afterwards, since closing may have released the former one
@@ -255,13 +269,13 @@ class Claim:
         return token != 0
 
     def ask(self) -> float:
-        """Note that a request to take or renew it is about to leave, and return the instant."""
+        """Record that a request to acquire or renew the lock is about to be sent. Returns the instant, for `hold`."""
         if self.terms.backend.clock_may_stop:
             self._asked_on = time.time()
         return now_s()
 
     def hold(self, asked: float) -> None:
-        """Note that the group has granted or renewed it after the instant `asked`."""
+        """Record that the group has granted or renewed the lock, for a request that was sent at the instant `asked`."""
         self._until_on = self._asked_on + self.terms.certain_s
         self.until = asked + self.terms.certain_s
         self.expires_at = asked + self.terms.ttl_ms / 1000
@@ -279,11 +293,11 @@ class Claim:
         return self.until <= now_s() or (self._until_on != math.inf and self._until_on <= time.time())
 
     def is_over(self) -> bool:
-        """Whether no code of this process is inside it."""
+        """Whether the claim's block has ended, or belongs to the parent of this forked process."""
         return not self.here[0] or not self.block.is_open()
 
     def lose(self, cause: str | None) -> None:
-        """Tell its holder that it is lost. The first `cause` is reported, unless that is None."""
+        """Mark the lock as lost, and wake its holder. Only the first call logs and reports its `cause`, unless None."""
         self._lost = True
         self.terms.bell.ring()
         if self._unreported.pop(None, False) and cause is not None:
@@ -293,20 +307,20 @@ class Claim:
             problems.report(self.terms.backend, "lock_lost", self.terms.family, message, lasting=False)
 
     def lose_if_late(self) -> bool:
-        """Report the loss if its time has run out. Returns whether it is lost."""
+        """Mark the lock as lost if no renewal was confirmed in time. Returns whether the lock is lost."""
         if self._lost or (self.until and self._is_late()):
             self.lose("no renewal was confirmed in time. The group was out of reach, or this process did not run")
         return self._lost
 
     def end(self) -> None:
-        """Note that its block has ended."""
+        """Record that the claim's block has ended, so that renewals stop. This sends no release."""
         self.lose_if_late()
         self.until = 0.0
         self.terms.bell.ring()
 
     @property
     def leave_s(self) -> float:
-        """The time limit for giving it back."""
+        """The timeout for the request that releases the lock: a third of the TTL."""
         return self.terms.ttl_ms / 3000
 
 
@@ -320,7 +334,7 @@ def next_step(steps: Steps, answer: bytes | TenureError) -> tuple[bytes, float |
 
 
 def refuses_notes(error: BaseException | None) -> bool:
-    """Whether the error may come from a leader of release 3757888."""
+    """Whether the error may come from a leader of release 3757888, which refuses a lock request with a note."""
     return isinstance(error, InvalidArgument) or type(error) is Refused
 
 
@@ -350,7 +364,7 @@ class Loss(Flag):
 
 
 class AsyncLoss(asyncio.Event):
-    """The same for any event loop."""
+    """An `asyncio.Event` that is set once the lock may be lost. Like `Loss`, but any event loop may wait for it."""
 
     def __init__(self, terms: Terms, claim: Claim | None) -> None:
         super().__init__()
@@ -362,7 +376,7 @@ class AsyncLoss(asyncio.Event):
         return super().is_set() or (self.claim is not None and self.claim.is_lost())
 
     def set(self) -> None:
-        """See `asyncio.Event`."""
+        """Set the event, and wake its waiters on all event loops."""
         super().set()
         self._bell.ring()
 

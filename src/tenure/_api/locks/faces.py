@@ -1,4 +1,9 @@
-"""`Lock` and `AsyncLock`: the objects that users enter. Each entry that is not nested makes a claim of its own."""
+"""`Lock` and `AsyncLock`: the lock objects that users enter.
+
+An *entry* is one `with` or `acquire`, and a *block* is the code inside the lock (see `blocks.py`). Each entry that is
+not nested makes its own *claim*, which is one attempt to hold the lock (see `Claim`). `Renewals` renews the claims on
+the background thread, which runs tenure's own tasks.
+"""
 
 from __future__ import annotations
 
@@ -40,15 +45,15 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 BLOCKS_ITS_HOLDER = "waiting for this lock would block the thread that its holder needs: use `async with aio.lock(...)`"
-LEAVING_S = 3.0  # for which a caller waits for its release; the background thread goes on after that
+LEAVING_S = 3.0  # how long a caller waits for its release; the background thread goes on after that
 NOT_HELD = "this lock object is not held: call `release` once for each `acquire`"
 
 
 class LockObject(Generic[L]):
-    """What both faces share. Any thread; a caller may be interrupted anywhere.
+    """The base of `Lock` and `AsyncLock`. Any thread may use it, and a caller may be interrupted anywhere.
 
-    The claims of one object form a chain. A claim that the group has granted is appended once the last one is over, by
-    one `setdefault`. So the object admits one block at a time, even after a lock was lost.
+    The claims of one object form a chain. A claim that the group has granted is appended, by one atomic `setdefault`,
+    once the previous claim is over. So the object admits one block at a time, even after a lock was lost.
     """
 
     _new_loss: Callable[[Terms, Claim | None], L]
@@ -64,7 +69,7 @@ class LockObject(Generic[L]):
     ) -> None:
         self._terms = Terms(backend_of(coordinator), name, ttl, release_on_death=release_on_death)
         self._timeout_s = math.inf if timeout is None else as_seconds("timeout", timeout)
-        self._link: dict[None, Claim] = {}  # of the chain; it has the latest claim, or one before it
+        self._link: dict[None, Claim] = {}  # a link of the chain, with the latest claim or an earlier one
         self._expected: dict[int, Entry] = {}  # by the frame whose `with` has looked up its exit
         self._losses: dict[Claim | None, L] = {}
 
@@ -109,7 +114,7 @@ class LockObject(Generic[L]):
         return now_s() + (self._timeout_s if timeout is None else as_seconds("timeout", timeout))
 
     def _new_claim(self, entry: Entry, deadline: float, *, reenters: bool, blocks: bool) -> Claim | None:
-        """Return the claim to take. None: the caller is inside this lock, and was admitted again."""
+        """Return a new claim for `entry`, or None if the caller is inside this lock and has re-entered it."""
         terms = self._terms
         terms.backend.attach()
         own = self._latest()
@@ -128,7 +133,10 @@ class LockObject(Generic[L]):
         return Claim(terms, Block(entry, reenters=reenters))
 
     def _check_wait(self, holder: Claim, caller: Caller, deadline: float, *, is_inside: bool, blocks: bool) -> None:
-        """Warn a caller that is about to wait for itself. Refuse one that would keep the holder's task from running."""
+        """Guard against a deadlock with `holder`, a claim of this process that has the lock.
+
+        Warn if the caller is about to wait for itself. Raise if it would block the thread that the holder's task needs.
+        """
         terms, block = self._terms, holder.block
         if is_inside or (block.was_acquired() and caller.is_like(block.caller)):
             if not holder.was_warned:
@@ -140,14 +148,14 @@ class LockObject(Generic[L]):
             raise InvalidArgument(BLOCKS_ITS_HOLDER) if deadline == math.inf else LockHeld(BLOCKS_ITS_HOLDER)
 
     def _admit(self, claim: Claim) -> bool:
-        """Append a granted claim to the chain, unless the last one's block still runs."""
+        """Append a granted claim to the chain, unless the previous block still runs. Returns whether it is appended."""
         last = self._latest()
         link = self._link if last is None else last.successor
         if (last is not None and not last.is_over()) or link.setdefault(None, claim) is not claim:
             return last is claim
         self._link = link
         if self._losses:
-            early = self._losses.get(None)  # somebody has asked for `lost` before the first block
+            early = self._losses.get(None)  # the program has read `lost` before the first block
             if early is not None:
                 early.claim = claim
             self._losses = {} if early is None else {claim: early}
@@ -164,7 +172,7 @@ class LockObject(Generic[L]):
     # --------------------------------------------------------------------------------------------------------- leaving
 
     def _ended_claim(self, entry: Entry | None) -> Claim | None:
-        """Forget an entry. Returns the claim if the caller must give it back."""
+        """End an entry. Returns the claim if this was its last entry, so that the caller must release the lock."""
         claim = self._latest()
         if claim is None or not claim.here[0]:  # the parent process keeps an inherited one
             return None
@@ -377,7 +385,11 @@ class AsyncLock(LockObject[AsyncLoss]):
             raise
 
     def _leave(self, entry: Entry | None, kind: object = None, *exc_info: Any) -> Awaitable[None]:
-        """The block ends at once, since the interpreter drops the exit object before it awaits the result."""
+        """End an entry now, and return the awaitable that releases the lock.
+
+        This is no coroutine, because the interpreter drops the exit object (see `blocks.py`) before it awaits the
+        result.
+        """
         keeper = renewals()
         try:
             claim = self._ended_claim(entry)
@@ -430,13 +442,16 @@ async def give_back_async(claim: Claim | None) -> None:
 
 
 def may_wait() -> bool:
-    """The collector may end a generator's block on the background thread, or in gevent's hub."""
+    """Whether the current thread may block for a release: false on the background thread and in gevent's hub.
+
+    The garbage collector may end a generator's `with` block in either.
+    """
     hubs = sys.modules.get("gevent.hub")
     return not background().is_current_thread() and (hubs is None or not isinstance(hubs.getcurrent(), hubs.Hub))
 
 
 def check_decorated(function: Callable[..., object], *, is_async: bool, call: str = "lock") -> None:
-    """Refuse a function whose code would run outside the block."""
+    """Raise `InvalidArgument` if a decorated function's body would run after the lock is released, as a generator's."""
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         problem = "a generator's code runs after its call: use `with` inside it"
     elif inspect.iscoroutinefunction(function) and not is_async:

@@ -1,7 +1,11 @@
-"""`Renewals`: a task on the background thread that renews all locks of a process, and gives back the abandoned ones.
+"""`Renewals`: the task that renews all locks of a process, and releases the abandoned ones.
 
-A claim is listed before its first request, and stays listed until it is certainly not held or its TTL must end it. So
-wherever its caller is interrupted, the task finds it. A caller wakes the task only if that would look too late.
+The task runs on the background thread, which runs all of tenure's own tasks. A *claim* is one attempt to hold a lock
+(see `Claim`), and its *block* is the code inside the lock. A *look* is one pass of the task over all claims.
+
+A claim is registered before its first request. It stays registered until it is certainly not held, or its TTL must end
+it. So wherever its caller is interrupted, the task finds the claim. A caller wakes the task only if the next look would
+come too late.
 """
 
 from __future__ import annotations
@@ -34,17 +38,17 @@ __all__ = ["BLOCKS_S", "Renewals", "give_back_all", "has_claims", "renewals"]
 LOOK_S = 1.0  # the longest time between two looks; a lock with the default TTL is first renewed later than that
 EARLY = 0.25  # the share of its pause by which a lock is renewed early, so that it shares a send with others
 RETRY_S = 0.01
-LATE_S = (0.1, 2.0)  # after these pauses, a claim that was abandoned before its answer is given back again
+LATE_S = (0.1, 2.0)  # after these pauses, a claim that was abandoned before its answer is released again
 RELEASE_AGAIN_S = 0.25  # after a release has failed
-BLOCKS_S = 1.0  # for which closing waits for blocks in other threads, and at least again for the group
-RELEASES_S = 5.0  # that closing waits for the group: a takeover or an election fits in, and so does a container's grace
+BLOCKS_S = 1.0  # how long closing waits for blocks in other threads, and the least that it waits for the group
+RELEASES_S = 5.0  # closing's longest wait for the group: above a takeover or an election, below a container's grace
 
 
 class Renewals:
-    """Get it from `renewals()`. Any thread, unless noted.
+    """The claims of this process, and the task that renews them; get it from `renewals()`. Any thread, unless noted.
 
     Attributes:
-        claims: all that may be held or waiting.
+        claims: all claims that may hold a lock or wait for one.
         holding: the latest claim that was granted for each backend and name.
     """
 
@@ -54,8 +58,8 @@ class Renewals:
         self.holding: dict[tuple[Backend, bytes], Claim] = {}
         self._background = background()
         self._closing: WeakSet[Backend] = WeakSet()
-        self._last_thread: int | None = None  # the one that ends the program
-        self._ended: set[bytes] = set()  # the names that it has given back; a daemon thread must not take them again
+        self._last_thread: int | None = None  # the thread that ends the program
+        self._ended: set[bytes] = set()  # the names released at exit; a daemon thread must not take them again
         self._forgotten = Bell()
         self._looks_at = math.inf
         self._was_used = False
@@ -64,7 +68,7 @@ class Renewals:
         self._busy: dict[Claim, asyncio.Task[None]] = {}
 
     def add(self, claim: Claim) -> None:
-        """List a claim before its first request."""
+        """Register a claim before its first request. Raises the error of `refusal` once closing has begun."""
         self.claims[claim] = None
         is_closing = self._closing and claim.terms.backend in self._closing
         if is_closing or (
@@ -74,12 +78,15 @@ class Renewals:
             raise self.refusal()
 
     def refusal(self) -> BaseException:
-        """What a caller gets instead of a lock after closing has begun. At exit, a daemon thread ends quietly."""
+        """Return the exception for a caller that wants a lock after closing has begun.
+
+        That is `Closed`, or `SystemExit` for a daemon thread at the program's exit, so that the thread ends quietly.
+        """
         is_daemon = self._last_thread not in (None, Caller().thread) and not self._background.is_current_thread()
         return SystemExit() if is_daemon else Closed("the store is closed")
 
     def keep(self, claim: Claim) -> None:
-        """Renew a claim that was granted, until its block ends."""
+        """Have the task renew a granted claim until its block ends. Raises the error of `refusal` during closing."""
         if claim.is_unwanted:
             raise self.refusal()
         self.holding[claim.terms.backend, claim.terms.name] = claim
@@ -89,7 +96,7 @@ class Renewals:
             self.look_soon()
 
     def abandon(self, claim: Claim) -> None:
-        """End a claim whose caller does not wait for the group. It returns at once."""
+        """End a claim without waiting for the group. If the lock may be held, the task releases it."""
         claim.block.entries.clear()
         claim.end()
         if not claim.may_be_held:
@@ -98,12 +105,12 @@ class Renewals:
             self.look_soon()
 
     def release_later(self, claim: Claim) -> None:
-        """Take over a release that its caller could not finish."""
+        """Have the task finish a release that the claim's caller could not."""
         self.look_soon()
         self._background.need_no_more(claim)  # uWSGI's master may keep no thread, so there it waits for the next call
 
     def forget(self, claim: Claim) -> None:
-        """Do no more for a claim."""
+        """Unregister a claim, so that it is neither renewed nor released any more."""
         if self.holding.get(name := (claim.terms.backend, claim.terms.name)) is claim:
             self.holding.pop(name, None)
         self._background.need_no_more(claim)
@@ -113,13 +120,13 @@ class Renewals:
         self._forgotten.ring()
 
     def look_soon(self, _: object = None) -> None:
-        """Wake the task. It is also the callback of weak references."""
+        """Wake the task for a look at all claims. The unused argument lets weak references use this as a callback."""
         self._background.post(self._wake)
 
     def give_back_all(
         self, backends: Collection[Backend] | None, caller: Caller, limit_s: float, timeout_s: float
     ) -> None:
-        """See the function of this name."""
+        """Release the locks of `backends`, or all with None. The module's `give_back_all` explains the arguments."""
         self._closing.update(backends or ())
         claims = [one for one in self.claims.copy() if backends is None or one.terms.backend in backends]
         if backends is None:
@@ -178,7 +185,7 @@ class Renewals:
             await asyncio.wait([self._sleep], timeout=looks_at - now_s())
 
     def _look(self) -> float:
-        """Begin what is due. Returns the instant at which more will be."""
+        """Start the renewals and releases that are due. Returns the instant at which the next look is needed."""
         now, next_at = now_s(), math.inf
         for claim in self.claims.copy():
             if not claim.block.is_open():
@@ -231,7 +238,10 @@ class Renewals:
             self.forget(claim)
 
     async def _release(self, claim: Claim) -> bool:
-        """Returns False if the request to take it may still be on its way, on its caller's connection."""
+        """Send the release of a claim. Returns whether nothing is left to do.
+
+        False means that the request to acquire the lock may still be on its way, on the caller's connection.
+        """
         if (answer := await self._send_until_answered(claim, claim.request(locks.GIVE_BACK))) is None:
             return True
         if is_over := bool(claim.expires_at or locks.decode(answer)):
@@ -239,7 +249,7 @@ class Renewals:
         return is_over
 
     async def _send_until_answered(self, claim: Claim, request: bytes) -> bytes | None:
-        """Returns None once the TTL has ended the claim, or if no answer can be expected."""
+        """Send a request repeatedly, and return its answer. Returns None after one TTL, or if no answer can come."""
         backend, deadline = claim.terms.backend, now_s() + claim.terms.ttl_ms / 1000
         while True:
             try:
@@ -257,7 +267,10 @@ class Renewals:
         await asyncio.gather(*map(self._give_back_for_good, claims))
 
     async def _give_back_for_good(self, claim: Claim) -> None:
-        """After closing, nothing could release a lock that a late request takes. So that request is made void."""
+        """Release a claim at closing, and void its request to acquire the lock if that may still be on its way.
+
+        After closing, nothing could release a lock that a late request takes.
+        """
         if not await self._release(claim):
             answer = await self._send_until_answered(claim, claim.last_request())
             if answer is not None and locks.decode(answer):
@@ -281,10 +294,10 @@ def give_back_all(
     *,
     timeout_s: float | None = None,
 ) -> None:
-    """End the locks of a store that closes, or with None those of the whole process.
+    """Release the locks of a closing store's `backends`, or with None those of the whole process.
 
-    All holders learn that their locks are lost. A lock whose block runs in another thread or task than that of `caller`
-    is given back only if the block ends within `limit_s` seconds. `timeout_s` shortens the wait for the group.
+    All holders are notified that their locks are lost. A lock whose block runs in another thread or task than that of
+    `caller` is released only if the block ends within `limit_s` seconds. `timeout_s` shortens the wait for the group.
     """
     if (made := all_renewals.if_made()) is not None:
         made.give_back_all(backends, caller or Caller(), limit_s, math.inf if timeout_s is None else timeout_s)

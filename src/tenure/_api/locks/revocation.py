@@ -1,4 +1,7 @@
-"""Revokes a lock or a permit by its token. `_store/locks.pyx` has the store's rules."""
+"""Revokes a lock or a semaphore's permit: the group then refuses the renewals of the holder with a given token.
+
+The token is the holder's fencing token. `_store/locks.pyx` has the store's rules.
+"""
 
 from __future__ import annotations
 
@@ -26,13 +29,13 @@ TOO_EARLY = (
 
 
 def check_token(token: object) -> None:
-    """Refuse what cannot be a token."""
+    """Raise `InvalidArgument` unless `token` is an integer in the range of fencing tokens."""
     if isinstance(token, bool) or not isinstance(token, int) or not 0 <= token <= MAX_TOKEN:
         raise refuse("token", f"expected a holder's token, not {token!r}")
 
 
 def revoke(backend: Backend, name: bytes, token: int, timeout_s: float | None) -> bool:
-    """Returns whether the lock with this stored name has the token."""
+    """Have the group refuse further renewals by the holder with `token`. Returns whether it holds the lock `name`."""
     request = request_for(name, token)
     with explaining_refusals():
         answer = spans.send(backend, request, timeout_s)
@@ -54,7 +57,10 @@ def request_for(name: bytes, token: int) -> bytes:
 
 @contextmanager
 def explaining_refusals() -> Iterator[None]:
-    """A leader of an earlier release takes the request for malformed."""
+    """Turn an older leader's error into a `Refused` that advises an upgrade.
+
+    A leader of an earlier release regards a revocation as a malformed request.
+    """
     try:
         yield
     except TenureError as error:

@@ -1,4 +1,8 @@
-"""`Semaphore` and `AsyncSemaphore`: the objects that users enter. Each entry gets a permit of its own."""
+"""`Semaphore` and `AsyncSemaphore`: the semaphore objects that users enter.
+
+Each *entry* (one `with` or `acquire`) gets its own *permit*, which is a lock; `Admission` takes it. A *claim* is one
+attempt to hold such a lock, and its *block* is the code that runs under the permit.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +48,7 @@ NOT_HELD = "no such permit is held: call `release` once for each `acquire`"
 
 
 class SemaphoreObject:
-    """What both faces share. Any thread; a caller may be interrupted anywhere."""
+    """The base of `Semaphore` and `AsyncSemaphore`. Any thread may use it, and a caller may be interrupted anywhere."""
 
     def __init__(
         self, backend: Backend, name: bytes, size: int, ttl: Duration, timeout: Duration | None, release_on_death: bool
@@ -74,7 +78,11 @@ class SemaphoreObject:
         return claim
 
     def _pop(self, entry: Entry | None) -> Claim | None:
-        """Without a `with` statement's entry, prefer the caller's latest permit to the oldest of another caller."""
+        """Remove and return the claim of the permit to release, or None if there is none.
+
+        A `with` statement's `entry` names its permit. Otherwise this is the latest permit that the caller has acquired,
+        or else the oldest that another caller has acquired.
+        """
         if entry is not None and entry.block is not None:
             return self._held.pop(entry.block, None)
         caller = Caller()
@@ -98,7 +106,7 @@ def required(claim: Claim | None) -> Claim:
 
 
 def end(claim: Claim | None) -> Claim | None:
-    """End a permit's block. Returns the claim if the caller must give it back."""
+    """End a permit's block. Returns the claim if the caller must release the permit."""
     if claim is None or not claim.here[0]:  # the parent process keeps an inherited one
         return None
     entries = claim.block.entries.copy()
@@ -110,7 +118,7 @@ def end(claim: Claim | None) -> Claim | None:
 
 
 class PermitObject:
-    """What both faces share."""
+    """The base of `Permit` and `AsyncPermit`."""
 
     def __init__(self, semaphore: SemaphoreObject, claim: Claim) -> None:
         self._semaphore, self._claim = semaphore, semaphore._note(claim)
@@ -309,7 +317,11 @@ class AsyncSemaphore(SemaphoreObject):
         __aexit__ = ExitOfBlock(__aexit__)
 
     def _leave(self, entry: Entry | None, kind: object = None, *exc_info: Any) -> Awaitable[None]:
-        """The block ends at once, since the interpreter drops the exit object before it awaits the result."""
+        """End an entry now, and return the awaitable that releases its permit.
+
+        This is no coroutine, because the interpreter drops the exit object (see `blocks.py`) before it awaits the
+        result.
+        """
         try:
             claim = end(self._pop(entry))
             if kind is GeneratorExit:

@@ -1,4 +1,4 @@
-"""`Wait`: measures a caller's request for a lock, for the metrics and as a span."""
+"""`Wait`: measures how long a caller waits for a lock, for the metrics and as an OpenTelemetry span."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ __all__ = ["Wait"]
 
 
 class Wait:
-    """For one `with` around the request."""
+    """A context manager around one attempt to acquire a lock. It counts the attempt, its duration and a timeout."""
 
     __slots__ = ("_activity", "_began", "_span")
 

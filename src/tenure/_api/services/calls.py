@@ -1,4 +1,7 @@
-"""`every` and `settings`: the part of `KeyValue` and `AsyncKeyValue` that works in the background."""
+"""`every` and `settings`: the part of `KeyValue` and `AsyncKeyValue` that works in the background.
+
+A store's *services* are its rate limits, schedules and settings objects; see `Services`.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,7 @@ R = TypeVar("R")
 
 
 class ServiceCalls:
-    """A base of `KeyValue`."""
+    """Provides `every` and `settings` to `KeyValue`, and ends the services when the store closes."""
 
     _groups: Groups
     _background: Services | None = None
@@ -97,20 +100,20 @@ class ServiceCalls:
         return services.used()
 
     def _end_services(self, timeout_s: float | None = None, caller: Caller | None = None) -> None:
-        """The first step of closing a store."""
+        """Stop the services and release this process's locks. This is the first step of closing a store."""
         if self._background is not None:
             self._background.close(timeout_s)
         blocks_s = BLOCKS_S if timeout_s is None else min(timeout_s, BLOCKS_S)
         give_back_all(self._groups.backends, caller, blocks_s, timeout_s=timeout_s)
 
     async def _end_services_async(self) -> None:
-        """The same, while the event loop lets scheduled coroutines and the blocks of locks finish."""
+        """Run `_end_services` in a thread, so that scheduled coroutines and tasks that hold locks can finish."""
         if self._background is not None or has_claims(self._groups.backends):
             await asyncio.to_thread(self._end_services, None, Caller())
 
 
 class AsyncServiceCalls:
-    """A base of `AsyncKeyValue`."""
+    """Provides `every` and `settings` to `AsyncKeyValue`."""
 
     _store: ServiceCalls
 

@@ -22,7 +22,7 @@ CHECK_S = 1.0  # between two checks whether a store is still open
 
 
 def run_schedules(declare: Callable[[], object], names: Collection[str], echo: Callable[[str], object]) -> None:
-    """Take runs until SIGTERM or SIGINT, and then wait for those under way. Only the main thread.
+    """Run schedules until SIGTERM or SIGINT, and then wait for the runs under way. Call it in the main thread.
 
     Args:
         declare: imports the modules that declare the schedules.
@@ -57,7 +57,10 @@ def run_schedules(declare: Callable[[], object], names: Collection[str], echo: C
 
 
 def choose(names: Collection[str]) -> set[str]:
-    """Start and stop the declared schedules as `names` says. Returns the names of those that will run."""
+    """Start the schedules in `names` and stop all others; if `names` is empty, change nothing.
+
+    Returns the names of the schedules that will run.
+    """
     declared = [pair for services in in_use.copy() for pair in services.declared.copy().items()]
     known = {name for name, _ in declared}
     if not known:

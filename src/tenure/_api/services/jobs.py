@@ -1,4 +1,7 @@
-"""`Job`: calls a scheduled function once, in a thread of the application's kind, and tells how that went."""
+"""`Job`: calls a scheduled function once, in a thread (under gevent, a greenlet), and reports the outcome.
+
+A *run* is one due execution of a schedule. An *attempt* is one try at a run: an interrupted run gets another.
+"""
 
 from __future__ import annotations
 
@@ -60,9 +63,10 @@ class Run:
 
 
 class Outcome(NamedTuple):
-    """How a call ended. After "interrupted", the run is left to another attempt, as if its process had died.
+    """How an attempt ended.
 
-    "handed back" is the same for a function that was asked to stop, and has said that it has not finished.
+    "interrupted" leaves the run to another attempt, as if its process had died. "handed back" also leaves the run to
+    another attempt: the function was asked to stop, and has called `Run.mark_interrupted`.
     """
 
     state: Literal["done", "failed", "interrupted", "handed back"]
@@ -70,12 +74,12 @@ class Outcome(NamedTuple):
 
 
 class Job:
-    """One attempt.
+    """One attempt at a run: a callable that calls the scheduled function and returns its `Outcome`.
 
     Attributes:
         thread: the thread or greenlet that calls the function.
-        was_cut_off: whether its coroutine was cancelled at the time limit.
-        paused_at: when the end of the main thread asked it to stop; infinite if it has not.
+        was_cut_off: whether the function's coroutine was cancelled at the time limit.
+        paused_at: when the end of the main thread asked the function to stop; infinite until then.
     """
 
     def __init__(
@@ -93,7 +97,7 @@ class Job:
         self._began_before_exit = not ending.prepare().has_begun
 
     def __call__(self) -> Outcome:
-        """Call the function, and wait for it."""
+        """Call the function, wait until it has ended, and return the outcome. Its exceptions are logged."""
         self.thread = threading.get_ident()
         try:
             with span_of(self._name, self.run):
@@ -114,7 +118,10 @@ class Job:
             return Outcome("failed", failure_text(error))
 
     def _was_broken_by_exit(self, error: BaseException | None) -> bool:
-        """Once the main thread has ended, Python refuses new work in pools, and later new threads."""
+        """Whether the interpreter's exit, and not the function itself, has caused `error`.
+
+        Once the main thread has ended, Python refuses new work in thread pools, and later also new threads.
+        """
         if not (self._began_before_exit and ending.prepare().has_begun):
             return False
         for _ in range(10):  # libraries wrap errors
@@ -124,7 +131,7 @@ class Job:
         return False
 
     def _await(self, awaitable: Awaitable[object]) -> bool:
-        """Returns False if the event loop has cancelled it or was closed."""
+        """Run the function's awaitable, and wait for it. Returns False if its event loop cancelled it or was closed."""
         coroutine = self._within_limit(awaitable)
         if self._loop is None:
             error = asyncio.run(coroutine)
@@ -146,7 +153,11 @@ class Job:
         return True
 
     async def _within_limit(self, awaitable: Awaitable[object]) -> BaseException | None:
-        """Return an error that would cancel the task or stop the application's loop if it were raised."""
+        """Await `awaitable`, and cancel it at the time limit.
+
+        A `SystemExit` or a stray `CancelledError` is returned and not raised, since raising it would stop the
+        application's loop or cancel the task.
+        """
         limit = asyncio.timeout(self._limit_s)
         try:
             async with limit:
@@ -165,18 +176,21 @@ class Job:
 
 
 def span_of(name: str, run: Run) -> contextlib.AbstractContextManager[object]:
-    """The span around one attempt."""
+    """Return the OpenTelemetry span for one attempt at a run of the schedule `name`."""
     facts = {"name": name, "due": run.due.isoformat(), "attempt": run.attempt}
     return spans.work(f"run {name}", {f"tenure.schedule.{key}": value for key, value in facts.items()})
 
 
 def failure_text(error: BaseException) -> str:
-    """What the record of a run says about its exception."""
+    """Return the text that a failed run's record stores for `error`: its class and message, cut to a limit."""
     return f"{type(error).__name__}: {error}"[:MAX_ERROR_LENGTH]
 
 
 def caller_of(function: Callable[..., Any]) -> Callable[[Run], Any]:
-    """Return a function that calls `function` with the `Run` if it wants one. Refuses one that cannot be called."""
+    """Return a function of a `Run` that calls `function`, and passes the `Run` on if `function` takes one.
+
+    Raises `InvalidArgument` for a generator function, or for a function that needs other arguments.
+    """
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise InvalidArgument("function: calling a generator function runs none of its code", field="function")
     with contextlib.suppress(TypeError, ValueError):

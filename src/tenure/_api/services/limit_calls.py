@@ -28,11 +28,11 @@ __all__ = ["AsyncLimitCalls", "LimitCalls"]
 
 
 class LimitCalls:
-    """A base of `KeyValue`."""
+    """Provides the calls for rate limits to `KeyValue`."""
 
     _groups: Groups
     _services: Callable[[], Services]
-    _limiter: Limiter | None = None  # that of the services, without a call for each request
+    _limiter: Limiter | None = None  # cached from the services, which saves a call for each request
 
     def limit(
         self,
@@ -140,7 +140,10 @@ class LimitCalls:
             limiter.forget(names)
 
     def _limiter_of(self, key: Key) -> Limiter | None:
-        """Returns None where the background thread cannot send the counts. Each call then asks the group itself."""
+        """Return this process's `Limiter`, or None if tenure's background thread cannot send the counts.
+
+        Without a limiter, each call asks the group itself.
+        """
         if not may_keep_threads():
             return None
         try:
@@ -158,7 +161,7 @@ def noted(decision: Decision, backend: Backend, name: Name, limit: int) -> Decis
 
 
 class AsyncLimitCalls:
-    """A base of `AsyncKeyValue`."""
+    """Provides the calls for rate limits to `AsyncKeyValue`."""
 
     _store: LimitCalls
 

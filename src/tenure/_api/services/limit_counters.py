@@ -1,11 +1,15 @@
-"""The reads and writes of rate limits' counters. They use only commands that the members of 3757888 know.
+"""The reads and writes of rate limits' counters. They use only commands that members of release 3757888 know.
 
-Each procedure is a generator that yields its requests, so it is written once for threads and for asyncio. Only one
-procedure works on a window at a time.
+A `Window` is what this process knows of one limit's current period. A `Question` is a request that waits for the
+group's decision. A `Grant` is the credit with which the process may let requests pass before the group has counted
+them; `Credit` and `Limiter` explain that.
+
+Each *procedure* is a generator that yields its reads and writes, so it is written once for threads and for asyncio.
+Only one procedure works on a window at a time.
 
 Adding to a counter needs no read and never conflicts, but it also counts a request that is then refused. That does no
-harm if the window is full. Where it would take room from later requests, `count_carefully` reads first and writes by
-compare-and-set. Nothing is ever subtracted: a refund could arrive in the next window.
+harm if the window is full. Where it would take capacity from later requests, `count_carefully` reads first and writes
+by compare-and-set. Nothing is ever subtracted: a refund could arrive in the next window.
 """
 
 from __future__ import annotations
@@ -86,7 +90,7 @@ async def perform_async(backend: Backend, steps: Steps[T], deadline: float | Non
 
 
 def count_alone(name: Name, limit: int, cost: int) -> Steps[Decision]:
-    """Decide one request at the leader."""
+    """Count and decide one request at the leader, without this process's windows or credit."""
     if cost == 1 and not name[2]:
         counter, per_ms = counter_of(*name[:2])
         count, left_ms = commands.counted((yield commands.count([(counter, 1, per_ms)]))[0])
@@ -100,7 +104,7 @@ def count_alone(name: Name, limit: int, cost: int) -> Steps[Decision]:
 
 
 def peek(name: Name, limit: int, cost: int) -> Steps[Decision]:
-    """Say whether a request would pass."""
+    """Read a limit's count, and return the decision that a request would get. Nothing is counted."""
     window = Window(name, now_s())
     yield from survey(window, NO_GRANT)
     remaining = limit - window.used(now := now_s())
@@ -116,17 +120,17 @@ def reset(names: list[Name]) -> Steps[None]:
 
 
 def needs_care(question: Question, now: float) -> bool:
-    """Whether counting this request would harm later ones if it were refused."""
+    """Whether the request needs `count_carefully`: if it were counted and then refused, later requests would suffer."""
     window = question.window
     is_large = question.cost * SMALL_PART > question.limit
-    if window.slides:  # it is never full for long, so each refusal that is counted takes the place of a request
+    if window.slides:  # such a window is never full for long, so each counted refusal displaces a request
         is_stale = not window.seen_at or now - window.seen_at > window.name[1] / 20
         return question.cost > 0 and (is_large or is_stale or window.used(now) * 4 > question.limit * 3)
     return is_large and question.cost > 1
 
 
 def fitting(window: Window, questions: list[Question], now: float) -> list[Question]:
-    """The questions that can pass together, as far as this process knows."""
+    """Return the open questions whose costs fit into the limit together, by this process's knowledge of the window."""
     used, chosen = window.used(now), []
     for question in questions:
         if question.is_open and question.cost and used + question.cost <= question.limit:
@@ -136,7 +140,10 @@ def fitting(window: Window, questions: list[Question], now: float) -> list[Quest
 
 
 def count_together(batch: Batch, grant: Grant) -> Steps[None]:
-    """Add what has passed and what asks to pass to the counters of many windows, in one write."""
+    """Add to the counters of many windows in one write, and answer the questions that were counted.
+
+    Each counter gets the requests that have passed but are not counted yet, and the questions that fit.
+    """
     asked_at = now_s()
     parts, additions = [], []
     for window, questions in batch.items():
@@ -161,7 +168,11 @@ def count_together(batch: Batch, grant: Grant) -> Steps[None]:
 
 
 def count_carefully(window: Window, questions: list[Question], grant: Grant) -> Steps[None]:
-    """Count those of the questions that fit, and no others. Afterwards the window's end is known if it has begun."""
+    """Read a window's counter, and count only the questions that fit, by compare-and-set.
+
+    Far from the limit, or after `MAX_CONFLICTS` conflicts, this falls back to `count_together`. Afterwards the window's
+    end is known, if its counter exists.
+    """
     if window.unconfirmed():
         yield from count_together({window: []}, grant)
     for _ in range(MAX_CONFLICTS):
@@ -181,7 +192,7 @@ def count_carefully(window: Window, questions: list[Question], grant: Grant) -> 
 
 
 def look(batch: Batch, grant: Grant) -> Steps[None]:
-    """Read the counts of many windows at once."""
+    """Read the counters of many windows in one request, and update the windows."""
     values = iter((yield VALUES, [counter for window in batch for counter in window.counters]))
     for window, questions in batch.items():
         found = [next(values) for _ in window.counters]
@@ -193,7 +204,7 @@ def look(batch: Batch, grant: Grant) -> Steps[None]:
 
 
 def survey(window: Window, grant: Grant) -> Steps[bytes | None]:
-    """Read the count and the end of one window. Returns the counter's value."""
+    """Read one window's count and, if unknown, its end, and update the window. Returns the counter's stored value."""
     found: list[bytes | None] = yield VALUES, list(window.counters)
     take_in(window, found, grant)
     if found[0] is not None and not window.is_end_known:
@@ -204,17 +215,20 @@ def survey(window: Window, grant: Grant) -> Steps[bytes | None]:
 
 
 def take_in(window: Window, found: list[bytes | None], grant: Grant) -> None:
-    """Take in the values of a window's counters."""
+    """Update a window from `found`, the stored values of its counters."""
     count, now = number_in(found[0]), now_s()
     if window.slides:
         window.previous = number_in(found[1])
-    elif count < window.others + window.confirmed:  # it was reset, or it has ended
+    elif count < window.others + window.confirmed:  # the counter was reset, or has expired
         window.is_end_known = False
     confirm(window, count, 0, [], grant, now)
 
 
 def confirm(window: Window, count: int, sent: int, counted: list[Question], grant: Grant, now: float) -> None:
-    """Take in a count that includes `sent` and the questions `counted`, and answer these."""
+    """Update a window from the group's `count`, and answer the questions `counted`.
+
+    `count` includes the cost of those questions, and `sent`: the cost of passed requests that were just reported.
+    """
     confirmed = window.confirmed + sent
     window.others = count - confirmed - (cost_of(counted) if counted else 0)
     window.confirmed, window.grant, window.seen_at = confirmed, grant, now
@@ -235,7 +249,7 @@ def cost_of(questions: list[Question]) -> int:
 
 
 def number_in(value: bytes | None) -> int:
-    """The count that a counter's value stands for."""
+    """Parse a counter's stored value. A missing key counts as 0, and a non-integer raises `InvalidArgument`."""
     try:
         return 0 if value is None else int(value)
     except ValueError:

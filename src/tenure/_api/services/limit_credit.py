@@ -1,14 +1,17 @@
-"""`Credit`: the fraction of every rate limit by which one process may be ahead of the group.
+"""`Credit`: the fraction of every rate limit that one process may let pass before the group has counted it.
 
-The group lends a quarter in all. A process *claims* its part by holding a lock whose name states the amount. Locks
+All processes together get a quarter. A process *claims* its part by holding a lock whose name states the amount. Locks
 expire, work in a full store, are no keys, and are known to members of every release. Two rules keep the sum in bounds:
 
-- A process uses a larger claim only after it has listed all claims, and only as far as the others leave room. Of any
+- A process uses a larger claim only after it has listed all claims, and only as far as the others leave credit. Of any
   set of processes, the one that listed last has seen the claims of all the others.
 - A process gives up a claim only after it has stopped using it, and has sent the counts that it let pass on it.
 
-Each process aims at an equal part. A newcomer first claims nothing, which tells the others to make room.
-Callers only read the grants and call `want`. Everything else runs on the background thread.
+Each process aims at an equal part. A newcomer first claims nothing, which signals the others to lower their claims.
+A *grant* (`Grant`) is credit that the process may use now; it has nothing to do with a follower's grant for reads.
+Amounts are in *units*; see `UNIT_BITS`. A *review* lists all claims and adjusts this process's claim.
+
+Callers only read the grants and call `want`. Everything else runs on the background thread, with tenure's other tasks.
 """
 
 from __future__ import annotations
@@ -41,8 +44,8 @@ ALL_UNITS = (1 << UNIT_BITS) // 4
 MAX_UNITS = (1 << UNIT_BITS) // 10 + 1  # of one process: a tenth
 TTL_S = 30.0
 USABLE_S = 25.0  # the rest of the TTL is for the last counts, and for clocks that differ
-RENEW_S = 8.0  # and the longest time between two reviews
-REVIEW_S = 1.0  # the shortest
+RENEW_S = 8.0  # between two renewals; also the longest time between two reviews
+REVIEW_S = 1.0  # the shortest time between two reviews
 LISTED_PER_S = 16  # a process lists about this many locks a second, so that many processes do not flood the group
 IDLE_S = 30.0  # without requests, after which the credit is released
 MAX_CLAIMS = 2  # remembered beside the one in use; a long outage adds one for each attempt, and they expire
@@ -51,13 +54,13 @@ GRACE_S = 0.05  # for a caller that has read a grant just before it was lowered
 
 
 class Grant:
-    """Credit that the process has had without a break.
+    """An amount of credit that the process has held without a break.
 
     Attributes:
-        units: its size. It never grows.
-        since: when it began.
-        until: when it ends, unless it is renewed.
-        version: a replica of this version has the counts of all that had this credit before.
+        units: the amount, which never grows.
+        since: when the grant began.
+        until: when the grant ends, unless it is renewed.
+        version: the store's version that includes the counts of all processes that had this credit before.
     """
 
     __slots__ = ("since", "units", "until", "version")
@@ -69,7 +72,7 @@ class Grant:
         self.version = version
 
     def share_of(self, limit: int, now: float) -> int:
-        """How far it lets the process be ahead on a key with this limit."""
+        """Return how many requests of a limit may pass on this grant before the group counts them; 0 after its end."""
         return limit * self.units >> UNIT_BITS if now < self.until else 0
 
 
@@ -83,14 +86,14 @@ class Claim(NamedTuple):
 
 
 class Credit:
-    """The credit of one store in one process.
+    """Claims, renews and releases the credit of one store in one process.
 
     Attributes:
-        grants: ordered by age and by size. Each includes the older ones.
+        grants: the usable grants, from the oldest and smallest to the newest. Each amount includes the older ones.
     """
 
     def __init__(self, backend: Backend, send_counts: Callable[[], Awaitable[bool]]) -> None:
-        """`send_counts` returns whether the group has counted all that has passed so far."""
+        """`send_counts` sends the counts of all requests that have passed, and returns whether the group has them."""
         self._backend = backend
         self._send_counts = send_counts
         self._prefix = b"%b%b:" % (CLAIM, os.urandom(8).hex().encode())
@@ -104,13 +107,16 @@ class Credit:
     # ------------------------------------------------------------------------------------------------------ any thread
 
     def want(self, now: float) -> None:
-        """Note a request that could use credit. A single one claims none, since its process may end without a word."""
+        """Record a request that could use credit. The second one within `IDLE_S` starts claiming credit.
+
+        A single request claims none, since its process may exit without releasing the claim.
+        """
         last, self._wanted_at = self._wanted_at, now
         if self._task is None and last and now - last < IDLE_S:
             background().post(self._start)
 
     def held_since(self, instant: float) -> Grant:
-        """The largest grant that began before `instant`."""
+        """Return the largest grant that the process has held since `instant` or earlier, or else `NO_GRANT`."""
         for grant in reversed(self.grants):
             if grant.since <= instant:
                 return grant
@@ -119,7 +125,7 @@ class Credit:
     # ------------------------------------------------------------------------------------------- the background thread
 
     async def close(self) -> None:
-        """Stop using the credit, send the counts, and release it."""
+        """Stop using the credit, send the pending counts, and release the claims."""
         self._is_closed = True
         if self._task is not None:
             self._task.cancel()
@@ -138,7 +144,7 @@ class Credit:
                 except Closed:
                     return
                 except TenureError as error:
-                    if not has_failed and not isinstance(error, Timeout | OutcomeUnknown):  # the counts report those
+                    if not has_failed and not isinstance(error, Timeout | OutcomeUnknown):  # `Sender` reports those
                         problems.log(logger, logging.WARNING, NO_CREDIT, error)
                     pause_s, has_failed = REVIEW_S, True
                 await asyncio.sleep(pause_s)
@@ -170,7 +176,7 @@ class Credit:
         return min(RENEW_S, max(REVIEW_S, listed / LISTED_PER_S))
 
     async def _list(self) -> tuple[int, int, int]:
-        """Return the units that the others leave free, an equal part, and the length of the list."""
+        """List all claims. Returns the units that other processes leave free, an equal part, and the list's length."""
         try:
             held = await self._backend.query_async(holders_command(CLAIM, CLAIM[:-1] + b";"), None)
         except InvalidArgument:  # a member of 3757888 can only list all locks
@@ -184,7 +190,7 @@ class Credit:
         return ALL_UNITS - sum(others.values()), min(MAX_UNITS, ALL_UNITS // (len(others) + 1)), len(held)
 
     async def _claim(self, units: int) -> None:
-        """Replace the claim, without a gap."""
+        """Replace this process's claim by one of `units`. The new lock is taken before the old one is released."""
         holder = int.from_bytes(os.urandom(8)) >> 1 | 1
         claim, asked_at = Claim(b"%b%x:%d" % (self._prefix, holder, units), holder, units), now_s()
         self._claims.insert(0, claim)  # so that it is released even if its answer is lost
@@ -227,7 +233,7 @@ class Credit:
             grant.until = asked_at + USABLE_S
 
     def _lower(self, units: int) -> None:
-        """Windows refer to their grants, so this reaches all of them at once."""
+        """Reduce all grants to at most `units`. Windows refer to the grant objects, so this affects them at once."""
         kept = [NO_GRANT]
         for grant in self.grants[1:]:
             grant.units = min(grant.units, units) if kept[-1].units < units else 0

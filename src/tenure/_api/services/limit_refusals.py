@@ -1,8 +1,8 @@
-"""Which rate limits refuse requests, for the admin page and the metrics.
+"""Publishes which rate limits refuse requests, for the admin page and the metrics.
 
-A process posts a notice (see `problems.py`) whose name states the limit. It posts few of them, because refusals come in
-floods and the clients choose the keys. The compiled shortcut only counts: it leaves the first refusal of a window to
-Python, and then two each second.
+A process posts a *notice*: a lock that no client waits for, whose name states the limit (see `problems.py`). It posts
+few notices, because refusals come in floods and the clients choose the keys. The compiled `LimitShortcut` only counts
+its refusals. It leaves the first refusal of a window to Python, and after that two each second.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class RefusingLimit(NamedTuple):
 
 
 def note_refusal(backend: Backend, name: Name, limit: int) -> None:
-    """Count a refused request, and have its limit shown. Any thread; it takes no lock."""
+    """Count a refused request, and post its limit's notice unless that was done recently. Any thread; takes no lock."""
     activity = activity_of(backend)
     count(activity.limit_refusals)
     posted, until = activity.posted_limits
@@ -62,7 +62,7 @@ async def post(backend: Backend, name: Name, limit: int) -> None:
 
 
 def refusing_limit_of(held: Held) -> RefusingLimit | None:
-    """Return the limit that a lock stands for, if it is such a notice."""
+    """Decode a held lock as the notice of a refusing limit. Returns None if the name does not have that form."""
     try:
         per_ms, limit, key = held.name.removeprefix(PREFIX).split(b":", 2)
         return RefusingLimit(key, int(limit), int(per_ms) / 1000, max(0.0, SHOWN_S - held.left_s))

@@ -1,7 +1,11 @@
-"""`Sender`: the task that adds a process's counts to the group's, and answers the callers that wait for the group.
+"""`Sender`: the task that sends a process's rate-limit counts to the group, and answers the callers that wait.
 
-It works in rounds, and all that arrives during one round shares the next. Callers hand work over by single operations
-on sets and queues. The task exists only while there is work.
+A `Window` is what this process knows of one limit's current period. A `Question` is a request that waits for the
+group's decision. A *procedure* is a generator of reads and writes, such as `count_together`. `Limiter` explains shares
+and credit.
+
+The task runs on tenure's background thread, and exists only while there is work. It works in *rounds*: all work that
+arrives during one round shares the next. Callers hand work over by atomic operations on sets and queues.
 """
 
 from __future__ import annotations
@@ -32,16 +36,16 @@ logger = logging.getLogger("tenure.limits")
 
 PAUSE_S = 0.05  # between two rounds, unless a caller waits or a share is running out
 LONG_PAUSE_S = 0.5  # between two writes of a counter that is far from its limit
-BUSY_WRITES, MAX_STRETCH = 25, 4  # a second, above which a backend's `write_pause_s` grows; by how much at most
+BUSY_WRITES, MAX_STRETCH = 25, 4  # writes a second above which `write_pause_s` is stretched; the largest factor
 BATCH = 500  # windows in one round
-MAX_CAREFUL = 32  # of these, how many may have requests of their own
-ROUND_TRIPS = 8  # that are remembered
+MAX_CAREFUL = 32  # windows in one round that `count_carefully` handles, each with its own requests
+ROUND_TRIPS = 8  # how many durations `round_trips_s` keeps
 DAMAGED = ("not_an_integer", "wrong_type")  # the reasons of errors that concern one counter
 NO_ANSWER = "limit: the group had to count this request, and did not answer in time"
 
 
 class Sender:
-    """The background work of one `Limiter`.
+    """Sends the counts and questions of one `Limiter` to the group.
 
     Attributes:
         windows: the current window of each limit.
@@ -70,26 +74,29 @@ class Sender:
         self._wakeup: asyncio.Event | None = None
         self._task: asyncio.Task[None] | None = None
         self._has_warned = False
-        self._seen = (-math.inf, 0)  # when the store had which version
+        self._seen = (-math.inf, 0)  # an instant, and the store's version then
 
     # ------------------------------------------------------------------------------------------------------ any thread
 
     def begin(self, window: Window, ended: Window | None) -> Window:
-        """Make `window` the current one of its limit, unless another caller was faster. Returns the current one."""
+        """Make `window` the current window of its limit in place of `ended`, and return it.
+
+        If another caller was faster, return that caller's window.
+        """
         self._begun.append(window)
         if ended is not None:
             self.forget(ended)
         return self.windows.setdefault(window.name, window)
 
     def forget(self, window: Window) -> None:
-        """Remove a window, but not its successor."""
+        """Remove `window` from `windows`, unless a newer window of its limit has replaced it."""
         if self.windows.get(window.name) is window:
             removed = self.windows.pop(window.name, window)
             if removed is not window:
                 self.windows.setdefault(window.name, removed)
 
     def queue(self, window: Window, *, is_pressing: bool) -> None:
-        """Have the counts of a window sent."""
+        """Queue a window's counts for sending: in the next round if `is_pressing`, else within `LONG_PAUSE_S`."""
         if self._is_resting:  # also beforehand, in case the caller is interrupted below
             background().post(self._start)
         self.unsent.add(window)
@@ -99,12 +106,12 @@ class Sender:
             background().post(self._start)
 
     def hurry(self, window: Window) -> None:
-        """Have them sent at once."""
+        """Wake the task, so that it sends the counts of `window` at once."""
         self._pressing.add(window)
         background().post(self._wake)
 
     def ask(self, question: Question) -> None:
-        """Have a question answered."""
+        """Queue a question for the next round, and wake the task."""
         self._questions.append(question)
         background().post(self._wake)
 
@@ -169,7 +176,11 @@ class Sender:
                 self._give_up()
 
     def _pause_s(self) -> float:
-        """Where each write costs all processes something, the counts wait longer the more is written."""
+        """Return the pause before the next round.
+
+        On a backend where each write burdens all processes (`write_pause_s`), the pause grows with the store's write
+        rate.
+        """
         if not (least_s := self._backend.write_pause_s) or (view := self._backend.view()) is None:
             return PAUSE_S
         (then, former), self._seen = self._seen, (now_s(), view.version)
@@ -202,7 +213,7 @@ class Sender:
         return batch
 
     async def _round(self, batch: Batch) -> bool:
-        """Returns whether the group has answered all requests."""
+        """Send the counts and questions of one batch. Returns whether the group has answered all requests."""
         self.unsent.difference_update(batch)  # before the counts are read, so that a later request queues its window
         if not (jobs := self._plan(batch)):
             return True
@@ -279,9 +290,10 @@ class Sender:
                 self.round_trips_s = (self.heard_at - asked_at, *self.round_trips_s[: ROUND_TRIPS - 1])
 
     def _fail(self, batch: Batch, error: Exception) -> bool:
-        """Keep the counts for the next write. After an unknown outcome, that errs on the side of refusing.
+        """Handle a failed procedure: pass `error` to the callers, and keep the counts for the next write.
 
-        Returns whether the group works, and only these counters are damaged.
+        After an unknown outcome the counts may be added twice, which errs on the side of refusing. Returns True if the
+        group works, and only these counters hold invalid values.
         """
         questions = [question for asked in batch.values() for question in asked]
         if isinstance(error, InvalidArgument) and error.details.get("reason") in DAMAGED:
@@ -315,7 +327,7 @@ class Sender:
             self._questions.popleft().answer(Closed("the store is closed"))
 
     def _forget_some(self) -> bool:
-        """Drop ended windows, without a pause for all of them. Returns whether there may be more."""
+        """Drop a bounded number of ended windows, so that other tasks do not stall. Returns whether more may remain."""
         for _ in range(min(len(self._begun), 2 * BATCH)):
             window = self._begun.popleft()
             heapq.heappush(self._ends, (window.end, id(window), window))

@@ -1,4 +1,7 @@
-"""`Window`: what one process knows of one rate limit until its window ends. `Question`: a request that waits for more.
+"""`Window`: what one process knows of one period of a rate limit. `Question`: a request that waits for the group.
+
+The group keeps a counter for each window. With *credit* (a `Grant`), a process lets requests pass *ahead* of the group:
+before the counter includes them. `Limiter` has the rules. The background thread runs tenure's own tasks.
 
 Callers change only `seen_at`, `has_refused`, and `passed` by one atomic step. The background thread changes everything
 else. It writes `others` before `confirmed` and `grant`, and callers read them in the opposite order. So a caller that
@@ -58,7 +61,7 @@ new_tuple = tuple.__new__  # saves the Python frame of `Decision(...)`
 
 
 def check_amounts(limit: object, cost: object) -> None:
-    """Refuse a limit or a cost that is not a number of requests."""
+    """Raise `InvalidArgument` unless `limit` is an integer from 0, and `cost` is an integer from 1 to `MAX_COST`."""
     if isinstance(limit, bool) or not isinstance(limit, int) or limit < 0:
         raise InvalidArgument(f"limit: expected a whole number, 0 or more, not {limit!r}", field="limit")
     if isinstance(cost, bool) or not isinstance(cost, int) or not 0 < cost <= MAX_COST:
@@ -67,7 +70,7 @@ def check_amounts(limit: object, cost: object) -> None:
 
 
 def name_of(key: commands.Key, per: Duration, sliding: bool) -> Name:
-    """Return the name of a limit. All spellings of a key and of a length give the same name."""
+    """Return the tuple that identifies a limit. Keys as text or bytes, and all types of `per`, give the same tuple."""
     if type(per) is not int and type(per) is not float:
         per = as_seconds("per", per)
     return key.encode() if type(key) is str and key.isascii() else commands.key_bytes(key), per, bool(sliding)
@@ -75,7 +78,7 @@ def name_of(key: commands.Key, per: Duration, sliding: bool) -> Name:
 
 @functools.lru_cache(64)
 def window_ms(per: float) -> int:
-    """A checked `per` in milliseconds. A program has few of them, and each new key needs one."""
+    """Validate `per` and convert it to milliseconds. Cached: a program has few values, and each new key needs one."""
     return commands.duration_ms("per", per)
 
 
@@ -88,7 +91,7 @@ def counter_of(key: bytes, per: float) -> tuple[bytes, int]:
 
 
 class Window:
-    """One window of one limit.
+    """This process's knowledge of one limit during one window: its counts, its end, and the credit for it.
 
     Attributes:
         counters: the key of its counter, and for a sliding window also that of the previous one.
@@ -98,7 +101,7 @@ class Window:
         others: the rest of the group's count.
         previous: the count of the previous window, if this one slides.
         seen_at: when the group last showed its count; 0: never.
-        end: when it ends. Unless `is_end_known`, that is a guess, and no request is refused from memory.
+        end: when the window ends. Unless `is_end_known`, that is a guess, and no request is refused from memory.
         grant: the credit that the process had before it learned the count.
         has_refused: whether a refusal was noted for operators. Until then, the compiled shortcut refuses nothing.
     """
@@ -126,7 +129,7 @@ class Window:
         self.grant = NO_GRANT
 
     def carried(self, now: float) -> int:
-        """The part of the previous window's count that still weighs on this one."""
+        """Return the part of the previous window's count that still counts against this sliding window."""
         return int(self.previous * min(1.0, max(0.0, self.end - now) / self.name[1]) + 0.5)
 
     def used(self, now: float) -> int:
@@ -134,11 +137,11 @@ class Window:
         return self.others + self.passed.total + (self.previous and self.carried(now))
 
     def unconfirmed(self) -> int:
-        """How far this process is ahead of the group."""
+        """Return the cost of the requests that have passed here, and that the group has not counted yet."""
         return self.passed.total - self.confirmed
 
     def take(self, limit: int, cost: int, ceiling: int, now: float) -> Decision | None:
-        """Let a request pass if the limit allows it and `passed` stays within `ceiling`."""
+        """Let a request pass if the limit allows it and `passed` stays within `ceiling`. Otherwise return None."""
         available = limit - self.others - (self.previous and self.carried(now))
         if available <= 0 or not (total := self.passed.add(cost, min(available, ceiling, MAX_TOTAL))):
             return None
@@ -146,11 +149,11 @@ class Window:
         return new_tuple(Decision, (True, remaining, 0.0 if remaining else self.wait_s(limit, 1, now)))
 
     def refusal(self, limit: int, cost: int, now: float) -> Decision:
-        """The answer to a request that does not fit."""
+        """Return the `Decision` that refuses a request, with the time after which to retry."""
         return new_tuple(Decision, (False, max(0, limit - self.used(now)), self.wait_s(limit, cost, now)))
 
     def wait_s(self, limit: int, cost: int, now: float) -> float:
-        """The time until a request fits that does not fit now."""
+        """Return the seconds until a request of `cost`, which does not fit now, will fit."""
         left_s, per = max(0.0, self.end - now), self.name[1]
         if not self.slides or cost > limit:
             return left_s
@@ -160,7 +163,10 @@ class Window:
         return max(0.0, left_s - per * (limit - cost - count + 0.5) / (self.previous or 1)) + ROUNDING_S
 
     def learn_end(self, left_ms: int, asked_at: float, now: float) -> None:
-        """Take in the TTL of the counter. A known end is not put off, since refused callers were told of it."""
+        """Set a fixed window's end from its counter's remaining TTL, which was requested at `asked_at`.
+
+        A known end of the same window never moves later, since refused callers have been given it as `retry_after`.
+        """
         if not self.slides:
             end = now + left_ms / 1000 + ROUNDING_S
             is_same_window = self.is_end_known and asked_at + left_ms / 1000 <= self.end + ROUNDING_S
@@ -172,7 +178,7 @@ class Question:
     """A request that waits for the group. With the cost 0, it only waits until the window's counts are sent.
 
     Attributes:
-        may_look: whether the caller has credit for it, and only lacks the count.
+        may_look: whether the caller has credit for the request, so that reading the count is enough.
         has_deadline: whether the caller goes on waiting after a write has timed out.
         is_open: whether the caller still waits.
         has_passed: whether the caller has let the request pass ahead of the group instead.
@@ -193,12 +199,12 @@ class Question:
         self.bell = Bell()
 
     def answer(self, outcome: Decision | Exception | None) -> None:
-        """End the caller's wait, unless it has ended."""
+        """Set the outcome and wake the caller, unless the question is closed already."""
         if self.is_open:
             self.outcome = outcome
             self.is_open = False
             self.bell.ring()
 
     def is_answered(self) -> bool:
-        """The condition that the caller waits for."""
+        """Whether the question is closed. The caller waits for this condition."""
         return not self.is_open

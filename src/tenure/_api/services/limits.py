@@ -3,9 +3,9 @@
 The group has one counter for each window of a limit. A request passes in one of two ways. Either the group has counted
 it within the limit, or it passes *ahead* of the group and is counted soon after. These invariants hold for each window:
 
-1. A request passes only if the last count that the process saw, and all that it has let pass since, leave room for it.
+1. A request passes only if the last count that the process saw, and all that it has let pass since, leave capacity.
 2. The process is ahead by at most its *share*: nothing for a limit up to `EXACT_UP_TO`, and otherwise the part of the
-   limit that its credit stands for. All processes together have a quarter (`limit_credit`).
+   limit that its credit stands for. All processes together have a quarter (see `Credit`).
 3. Credit is used only with a count that was seen after the credit began. Without a count, the credit must be older
    than the window can be. So credit that moves to another process is not spent again on a window that is full.
 
@@ -20,6 +20,9 @@ With `exact=False`, and while the group does not answer, the share is a tenth of
 
 Callers take no lock, and change shared state only by single atomic steps. A caller may be interrupted anywhere, or be
 called again by a signal handler; at worst, a request is counted that has not passed. Any thread, also without a GIL.
+
+A `Window` is what this process knows of one limit's current period. A `Question` is a request that waits for the group,
+and `Sender` answers it. A replica is a copy of the store in this machine's memory.
 """
 
 from __future__ import annotations
@@ -64,11 +67,11 @@ MIN_WAIT_S = 0.1  # ... but never sooner: a short timeout alone must not lift th
 
 
 class Limiter:
-    """The limits of one store in one process. Making one starts nothing.
+    """Decides the rate limits of one store in one process. Creating a limiter starts no task.
 
     Attributes:
         decide_quickly: `decide_now`, with its usual case in compiled code.
-        here: the mark of the process whose requests it counts.
+        here: `here[0]` is true in the process whose requests the limiter counts, and false in a forked child.
     """
 
     def __init__(self, backend: Backend) -> None:
@@ -91,7 +94,7 @@ class Limiter:
     def decide_now(
         self, key: Key, limit: int, per: Duration, cost: int, sliding: bool, exact: bool | None
     ) -> Decision | None:
-        """Decide without waiting. Returns None if the group must be asked."""
+        """Decide a request from memory, without waiting. Returns None if the group must be asked."""
         if type(limit) is not int or limit < 0 or type(cost) is not int or cost != 1:
             check_amounts(limit, cost)
         name, now = name_of(key, per, sliding), now_s()
@@ -124,7 +127,11 @@ class Limiter:
         return decision
 
     def _report(self, window: Window, limit: int, exact: bool | None, is_running_out: bool) -> None:
-        """Have a request counted that has passed. At half of a share, the answer can arrive before the rest is used."""
+        """Queue the count of a request that has passed ahead of the group.
+
+        `is_running_out` means that half of the share is used. The count is then sent at once, so that the answer can
+        arrive before the other half is used.
+        """
         if window not in self._sender.unsent:
             is_far_from_limit = window.is_end_known and 0 < window.others + window.confirmed < limit // SHARES
             self._sender.queue(window, is_pressing=not is_far_from_limit)
@@ -157,7 +164,10 @@ class Limiter:
         return True
 
     def _count_in_replica(self, window: Window, version: int) -> int | None:
-        """Returns None if no replica of this version can tell at once."""
+        """Read a window's count from the replica, without waiting.
+
+        Returns None if there is no replica, if the replica is behind `version` or too old, or if the count is in doubt.
+        """
         if self._backend.is_polled and recent_state(self._backend, 2 * FRESH_S) is None:
             return None
         view = self._backend.view()
@@ -183,7 +193,10 @@ class Limiter:
     def decide(
         self, name: Name, limit: int, cost: int, exact: bool | None, deadline: float | None
     ) -> Waits[Decision | None]:
-        """Ask the group about a request that `decide_now` has left open. Returns None after the deadline."""
+        """Ask the group about a request that `decide_now` could not decide. Returns None after the deadline.
+
+        Pass this generator to `wait` or `wait_async`.
+        """
         began = now_s()
         until = math.inf if deadline is None else max(deadline, began + MIN_WAIT_S)
         uses_credit = exact is None and limit > EXACT_UP_TO
@@ -211,7 +224,11 @@ class Limiter:
     def _outcome_of(
         self, question: Question, exact: bool | None, began: float, until: float
     ) -> Waits[Decision | Exception | None]:
-        """Wait for the answer. While the group is silent, repeat an old refusal, or use the share of an outage."""
+        """Send a question, and wait for its outcome.
+
+        If the group stays silent, refuse the request if the window was last seen full. If the group counts as down, try
+        `_decide_alone`.
+        """
         sender, window, limit, cost = self._sender, question.window, question.limit, question.cost
         silent_since = min(began, sender.silent_since)
         if began >= self._down_at(began, until) and (decision := self._decide_alone(question, exact)) is not None:
@@ -233,7 +250,10 @@ class Limiter:
         return question.outcome
 
     def _down_at(self, began: float, until: float) -> float:
-        """When a call counts the group as down, unless an answer arrives first. A busy or distant group is not down."""
+        """Return the instant from which a call treats the group as down, unless an answer arrives first.
+
+        Each answer postpones that instant, and so do slow round trips: a busy or distant group is not down.
+        """
         sender = self._sender
         if (silent_since := sender.silent_since) == -math.inf:
             return silent_since
@@ -241,7 +261,7 @@ class Limiter:
         return max(min(began, silent_since), sender.heard_at) + silence_s
 
     def _decide_alone(self, question: Question, exact: bool | None) -> Decision | None:
-        """Decide while the group is down. Returns None if the share is used up."""
+        """Decide a request from memory while the group is down. Returns None if the process's share is used up."""
         window, limit, cost = self._window(question.window.name, now := now_s()), question.limit, question.cost
         if is_known_to_be_full(window, limit, cost, now):
             return window.refusal(limit, cost, now)
@@ -250,7 +270,7 @@ class Limiter:
         return decision
 
     def send_counts(self, names: list[Name], deadline: float | None) -> Waits[bool | None]:
-        """Wait until the group has counted what has passed of these limits. Returns None after the deadline."""
+        """Wait until the group has counted the passed requests of these limits. Returns None after the deadline."""
         for name in names:
             if (window := self._windows.get(name)) is not None and window.unconfirmed() > 0:
                 question = Question(window, 0, 0, has_deadline=deadline is not None)
@@ -266,7 +286,10 @@ class Limiter:
         return True
 
     def wait(self, waits: Waits[T | None]) -> T:
-        """Block until `waits` has its result."""
+        """Run the generator `waits`, blocking for each question that it yields, and return its result.
+
+        Raises `Timeout` if the result is None.
+        """
         result = None
         try:
             while True:

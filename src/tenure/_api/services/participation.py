@@ -1,4 +1,4 @@
-"""Whether this process takes scheduled runs, and what its framework does around each of them."""
+"""Decides whether this process may start scheduled runs, and holds the wrappers that frameworks put around each run."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ __all__ = ["SWITCH", "call_wrapped", "dedicate", "holds", "switch", "takes_part"
 SWITCH = "TENURE_SCHEDULES"
 ON, OFF = ("on", "1", "true", "yes"), ("off", "0", "false", "no")
 
-# Frameworks that know that this process is no server. The variable would not do, since children inherit it.
+# The frameworks that forbid runs here, because this process is no server. Children would inherit `SWITCH`.
 holds: set[str] = set()
 wrappers: list[Callable[[Callable[[Run], Any], Run], Any]] = []  # each calls its first argument with its second
 is_dedicated = False
 
 
 def switch() -> bool | None:
-    """Return what the environment says; None: nothing."""
+    """Return whether `TENURE_SCHEDULES` is on or off, or None if the variable is not set."""
     setting = os.environ.get(SWITCH, "").strip().lower()
     if setting not in ("", *ON, *OFF):
         raise InvalidArgument(f"{SWITCH}: expected on or off, not {setting!r}", field=SWITCH)
@@ -33,12 +33,12 @@ def switch() -> bool | None:
 
 
 def takes_part() -> bool:
-    """Whether this process may take runs."""
+    """Whether this process may start scheduled runs: neither a framework nor `TENURE_SCHEDULES` forbids that."""
     return (is_dedicated or switch() is not False) and not holds
 
 
 def dedicate() -> None:
-    """Take runs whatever frameworks and the variable say: this process was started for them."""
+    """Let this process start runs whatever frameworks and `TENURE_SCHEDULES` say, since it was started for them."""
     global is_dedicated
     is_dedicated = True
     holds.clear()

@@ -1,4 +1,8 @@
-"""`Services`: the limits, schedules and settings objects of one store, and how they begin in workers and end."""
+"""`Services`: the rate limits, schedules and settings objects of one store, from their start to their end.
+
+A server such as gunicorn may declare them in its main process, and then fork *workers*, which continue them. A *feed*
+is the `LiveSettings` that keeps one settings object current.
+"""
 
 from __future__ import annotations
 
@@ -32,9 +36,9 @@ __all__ = ["Services"]
 P = ParamSpec("P")
 R = TypeVar("R")
 
-RUNS_S = 10.0  # for which `close` waits for scheduled runs
+RUNS_S = 10.0  # how long `close` waits for scheduled runs
 COUNTS_S = 1.0  # ... and for the last write of the limits
-START_S = 2.0  # for which new settings wait for the group
+START_S = 2.0  # how long new settings wait for the group
 NEXT_START_S = 0.2  # ... and those that follow them in the same outage
 PATCHING_S = 1.5  # a new worker of gunicorn may be patched by gevent meanwhile
 
@@ -42,14 +46,16 @@ in_use: set[Services] = set()
 
 
 class Services:
-    """A store makes it on first use. It keeps the store open until `close` or the end of the program. Any thread.
+    """The rate limiter, the scheduler and the settings objects of one store, which creates this object on first use.
+
+    It keeps the store open until `close` or the end of the program. Any thread.
 
     Attributes:
         declared: the latest schedule of each name, whether it takes part or not.
     """
 
     def __init__(self, groups: Groups, store: object) -> None:
-        """`store` is only kept alive."""
+        """`store` is referenced only to keep it from being garbage-collected."""
         self._groups = groups
         self._store = store
         self._for_workers: dict[str, Any] = {}
@@ -61,7 +67,11 @@ class Services:
         self._is_closed = False
 
     def used(self) -> Services:
-        """Have it end with the program. Of two that threads make at once, only one gets this call."""
+        """Register these services to be ended at the program's exit, and return them.
+
+        This is not part of `__init__`: if two threads create a `Services` at once, only the one that is kept is
+        registered.
+        """
         if not self._is_closed:
             in_use.add(self)
         return self
@@ -80,11 +90,11 @@ class Services:
         return schedule
 
     def started_schedules(self) -> list[str]:
-        """See `Scheduler.started`."""
+        """Return the names of the schedules that were started in this process and not stopped."""
         return [] if (scheduler := self._scheduler.if_made()) is None else scheduler.started()
 
     def settings(self, prefix: bytes, model: type, timeout: Duration | None, *, strict: bool) -> Any:
-        """The settings object for a prefix and a model. Repeated calls share one object."""
+        """Return the settings object for a prefix and a model. Repeated calls share one object."""
         name = (prefix, id(model), strict)  # a wrong argument may not be hashable; the feed keeps the model alive
         if (feed := self._feeds.get(name)) is None:
             feed, read = self._new_feed(prefix, model, timeout, strict=strict)
@@ -122,17 +132,17 @@ class Services:
         return first
 
     def feeds(self) -> list[LiveSettings]:
-        """All settings objects."""
+        """Return the feeds of all settings objects."""
         return list(self._feeds.copy().values())
 
     def begin_in_worker(self) -> None:
-        """Continue the schedules and the callbacks of a server's main process. It returns at once."""
+        """In a new worker, continue the schedules and settings callbacks of the main process. Returns at once."""
         self._inherit_schedules()
         if self._scheduler.if_made() or any(feed.has_callbacks() for feed in self._feeds.values()):
             background().start(self._resume_later)
 
     def begin_serving(self) -> None:
-        """Begin the schedules in a process that has turned out to be a server, or a worker of any server."""
+        """Start the schedules once a framework finds that this process is a server, or a server's worker."""
         self._inherit_schedules()
         self.resume()
 
@@ -161,27 +171,27 @@ class Services:
                     feed.resume()
 
     def pause_runs(self) -> None:
-        """See `Scheduler.pause`."""
+        """Ask the scheduled runs under way to return, and wait up to `RUNS_S` for them. The schedules go on."""
         if (scheduler := self._scheduler.if_made()) is not None:
             scheduler.pause(RUNS_S)
 
     def stop_schedules(self) -> None:
-        """See `Scheduler.stop_all`."""
+        """Start no more scheduled runs, and ask those under way to return. This does not wait."""
         if (scheduler := self._scheduler.if_made()) is not None:
             scheduler.stop_all()
 
     def finish_runs(self, timeout_s: float | None = None) -> None:
-        """End the schedules."""
+        """Stop all schedules, and wait up to `timeout_s` (by default `RUNS_S`) for the runs under way."""
         if (scheduler := self._scheduler.if_made()) is not None:
             scheduler.close(RUNS_S if timeout_s is None else timeout_s)
 
     def send_counts(self, timeout_s: float | None = None) -> None:
-        """End the limits."""
+        """Flush pending rate-limit counts and stop the limiter."""
         if (limiter := self.limiter.if_made()) is not None:
             limiter.close(COUNTS_S if timeout_s is None else min(timeout_s, COUNTS_S))
 
     def close(self, timeout_s: float | None = None) -> None:
-        """Finish what needs the open store. The tasks of settings end with their backend."""
+        """End the schedules and the limiter while the store is still open. Feeds end when their backend closes."""
         if not self._is_closed:
             self._is_closed = True
             in_use.discard(self)

@@ -1,4 +1,4 @@
-"""Asks for a run of a schedule outside of its timetable. A process that takes part makes it."""
+"""Requests a run of a schedule outside its timetable. One of the processes that run the schedule starts it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""`Plan`: the checked arguments of `store.every`, and which run they make due."""
+"""`Plan`: the validated arguments of `store.every`, and which run is due by them.
+
+A *timetable* is a function that returns the next due instant, in Unix milliseconds. A `Record` is what the store keeps
+of a schedule's latest run.
+"""
 
 from __future__ import annotations
 
@@ -21,11 +25,11 @@ __all__ = ["LATE_MS", "Plan"]
 
 MAX_ATTEMPTS = 5  # a run that kills its process must not go on killing all the others
 MAX_NAME_BYTES = 200
-LATE_MS = 60_000  # after which a run counts as missed
+LATE_MS = 60_000  # the delay after which a run counts as missed
 
 
 class Plan:
-    """It never changes."""
+    """The name, timetable and options of one schedule. A plan never changes."""
 
     def __init__(
         self,
@@ -54,9 +58,10 @@ class Plan:
         self._description = description_of(every, self.zone)
 
     def due(self, after_ms: int, now_ms: int, starting: tuple[int, int]) -> int | None:
-        """The instant of the run to start now, if there is one after `after_ms`.
+        """Return the due instant of the run to start now, or None if no run after `after_ms` is due.
 
-        `starting` is the span in which this process was not allowed to take runs yet. It makes no run late.
+        Without `catch_up`, a run that is too late is skipped. `starting` is the period in which this process was not
+        yet allowed to start runs. That time does not count as lateness.
         """
         due = latest_due(self.timetable, after_ms, now_ms)
         if due is None or self.catch_up:
@@ -65,11 +70,14 @@ class Plan:
         return due if late_ms <= min(LATE_MS, (self.timetable(due) - due) // 2) else None
 
     def record(self, record: Record) -> Record:
-        """Return the record with this timetable."""
+        """Return a copy of `record` that names this plan's timetable and time zone."""
         return replace(record, every=self._description[0], tz=self._description[1])
 
     def is_that_of(self, record: Record) -> bool:
-        """Whether a record was made under this timetable. One of release 3757888 shows that only by its instant."""
+        """Whether `record` was written under this plan's timetable.
+
+        A record of release 3757888 names no timetable. It matches if its due instant is one of this timetable's.
+        """
         if record.every is None:
             return record.state == "new" or self.timetable(record.due_ms - 1) == record.due_ms
         return (record.every, record.tz) == self._description

@@ -1,4 +1,4 @@
-"""What the group keeps of a schedule: the record of its latest run, and whether somebody has asked for one more.
+"""What the group keeps of a schedule: the record of its latest run, and whether a client has asked for one more.
 
     tenure:schedule:NAME            JSON, which operators can read
     tenure:schedule-request:NAME    any value
@@ -33,7 +33,9 @@ FULL = "its record does not fit, since the store has reached max_memory_bytes: d
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """In the state "new", `due_ms` is when the schedule was first declared.
+    """The stored state of a schedule: its latest run, its timetable, and statistics of the runs that have ended.
+
+    In the state "new", `due_ms` is when the schedule was first declared.
 
     `every` and `tz` describe the timetable, which has held since `since_ms`. The fields after those describe the runs
     that have ended: `succeeded_ms` is the end of the last success or 0, and `duration_ms` is that of the last run.
@@ -57,27 +59,30 @@ class Record:
 
     @property
     def is_failing(self) -> bool:
-        """Whether the last run that has ended has failed."""
+        """Whether the most recently finished run failed."""
         return self.state == "failed" or self.failures_in_a_row > 0
 
     def following(self, due_ms: int) -> Record:
-        """The record of the first attempt of the following run."""
+        """Return the record for the first attempt of the next run, which is due at `due_ms`."""
         return replace(self, due_ms=due_ms, state="running", attempt=1, token=0, error=None, handed_back=0)
 
     def ended(self, error: str | None, now_ms: int, duration_ms: int | None) -> Record:
-        """The record after this run has succeeded, or has failed with `error`."""
+        """Return the record after this run has succeeded, or has failed with `error`."""
         record = replace(self, error=error, duration_ms=duration_ms)
         if error is None:
             return replace(record, state="done", succeeded_ms=now_ms, failures_in_a_row=0)
         return replace(record, state="failed", failures=self.failures + 1, failures_in_a_row=self.failures_in_a_row + 1)
 
     def encode(self) -> bytes:
-        """The value of its key."""
+        """Encode the record as JSON, padded with spaces to `RECORD_BYTES`."""
         fields = {name: value for name, value in asdict(self).items() if value or name != "handed_back"}
         return json.dumps(fields).encode().ljust(RECORD_BYTES)
 
     def shortened(self, size: int) -> bytes:
-        """Like `encode`, but in `size` bytes if less of the error and no timetable make that possible."""
+        """Encode the record in `size` bytes if possible, for a full store.
+
+        The error text is cut first. If that is not enough, only the fields of release 3757888 are kept.
+        """
         record = self
         while len(value := record.encode().rstrip()) > size and record.error:
             record = replace(record, error=record.error[: len(record.error) * 3 // 4])
@@ -87,7 +92,7 @@ class Record:
 
     @staticmethod
     def decode(key: bytes, value: bytes) -> Record:
-        """The record in `value`. Unknown fields are ignored, so that a later release can add some."""
+        """Decode the `value` that is stored at `key`. Unknown fields are ignored, so a later release can add some."""
         try:
             got = json.loads(value)
             run = (int(got["due_ms"]), got["state"], int(got["attempt"]), int(got["token"]), got["error"])
@@ -111,9 +116,10 @@ async def read_record(backend: Backend, key: bytes) -> tuple[bytes | None, int]:
 async def replace_record(
     backend: Backend, key: bytes, expected: bytes | None, record: Record, *, dropping: bytes | None = None
 ) -> bytes | None:
-    """Write `record` if the key still has `expected`, and delete the key `dropping`. Returns the new value, or None.
+    """Write `record` if `key` still has the value `expected`, and delete the key `dropping` in the same transaction.
 
-    It retries until its outcome is known: a guess would lose a run or repeat one.
+    Returns the new value, or None if the key has another value. The write is retried until its outcome is known: a
+    guess would lose a run or repeat one.
     """
     value = record.encode()
     in_doubt: set[bytes | None] = set()

@@ -1,4 +1,8 @@
-"""`Reports`: logs and posts the runs of one schedule that are skipped, late or too long. Only the background thread."""
+"""`Reports`: reports the runs of one schedule that are skipped, late or too long.
+
+A report goes to the log, and to the group as a problem (see `problems.py`). Only tenure's background thread runs this
+code.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,7 @@ QUIET_S = 60.0  # between two log records of one kind
 
 
 class Reports:
-    """A schedule that is too slow at every run costs a record a minute."""
+    """Reports the missed runs of one schedule. Skipped and overlong runs are each logged at most once a minute."""
 
     def __init__(self, backend: Backend, plan: Plan) -> None:
         self._backend = backend
@@ -39,7 +43,7 @@ class Reports:
         self._long_run_logged_at = -math.inf
 
     def skipped(self, after_ms: int, next_ms: int, now_ms: int) -> None:
-        """Report the runs between `after_ms` and `next_ms`, if there are any. No process will make them."""
+        """Report the runs between `after_ms` and `next_ms` as skipped, if there are any. No process will start them."""
         first_ms = self._plan.timetable(max(after_ms, self._skipped_until_ms - 1))
         if first_ms >= next_ms or now_ms - first_ms < TOLERANCE_S * 1000:
             return
@@ -58,7 +62,7 @@ class Reports:
             asyncio.get_running_loop().call_later(QUIET_S, self._log_skipped)
 
     def waiting(self, due_ms: int, waited_ms: int) -> None:
-        """Report a run that has not begun, if this process has been ready for it too long."""
+        """Report the run of `due_ms` as late, once, if this process has waited more than `LATE_MS` to start it."""
         if waited_ms > LATE_MS and due_ms != self._late_ms:
             self._late_ms = due_ms
             cause = "an earlier run or another process has kept its lock, or the group was out of reach"
@@ -71,7 +75,7 @@ class Reports:
 
     @contextlib.contextmanager
     def running(self, due_ms: int) -> Iterator[None]:
-        """Report a run without a time limit for as long as it keeps the next one waiting."""
+        """Wrap a run. If the schedule has no time limit, report the run as overdue while it delays the next run."""
         plan, is_shown = self._plan, False
         limit_s = (plan.timetable(due_ms) - due_ms) / 1000 + TOLERANCE_S
 

@@ -1,11 +1,12 @@
-"""`Runner`: the task that keeps the times of one schedule in one process. One such task of the group starts each run.
+"""`Runner`: the task that follows one schedule in one process. Of all such tasks in the group, one starts each run.
 
-It takes the schedule's lock, changes the record to "running" if that is unchanged, has the function called, writes the
-result, and gives the lock back. The conditional write makes a run start once. The lock shows that its process is alive:
-a new holder that finds "running" knows that the run was interrupted.
+The runner takes the schedule's lock, and changes the schedule's `Record` to "running" if the record is unchanged. Then
+it has the function called as a `Job`, writes the result, and releases the lock. The conditional write makes a run start
+once. The lock shows that the run's process is alive: a new holder that finds "running" knows that the run was
+interrupted.
 
-The group's date decides what is due. A process with a wrong clock could otherwise record a run in the future, and so
-block all runs until then.
+The group's clock (its *date*) decides what is due. A process with a wrong clock could otherwise record a run in the
+future, and so block all runs until then. The task runs on the background thread, with tenure's other tasks.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Runner"]
 
-SETTLING_S = 2.0  # after a process's first declaration, in which it takes no run: it may be a short command
+SETTLING_S = 2.0  # a process starts no run this soon after its first declaration: it may be a short command
 LOADING_S = 60.0  # the longest that a run waits for the module that has declared it
 CORRECTION_MS = 3 * 3_600_000  # as in cron: a date that goes back further was wrong, and is not waited for
 RETRY_S = 0.5  # after an error, and while another process has the lock
@@ -61,11 +62,13 @@ first_declaration = PerProcess(now_s).get
 
 
 class Runner:
-    """Any thread makes, stops and awaits it. All else belongs to the background thread.
+    """Starts the due runs of one schedule in this process.
+
+    Any thread may create, stop and wait for a runner. All other methods run on the background thread.
 
     Attributes:
-        idle: rung when `is_busy` may have changed.
-        settled_at: before this instant it takes no run.
+        idle: the notifier that wakes waiters when `is_busy` may have changed.
+        settled_at: the instant before which the runner starts no run.
     """
 
     def __init__(
@@ -77,7 +80,10 @@ class Runner:
         module: FrameType | None,
         settled_at: float | None = None,
     ) -> None:
-        """`module` is the frame of the import that declares it. A worker has the `settled_at` of its main process."""
+        """`module` is the frame of the import that declares the schedule; runs wait until that import has ended.
+
+        A server's worker passes the `settled_at` of its main process.
+        """
         self.plan = plan
         self.idle = Bell()
         self._backend = backend
@@ -89,10 +95,10 @@ class Runner:
         self._is_for_celery_children = loop is None and not celery_pool.has_started()
         self._reports = Reports(backend, plan)
         self._probe: asyncio.Task[None] | None = None
-        self._admitted_at = math.inf  # since when it may take runs
+        self._admitted_at = math.inf  # since when the runner may start runs
         self._joined_ms: int | None = None  # the group's date at its declaration
         self._clock_offset_ms = 0.0  # from `now_s` to the group's date, at the latest step
-        self._has_announced = False  # its timetable
+        self._has_announced = False  # whether the first step has compared the record's timetable, and updated it
         self._is_stopped = False
         self._is_competing = False
         self._job: Job | None = None
@@ -102,15 +108,19 @@ class Runner:
         self._was_woken = False
 
     def is_wanted(self) -> bool:
-        """Whether it may start more runs."""
+        """Whether the runner may start more runs: it was not stopped, and its event loop, if any, is not closed."""
         return not self._is_stopped and not (self._loop is not None and self._loop.is_closed())
 
     def is_busy(self) -> bool:
-        """Whether it may have the lock."""
+        """Whether the runner is acquiring or holding the schedule's lock, as during a run."""
         return self._is_competing
 
     def await_run(self, since: float, limit_s: float) -> None:
-        """Wait for a run under way, until `limit_s` after it was asked to stop. That was at `since`, or by `pause`."""
+        """Wait for a run under way, for at most `limit_s` seconds from when it was asked to stop.
+
+        That instant is `since`, or that of an earlier `pause`. A caller whose thread or loop the run needs does not
+        wait.
+        """
         if self._can_finish_beside_caller():
             since = since if (job := self._job) is None else min(since, job.paused_at)
             self.idle.wait_for(lambda: not self.is_busy(), since + limit_s - now_s())
@@ -122,7 +132,7 @@ class Runner:
             job.run.stopping.set()
 
     def warn_if_running(self) -> None:
-        """Log that closing leaves a run behind."""
+        """Log a warning if a run is still under way although its store or process is ending."""
         if (job := self._job) is not None and self._can_finish_beside_caller():
             text = "schedule %r: the run of %s has not returned in time for the end of its process or store. %s"
             problems.log(logger, logging.WARNING, text, self.plan.name, job.run.due, ADVICE)
@@ -143,12 +153,12 @@ class Runner:
     # ------------------------------------------------------------------------------------------- the background thread
 
     def begin(self) -> None:
-        """Start the task, unless that is done."""
+        """Start the runner's task, unless it was started before."""
         if self._task is None:
             self._task = background().spawn(self._follow())
 
     def wake(self) -> None:
-        """Have it look at the store now."""
+        """Wake the runner's task, so that it reads the schedule's record now."""
         self._was_woken = True
         if self._sleep is not None and not self._sleep.done():
             self._sleep.set_result(None)
@@ -184,7 +194,10 @@ class Runner:
         problems.report(self._backend, "schedule_blocked", self.plan.name.encode(), message, lasting=True)
 
     def _until_admitted_s(self) -> float:
-        """How long to wait before asking again whether this process has started and will stay. 0: it has."""
+        """Return the seconds to wait while this process is still starting up, or 0 once it may start runs.
+
+        The process must have imported the declaring module and reached `settled_at`, since it may be a short command.
+        """
         now = now_s()
         if self._admitted_at == math.inf:
             if self._module is not None and (not still_runs(self._module) or now > self._declared_at + LOADING_S):
@@ -195,7 +208,7 @@ class Runner:
         return 0.0
 
     async def _until_able_s(self) -> float:
-        """How long to leave the runs to other processes. 0: this one could make a run now."""
+        """Return the seconds for which to leave the runs to other processes, or 0 if this process can start one now."""
         if is_main_process():  # the program has started gunicorn after its declarations
             return MAX_SLEEP_S
         if ending.prepare().is_pausing() or (self._loop is not None and not self._loop.is_running()):
@@ -207,7 +220,10 @@ class Runner:
         return 0.0
 
     async def _await_hub(self) -> None:
-        """A job is a greenlet. While the hub is blocked, this process would hold the lock and never begin the run."""
+        """Wait until gevent's hub runs a greenlet, or raise after `HUB_S` seconds.
+
+        Under gevent a job is a greenlet. With a blocked hub, this process would hold the lock and never begin the run.
+        """
         if self._probe is None:
             self._probe = background().create_task(background().hosted("tenure-probe", lambda: None))
         await asyncio.wait([self._probe], timeout=HUB_S)
@@ -217,7 +233,7 @@ class Runner:
         probe.result()
 
     async def _step(self) -> float:
-        """Do what is due. Returns the seconds until the next step."""
+        """Read the schedule's record, and start a run if one is due. Returns the seconds until the next step."""
         plan, waiting_s = self.plan, self._until_admitted_s()
         if waiting_s and self._has_announced:
             return waiting_s
@@ -257,7 +273,7 @@ class Runner:
         is_asked = await reads.read_async(self._backend, reads.TTL_MS, [plan.request_key], None) is not None
         if due_ms is None and not is_asked:
             pause_s = (plan.timetable(max(after_ms, now_ms)) - now_ms) / 1000
-            # Where writes are dear, most processes should read that the run has begun, and not compete for it.
+            # Where writes are expensive, most processes should read that the run has begun, and not compete for it.
             return pause_s + secrets.randbelow(1000) / 1000 * min(self._backend.write_pause_s / 2, pause_s / 10)
         wanted = last.following(max(now_ms, after_ms + 1) if due_ms is None else due_ms)
         # A new schedule has missed nothing while its first process was starting.
@@ -266,14 +282,17 @@ class Runner:
         return await self._compete(seen, plan.record(wanted), plan.request_key if is_asked else None, on_start)
 
     async def _begin_again(self, seen: bytes, last: Record, now_ms: int) -> None:
-        """Drop a record from the future, which would block all runs until then."""
+        """Replace a record that is dated in the future by a new one. It would block all runs until its date."""
         if await self._replace(seen, self.plan.record(Record(now_ms, "new"))):
             dates = (date_of(one, self.plan.zone) for one in (max(last.due_ms, last.since_ms), now_ms))
             text = "schedule %r begins again: its record is of %s, but the group's date is now %s"
             problems.log(logger, logging.WARNING, text, self.plan.name, *dates)
 
     async def _compete(self, seen: bytes, wanted: Record, request: bytes | None, on_start: Callable[[], None]) -> float:
-        """Start the attempt `wanted` if the lock is free and the record still equals `seen`."""
+        """Start the attempt `wanted` if the lock is free and the stored record still equals `seen`.
+
+        `request` is the key of a `run_now` request to delete. Returns the seconds until the next step.
+        """
         if len(self._overdue) >= MAX_OVERDUE:
             raise TenureError(f"{MAX_OVERDUE} runs in this process have not returned: restart it, and mend the job")
         keeper, claim = (
@@ -354,7 +373,10 @@ class Runner:
             self._job = None
 
     def _leave_behind(self, job: Job, task: asyncio.Task[Outcome]) -> Outcome:
-        """Python cannot stop a thread. So the function is told, and the schedule goes on without it."""
+        """Fail a run that has exceeded its time limit, and signal its function to stop.
+
+        Python cannot stop a thread, so the schedule goes on while the function may still be running.
+        """
         name, error = self.plan.name, f"it has exceeded its time limit of {self.plan.time_limit_s:g} s"
         job.run.stopping.set()
         job.run.lost.set()

@@ -1,4 +1,8 @@
-"""`Schedule`, the decorated function, and `Scheduler`, which has the runners of one store in one process."""
+"""`Schedule`, the decorated function, and `Scheduler`, which has the runners of one store in one process.
+
+A `Runner` is the task that starts the runs of one schedule. A process *takes part* in a schedule if it may start runs.
+A *worker* is a process that a server such as gunicorn has forked from its main process.
+"""
 
 from __future__ import annotations
 
@@ -140,10 +144,10 @@ class Schedule(Generic[P, R]):
 
 
 class Scheduler:
-    """Any thread, unless noted."""
+    """Starts and stops the runners of one store in one process. Any thread, unless noted."""
 
     def __init__(self, backend: Backend, for_workers: dict[str, tuple[Plan, Callable[[Run], Any], float]]) -> None:
-        """`for_workers` has the schedules that a server's workers continue. Forked children inherit it."""
+        """`for_workers` collects the schedules that a server's workers continue. Forked children inherit it."""
         self.backend = backend
         self._for_workers = for_workers
         self._runners: dict[str, Runner] = {}
@@ -151,7 +155,10 @@ class Scheduler:
         self._asking: asyncio.Task[None] | None = None
 
     def start(self, plan: Plan, call: Callable[[Run], Any], loop: asyncio.AbstractEventLoop | None) -> None:
-        """Take part in a schedule, unless this process does."""
+        """Create a schedule's runner unless it exists, and start it if this process may take part.
+
+        Raises `InvalidArgument` if another schedule of this process has the same name.
+        """
         self.backend.attach()
         call = partial(call_wrapped, call)
         if (present := self._runners.get(plan.name)) is not None and not present.is_wanted():
@@ -186,7 +193,7 @@ class Scheduler:
             self._runners.setdefault(name, Runner(self.backend, plan, call, None, None, settled_at))
 
     def start_inherited(self) -> None:
-        """... and then take part in them."""
+        """In a new worker: start the runners that `add_inherited` has created, if this process may take part."""
         self.backend.attach()
         for runner in self._runners.copy().values() if takes_part() else ():
             self._take_part(runner)
@@ -202,7 +209,7 @@ class Scheduler:
             self._runners.pop(plan.name, None)
 
     def wake(self, name: str) -> None:
-        """Have the runner of a schedule look at the store now."""
+        """Wake the runner of the schedule `name`, so that it checks for a due or requested run now."""
         if (runner := self._runners.get(name)) is not None:
             background().post(runner.wake)
 
@@ -238,7 +245,10 @@ class Scheduler:
             self._asking = background().spawn(self._look_for_requests())
 
     async def _look_for_requests(self) -> None:
-        """A watch would wake this process for every write of the store."""
+        """Poll for the `run_now` requests of other processes, and wake their runners.
+
+        This polls because a watch would wake this process for every write of the store.
+        """
         await asyncio.sleep(REQUESTS_S)
         while any(runner.is_wanted() for runner in self._runners.copy().values()):
             with contextlib.suppress(TenureError):  # the runners report an outage

@@ -1,7 +1,12 @@
-"""`LiveSettings`: keeps a settings object current. After each change, a task has a new instance of the model built.
+"""`LiveSettings`: keeps a settings object current. After each change, a task builds a new instance of the model.
 
-It reads the whole prefix instead of applying single changes. So every instance shows one state of the store, and never
-half of a write. Validators and callbacks are the application's code, and run in other threads than the task.
+The *model* is the user's dataclass or pydantic model. The *settings object* is a proxy that passes reads on to the
+newest instance. The task runs on the background thread. The member's *own copy* is its replica, read without a fence,
+so it may be out of date. A *notice* publishes a problem in the group (see `problems.py`). The docstring of
+`tenure._api` explains the other terms.
+
+The task reads the whole prefix instead of applying single changes. So every instance shows one state of the store, and
+never half of a write. Validators and callbacks are the application's code, and run in other threads than the task.
 """
 
 from __future__ import annotations
@@ -51,15 +56,18 @@ __all__ = ["LiveSettings", "Stored"]
 logger = logging.getLogger("tenure.settings")
 
 RETRY_S = 0.05
-ATTEMPT_S = 2.0  # of one read by the task
+ATTEMPT_S = 2.0  # the timeout of one read after an outage at the start, and of one wait for changes
 CHILD_WAIT_S = 1.0  # the longest that the first read of a field waits in a forked child
-MAX_AGE_S = 0.5  # of the values where no thread follows them, so that the caller reads them again
+MAX_AGE_S = 0.5  # where no thread follows the store, a caller reads values again once they are this old
 STALE_S = 6.0  # without a sign of the leader, after which the values count as out of date
 OUTAGE = (Timeout, MemberFailed, NotLeader, Overloaded)
 
 
 class Stored(NamedTuple):
-    """The values below the prefix by field name. `outage` is why they may be old; None if they were read fenced."""
+    """The stored values below the prefix, by field name, and the store's version that has them.
+
+    `outage` is the error that prevented a fenced read at the start, so that the values may be old; otherwise None.
+    """
 
     values: dict[str, bytes]
     version: int
@@ -67,7 +75,10 @@ class Stored(NamedTuple):
 
 
 class State(NamedTuple):
-    """What was made of `stored`. `valid` has the values that `instance` was built from."""
+    """The model instance that was built from `stored`.
+
+    `valid` has the values that `instance` was built from, and `errors` says by field name why others were rejected.
+    """
 
     stored: Stored
     instance: Any
@@ -84,17 +95,17 @@ class Follower:
         self.building = asyncio.Lock()
         self.subscription: Subscription | None = None
         self.read_at = -math.inf  # when the latest fenced read began
-        self.stale_since: float | None = None  # set once that was reported
+        self.stale_since: float | None = None  # when the outage began; None unless one was reported
 
 
 class LiveSettings(SettingsCell):
-    """Any thread, unless noted.
+    """Follows the keys below a prefix, and keeps an instance of the model current. Any thread, unless noted.
 
     Attributes:
-        prefix: the beginning of its keys.
+        prefix: the beginning of the settings' keys.
         proxy: what `store.settings` returns.
         current: the newest instance.
-        here: the mark of the process in which a task follows the store.
+        here: `here[0]` is true if a task follows the store in this process. It is false in a newly forked child.
     """
 
     def __init__(
@@ -121,17 +132,17 @@ class LiveSettings(SettingsCell):
     # ------------------------------------------------------------------------------------------------------- for users
 
     def is_current(self) -> bool:
-        """See `Feed`."""
+        """Whether the settings follow the group: the leader was heard recently, and the store is open."""
         self._resume_if_new()
         return self._is_current(self._follower.get())
 
     def errors(self) -> dict[str, str]:
-        """See `Feed`."""
+        """Return why stored values were rejected, by field name."""
         self._resume_if_new()
         return dict(self._state.errors)
 
     def wait(self, limit_s: float) -> bool:
-        """See `Feed`."""
+        """Wait until the settings show every acknowledged write. Returns False if `limit_s` seconds pass first."""
         self._backend.attach()
         with contextlib.suppress(Overdue):
             background().run(self._catch_up, limit_s)
@@ -139,7 +150,7 @@ class LiveSettings(SettingsCell):
         return False
 
     async def wait_async(self, limit_s: float) -> bool:
-        """See `Feed`."""
+        """See `wait`."""
         self._backend.attach()
         with contextlib.suppress(Overdue):
             await background().run_async(self._catch_up, limit_s)
@@ -147,7 +158,7 @@ class LiveSettings(SettingsCell):
         return False
 
     def add_callback(self, callback: Callable[[Any, Any], object]) -> None:
-        """Have a blocking function called after each change."""
+        """Register a blocking function, which is called as `callback(before, after)` after each change."""
         note_hub()
         self._serve_workers()
         self._resume_if_new()
@@ -160,7 +171,11 @@ class LiveSettings(SettingsCell):
     # --------------------------------------------------------------------------------------------------- the beginning
 
     async def read_first(self, limit_s: float | None, *, is_final: bool) -> Stored:
-        """Without an answer in time, return the member's own copy. If that will not do, go on unless `is_final`."""
+        """Read the values for the first instance, waiting up to `limit_s` seconds.
+
+        In an outage, return the member's own copy, or no values without one. That is not enough in strict mode, or if a
+        required field is missing. Then raise if `is_final`, and otherwise read again with the default timeout.
+        """
         try:
             return await self._read(limit_s)
         except OUTAGE as error:
@@ -172,7 +187,10 @@ class LiveSettings(SettingsCell):
         return await self._read(None)
 
     def begin(self, stored: Stored) -> None:
-        """Build the first instance in the caller's thread, which may be importing a module that a validator needs."""
+        """Build the first instance from `stored`. Raises `InvalidArgument` if the values do not fit the model.
+
+        This runs in the caller's thread, which may be importing a module that a validator needs.
+        """
         try:
             state = self._next_state(stored, None)
         except Unfit as unfit:
@@ -193,7 +211,7 @@ class LiveSettings(SettingsCell):
             logger.warning("the admin page cannot show the settings below %r", self._name, exc_info=True)
 
     def start(self) -> None:
-        """Report how the beginning went, and follow the store."""
+        """Report an outage or invalid values of the first read, and start following the store."""
         state = self._state
         if state.stored.outage is not None:
             source = "this member's own copy" if state.stored.values else "their defaults"
@@ -204,7 +222,7 @@ class LiveSettings(SettingsCell):
         self._follow_here()
 
     def has_callbacks(self) -> bool:
-        """Whether a worker must follow the store without being asked for a field."""
+        """Whether callbacks are registered. A forked worker must then follow the store even if it reads no field."""
         return bool(self._callbacks)
 
     def _follow_here(self) -> None:
@@ -214,7 +232,10 @@ class LiveSettings(SettingsCell):
             self.here = this_process().here
 
     def resume(self) -> None:
-        """Read the settings in a process in which no task follows them. Without an answer, the values stay."""
+        """Read the settings again and try to start the task, in a process where none runs, such as a forked child.
+
+        If the group does not answer, the values stay as they are.
+        """
         if now_s() >= self._fresh_until or may_keep_threads():
             self.refresh(CHILD_WAIT_S)
             self._fresh_until = now_s() + MAX_AGE_S
@@ -224,12 +245,12 @@ class LiveSettings(SettingsCell):
     # ---------------------------------------------------------------------------------------------- after an own write
 
     def follows(self, key: bytes) -> bool:
-        """Whether a change of this key matters."""
+        """Whether `key` can be a field of the model, so that a change of it affects the settings."""
         names = self._builder.names
         return key.startswith(self.prefix) and (names is None or self._field_of(key) in names)
 
     def refresh(self, limit_s: float) -> bool:
-        """Like `wait`, but it raises no error of its own."""
+        """Wait until the settings show every acknowledged write. Returns False after a timeout or a store's error."""
         try:
             return self.wait(limit_s)
         except (TenureError, RuntimeError) as error:
@@ -270,7 +291,7 @@ class LiveSettings(SettingsCell):
                     self._report_stale(follower, str(error), unexpected=error)
                 if isinstance(error, ForkedProcess):
                     return
-                with contextlib.suppress(TenureError, RuntimeError):  # it may have applied more of its log
+                with contextlib.suppress(TenureError, RuntimeError):  # the member may have applied more of its log
                     if (own := self._own_copy()) is not None:
                         await self._publish(own)
                 await asyncio.sleep(RETRY_S if isinstance(error, Timeout) else 10 * RETRY_S)
@@ -306,7 +327,7 @@ class LiveSettings(SettingsCell):
                 await asyncio.sleep(RETRY_S)
 
     async def _load(self) -> int:
-        """Show a state that has every acknowledged write. Returns its version."""
+        """Read the values with a fence, and publish them. Returns the version that was read."""
         began, before = now_s(), self._state
         stored = await self._read(ATTEMPT_S if self._state.stored.outage else None)
         await self._publish(stored, is_restored=stored.version < before.stored.version)
@@ -320,9 +341,10 @@ class LiveSettings(SettingsCell):
         return self._stored(*await reads.range_async(self._backend, *span(self.prefix, None, None), limit_s))
 
     def _count_as_used(self, stored: Stored) -> bool:
-        """Read the keys if they can be evicted, and return whether they can.
+        """If the store may evict keys, read the settings' keys so that they count as used. Returns whether it may.
 
-        Not every field has a notice that protects it, and a leader of release 01a181e4 ignores the notices.
+        The notices of `keep_listed` protect keys from eviction, too. But not every field has one, and a leader of
+        release 01a181e4 ignores them.
         """
         with contextlib.suppress(TenureError):
             if (view := self._backend.view()) is not None and view.is_evictable():
@@ -342,7 +364,10 @@ class LiveSettings(SettingsCell):
         return key[len(self.prefix) :].decode(errors="replace")
 
     async def _publish(self, stored: Stored, *, is_restored: bool = False) -> None:
-        """Reads may end out of order, so only a restore takes the settings back to an earlier version."""
+        """Build an instance from `stored`, make it current, report its errors, and start the callbacks.
+
+        Reads may end out of order, so an earlier version is ignored unless the store `is_restored` from a backup.
+        """
         follower = self._follower.get()
         async with follower.building:
             before = self._state
@@ -360,7 +385,10 @@ class LiveSettings(SettingsCell):
             follower.telling = background().spawn(self._tell())
 
     def _next_state(self, stored: Stored, before: State | None) -> State:
-        """It runs the model's validators. Only without a state `before`, it raises `Unfit`."""
+        """Build the `State` for `stored`, which runs the model's validators.
+
+        Invalid values fall back to those of `before`, or to defaults. This raises `Unfit` only if `before` is None.
+        """
         builder, valid = self._builder, {} if before is None else before.valid
         try:
             if self._strict:
@@ -413,7 +441,7 @@ class LiveSettings(SettingsCell):
     def _report_stale(
         self, follower: Follower, cause: str, unexpected: Exception | None = None, for_s: float = 0.0
     ) -> None:
-        """`for_s` is how long the outage has lasted already."""
+        """Log and post, once for each outage, that the settings may be out of date. It has lasted `for_s` seconds."""
         if follower.stale_since is None and not self._backend.is_closed():
             follower.stale_since = now_s() - for_s
             message = f"the settings below {self._name!r} may be out of date: {cause}"
@@ -422,7 +450,11 @@ class LiveSettings(SettingsCell):
             problems.report(self._backend, "settings_stale", self.prefix, message, lasting=True)
 
     def _report_current(self, follower: Follower) -> None:
-        """During an outage no notice reaches the group, so one says afterwards what has happened."""
+        """Log that an outage has ended, and remove its notice.
+
+        No notice reaches the group during an outage. So after a long outage, a short-lived notice says what has
+        happened.
+        """
         if follower.stale_since is not None:
             lasted_s, follower.stale_since = now_s() - follower.stale_since, None
             message = f"the settings below {self._name!r} are current again, after {lasted_s:.1f} s"
@@ -448,7 +480,10 @@ class LiveSettings(SettingsCell):
 
 
 async def wait_for_news(subscription: Subscription) -> None:
-    """One timer, where a bell's own time limit would wake the thread twice a second."""
+    """Wait until the subscription has a change or has ended, for at most `ATTEMPT_S` seconds.
+
+    This uses one timer, because the notifier's own timeout would wake the thread twice a second.
+    """
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(ATTEMPT_S):
             await subscription.bell.wait_for_async(subscription.has_news)

@@ -1,7 +1,8 @@
-"""Which settings the running processes use, with their types and defaults, for an admin page in any other process.
+"""Publishes which settings the running processes use, with types and defaults, for an admin page in any process.
 
-Each field is a notice (see `problems.py`) that is named after its key. A process lists the notices first, and writes
-only what is missing, different or about to expire. So the writes do not grow with the number of processes.
+Each field is a *notice*: a lock that no client waits for (see `problems.py`). The lock is named after the field's key,
+and its *note* describes the field. A process lists the notices first, and writes only those that are missing, different
+or about to expire. So the writes do not grow with the number of processes.
 
 The leader evicts no key that has such a notice (`_store/settings_in_use.pxd`).
 """
@@ -55,7 +56,10 @@ class Field(NamedTuple):
     is_secret: bool = False
 
     def encode(self) -> bytes:
-        """The note of its notice. The first line would name a process."""
+        """Encode the field as the note of its notice, shortened if necessary to fit into `MAX_NOTE` bytes.
+
+        The first line is empty, because in a note it would name a process.
+        """
         short = self._replace(type=cut(self.type), default=self.default and cut(self.default), choices=())
         notes = (
             b"\n" + json.dumps(one._as_json(), ensure_ascii=False).encode(errors="replace")
@@ -64,7 +68,10 @@ class Field(NamedTuple):
         return next(note for note in notes if len(note) <= MAX_NOTE)
 
     def _as_json(self) -> dict[str, object]:
-        """The note of an ordinary field is that of release 01a181e4, whose processes would otherwise replace it."""
+        """Return the attributes for JSON, without `is_secret` if it is false.
+
+        So an ordinary field has the same note as in release 01a181e4, whose processes would otherwise replace it.
+        """
         return {name: value for name, value in self._asdict().items() if value is not False}
 
 
@@ -73,7 +80,7 @@ def cut(text: str) -> str:
 
 
 def field_of(held: Held) -> Field | None:
-    """Return the field that a notice describes. Any client may have written its note."""
+    """Decode the field that a notice describes. Returns None for a malformed note, which any client can write."""
     try:
         got = json.loads(held.remark)
         default = None if got["default"] is None else str(got["default"])
@@ -84,7 +91,10 @@ def field_of(held: Held) -> Field | None:
 
 
 async def keep_listed(backend: Backend, prefix: bytes, fields: Mapping[str, Field], *, at_once: bool) -> None:
-    """Keep the notices of one settings object until this is cancelled. Only the background thread."""
+    """Post and renew the notices for the fields of one settings object, until this task is cancelled.
+
+    It begins after `SETTLING_S`, unless `at_once`. Only tenure's background thread runs it.
+    """
     await asyncio.sleep(0 if at_once else SETTLING_S)
     named = ((PREFIX + prefix + name.encode(errors="replace"), field) for name, field in fields.items())
     notes = {name: field.encode() for name, field in named if len(name) <= MAX_NAME}

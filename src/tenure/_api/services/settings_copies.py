@@ -2,6 +2,8 @@
 
 An instance is examined once. Each later copy then visits only what is mutable, and a flat list or set costs one call.
 Containers, dataclasses and pydantic models are copied. Other objects, such as a lock that a model has made, are shared.
+
+A *copier* is a function that copies one particular value. An immutable value needs none.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ PYDANTIC_SLOTS = ("__pydantic_extra__", "__pydantic_private__")
 
 
 def copiers_of(instance: object) -> Copiers:
-    """Return how to copy the values in an instance."""
+    """Examine an instance, and return the copier of each value in it, by the value's id."""
     search = Search()
     search.copier_of(instance, 0)
     if hasattr(instance, "__dict__"):
@@ -33,18 +35,18 @@ def copiers_of(instance: object) -> Copiers:
 
 
 def copied_items(copiers: Copiers) -> int:
-    """Return how many items the copies of all mutable containers have."""
+    """Return the total number of items in the mutable containers of `copiers`, as a measure of the copying cost."""
     containers = (set, dict, list, collections.deque)
     return sum(len(value) for value, copier in copiers.values() if copier and isinstance(value, containers))
 
 
 def own_copy(instance: Any) -> Any:
-    """Return an instance that shares nothing mutable with this one."""
+    """Return a copy of `instance` that shares no mutable container or model with it. An immutable one is not copied."""
     return instance if (copier := Search().copier_of(instance, 0)) is None else copier(instance)
 
 
 class Search:
-    """One walk through an instance."""
+    """Walks through one instance, and collects a copier for each mutable value in `found`."""
 
     def __init__(self) -> None:
         self.found: Copiers = {}
@@ -76,7 +78,7 @@ class Search:
 
 
 def is_frozen_model(value: Any) -> bool | None:
-    """Returns None for what is neither a dataclass nor a pydantic model."""
+    """Return whether a dataclass or pydantic instance is frozen, or None if `value` is neither."""
     if dataclasses.is_dataclass(value):
         return bool(value.__dataclass_params__.frozen)  # type: ignore[union-attr]
     return bool(value.model_config.get("frozen")) if hasattr(type(value), "__pydantic_validator__") else None

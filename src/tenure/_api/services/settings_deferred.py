@@ -1,4 +1,7 @@
-"""`DeferredFeed`: the source of a settings object whose store is not open yet. Reading a field opens the store."""
+"""`DeferredFeed`: the source of a settings object whose store is not open yet. Reading a field opens the store.
+
+The settings object is a proxy, which reads from a *source*: usually a `LiveSettings`, and here a substitute for one.
+"""
 
 from __future__ import annotations
 
@@ -20,12 +23,12 @@ __all__ = ["DeferredFeed"]
 
 
 class DeferredFeed:
-    """It has what the proxy and `Feed` use of `LiveSettings`. Any thread."""
+    """Stands in for a `LiveSettings`, towards the proxy and `Feed`, and opens the store on first use. Any thread."""
 
     def __init__(
         self, model: type, declare: Callable[[], object], when_open: Callable[[Callable[[], object]], None]
     ) -> None:
-        """`declare` opens the store and returns its settings object. `when_open` postpones a call until it is open."""
+        """`declare` opens the store and returns the real settings object. `when_open` defers a call until then."""
         Builder(model)  # refuses a wrong model now
         self._declare = declare
         self._when_open = when_open
@@ -41,47 +44,50 @@ class DeferredFeed:
 
     @property
     def prefix(self) -> bytes:
-        """See `LiveSettings`."""
+        """The prefix of the settings' keys. Reading it opens the store."""
         return self._feed().prefix
 
     @property
     def here(self) -> Mark:
-        """See `LiveSettings`."""
+        """A flag whose item 0 is true if a task follows the settings in this process; false before the store opens."""
         return NOWHERE if self._live is None else self._live.here
 
     @property
     def current(self) -> Any:
-        """See `LiveSettings`."""
+        """The newest instance of the model, or a placeholder until the store is open."""
         return self._unread if self._live is None else self._live.current
 
     def resume(self) -> None:
-        """See `LiveSettings`."""
+        """Open the store if necessary, and start following the settings in this process."""
         if not (feed := self._feed()).here[0]:
             feed.resume()
 
     def is_current(self) -> bool:
-        """See `Feed`."""
+        """Open the store if necessary, and return whether the settings follow the group."""
         return self._feed().is_current()
 
     def errors(self) -> dict[str, str]:
-        """See `Feed`."""
+        """Open the store if necessary, and return why stored values were rejected, by field name."""
         return self._feed().errors()
 
     def wait(self, limit_s: float) -> bool:
-        """See `Feed`."""
+        """Open the store if necessary, and wait until the settings show every acknowledged write.
+
+        Returns False if `limit_s` seconds pass first.
+        """
         return self._feed().wait(limit_s)
 
     async def wait_async(self, limit_s: float) -> bool:
-        """See `Feed`."""
+        """See `wait`."""
         return await (self._live or await asyncio.to_thread(self._feed)).wait_async(limit_s)
 
     def add_callback(self, callback: Callable[[Any, Any], object]) -> None:
-        """Callbacks are added at import, so that is no use of the store."""
+        """Register a callback once the store is open. This must not open it, since callbacks are added at import."""
         self._when_open(lambda: self._feed().add_callback(callback))
 
 
 def unread_instance(model: type, feed: Callable[[], LiveSettings]) -> object:
-    """Return what `isinstance`, `repr` and `dir` see before the first read."""
+    """Return the placeholder that `isinstance`, `repr` and `dir` see before the first field is read."""
     takes_extras = getattr(model, "model_config", {}).get("extra") == "allow"
 
     class Unread:

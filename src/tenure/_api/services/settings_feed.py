@@ -1,4 +1,4 @@
-"""`Feed`: what a program can ask about a settings object, which itself has only the names of its model."""
+"""`Feed`: the status and the callbacks of a settings object, whose own attributes are only those of its model."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Describes the fields of a settings model to operators. It calls the model's default factories."""
+"""Describes the fields of a settings model for the admin page: their types, defaults and choices.
+
+Describing a model calls its default factories.
+"""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ SECRETS = frozenset({"Secret", "SecretStr", "SecretBytes"})
 
 
 class Number(float):
-    """A JSON number with a fraction or an exponent.
+    """A JSON number with a fraction or an exponent, as a float that remembers its original text.
 
     Attributes:
         text: its digits as they were stored.
@@ -24,7 +24,7 @@ class Number(float):
 
 
 def pydantic_fields_of(model: Any) -> dict[str, Any]:
-    """Return the fields of a pydantic model or dataclass by their names; none for any other class."""
+    """Return the fields of a pydantic model or pydantic dataclass by name; an empty dictionary for any other class."""
     return getattr(model, "model_fields", None) or getattr(model, "__pydantic_fields__", {})
 
 
@@ -39,7 +39,7 @@ def key_of(name: str, field: Any) -> str:
 
 
 def hints_by_key(model: Any) -> dict[str, Any]:
-    """Return the hints of a class with named fields, under every name that JSON may give them."""
+    """Return the type hints of a model's or `TypedDict`'s fields, under each name or alias that JSON may use."""
     if fields := pydantic_fields_of(model):
         return {key: one.annotation for name, one in fields.items() for key in keys_of(name, one)}
     if isinstance(model, type) and (dataclasses.is_dataclass(model) or hasattr(model, "__total__")):
@@ -61,7 +61,10 @@ def alternatives_of(hint: Any) -> list[Any]:
 
 
 def with_decimals(hint: Any, value: Any) -> Any:
-    """Return parsed JSON in which each `Number` for a `Decimal` is text. Pydantic would pass it through a float."""
+    """Return parsed JSON in which the numbers for `Decimal` fields are replaced by their stored text.
+
+    Pydantic would convert such a number through a float, and lose digits.
+    """
     hints = alternatives_of(hint)
     if isinstance(value, Number):
         loses_digits = repr(value) != value.text or value.is_integer()  # pydantic reads 10.0 as 10

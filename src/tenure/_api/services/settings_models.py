@@ -30,7 +30,7 @@ COLLECTIONS = {list: list, set: set, frozenset: frozenset, tuple: tuple, abc.Seq
 
 
 class Unfit(ValueError):
-    """Values do not fit the model.
+    """Raised when stored values do not fit the model.
 
     Attributes:
         fields: what is wrong, by the name of each field that is to blame. Empty if only the whole is wrong.
@@ -99,7 +99,7 @@ class Builder:
 
 
 def parsed(value: bytes, number: type[float] = float) -> Any:
-    """A stored value as JSON, or else as text."""
+    """Parse a stored value as JSON, or return it as text if it is not JSON."""
     try:
         return json.loads(value, parse_float=number)
     except (ValueError, RecursionError):
@@ -111,7 +111,10 @@ def as_text(value: bytes) -> str:
 
 
 def build_pydantic(model: type, validate_json: Callable[[str], Any], values: Mapping[str, bytes]) -> Any:
-    """Validate as JSON, in which even strict models accept dates and sets."""
+    """Build a pydantic model from stored values, or raise `Unfit`. A rejected value is tried again as plain text.
+
+    The values are validated as JSON, because in that mode even strict models accept dates and sets.
+    """
     from pydantic import ValidationError
 
     fields = with_decimals(model, {name: parsed_for_pydantic(value) for name, value in values.items()})
@@ -134,7 +137,10 @@ def build_pydantic(model: type, validate_json: Callable[[str], Any], values: Map
 
 
 def parsed_for_pydantic(value: bytes) -> Any:
-    """Pydantic's parser refuses some JSON that Python's accepts, and would not say which field has it."""
+    """Parse a stored value as JSON, or return it as text if Python's parser or pydantic's refuses it.
+
+    Pydantic's parser refuses some JSON that Python's accepts, and its error would not name the field.
+    """
     from pydantic_core import from_json
 
     try:
@@ -145,7 +151,10 @@ def parsed_for_pydantic(value: bytes) -> Any:
 
 
 def from_stored(convert: Converter, value: bytes) -> Any:
-    """Convert a stored value. `1.10` is valid JSON, but a field for text wants those four characters."""
+    """Convert a stored value to its field's type: as JSON first, and else as plain text.
+
+    For example, `1.10` is valid JSON, but a field for text wants those four characters.
+    """
     try:
         return convert(parsed(value))
     except ValueError:
@@ -155,7 +164,10 @@ def from_stored(convert: Converter, value: bytes) -> Any:
 
 
 def build_dataclass(model: type, converters: Mapping[str, Converter], values: Any) -> Any:
-    """Unknown names are ignored: during a deployment, they belong to the next version of the model."""
+    """Build a dataclass from a dictionary of values, or raise `Unfit`.
+
+    Unknown names are ignored: during a deployment, they belong to the next version of the model.
+    """
     expect(dict, values)
     arguments, wrong = {}, {}
     for field in dataclasses.fields(model):
@@ -176,7 +188,7 @@ def is_required(field: dataclasses.Field[Any]) -> bool:
 
 
 def field_converters(model: type, outer: tuple[type, ...]) -> dict[str, Converter]:
-    """The converter of each field of a dataclass that is nested in the dataclasses `outer`."""
+    """Return a converter for each field of a dataclass. `outer` has the dataclasses that enclose this one."""
     try:
         hints = get_type_hints(model)
     except NameError as error:
@@ -185,7 +197,10 @@ def field_converters(model: type, outer: tuple[type, ...]) -> dict[str, Converte
 
 
 def converter_of(hint: Any, outer: tuple[type, ...]) -> Converter:
-    """The converter for a type. An unsupported type is refused now, and not when its key is first set."""
+    """Return the function that converts parsed JSON to the type `hint`.
+
+    An unsupported type raises `InvalidArgument` now, and not when its key is first set.
+    """
     kind, arguments = get_origin(hint) or hint, get_args(hint)
     if kind is Any or kind is object:
         return lambda value: value
@@ -211,7 +226,7 @@ def converter_of(hint: Any, outer: tuple[type, ...]) -> Converter:
 
 
 def expect(kind: type, value: Any) -> Any:
-    """`value`, if it is of exactly that type. An int is also a float, but a bool is not a number."""
+    """Return `value` if its type is exactly `kind`, or raise `ValueError`. An int passes as a float, a bool not."""
     if kind is float and type(value) is int:
         return float(value)
     if type(value) is not kind:
@@ -220,7 +235,7 @@ def expect(kind: type, value: Any) -> Any:
 
 
 def choose(choices: list[tuple[Any, Any]], value: Any) -> Any:
-    """The result that is paired with `value`."""
+    """Return the result that `choices` pairs with `value`, for a `Literal` or an enum. Raises `ValueError` if none."""
     for stored, result in choices:
         if type(stored) is type(value) and stored == value:
             return result
@@ -228,7 +243,7 @@ def choose(choices: list[tuple[Any, Any]], value: Any) -> Any:
 
 
 def first_that_fits(converters: list[Converter], value: Any) -> Any:
-    """Convert to a union."""
+    """Convert `value` for a union type, with the first converter that accepts it."""
     problems = []
     for convert in converters:
         try:

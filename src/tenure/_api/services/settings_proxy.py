@@ -1,5 +1,6 @@
 """The object that `store.settings` returns. It passes reads on to the newest instance of the model.
 
+The proxy reads from a `Source`. In a forked child, or before the store is open, the first use resumes that source.
 Only reading a name of the model or all its values, copying and comparing count as use. gevent and debuggers look at
 every object of the heap, at moments when no thread may be started and no socket touched.
 
@@ -37,7 +38,10 @@ SHALLOW = ("model_copy", "copy")  # pydantic's methods whose result shares the l
 
 
 class Source(Protocol):
-    """A `LiveSettings`. Unless `here[0]` is true, `current` is up to date only after `resume`."""
+    """What a proxy needs of a `LiveSettings` or a `DeferredFeed`.
+
+    `current` is the newest instance of the model. Unless `here[0]` is true, it is up to date only after `resume`.
+    """
 
     @property
     def current(self) -> Any: ...
@@ -49,7 +53,10 @@ class Source(Protocol):
 
 
 def proxy_of(source: Source, model: type) -> Any:
-    """`source` is in a closure, so that no name collides with a field."""
+    """Return a read-only settings object that passes attribute reads on to `source.current`.
+
+    `source` is kept in a closure, so that no attribute of the proxy collides with a field.
+    """
     fields = getattr(model, "__dataclass_fields__", None) or getattr(model, "model_fields", ())
     names = {name for name in (*dir(model), *fields) if not name.startswith("__")}.union(WHOLE)
     shallow = SHALLOW if hasattr(model, "model_copy") else ()
@@ -106,5 +113,5 @@ def proxy_of(source: Source, model: type) -> Any:
 
 
 def source_of(settings: object) -> object:
-    """Return what a proxy stands on; None for any other object."""
+    """Return the `Source` that a settings object reads from, or None for any other object."""
     return getattr(type(settings), "_tenure_source", None)

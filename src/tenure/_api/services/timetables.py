@@ -1,4 +1,8 @@
-"""When a schedule is due: at an interval, at a time of day, or by a cron line. Instants are Unix milliseconds."""
+"""When a schedule is due: at an interval, at a time of day, or by a cron line. Instants are Unix milliseconds.
+
+A *timetable* is a function that returns the first due instant after a given instant. A *record* is what the store keeps
+of a schedule.
+"""
 
 from __future__ import annotations
 
@@ -43,12 +47,12 @@ BEGINNINGS: dict[str, Callable[[datetime], bool]] = {
 
 
 def date_of(instant: int, zone: tzinfo) -> datetime:
-    """An instant as a date in `zone`."""
+    """Convert an instant to a `datetime` in `zone`."""
     return (EPOCH + instant * MILLISECOND).astimezone(zone)
 
 
 def instant_of(date: datetime) -> int:
-    """A date as an instant."""
+    """Convert an aware `datetime` to an instant."""
     return (date - EPOCH) // MILLISECOND
 
 
@@ -76,11 +80,11 @@ def spelled_out(every: object) -> object:
 
 
 def description_of(every: object, zone: tzinfo) -> tuple[str, str | None]:
-    """How a record names a timetable and its zone. An interval has none."""
+    """Return the texts by which a record names a timetable and its time zone. An interval's zone is None."""
     if isinstance(every := spelled_out(every), timedelta):
         return f"{every // MILLISECOND / 1000:.3f}".rstrip("0").removesuffix(".") + "s", None
     name = str(zone)
-    return " ".join(str(every).split()), zone.tzname(None) if " at 0x" in name else name  # an address differs
+    return " ".join(str(every).split()), zone.tzname(None) if " at 0x" in name else name  # addresses differ by process
 
 
 def every_of(recorded: object) -> object:
@@ -116,14 +120,21 @@ def timetable_of(every: object, zone: tzinfo) -> Timetable:
 
 
 def next_daily(at: time, zone: tzinfo, after: int) -> int:
-    """Once a day, also when the clocks change: a repeated time counts the first time, and a skipped one is shifted."""
+    """Return the first instant after `after` at which the time of day in `zone` is `at`.
+
+    There is one such instant a day, also when the clocks change: a repeated time counts only the first time, and a
+    skipped time is shifted.
+    """
     today = date_of(after, zone).date()
     instants = (instant_of(datetime.combine(today + timedelta(days), at, zone)) for days in count(-1))
     return next(instant for instant in instants if instant > after)
 
 
 def next_beginning(is_wanted: Callable[[datetime], bool], zone: tzinfo, after: int) -> int:
-    """The next midnight of a wanted day. Unlike other cron lines, these need no package."""
+    """Return the next midnight that begins a day for which `is_wanted` is true.
+
+    This serves "@daily", "@weekly" and the like, which unlike other cron lines need no extra package.
+    """
     while not is_wanted(day := date_of(after := next_daily(time(), zone, after), zone)):
         days = next(days for days in count(1) if is_wanted(day + timedelta(days)))
         after += max(0, days - 2) * DAY_MS  # not all the way, since a day can be shorter
@@ -131,7 +142,7 @@ def next_beginning(is_wanted: Callable[[datetime], bool], zone: tzinfo, after: i
 
 
 def next_hour(zone: tzinfo, after: int) -> int:
-    """The next full hour of a zone, which may differ from UTC by half an hour."""
+    """Return the first full hour in `zone` after `after`. A zone may differ from UTC by half an hour."""
     offset = (date_of(after, zone).utcoffset() or timedelta()) // MILLISECOND
     return ((after + offset) // HOUR_MS + 1) * HOUR_MS - offset
 
