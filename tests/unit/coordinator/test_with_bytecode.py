@@ -1,0 +1,80 @@
+"""`ExitOfBlock` recognizes a `with` statement by the opcode that looks up `__exit__`.
+
+If a new Python changes that opcode, locks still seem to work. But a lock whose `__exit__` a signal interrupts is then
+renewed for ever. These tests fail instead: add the new opcode to `LOOKS_UP_EXIT`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import weakref
+
+from tenure._api.locks.blocks import ExitOfBlock
+
+RUNS = 200  # enough for the interpreter to specialize the bytecode
+
+
+class Recorder:
+    """A context manager that records which exits were recognized as those of a `with` statement."""
+
+    def __init__(self):
+        self.exits = []
+        self.recognized = 0
+
+    def _expect(self, frame_id, entry, leave):
+        entry.exit = weakref.ref(leave)
+        self.exits.append(entry)
+
+    def _leave(self, entry, *error):
+        self.recognized += 1
+
+    def __enter__(self):
+        """Return whether the exit was looked up before this call, and the interpreter still has it."""
+        return bool(self.exits) and self.exits[-1].is_open()
+
+    @ExitOfBlock
+    def __exit__(self, *error):
+        pass
+
+
+class AsyncRecorder(Recorder):
+    async def _leave(self, entry, *error):
+        self.recognized += 1
+
+    async def __aenter__(self):
+        return self.__enter__()
+
+    @ExitOfBlock
+    async def __aexit__(self, *error):
+        pass
+
+
+def test_with_statement_is_recognized_by_its_opcode():
+    recorder = Recorder()
+    for _ in range(RUNS):
+        with recorder as is_open:
+            assert is_open, "this Python compiles `with` differently: update LOOKS_UP_EXIT"
+        assert not recorder.exits[-1].is_open()
+    assert recorder.recognized == RUNS
+
+
+def test_async_with_statement_is_recognized_by_its_opcode():
+    recorder = AsyncRecorder()
+
+    async def enter_repeatedly():
+        for _ in range(RUNS):
+            async with recorder as is_open:
+                assert is_open, "this Python compiles `async with` differently: update LOOKS_UP_EXIT"
+            assert not recorder.exits[-1].is_open()
+
+    asyncio.run(enter_repeatedly())
+    assert recorder.recognized == RUNS
+
+
+def test_other_lookups_of_exit_get_the_plain_method():
+    recorder = Recorder()
+    recorder.__exit__(None, None, None)
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(recorder)
+    assert (recorder.exits, recorder.recognized) == ([], 0)
