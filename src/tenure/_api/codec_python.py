@@ -8,9 +8,12 @@ from __future__ import annotations
 
 import io
 import math
+import re
 import zlib
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, TypeVar, overload
+
+from tenure._wire.varints import VARINT_PATTERN, append_varint, decode_varint
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -40,6 +43,8 @@ T = TypeVar("T")
 REDIS, TRANSACTION, ONCE, LOCK = 1, 2, 3, 4  # the first byte of a request
 CLIENT_NUMBER = 1 << 61
 DIGEST_BITS = 24
+LOCK_NUMBERS = re.compile(b"%b(%b)(%b)" % ((VARINT_PATTERN,) * 3))  # holder, TTL, timeout
+MALFORMED_ANSWER = "the member's answer is malformed"
 UNDECIDED = object()
 pin = watching = None  # only a replica has states to pin, and a journal
 
@@ -222,29 +227,37 @@ def pack(*fields: int | bytes) -> bytes:
     """Encode numbers as varints, and byte strings as their size followed by their bytes."""
     out = bytearray()
     for field in fields:
-        number = len(field) if isinstance(field, bytes) else field
-        while number >= 0x80:
-            out.append(number & 0x7F | 0x80)
-            number >>= 7
-        out.append(number)
         if isinstance(field, bytes):
+            if (size := len(field)) < 0x80:  # most varints have one byte, and need no call
+                out.append(size)
+            else:
+                append_varint(out, size)
             out += field
+        elif field < 0x80:
+            out.append(field)
+        else:
+            append_varint(out, field)
     return bytes(out)
 
 
-def unpack(answer: bytes, count: int) -> tuple[int, ...]:
-    """Decode exactly `count` varints."""
-    numbers = []
-    number = shift = 0
-    for byte in answer:
-        number |= (byte & 0x7F) << shift
-        shift += 7
-        if byte < 0x80:
-            numbers.append(number)
-            number = shift = 0
-    if shift or len(numbers) != count:
-        raise ValueError("the member's answer is malformed")
-    return tuple(numbers)
+def decode_number(answer: bytes, offset: int = 0) -> int:
+    """Decode the varint at `offset`, which must end the answer."""
+    try:
+        number, end = decode_varint(answer, offset)
+    except IndexError:
+        raise ValueError(MALFORMED_ANSWER) from None
+    if end != len(answer):
+        raise ValueError(MALFORMED_ANSWER)
+    return number
+
+
+def decode_commit(answer: bytes) -> tuple[int, int]:
+    """Decode the answer to a transaction: a status, and a number that the status explains."""
+    try:
+        status, offset = decode_varint(answer)
+    except IndexError:
+        raise ValueError(MALFORMED_ANSWER) from None
+    return status, decode_number(answer, offset)
 
 
 def encode(arguments: Iterable[bytes], database: int = 0, protocol: int = 3) -> bytes:
@@ -283,6 +296,22 @@ def encode_lock(kind: int, name: bytes, holder: int, ttl_ms: int = 0, wait_ms: i
     return pack(LOCK, kind, name, holder, ttl_ms, wait_ms, *((note, 0) if note else ()))
 
 
+def split_lock(request: bytes) -> tuple[bytes, bytes, bytes, bytes, bytes] | None:
+    """Split a lock request around its durations, so that a caller can replace them. None: the request is malformed.
+
+    Returns:
+        The lock's name, and four parts that add up to the request: all before the TTL, the TTL, the timeout, and the
+        rest. The durations are varints in milliseconds.
+    """
+    try:
+        size, name_at = decode_varint(request, 2)
+    except IndexError:
+        return None
+    if size > len(request) or (found := LOCK_NUMBERS.match(request, name_at + size)) is None:
+        return None
+    return request[name_at : name_at + size], request[: found.start(1)], found[1], found[2], request[found.end() :]
+
+
 def encode_numbered(session: int, number: int, below: int, request: bytes) -> bytes:
     digest = zlib.crc32(request) % (1 << DIGEST_BITS)  # members only compare digests, so any function will do
     numbers = pack(CLIENT_NUMBER | number << DIGEST_BITS | digest, CLIENT_NUMBER | below << DIGEST_BITS)
@@ -315,8 +344,8 @@ locks = SimpleNamespace(
     REVOKE=4,
     FOR_EVER_MS=1 << 52,
     encode=encode_lock,
-    decode=lambda answer: unpack(answer, 1)[0],
+    decode=decode_number,
     kind_of=lambda request: request[1] if len(request) > 1 and request[0] == LOCK else 0,
 )
 deduplication = SimpleNamespace(encode_for_client=encode_numbered)
-transaction = SimpleNamespace(DONE=0, CHANGED=1, FULL=2, encode=encode_transaction, decode=lambda said: unpack(said, 2))
+transaction = SimpleNamespace(DONE=0, CHANGED=1, FULL=2, encode=encode_transaction, decode=decode_commit)

@@ -9,10 +9,11 @@ from __future__ import annotations
 import re
 
 from tenure._api.codec import locks
+from tenure._wire.varints import VARINT_PATTERN, pad_varint
 
 __all__ = ["as_repetition"]
 
-NUMBERED_HEAD = re.compile(rb"\x03.{8}(?:[\x80-\xff]*[\x00-\x7f]){2}", re.DOTALL)  # language, session, two numbers
+NUMBERED_HEAD = re.compile(rb"\x03.{8}" + VARINT_PATTERN * 2, re.DOTALL)  # language, session, two numbers
 
 
 def as_repetition(request: bytes) -> bytes:
@@ -23,4 +24,4 @@ def as_repetition(request: bytes) -> bytes:
         end = len(request)
     else:
         return request
-    return request[: end - 1] + bytes((request[end - 1] | 0x80, 0)) + request[end:]
+    return pad_varint(request[:end]) + request[end:]

@@ -19,6 +19,7 @@ from tenure._api.codec import locks
 from tenure._api.codec_python import REDIS
 from tenure._process.background import background
 from tenure._version import __version__
+from tenure._wire.varints import decode_varint
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -154,7 +155,5 @@ def operation_of(request: bytes) -> str:
     """A Redis command's name follows the language, protocol and database, the number of arguments, and its size."""
     if request[0] != REDIS:
         return {0: "commit", locks.REVOKE: "revoke"}.get(locks.kind_of(request), "release")
-    size_at = 4
-    while request[size_at - 1] >= 0x80:  # a number has seven bits in each byte
-        size_at += 1
+    _, size_at = decode_varint(request, 3)
     return request[size_at + 1 : size_at + 1 + request[size_at]].decode()

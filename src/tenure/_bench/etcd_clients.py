@@ -20,6 +20,7 @@ from tenure._bench.etcd_cluster import metric
 from tenure._bench.live import KEY_SPACE
 from tenure._bench.redis import LOAD_LIMIT_S, Answers, weighed
 from tenure._bench.timing import percentile
+from tenure._wire.varints import encode_varint
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -77,11 +78,7 @@ end
 
 def field(number: int, content: bytes) -> bytes:
     """Encode a field of a protocol buffer that holds bytes or a message."""
-    size, head = len(content), bytearray([number << 3 | 2])
-    while size >= 0x80:
-        head.append(size & 0x7F | 0x80)
-        size >>= 7
-    return bytes([*head, size]) + content
+    return encode_varint(number << 3 | 2) + encode_varint(len(content)) + content
 
 
 def grpc_body(method: Method, value: bytes) -> bytes:

@@ -16,7 +16,8 @@ from tenure._api.watchers import WHOLE
 from tenure._memory.locks import Grant
 from tenure._memory.state import LOCKS, NEVER, keys_between
 from tenure._memory.transactions import check_sizes, first_changed_read
-from tenure._memory.wire import OK, CommandError, Reader, encode_reply
+from tenure._memory.wire import OK, CommandError, Reader
+from tenure._wire.resp import encode_reply
 
 if TYPE_CHECKING:
     from collections.abc import Callable

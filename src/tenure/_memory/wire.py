@@ -1,10 +1,10 @@
-"""Reads requests and writes replies: the reverse of `_api/codec_python.py`."""
+"""Reads requests: the reverse of `_api/codec_python.py`."""
 
 from __future__ import annotations
 
-import io
+from tenure._wire.varints import decode_varint
 
-__all__ = ["OK", "CommandError", "Reader", "encode_reply"]
+__all__ = ["OK", "CommandError", "Reader"]
 
 OK = "OK"
 
@@ -18,31 +18,23 @@ class Reader:
 
     def __init__(self, request: bytes) -> None:
         self.size = len(request)
-        self._stream = io.BytesIO(request)
+        self._request = request
+        self._offset = 0
 
     def has_more(self) -> bool:
         """Whether a field is left."""
-        return self._stream.tell() < self.size
+        return self._offset < self.size
 
     def number(self) -> int:
         """Read a varint."""
-        byte = self._stream.read(1)[0]
-        return byte if byte < 0x80 else byte & 0x7F | self.number() << 7
+        if (number := self._request[self._offset]) < 0x80:  # most varints have one byte, and need no call
+            self._offset += 1
+        else:
+            number, self._offset = decode_varint(self._request, self._offset)
+        return number
 
     def string(self) -> bytes:
         """Read a size, and that many bytes."""
-        return self._stream.read(self.number())
-
-
-def encode_reply(reply: object) -> bytes:
-    """Encode a command's result in RESP3."""
-    match reply:
-        case None:
-            return b"_\r\n"
-        case int():
-            return b":%d\r\n" % reply
-        case bytes():
-            return b"$%d\r\n%b\r\n" % (len(reply), reply)
-        case list():
-            return b"*%d\r\n" % len(reply) + b"".join(map(encode_reply, reply))
-    return f"{'-' if isinstance(reply, CommandError) else '+'}{reply}\r\n".encode()
+        size, start = decode_varint(self._request, self._offset)
+        self._offset = end = start + size
+        return self._request[start:end]

@@ -5,28 +5,13 @@ from __future__ import annotations
 import hashlib
 from typing import NamedTuple
 
+from tenure._api.codec_python import ONCE, TRANSACTION, split_lock
 from tenure._store import locks
+from tenure._wire.varints import decode_varint, encode_varint, pad_varint
 
 __all__ = ["LockRequest", "lock_request", "read_before"]
 
-TRANSACTION, NUMBERED = 2, 3  # languages
 SESSION_BYTES = 8
-
-
-def number_at(data: bytes, at: int) -> tuple[int, int]:
-    """Return a number and the offset behind it. Raises `IndexError`."""
-    number = shift = 0
-    while data[at] & 0x80 and shift < 63:
-        number, shift, at = number | (data[at] & 0x7F) << shift, shift + 7, at + 1
-    return number | data[at] << shift, at + 1
-
-
-def bytes_of(number: int) -> bytes:
-    found = bytearray()
-    while number > 0x7F:
-        found.append(number & 0x7F | 0x80)
-        number >>= 7
-    return bytes([*found, number])
 
 
 class LockRequest(NamedTuple):
@@ -49,38 +34,35 @@ class LockRequest(NamedTuple):
         timeout_ms = self.timeout_ms
         if self.kind == locks.TAKE and timeout_ms < locks.FOR_EVER_MS:
             timeout_ms = max(0, timeout_ms - waited_ms)
-        timeout = bytes_of(timeout_ms)
-        if self.is_padded:
-            timeout = timeout[:-1] + bytes([timeout[-1] | 0x80, 0])
-        return self.head + bytes_of(min(self.ttl_ms + grace_ms, locks.FOR_EVER_MS)) + timeout + self.tail
+        timeout = pad_varint(encode_varint(timeout_ms)) if self.is_padded else encode_varint(timeout_ms)
+        return self.head + encode_varint(min(self.ttl_ms + grace_ms, locks.FOR_EVER_MS)) + timeout + self.tail
 
 
 def lock_request(request: bytes) -> LockRequest | None:
     """Return None for another request, or a malformed one."""
-    if not (kind := locks.kind_of(request)):
+    if not (kind := locks.kind_of(request)) or (parts := split_lock(request)) is None:
         return None
+    name, head, ttl, timeout, tail = parts
     try:
-        size, name_at = number_at(request, 2)
-        _, ttl_at = number_at(request, name_at + size)
-        ttl_ms, timeout_at = number_at(request, ttl_at)
-        timeout_ms, end = number_at(request, timeout_at)
+        ttl_ms, timeout_ms = decode_varint(ttl)[0], decode_varint(timeout)[0]
     except IndexError:
         return None
-    topic = int.from_bytes(hashlib.sha256(request[name_at : name_at + size]).digest()[:7]) + 1
-    is_padded = end - timeout_at > 1 and request[end - 1] == 0
-    return LockRequest(kind, topic, request[:ttl_at], ttl_ms, timeout_ms, is_padded, request[end:])
+    topic = int.from_bytes(hashlib.sha256(name).digest()[:7]) + 1
+    return LockRequest(kind, topic, head, ttl_ms, timeout_ms, len(timeout) > 1 and timeout[-1] == 0, tail)
 
 
 def read_before(request: bytes, version: int) -> bool:
     """Whether it is a transaction that has read something in a state before `version`."""
     try:
-        at = 0
-        if request[0] == NUMBERED:
-            at = number_at(request, number_at(request, 1 + SESSION_BYTES)[1])[1]
-        if request[at] != TRANSACTION:
+        offset = 0
+        if request[0] == ONCE:
+            _, offset = decode_varint(request, 1 + SESSION_BYTES)  # the request's number
+            _, offset = decode_varint(request, offset)  # the session's oldest open number
+        if request[offset] != TRANSACTION:
             return False
-        read, at = number_at(request, number_at(request, at + 1)[1])
-        keys, at = number_at(request, at)
-        return read < version and (keys > 0 or number_at(request, at)[0] > 0)
+        _, offset = decode_varint(request, offset + 1)  # the database
+        read_version, offset = decode_varint(request, offset)
+        key_count, offset = decode_varint(request, offset)
+        return read_version < version and (key_count > 0 or decode_varint(request, offset)[0] > 0)  # or any range
     except IndexError:
         return False

@@ -5,20 +5,21 @@ Trying again is safe because a request only reads, has a deduplication number, o
 
 from __future__ import annotations
 
+import asyncio
 import math
-import re
 import ssl
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Any
 
 from tenure._api.backend import ANY_FATE
 from tenure._api.codec import ReplyError, locks
-from tenure._api.codec_python import pack, unpack
+from tenure._api.codec_python import split_lock
 from tenure._api.commands import refusal
 from tenure._api.repetitions import as_repetition
 from tenure._api.sessions import REPEATED_S
 from tenure._process.clock import now_s
 from tenure._remote.member import NotSentError, quiet_limit_s
+from tenure._wire.varints import decode_varint, encode_varint
 from tenure.errors import Closed, CredentialsError, InvalidArgument, OutcomeUnknown, Timeout, Unauthorized
 
 if TYPE_CHECKING:
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
     from tenure._remote.member import Member
     from tenure._remote.route import Route
 
-__all__ = ["CLOSED", "NUMBER_TAKEN", "Attempts", "Kind", "Poll", "Take"]
+__all__ = ["CLOSED", "NUMBER_TAKEN", "OLD_S", "Attempts", "Kind", "Poll", "Take"]
 
 PAUSE_S = 0.05
 LONG_PAUSE_S = 0.25  # after many failures: in an outage, a thousand callers try again
@@ -37,8 +38,8 @@ NOT_ADMITTED = ("NOAUTH", "WRONGPASS", "NOPERM")
 NUMBER_TAKEN = "number_taken"
 # Replies that mean "not executed"; a retry or another member may succeed.
 ELSEWHERE = ("TRYAGAIN", "CLUSTERDOWN", "LOADING")
-CONTINUES = 0x80  # in a byte of a number
-AFTER_NAME = re.compile(rb"(?:[\x80-\xff]*[\x00-\x7f]){2}([\x80-\xff]*[\x00-\x7f])")  # holder, TTL, wait
+UNKNOWN_COMMAND = "ERR unknown command 'TENURE.QUEUE'"
+OLD_S = 60.0  # after this, a member of an earlier release may have been upgraded
 
 
 class Kind(Enum):
@@ -60,6 +61,7 @@ class Attempts:
     """
 
     is_unknown = False
+    waits = False
     _failures = 0
     _error: BaseException | None = None
     _untrusted: frozenset[Member] = frozenset()
@@ -73,8 +75,22 @@ class Attempts:
         self.deadline = self.begun + timeout_s
         self.quiet_s = quiet_limit_s(timeout_s)
 
+    def next_member(self, route: Route, is_closed: bool, is_cancelled: bool = False) -> Member | None:
+        """Return the member for the next attempt, or None once the deadline has passed.
+
+        Raises if the store is closed or the caller is cancelled. Only the release of a lock is still sent then.
+        """
+        if is_closed:
+            self.check_closed()
+        if is_cancelled and self.kind is not Kind.GIVE_BACK:
+            raise asyncio.CancelledError
+        return None if self.deadline <= now_s() else route.current
+
     def after_failure(self, route: Route, member: Member, error: Exception) -> float:
         """Return the pause before the next attempt, or raise what the caller gets."""
+        if str(error).startswith(UNKNOWN_COMMAND):  # the same member understands the older command
+            member.old_until = now_s() + OLD_S
+            return 0.0
         cause = error.__cause__ if (is_unsent := isinstance(error, NotSentError)) else error
         text = str(cause) if isinstance(cause, ReplyError) else None
         self._error = cause
@@ -142,20 +158,19 @@ class Take(Attempts):
     """
 
     def __init__(self, request: bytes, timeout_s: float) -> None:
-        size, at = (request[2], 3) if request[2] < CONTINUES else (unpack(request[2:4], 1)[0], 4)
-        if (numbers := AFTER_NAME.match(request, at + size)) is None:
+        if (parts := split_lock(request)) is None:
             raise InvalidArgument("the request for a lock is malformed", field="request")
-        self.name = request[at : at + size]
-        self._head, self._wait, self._tail = request[: numbers.start(1)], numbers[1], request[numbers.end() :]
+        self.name, head, ttl, self._wait, self._tail = parts
+        self._head = head + ttl
         self.waits = self._wait != b"\0"
         super().__init__(Kind.TAKE, [b"TENURE.TAKE", self._head + b"\0" + self._tail], timeout_s)
 
     def waiting_request(self) -> bytes:
         """Return the request with what is left of its wait. `arguments` has it without any."""
-        (wait_ms,) = unpack(self._wait, 1)
+        wait_ms, _ = decode_varint(self._wait)
         if wait_ms < locks.FOR_EVER_MS:
             wait_ms = max(0, wait_ms - int((now_s() - self.begun) * 1000))
-        request = self._head + pack(wait_ms) + self._tail
+        request = self._head + encode_varint(wait_ms) + self._tail
         return as_repetition(request) if self.is_unknown else request
 
     def undo(self, reply: Any) -> list[bytes] | None:

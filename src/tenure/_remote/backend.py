@@ -28,7 +28,7 @@ from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
 from tenure._process.signals import is_from_signal_handler
-from tenure._remote.attempts import CLOSED, NUMBER_TAKEN, Attempts, Kind, Poll, Take
+from tenure._remote.attempts import CLOSED, NUMBER_TAKEN, OLD_S, Attempts, Kind, Poll, Take
 from tenure._remote.connection import Connection
 from tenure._remote.link import Link, Mode
 from tenure._remote.member import NotSentError
@@ -53,9 +53,7 @@ LAST_WORD_S = 0.25  # the longest that `close` waits for the group
 MAX_CONNECTIONS = 64  # of blocking callers
 MAX_FOR_LOCKS = 8  # a caller that may have to wait for a lock opens no connection beyond these
 LARGE_BYTES = 1 << 16
-OLD_S = 60.0  # after this, a member of an earlier release may have been upgraded
 POLL_ANSWER_S = 5.0  # the longest that a poll waits for its answer, beyond its wait for changes
-UNKNOWN_COMMAND = "ERR unknown command 'TENURE.QUEUE'"
 FAILURES = (OSError, ValueError, ReplyError, NotSentError)  # ValueError: a reply in another protocol
 IS_WINDOWS = sys.platform == "win32"  # its usual event loop cannot watch a socket
 
@@ -211,19 +209,12 @@ class Remote(Backend):
             CredentialsError: no member has a certificate that is trusted.
         """
         connections = self._own.get().connections
-        waits = type(call) is Take and call.waits
-        while True:
-            if self._closed:
-                call.check_closed()
-            if has_gone.get()() and call.kind is not Kind.GIVE_BACK:
-                raise asyncio.CancelledError
-            if call.deadline <= now_s():
-                raise call.overdue(self.diagnosis())
+        waits = call.waits
+        while member := call.next_member(self._route, self._closed, has_gone.get()()):
             is_crowded = len(connections.users) >= most and not connections.idle
             # The answer to a repeated request for a lock is final, so it must be the request that waits.
             if (is_crowded and not background().is_current_thread()) or (waits and call.is_unknown):
-                return self._ask_in_background(call)
-            member = self._route.current
+                break
             try:
                 connections.users.add(call)
                 reply = self._ask_member(connections, member, call)
@@ -237,6 +228,8 @@ class Remote(Backend):
             finally:
                 connections.users.discard(call)
             time.sleep(pause_s)
+        else:
+            raise call.overdue(self.diagnosis())
         return self._ask_in_background(call)
 
     def _ask_member(self, connections: Connections, member: Member, call: Attempts) -> Any:
@@ -281,12 +274,7 @@ class Remote(Backend):
         if IS_WINDOWS and not isinstance(asyncio.get_running_loop(), asyncio.SelectorEventLoop):
             return await background().run_async(partial(self._ask_async, call))
         links = self._own.get().links
-        while True:
-            if self._closed:
-                call.check_closed()
-            if call.deadline <= now_s():
-                raise call.overdue(await self._route.diagnosis_async())
-            member = self._route.current
+        while member := call.next_member(self._route, self._closed):
             mode = READS if call.kind is Kind.READ else mode_of(call, member)
             try:
                 if not isinstance(link := links.find(member, mode), Link):
@@ -301,11 +289,9 @@ class Remote(Backend):
             except FAILURES as error:
                 if is_from_signal_handler(error):
                     raise
-                if str(error).startswith(UNKNOWN_COMMAND):
-                    member.old_until = now_s() + OLD_S
-                    continue
                 pause_s = call.after_failure(self._route, member, error)
             await asyncio.sleep(pause_s)
+        raise call.overdue(await self._route.diagnosis_async())
 
     # --------------------------------------------------------------------------------------------------------- closing
 

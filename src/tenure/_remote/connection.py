@@ -13,8 +13,9 @@ from tenure._process.clock import now_s
 from tenure._process.forks import this_process
 from tenure._process.signals import is_from_signal_handler
 from tenure._remote.member import DIAL_S, QUIET_S, STEP_S
-from tenure._remote.protocol import NO_MEMBER_THERE, Replies, encode, greeting
+from tenure._remote.protocol import NO_MEMBER_THERE, Replies, greeting
 from tenure._remote.sockets import resolve, set_options
+from tenure._wire.resp import encode_command
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -103,7 +104,7 @@ class Connection:
         """Send a command and return its reply. After an OSError, the outcome is unknown and the connection unusable."""
         if not self._process.here[0]:  # a signal handler has forked during the call
             raise ConnectionError("the connection belongs to the parent process")
-        request = encode(arguments)
+        request = encode_command(arguments)
         self._heard_at = now = now_s()
         self._deadline = math.inf if timeout_s is None else now + timeout_s
         self._quiet_s = quiet_s

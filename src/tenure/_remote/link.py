@@ -20,8 +20,9 @@ from tenure._process.clock import now_s
 from tenure._process.forks import this_process
 from tenure._process.signals import is_from_signal_handler
 from tenure._remote.member import QUIET_S, SILENT, STEP_S, NotSentError
-from tenure._remote.protocol import NO_MEMBER_THERE, Push, Replies, encode, greeting
+from tenure._remote.protocol import NO_MEMBER_THERE, Push, Replies, greeting
 from tenure._remote.stream import Stream
+from tenure._wire.resp import encode_command
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -118,7 +119,7 @@ class Link:
             self._heard_at, self._request_bytes = now, 0
         if (due := min(deadline, now + quiet_s / 2)) < self._due:
             self._wake_at(due, now)
-        entry, request = (future, deadline, quiet_s, tag), encode(arguments)
+        entry, request = (future, deadline, quiet_s, tag), encode_command(arguments)
         if is_idle and self._is_ready and not (tag or self._mode.gathers or self._is_in_step or self.is_closed):
             self._step(self._send_alone, entry, request)
         else:
@@ -245,7 +246,7 @@ class Link:
                     stream.write(batch)
         elif self._is_connected and stream.is_secure and not self._has_greeted:
             self._has_greeted = True
-            stream.write(encode(greeting(self._member.password)))
+            stream.write(encode_command(greeting(self._member.password)))
         if stream.backlog or self._is_writing:
             self._watch_writable(stream)
 
@@ -311,7 +312,7 @@ class Link:
         """Send a command whose reply nobody awaits."""
         future = self.loop.create_future()
         future.add_done_callback(asyncio.Future.exception)
-        self._unsent.append(((future, math.inf, QUIET_S, 0), encode(arguments)))
+        self._unsent.append(((future, math.inf, QUIET_S, 0), encode_command(arguments)))
         self._flush_soon()
 
     def _close_if_left(self, future: asyncio.Future[Any]) -> None:

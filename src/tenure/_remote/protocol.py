@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from tenure._api.codec import ReplyError
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-__all__ = ["NO_MEMBER_THERE", "Push", "Replies", "encode", "greeting"]
+__all__ = ["NO_MEMBER_THERE", "Push", "Replies", "greeting"]
 
 MAX_LINE = 1 << 16
 MALFORMED = "the member's reply is malformed"
@@ -18,11 +15,6 @@ NO_MEMBER_THERE = (
     "its `redis` address, and whether it needs TLS"
 )
 BULK, TEXT, INTEGER, NULL, SIMPLE, ERROR, ARRAY, MAP, PUSH = b"$=:_+-*%>"
-
-
-def encode(arguments: Sequence[bytes]) -> bytes:
-    """Return the bytes of a command."""
-    return b"*%d\r\n" % len(arguments) + b"".join([b"$%d\r\n%b\r\n" % (len(word), word) for word in arguments])
 
 
 def greeting(password: str | None) -> list[bytes]:

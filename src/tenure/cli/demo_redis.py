@@ -13,6 +13,7 @@ import threading
 import time
 from typing import TYPE_CHECKING
 
+from tenure._wire.resp import encode_command
 from tenure.admin.client import split_address
 from tenure.admin.latency import Latencies
 
@@ -51,11 +52,7 @@ class RedisConnection:
 
     def send(self, *commands: tuple[bytes, ...]) -> None:
         """Send commands at once; `receive` gets their replies, in order."""
-        parts = []
-        for words in commands:
-            parts.append(b"*%d\r\n" % len(words))
-            parts += [b"$%d\r\n%s\r\n" % (len(word), word) for word in words]
-        self._socket.sendall(b"".join(parts))
+        self._socket.sendall(b"".join(map(encode_command, commands)))
 
     def receive(self) -> bytes | int | None:
         """The next reply; raises as `call` does."""

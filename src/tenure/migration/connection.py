@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
 
 import redis
 
+from tenure._wire.resp import encode_command
 from tenure.migration.report import MigrationError
 
 if TYPE_CHECKING:
@@ -44,11 +45,6 @@ class ErrorReply(str):
 def display_name(url: str) -> str:
     """A URL without the parts that may hold a password."""
     return re.sub(r"//.*@", "//", re.sub(r"\?\w+=.*", "", url))
-
-
-def pack(command: Command) -> bytes:
-    """A command as it is sent."""
-    return b"*%d\r\n%b" % (len(command), b"".join([b"$%d\r\n%b\r\n" % (len(one), one) for one in command]))
 
 
 def retrying(attempt: Callable[[], T]) -> T:
@@ -112,7 +108,7 @@ class Connection:
     def run(self, commands: Sequence[Command]) -> list[Any]:
         """Send the commands at once and return their replies, errors included."""
         with self.guarded():
-            self.socket.sendall(b"".join(map(pack, commands)))
+            self.socket.sendall(b"".join(map(encode_command, commands)))
             return [self._reply() for _ in commands]
 
     def receive(self) -> Any:

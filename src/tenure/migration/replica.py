@@ -13,7 +13,8 @@ import threading
 import time
 from typing import IO, TYPE_CHECKING
 
-from tenure.migration.connection import REPLY_S, TRANSIENT, Connection, Interrupted, pack
+from tenure._wire.resp import encode_command
+from tenure.migration.connection import REPLY_S, TRANSIENT, Connection, Interrupted
 from tenure.migration.report import MigrationError
 
 if TYPE_CHECKING:
@@ -130,7 +131,7 @@ class Replica:
         self._connection.run([(b"REPLCONF", b"capa", b"eof", b"capa", b"psync2")])
         self._connection.run([(b"REPLCONF", b"version", b"9.0.0")])  # Valkey sends field TTLs to no older replica
         with self._connection.guarded():
-            self._connection.socket.sendall(pack((b"PSYNC", *position)))
+            self._connection.socket.sendall(encode_command((b"PSYNC", *position)))
         reply = self._line().decode(errors="replace")
         match reply.split():
             case ["+CONTINUE", id]:
@@ -214,7 +215,7 @@ class Replica:
             while not self._closing.is_set():
                 with self._connection.guarded():
                     if time.monotonic() - acknowledged >= ACKNOWLEDGE_S:
-                        socket.sendall(pack((b"REPLCONF", b"ACK", b"%d" % self.applied_offset)))
+                        socket.sendall(encode_command((b"REPLCONF", b"ACK", b"%d" % self.applied_offset)))
                         acknowledged = time.monotonic()
                     try:
                         data = self._receive_unguarded(16 * CHUNK_BYTES)

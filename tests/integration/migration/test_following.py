@@ -14,8 +14,9 @@ from tests.harness.processes import Process
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
+from tenure._wire.resp import encode_command
 from tenure.migration import following
-from tenure.migration.connection import Connection, Interrupted, pack
+from tenure.migration.connection import Connection, Interrupted
 from tenure.migration.replay import Checkpoint, Replay
 from tenure.migration.replica import CommandParser, Spool
 from tenure.migration.report import MigrationError
@@ -305,7 +306,7 @@ def replay(member):
 
 
 def stream(*lines):
-    return b"".join(pack(line.encode().split()) for line in lines)
+    return b"".join(encode_command(line.encode().split()) for line in lines)
 
 
 @pytest.mark.parametrize("arrives", [True, False])

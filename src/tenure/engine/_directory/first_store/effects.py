@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from tenure._store.store_by_hand import StoreByHand
+from tenure._wire.varints import encode_varint
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -17,19 +18,9 @@ PIECE_BYTES = 4 << 20
 UNITS_AT_ONCE = 16 << 20
 
 
-def number(value: int) -> bytes:
-    """Encode a varint: seven bits per byte, lowest first."""
-    out = bytearray()
-    while value >= 0x80:
-        out.append(value & 0x7F | 0x80)
-        value >>= 7
-    out.append(value)
-    return bytes(out)
-
-
 def text(value: bytes) -> bytes:
     """Encode bytes with a length prefix."""
-    return number(len(value)) + value
+    return encode_varint(len(value)) + value
 
 
 class Effects:
@@ -46,7 +37,7 @@ class Effects:
 
     def string(self, key: bytes, value: bytes, end: int) -> None:
         """Set a key's value and expiry."""
-        self.written += STRING + text(key) + number(end) + text(value)
+        self.written += STRING + text(key) + encode_varint(end) + text(value)
 
     def drop(self, key: bytes) -> None:
         """Delete a key."""
@@ -54,11 +45,11 @@ class Effects:
 
     def end(self, key: bytes, end: int) -> None:
         """Set a key's expiry."""
-        self.written += END + text(key) + number(end)
+        self.written += END + text(key) + encode_varint(end)
 
     def append(self, key: bytes, size: int, tail: bytes) -> None:
         """Append `tail` to a value of `size` bytes."""
-        self.written += SPLICE + text(key) + number(size) + number(0) + text(tail)
+        self.written += SPLICE + text(key) + encode_varint(size) + encode_varint(0) + text(tail)
 
     def flush(self) -> None:
         """Delete all keys."""
@@ -67,7 +58,7 @@ class Effects:
 
 def entry(units: int, time_ms: int | None, changes: bytes) -> bytes:
     """Build an entry that advances the store by the given number of versions, with the time if it has changed."""
-    return ENTRY_FORMAT + UNIT * units + (b"" if time_ms is None else TIME + number(time_ms)) + changes
+    return ENTRY_FORMAT + UNIT * units + (b"" if time_ms is None else TIME + encode_varint(time_ms)) + changes
 
 
 def pieces(items: Iterable[tuple[bytes, bytes, int]], least_bytes: int) -> Iterator[bytes]:

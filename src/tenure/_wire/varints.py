@@ -1,0 +1,43 @@
+"""Varints: unsigned integers with seven bits in each byte, lowest first. A set top bit means that a byte follows.
+
+`_store/codec.pxd` has the compiled counterpart.
+"""
+
+from __future__ import annotations
+
+__all__ = ["VARINT_PATTERN", "append_varint", "decode_varint", "encode_varint", "pad_varint"]
+
+MAX_BYTES = 10  # enough for 64 bits
+VARINT_PATTERN = rb"[\x80-\xff]*[\x00-\x7f]"  # a regular expression skips varints faster than decoding them
+
+
+def append_varint(buffer: bytearray, number: int) -> None:
+    """Append the shortest encoding of a number that is not negative."""
+    while number >= 0x80:
+        buffer.append(number & 0x7F | 0x80)
+        number >>= 7
+    buffer.append(number)
+
+
+def encode_varint(number: int) -> bytes:
+    """Return the shortest encoding of a number that is not negative."""
+    append_varint(buffer := bytearray(), number)
+    return bytes(buffer)
+
+
+def decode_varint(data: bytes, offset: int = 0) -> tuple[int, int]:
+    """Return the number at `offset`, and the offset after it. Raises `IndexError` if it is truncated or too long."""
+    if (number := data[offset]) < 0x80:
+        return number, offset + 1
+    number, shift = number & 0x7F, 7
+    for byte in data[offset + 1 : offset + MAX_BYTES]:
+        if byte < 0x80:
+            return number | byte << shift, offset + 1 + shift // 7
+        number |= (byte & 0x7F) << shift
+        shift += 7
+    raise IndexError("the varint has no last byte")
+
+
+def pad_varint(data: bytes) -> bytes:
+    """Lengthen the varint at the end of `data` by one byte, without changing its value. Requests use that as a flag."""
+    return data[:-1] + bytes((data[-1] | 0x80, 0))
