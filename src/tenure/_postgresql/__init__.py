@@ -4,5 +4,5 @@
                                            |-> Copy: the store in memory, and the `Ledger` beside it
                                            `-> `drafts`: the next row
 
-Callers hand `Call`s to the process's `Instance`, which runs on the background thread.
+Each process has one `Instance` of a store, which runs on tenure's background thread. Callers hand it `Call`s.
 """

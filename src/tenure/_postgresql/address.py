@@ -1,4 +1,4 @@
-"""`Address`: which store in which database. Its text never shows the password."""
+"""`Address`: identifies a store in a PostgreSQL database, and opens connections to that database."""
 
 from __future__ import annotations
 
@@ -36,18 +36,20 @@ NOT_A_URL = (
 
 
 def schema_of(name: str) -> str:
-    """Return the name of a store's schema. It needs no escaping inside quotes."""
+    """Validate a store's name, and return the name of its SQL schema, which needs no escaping inside quotes."""
     if type(name) is not str or not NAME.fullmatch(name):
         raise refuse("name", f"{name!r} is not 1 to 56 letters, digits, underscores or hyphens")
     return f"tenure_{name}"
 
 
 class Address:
-    """A URL, libpq's parameters, or a function that connects; and the store's name.
+    """A store's name, and how to connect to its database. `str()` never shows the password.
+
+    The source of connections is a URL, a mapping of libpq's parameters, or a function that returns a connection.
 
     Attributes:
-        parameters: for libpq; None with a function.
-        password_file: is read for each connection, so that its password can be rotated.
+        parameters: libpq's connection parameters; None if a function makes the connections.
+        password_file: a file that is read for each connection, so that the password can be rotated.
     """
 
     def __init__(
@@ -58,7 +60,7 @@ class Address:
     ) -> None:
         self.password_file = password_file
         self._has_connected = False
-        self._diagnosis: tuple[str, troubles.Trouble] | None = None  # of the last message that needed one
+        self._diagnosis: tuple[str, troubles.Trouble] | None = None  # the last diagnosed login error, by its message
         self.name = name
         self.schema = schema_of(name)
         self._function = source if callable(source) else None
@@ -76,7 +78,7 @@ class Address:
         return f"the store {self.name!r} in postgresql://{server}/{given.get('dbname', '')}"
 
     def connect_timeout_s(self, factor: int) -> int:
-        """The time for each host: the user's own, or else the default multiplied by `factor`."""
+        """Return the connect timeout per host: the user's setting, or else the default multiplied by `factor`."""
         own = self._own_timeout() or ""
         return int(own) if own.isdecimal() and int(own) else CONNECT_S * factor
 
@@ -84,13 +86,16 @@ class Address:
         return (self.parameters or {}).get("connect_timeout", os.environ.get("PGCONNECT_TIMEOUT"))
 
     def connect(self, factor: int = 1) -> psycopg.Connection[Any]:
-        """Make a connection. It blocks, and may run the application's code. Raises `Trouble`."""
+        """Open a connection, or raise `Trouble`. This blocks, and may call the application's function.
+
+        `factor` multiplies the default connect timeout.
+        """
         parameters = None if self.parameters is None else self._completed(self.parameters, factor)
         try:
             connection = self._connect(parameters)
         except psycopg.Error as error:
-            raise self._trouble_of(error, parameters) from None  # its attributes have the password
-        except Exception as error:  # noqa: BLE001 - as a service for passwords may be out of reach
+            raise self._trouble_of(error, parameters) from None  # psycopg's error contains the password
+        except Exception as error:  # noqa: BLE001 - for example, a secrets service is unreachable
             raise troubles.Trouble(f"the function that connects has raised {error!r}") from None
         if not isinstance(connection, psycopg.Connection):
             text = (
@@ -118,7 +123,7 @@ class Address:
             return psycopg.connect(**parameters)
         assert self._function is not None
         if isinstance(connection := self._function(), psycopg.Connection):
-            connection.commit()  # its settings, if it has made any
+            connection.commit()  # commits any settings that the function has made
         return connection
 
     def _trouble_of(self, error: psycopg.Error, parameters: dict[str, Any] | None) -> troubles.Trouble:
@@ -134,7 +139,7 @@ class Address:
 
 
 def parameters_of(url: str) -> dict[str, str]:
-    """The messages of libpq quote the URL, so they are not passed on."""
+    """Parse a URL into libpq's parameters. Errors omit libpq's message, which would quote the password."""
     try:
         found = {name: str(value) for name, value in conninfo_to_dict(url.strip()).items()}
     except (psycopg.Error, ValueError):
@@ -152,7 +157,7 @@ def parameters_of(url: str) -> dict[str, str]:
 
 
 def refuse_unknown_parameter(url: str) -> None:
-    """Name a parameter that libpq does not know, unless it may be a part of a password."""
+    """Raise `InvalidArgument` for a URL parameter that libpq does not know, unless it may be part of a password."""
     known = {one.keyword.decode() for one in psycopg.pq.Conninfo.get_defaults()} | {"ssl", "requiressl"}
     for pair in url.partition("?")[2].split("&"):
         name = unquote(pair.partition("=")[0])

@@ -1,4 +1,7 @@
-"""How other threads and event loops wait for an instance. They may be interrupted anywhere."""
+"""Blocking and asyncio calls into an `Instance`, the object that serves a PostgreSQL store on the background thread.
+
+A signal or a cancellation may interrupt these functions at any point.
+"""
 
 from __future__ import annotations
 
@@ -16,13 +19,16 @@ if TYPE_CHECKING:
 
 __all__ = ["CLOSING_S", "ask", "ask_async", "await_first_copy", "end"]
 
-GRACE_S = 0.15  # for the row that cancels a request; a call ends at most 0.2 s after its time limit
-OPENING_S = 3.0  # for which `open` waits without any progress
-CLOSING_S = 30.0  # for the writes and the snapshot that are under way
+GRACE_S = 0.15  # to await the log row that cancels a request; a call ends at most 0.2 s after its timeout
+OPENING_S = 3.0  # how long `open` waits without any progress
+CLOSING_S = 30.0  # how long `close` waits for pending writes and a snapshot
 
 
 def ask(instance: Instance, request: bytes, limit_s: float, *, is_read: bool) -> bytes:
-    """Return the store's answer. An empty request is a fence."""
+    """Have the instance execute an encoded request, and return the answer within about `limit_s` seconds.
+
+    An empty request is a *fence*: it only waits until the local copy of the store is up to date.
+    """
     bell, helper = Bell(), background()
     call = Call(request, bell.ring, is_read=is_read)
     try:
@@ -38,7 +44,7 @@ def ask(instance: Instance, request: bytes, limit_s: float, *, is_read: bool) ->
 
 
 async def ask_async(instance: Instance, request: bytes, limit_s: float, *, is_read: bool, leases: int = 0) -> bytes:
-    """See `ask`."""
+    """The asyncio form of `ask`. `leases` is a bit mask of the `read_mostly` prefixes to request read leases for."""
     bell, helper = Bell(), background()
     call = Call(request, bell.ring, is_read=is_read, leases=leases)
     try:
@@ -62,7 +68,10 @@ def result_of(call: Call, instance: Instance) -> bytes:
 
 
 def await_first_copy(instance: Instance) -> None:
-    """Wait while the copy is loaded. An outage raises nothing, but a cause that only an operator can remove does."""
+    """Block until the instance has loaded its local copy of the store, has failed, or makes no more progress.
+
+    An outage raises nothing. A configuration error, such as a wrong password, is raised.
+    """
     bell, helper = Bell(), background()
     call = Call(b"", bell.ring, is_read=True)
     progress, deadline = -1, now_s()
@@ -82,7 +91,7 @@ def await_first_copy(instance: Instance) -> None:
 
 
 def end(instance: Instance, limit_s: float) -> None:
-    """Let an instance finish for at most `limit_s` seconds, and close it."""
+    """Give the instance up to `limit_s` seconds for its pending writes and snapshot, then close it."""
     helper = background()
     try:
         with contextlib.suppress(Overdue, RuntimeError):

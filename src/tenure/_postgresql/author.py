@@ -1,4 +1,12 @@
-"""`Author`: decides what an instance's next statement offers, and answers the calls that need no row (rules 4 to 7)."""
+"""`Author`: builds the next log row that this process tries to append, and answers the calls that need no row.
+
+The store's log is a table, and each process (*instance*) has a copy of the store in memory. Any instance may *offer*
+the next row, and the first to commit wins. A loser's requests become *posts*: entries in a shared table, which the next
+row's author evaluates too. A post that waits for a lock has that lock's *topic*, a hash of its name. An *epoch* is the
+run of rows written on one server between restarts or failovers.
+
+This module implements rules 4 to 7 of docs/internals/design/0020-postgresql.md.
+"""
 
 from __future__ import annotations
 
@@ -26,39 +34,40 @@ if TYPE_CHECKING:
 
 __all__ = ["Author", "chance"]
 
-POST_MS, REPOST_S = 1500, 0.5
-EARLY = 0.7  # after this part of that time, a post joins a statement that leaves anyway
-SMALL_POST_BYTES = 16 << 10  # a larger request travels twice only after it has lost
-FIRST_POLL_S, POLL_DIVISOR = 0.001, 20  # a waiter polls after this part of the time that it has waited
-OVERDUE_MS = 100  # for which a poller leaves an expired key to a writer (rule 11)
-JUST_NOW_S = 0.1  # after a statement, in which an instance tends the store without a request of its own
-DATE_TOLERANCE_MS, DATE_TIMEOUT_MS = 200, 60_000  # as with members
-RIVALS = 12  # in a crowd, about so many losers compete for the next row, which serves all
+POST_MS, REPOST_S = 1500, 0.5  # a post's lifetime, and the interval at which its owner renews it
+EARLY = 0.7  # after this fraction of `REPOST_S`, a post is renewed by any statement that is sent anyway
+SMALL_POST_BYTES = 16 << 10  # a larger request is sent as a post too only after its row has lost once
+FIRST_POLL_S, POLL_DIVISOR = 0.001, 20  # a lock waiter's poll interval is its time waited / the divisor
+OVERDUE_MS = 100  # an instance that only polls leaves an expired key to the writers for this long (rule 11)
+JUST_NOW_S = 0.1  # for this long after a statement, an instance may append maintenance rows without a request
+DATE_TOLERANCE_MS, DATE_TIMEOUT_MS = 200, 60_000  # the same as in a Raft group
+RIVALS = 12  # under contention, about this many losers compete for the next row, which serves all
 MAX_YIELD_S = 0.2
-NO_LOCK = 0  # the topic of posts that wait for an author
+NO_LOCK = 0  # the topic of posts that wait for no lock, only to be evaluated
 ARRIVAL = attrgetter("arrived_ms")
 chance = secrets.SystemRandom()  # forked instances must not draw alike
 
 
 class Author:
-    """Background thread only. Its copy must have reached the end of the log.
+    """Decides what an instance's next statement sends. Background thread only; the copy must be up to date.
 
     Attributes:
-        raises_kinds: whether the next row allows all kinds of effects that this release knows (rule 24).
+        raises_kinds: whether the next row should enable all kinds of effects (changes to the store) that this release
+            can write (rule 24).
     """
 
     def __init__(self, copy: Copy, calls: Calls, time: GroupTime, upkeep: Upkeep) -> None:
         self.raises_kinds = False
         self._copy, self._calls, self._time, self._upkeep = copy, calls, time, upkeep
-        self._posts: list[Post] = []  # of others, from the last reply
-        self._looked_at: frozenset[int] = frozenset()  # the topics that they are of
+        self._posts: list[Post] = []  # other instances' posts, from the last reply
+        self._looked_at: frozenset[int] = frozenset()  # the topics whose posts the last statement fetched
         self._is_crowded = False
-        self._yields_until: float | None = None  # and then it polls for the answers to its posts
+        self._yields_until: float | None = None  # until then, this instance leaves appending to the others
         self._heard_at = -math.inf
-        self._date_differs: tuple[int, int] | None = None  # which offset, and since when
+        self._date_differs: tuple[int, int] | None = None  # the wrong offset of the date, and since when
 
     def hear(self, offer: Offer | None, reply: Reply, took_s: float) -> None:
-        """Note the reply to a statement."""
+        """Record a statement's reply: the other instances' posts, and whether to back off from appending."""
         is_yielding = reply.fate == b"outnumbered"
         self._yields_until = now_s() + min(took_s * chance.uniform(1, 2), MAX_YIELD_S) if is_yielding else None
         self._posts = reply.posts() if reply.posted else []
@@ -70,7 +79,7 @@ class Author:
         self._heard_at = now_s()
 
     def epoch(self, server: Server, pause_ms: int) -> Offer:
-        """Offer the first row of an epoch."""
+        """Return the offer of a row that starts a new epoch. After a failover, it pauses locks for `pause_ms`."""
         ledger, row = self._begin()
         row.epoch = next_epoch(
             self._copy, server, self._time.clock_ms(), row.time_ms + pause_ms + self._time.grace_ms(0) * bool(pause_ms)
@@ -82,7 +91,7 @@ class Author:
         return self._offer(ledger, row, 0)
 
     def read(self, call: Call) -> None:
-        """Answer a read that is fenced. One that would remove an expired key becomes a write."""
+        """Answer a read from the up-to-date copy. A read that would remove an expired key is queued as a write."""
         ledger, row = self._begin()
         driver = self._copy.driver
         driver.begin(ledger.kinds)
@@ -97,7 +106,7 @@ class Author:
             self._calls.answer(call, answer or Answer(Status.MALFORMED))
 
     def offer(self, own: list[Call]) -> Offer | None:
-        """Return what to send for these writes, if anything. It also sets when each needs the next statement."""
+        """Return the row and posts to send for this instance's writes, or None. Also sets each call's `due_at`."""
         now = now_s()
         tends = now < self._heard_at + JUST_NOW_S or self._upkeep.is_snapshot_missing
         if not own and not (tends and self._may_have_duty()):
@@ -112,7 +121,7 @@ class Author:
         posts = {call.id: self._post_of(call, ledger, row.time_ms) for call in own if not call.is_forsaken}
         row.answers = {call.id: Answer(Status.TIMEOUT) for call in own if call.id not in posts}
         draft = self._draft(ledger, row, posts, tends=tends)
-        is_known = {call.id: call.is_sent for call in own}  # to others; so are all of their requests
+        is_known = {call.id: call.is_sent for call in own}  # whether other instances may know the request
         needs_row = bool(row.effects or row.prefixes or row.seen_ms)
         needs_row = needs_row or any(is_known.get(request, True) for request in row.answers)
         needs_row = needs_row or (tends and self._has_duty(ledger, row))
@@ -162,7 +171,7 @@ class Author:
         return draft
 
     def _is_date_wrong(self, ledger: Ledger, now_ms: int) -> bool:
-        """The date follows the database's clock, once a step has lasted for a while."""
+        """Whether the store's wall-clock date has differed from the database's clock long enough to correct it."""
         if abs(ledger.last.skew_ms - self._copy.driver.offset_ms) <= DATE_TOLERANCE_MS:
             self._date_differs = None
             return False
@@ -171,7 +180,7 @@ class Author:
         return now_ms - self._date_differs[1] >= DATE_TIMEOUT_MS
 
     def _may_have_duty(self) -> bool:
-        """A quick look, since the last caller waits for the GIL meanwhile."""
+        """Whether a maintenance row may be needed. This check is cheap, since a caller is waiting for the GIL."""
         copy, time = self._copy, self._time
         assert copy.ledger is not None
         skew_ms = copy.ledger.last.skew_ms
@@ -185,7 +194,7 @@ class Author:
         return row.kinds is not None or row.skew_ms != ledger.last.skew_ms or self._upkeep.is_snapshot_missing
 
     def _schedule(self, call: Call, draft: Draft, has_row: object) -> int | None:
-        """Answer a call, or set when it is due. Returns the topic under which it must be posted now."""
+        """Answer a call that needs no row, or set its `due_at`. Returns the topic to post it under now, or None."""
         now = now_s()
         is_post_due = now >= call.posted_at + REPOST_S * EARLY
         if (topic := draft.waiting.get(call.id)) is not None:

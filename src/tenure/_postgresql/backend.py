@@ -1,4 +1,4 @@
-"""`InstanceBackend`: the way to a store in PostgreSQL through an instance of this process. Its copy is the replica."""
+"""`InstanceBackend`: connects the store's API to this process's `Instance`, which has a copy of the store."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ if TYPE_CHECKING:
 
 __all__ = ["WRITE_PAUSE_S", "InstanceBackend"]
 
-WRITE_PAUSE_S = 1.0  # rule 25
+WRITE_PAUSE_S = 1.0  # between a rate limiter's writes: rule 25 of docs/internals/design/0020-postgresql.md
 
 
 class Local(NamedTuple):
-    """What a backend has in one process."""
+    """The per-process state of an `InstanceBackend`."""
 
     instance: Instance
     view: View
@@ -47,7 +47,7 @@ class Local(NamedTuple):
 
 
 class InstanceBackend(Backend):
-    """A forked child makes an instance of its own on first use."""
+    """The `Backend` of a store in PostgreSQL. A forked child creates its own `Instance` on first use."""
 
     clock_may_stop = is_polled = True
     write_pause_s = WRITE_PAUSE_S
@@ -129,20 +129,20 @@ class InstanceBackend(Backend):
         )
 
     def send(self, request: bytes, timeout_s: float | None) -> bytes:
-        """See `Backend`."""
+        """Execute an encoded write or lock request, and return the store's answer."""
         return self._ask(request, timeout_s, is_read=False)
 
     async def send_async(self, request: bytes, timeout_s: float | None) -> bytes:
-        """See `Backend`."""
+        """The asyncio form of `send`."""
         return await self._ask_async(request, timeout_s, is_read=False)
 
     def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
-        """See `Backend`."""
+        """Run a Redis command that only reads on the up-to-date copy, and return the decoded reply."""
         with as_a_read():
             return outcome(self._ask(encode(command), timeout_s, is_read=True))
 
     async def query_async(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
-        """See `Backend`."""
+        """The asyncio form of `query`."""
         with as_a_read():
             return outcome(await self._ask_async(encode(command), timeout_s, is_read=True))
 
@@ -206,7 +206,7 @@ class InstanceBackend(Backend):
 
 
 def finish_all() -> None:
-    """A short-lived process may be the author that has to write a snapshot."""
+    """At exit, let each instance finish its maintenance, since a short-lived process may be writing a snapshot."""
     for instance in list(instances()):
         if instance.upkeep.is_busy:
             with contextlib.suppress(Overdue, RuntimeError):

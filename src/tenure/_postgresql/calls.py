@@ -1,4 +1,9 @@
-"""`Call`: one request or fence of a caller. `Calls`: those that an instance has not answered yet."""
+"""`Call`: one caller's pending request to a PostgreSQL store. `Calls`: the queue of this process's pending calls.
+
+The process's `Instance` serves calls on the background thread. It answers a write by appending a *row* to the log
+table, and a read from its local copy. A *fence* is a call that only waits until that copy is up to date. Rule numbers
+refer to docs/internals/design/0020-postgresql.md.
+"""
 
 from __future__ import annotations
 
@@ -21,44 +26,47 @@ if TYPE_CHECKING:
 
 __all__ = ["MAX_REQUEST_BYTES", "MAX_VALUE_BYTES", "Call", "Calls", "late_error", "new_id", "too_large"]
 
-MAX_VALUE_BYTES = 32 << 20  # as with members
+MAX_VALUE_BYTES = 32 << 20  # the same as in a Raft group
 MAX_REQUEST_BYTES = MAX_VALUE_BYTES + (60 << 10)
 BATCH_CALLS, BATCH_BYTES = 500, 1 << 19
-FORSAKEN_S = 5.0  # for which an instance tries to cancel a request whose caller has gone
+FORSAKEN_S = 5.0  # how long an instance tries to cancel a request whose caller has left
 SENT, WITHDRAWN = "sent", "withdrawn"
 PAUSED = "no lock is granted for failover_pause_s after PostgreSQL's primary has changed: wait longer"
 
 
 def new_id() -> int:
-    """A number that no other instance has, also after a fork."""
+    """Return a random 63-bit id. It comes from the operating system, so forked processes get different ones."""
     return int.from_bytes(os.urandom(8)) >> 1
 
 
 def too_large(size: int) -> TooLarge:
-    """The error for a request of this size."""
+    """Return the error for a request of `size` bytes, which exceeds the limit."""
     message = f"the request has {size} bytes, but a write may have or make at most {MAX_VALUE_BYTES}"
     return TooLarge(message, size_bytes=size, limit_bytes=MAX_VALUE_BYTES)
 
 
 def late_error(diagnosis: str, *, is_sent: bool) -> TenureError:
-    """The error for a call whose time is up."""
+    """Return the error for a call that timed out: `OutcomeUnknown` if it was sent, else `Timeout`."""
     if is_sent:
         return OutcomeUnknown(f"no outcome before the deadline: {ANY_FATE}{diagnosis}")
     return Timeout(f"the deadline passed, and the call had no effect{diagnosis}")
 
 
 class Call:
-    """Its caller makes it, withdraws it and reads its outcome. All else belongs to the background thread.
+    """One request and its progress.
+
+    The caller's thread creates the call, may withdraw it, and reads its outcome. Only the background thread does the
+    rest.
 
     Attributes:
-        request: empty for a fence.
-        is_read: whether it needs no row, unless it meets an expired key.
-        leases: a bit for each of the instance's prefixes that its caller wants leased.
-        outcome: the store's answer, or the error. None until it is known.
-        is_fenced: whether a statement that left after it began has found the end of the log.
-        is_in_doubt: whether a row may have answered it that this instance will never see.
-        due_at: when it needs the next statement.
-        forsaken_at: when its caller stopped waiting.
+        request: the encoded request; empty for a fence.
+        is_read: whether the request only reads. It then needs no row, unless it meets an expired key.
+        leases: a bit mask of the `read_mostly` prefixes for which the caller wants read leases.
+        outcome: the store's answer, or the error; None while the call is pending.
+        is_fenced: whether a statement sent after the call began has reached the end of the log.
+        is_in_doubt: whether a row that this instance will never see may have answered the request.
+        due_at: when the call needs the next statement.
+        forsaken_at: when the caller stopped waiting.
     """
 
     __slots__ = (
@@ -79,45 +87,45 @@ class Call:
         self.forsaken_at = self.waits_since = math.inf
         self.posted_at = -math.inf
         self.arrived_ms = 1 << 62
-        self._fate: dict[None, str] = {}  # its caller and the instance compete for it in one step
+        self._fate: dict[None, str] = {}  # SENT or WITHDRAWN; one atomic `setdefault` decides the race
 
     def is_over(self) -> bool:
-        """Whether it has an outcome."""
+        """Whether the call has an outcome."""
         return self.outcome is not None
 
     def withdraw(self) -> bool:
-        """See to it that it is never sent. Returns False if it may have reached the database."""
+        """Prevent the request from being sent. Returns False if it may already have reached the database."""
         return self._fate.setdefault(None, WITHDRAWN) is WITHDRAWN
 
     def mark_sent(self) -> bool:
-        """Returns False if it was withdrawn."""
+        """Record that the request is about to be sent. Returns False if the caller has withdrawn it."""
         return self._fate.setdefault(None, SENT) is SENT
 
     def mark_unsent(self) -> None:
-        """The only statement that had it has left no trace."""
+        """Undo `mark_sent`, because the only statement that carried the request stored nothing of it."""
         self._fate.clear()
 
     @property
     def is_sent(self) -> bool:
-        """Whether only a row can answer it (rule 6)."""
+        """Whether the request may have reached the database, so that only a row can answer it (rule 6)."""
         return self._fate.get(None) is SENT
 
     @property
     def is_forsaken(self) -> bool:
-        """Whether its caller waits at most for its cancellation."""
+        """Whether the caller has given up, and waits at most for the request to be cancelled."""
         return self.forsaken_at != math.inf
 
     def end(self, outcome: bytes | TenureError) -> None:
-        """Tell its caller."""
+        """Set the outcome, and wake the caller."""
         self.outcome = outcome
         self._wake()
 
     def late(self, diagnosis: str) -> TenureError:
-        """The error for a caller that waits no longer."""
+        """Return the timeout error for this call, with `diagnosis` appended to the message."""
         return late_error(diagnosis, is_sent=self.is_sent and not self.is_over())
 
     def error_for(self, status: int) -> TenureError:
-        """The error for a status other than DONE."""
+        """Return the error for an answer whose `Status` is not DONE."""
         if self.is_in_doubt:
             return OutcomeUnknown(f"the rows that may have answered the request are gone: {ANY_FATE}")
         if status == Status.TOO_LARGE:
@@ -130,11 +138,11 @@ class Call:
 
 
 class Calls:
-    """Background thread only.
+    """The pending calls of one instance. Background thread only.
 
     Attributes:
-        reads: those that wait for the end of the log.
-        writes: all others by their ids, in order of arrival.
+        reads: the reads and fences, which wait until the copy is up to date.
+        writes: all other calls by their ids, in order of arrival.
     """
 
     def __init__(self) -> None:
@@ -142,30 +150,33 @@ class Calls:
         self.writes: dict[int, Call] = {}
 
     def add(self, call: Call) -> None:
-        """List a new call."""
+        """Queue a new call."""
         if call.is_read:
             self.reads[call] = None
         else:
             self.writes[call.id] = call
 
     def end(self, call: Call, outcome: bytes | TenureError) -> None:
-        """Remove a call, and tell its caller."""
+        """Remove a call from the queue, set its outcome, and wake its caller."""
         self.reads.pop(call, None)
         self.writes.pop(call.id, None)
         call.end(outcome)
 
     def answer(self, call: Call, answer: Answer) -> None:
-        """`end` with what an author has decided."""
+        """End a call with the answer's value, or with the error for the answer's status."""
         self.end(call, answer.value if answer.status == Status.DONE else call.error_for(answer.status))
 
     def forsake(self, call: Call) -> None:
-        """Its caller waits no longer. If it was sent, the next row cancels it."""
+        """Record that the caller has given up. An unsent call ends now; the next row cancels a sent one."""
         call.forsaken_at, call.due_at = min(call.forsaken_at, now_s()), 0.0
         if not call.is_sent and not call.is_over():
             self.end(call, call.late(""))
 
     def front(self) -> tuple[list[Call], float]:
-        """Return the writes for the next row, and when a call needs a statement. Of a lock's waiters, one is enough."""
+        """Return the batch of writes for the next row, and the earliest time at which a call needs a statement.
+
+        The batch has only the first waiter of each lock. Abandoned calls that cannot or need not be cancelled end here.
+        """
         now, due_at = now_s(), 0.0 if self.reads else math.inf
         chosen: list[Call] = []
         size, waited_for = 0, set()

@@ -1,4 +1,9 @@
-"""`GroupTime`: what the replies tell an instance of the group's time (rules 8 to 10). It errs on the early side."""
+"""`GroupTime`: estimates the store's shared time from the clock readings in PostgreSQL's replies, erring early.
+
+The *group's time* governs TTLs. It is the database's clock minus a *skew*, which absorbs that clock's jumps. Each row
+of the log records both. The database refuses a row whose time lags by more than the *slack*. The *lease clock* is this
+machine's monotonic clock. See rules 8 to 10 of docs/internals/design/0020-postgresql.md.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +22,12 @@ __all__ = ["DRIFT", "GroupTime", "Instant", "now"]
 
 logger = logging.getLogger("tenure.postgresql")
 
-DRIFT = 1 / 8  # by which a lease clock may be off
+DRIFT = 1 / 8  # the fraction by which a lease clock may run fast or slow
 SLACK_MS, MAX_SLACK_MS = 250, 5000
 STEP_MS = 250  # a step of the database's clock up to this size passes unnoticed
 RECENT_MS = 1000  # over a longer time, a drifting lease clock could hide a step
 BLURRED_MS = 100  # a reply that took this much longer than usual says little about the clock
-BYTES_PER_MS = 2000  # a large row gets more slack, for its way
+BYTES_PER_MS = 2000  # a large row gets more slack, for its transfer
 CAUTION = 0.999  # so that a slightly fast clock puts no row ahead of the database
 
 
@@ -34,17 +39,17 @@ class Instant(NamedTuple):
 
 
 def now() -> Instant:
-    """Read both clocks."""
+    """Read the lease clock and the wall clock."""
     return Instant(now_ns(), time.time_ns())
 
 
 class GroupTime:
-    """One instance's estimate.
+    """One process's estimate of the database's clock and the group's time.
 
     Attributes:
-        skew_ms: for its next row.
-        is_known: whether the other calls may be used.
-        asked_ns: by the lease clock, when the statement left that has made the last reading.
+        skew_ms: the skew to record in this process's next row.
+        is_known: whether there is a valid reading. Without one, the estimates are meaningless.
+        asked_ns: when the statement that made the last reading was sent, by the lease clock.
     """
 
     def __init__(self) -> None:
@@ -52,27 +57,27 @@ class GroupTime:
         self.is_known = False
         self.asked_ns = 0
         self._logged_skew_ms: int | None = None
-        self._clock_ms = 0  # the database's last reading
-        self._arrived = Instant(0, 0)  # of that reading
+        self._clock_ms = 0  # the last reading of the database's clock
+        self._arrived = Instant(0, 0)  # when that reading arrived
         self._round_trips: collections.deque[int] = collections.deque(maxlen=8)
         self._doublings = self._queued_ms = 0
 
     def forget(self) -> None:
-        """The copy was replaced."""
+        """Invalidate the estimate, because the local copy of the store was replaced."""
         self.is_known, self._logged_skew_ms = False, None
 
     def note_round_trip(self, sent: Instant, arrived: Instant) -> int:
-        """Note a statement, and return its milliseconds."""
+        """Record a statement's round-trip time, and return it in milliseconds."""
         self._round_trips.append(max(arrived.lease_ns - sent.lease_ns, arrived.wall_ns - sent.wall_ns) // 1_000_000)
         return self._round_trips[-1]
 
     def learn(self, clock_ms: int, sent: Instant, arrived: Instant, last: Row) -> None:
-        """A statement has read the database's clock, and found that `last` ends the log."""
+        """Update the estimate from a statement that read the database's clock. `last` is the log's last row."""
         is_blurred = self.note_round_trip(sent, arrived) > BLURRED_MS + self._travel_ms()
         if last.skew_ms != self._logged_skew_ms:
             self.is_known = self.is_known and last.skew_ms == self.skew_ms
             self.skew_ms = self._logged_skew_ms = last.skew_ms
-        if is_blurred:  # if all replies stay so slow, that soon is usual
+        if is_blurred:  # if replies stay this slow, the usual round trip soon adapts
             return
         if (step_ms := self._step_ms(clock_ms, sent, last)) > self._unnoticed_ms() and last.time_ms:
             self.skew_ms += step_ms
@@ -86,7 +91,7 @@ class GroupTime:
         self.asked_ns = sent.lease_ns
 
     def _step_ms(self, clock_ms: int, sent: Instant, last: Row) -> int:
-        """By how much the database's clock may have moved further than this machine's clocks."""
+        """Return how far the database's clock may have jumped ahead of this machine's clocks."""
         if not self.is_known:
             return clock_ms - sent.wall_ns // 1_000_000 - last.ahead_ms
         passed_ms = (sent.wall_ns - self._arrived.wall_ns) // 1_000_000
@@ -101,7 +106,7 @@ class GroupTime:
         return STEP_MS + 2 * self._travel_ms()
 
     def clock_ms(self) -> int:
-        """The database's clock now."""
+        """Estimate the database's clock now."""
         passed_ns = min(now_ns() - self._arrived.lease_ns, time.time_ns() - self._arrived.wall_ns)
         return self._clock_ms + int(max(0, passed_ns) * CAUTION) // 1_000_000
 
@@ -116,15 +121,18 @@ class GroupTime:
         return (self._clock_ms - self.skew_ms) * 1_000_000 - self._arrived.lease_ns
 
     def slack_ms(self, size: int) -> int:
-        """By how much a row's time may lag the database's clock, if its requests have this size."""
+        """Return how far a row's time may lag the database's clock, if its requests have `size` bytes."""
         usual_ms = min((SLACK_MS + self._travel_ms()) << self._doublings, MAX_SLACK_MS)
         return usual_ms + self._queued_ms + size // BYTES_PER_MS
 
     def grace_ms(self, size: int) -> int:
-        """By how much a lock must last longer, for that lag and for a step that passes unnoticed."""
+        """Return the time to add to a lock's TTL: the slack, plus the largest clock jump that goes unnoticed."""
         return self.slack_ms(size) + self._unnoticed_ms()
 
     def note_append(self, took_s: float, *, was_in_time: bool) -> None:
-        """Adjust the slack. Two slow statements in a row mean a queue, as in a pooler; one may be a freeze."""
+        """Raise the slack after a row was refused as late, or reset it after a row was in time.
+
+        Two slow statements in a row indicate a queue, as in a connection pooler. One alone may be a frozen process.
+        """
         self._doublings = 0 if was_in_time else min(self._doublings + 1, 5)
         self._queued_ms = 0 if was_in_time else 3 * min(int(took_s * 1000), self._round_trips[-1])

@@ -1,7 +1,7 @@
-"""`Connection`: one statement at a time, as a simple Query message, without blocking the event loop.
+"""`Connection`: runs SQL on PostgreSQL without blocking the event loop, one simple Query message at a time.
 
-It keeps no state in the session, so a pooler in transaction mode works. It cancels nothing: a statement whose answer
-does not come loses its connection, and its fate stays unknown. The server ends it by `statement_timeout`.
+A connection keeps no session state, so a pooler in transaction mode works. It never cancels a statement. If no reply
+comes, the connection is closed and the outcome stays unknown; the server ends the statement by `statement_timeout`.
 """
 
 from __future__ import annotations
@@ -26,16 +26,16 @@ if TYPE_CHECKING:
 
 __all__ = ["Connection"]
 
-CONNECTING_S = 30.0  # besides libpq's own timeout, for several hosts, for DNS, or for a function
+CONNECTING_S = 30.0  # added to libpq's timeout, to allow for several hosts, DNS, or the user's connect function
 TUPLES, FAILED = int(ExecStatus.TUPLES_OK), int(ExecStatus.FATAL_ERROR)
 
 
 class Connection:
-    """For the loop that has made it. Its calls raise `Trouble`.
+    """A non-blocking libpq connection, bound to the event loop that created it. Failures raise `Trouble`.
 
     Attributes:
-        made_at: by `now_s`.
-        is_open: False once it has ended, also if the server has ended it between two statements.
+        made_at: when the connection was made, by `now_s`.
+        is_open: False once the connection is closed, also if the server closed it between two statements.
     """
 
     def __init__(self, connection: psycopg.Connection[Any]) -> None:
@@ -73,7 +73,7 @@ class Connection:
             is_awaited = False
 
     def close(self) -> None:
-        """It may be repeated."""
+        """Close the connection. Calling this again is harmless."""
         if self.is_open:
             self.is_open = False
             self._nap.close()
@@ -81,7 +81,7 @@ class Connection:
             self._connection.close()
 
     async def run(self, text: bytes, silence_s: float) -> PGresult | None:
-        """Return the last result that has rows. It gives up if nothing arrives for `silence_s`."""
+        """Run SQL, and return the last result set, or None. Raises `Silence` if nothing arrives for `silence_s`."""
         self._is_busy = True
         try:
             found, failure = await self._results(text, silence_s)
@@ -140,7 +140,7 @@ def trouble_of(failure: PGresult, *, is_open: bool) -> Trouble:
 
 
 def close_copy(connection: Connection, is_intact: bool) -> None:
-    """In a forked child. psycopg leaves a parent's connection alone."""
+    """Close a forked child's copy of the socket, without ending the parent's session."""
     if connection.is_open and is_intact:
         os.close(connection._socket)
     connection.is_open = False

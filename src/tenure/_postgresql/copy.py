@@ -1,7 +1,9 @@
-"""`Copy`: the store in this process, as far as it has the rows. It knows nothing of how they arrive.
+"""`Copy`: this process's in-memory copy of the store, built by applying the rows of the log. No I/O.
 
-Readers always use the same machine, whose version only rises. A history that does not continue theirs is loaded into a
-second machine, and shown to them once an epoch has put it above all that they have seen (rule 20).
+Readers always use the same state machine, whose version only rises. If the database has lost rows that readers have
+seen, its log is loaded into a second machine. Readers get that state once a new *epoch* (a row that marks a change of
+server) has raised its version above all that they have seen (rule 20). Rule numbers refer to
+docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -25,18 +27,18 @@ if TYPE_CHECKING:
 
 __all__ = ["Copy"]
 
-REMEMBERED = 20_000  # ids of answered requests
-ROW_BYTES = 100  # that a row takes besides its body
+REMEMBERED = 20_000  # how many ids of answered requests are kept
+ROW_BYTES = 100  # the storage overhead of a row
 
 
 class Copy:
-    """Background thread only.
+    """The store's keys and the log's metadata (`Ledger`), as of the last applied row. Background thread only.
 
     Attributes:
-        shown: drives the machine that readers use.
-        driver: drives the machine that follows the rows.
-        ledger: None while there is no copy.
-        left: the ledger of what readers see, while the log does not have its last row.
+        shown: the driver of the state machine that readers use.
+        driver: the driver of the machine that rows are applied to; the same as `shown`, except after rows were lost.
+        ledger: the metadata of the applied rows; None until a snapshot is loaded.
+        left: after `drop`, the ledger of the state that readers still see.
     """
 
     def __init__(self, machine: KeyValueMachine, prefixes: tuple[bytes, ...]) -> None:
@@ -44,12 +46,12 @@ class Copy:
         self.ledger: Ledger | None = None
         self.left: Ledger | None = None
         self.leases = Leases(prefixes)
-        self._was_cut = False  # so that `left` may only be behind
-        self._answered: collections.OrderedDict[int, int] = collections.OrderedDict()  # the number of each one's row
+        self._was_cut = False  # the log was only trimmed, so `left` is merely behind
+        self._answered: collections.OrderedDict[int, int] = collections.OrderedDict()  # request id -> row number
         self._seen_after = 0  # all answers of later rows are known
 
     async def load(self, number: int, row_hash: bytes, summary: bytes, pieces: AsyncIterable[bytes] | None) -> None:
-        """Begin with a snapshot. The first one of a store has no summary and no pieces."""
+        """Load the snapshot of row `number`. A new store's snapshot has no summary and no chunks."""
         ledger = Ledger(number, row_hash, Row.decode(summary) if summary else Row(0, 0, 0))
         left = self.left if self._was_cut else None
         is_later = left is not None and left.epoch[:3] == ledger.epoch[:3] and left.number < number
@@ -72,25 +74,25 @@ class Copy:
         self.leases.begin(ledger)
 
     def drop(self, *, is_lost: bool) -> None:
-        """The log no longer has the last row: it was cut, or has lost rows."""
+        """Discard the ledger, because the log no longer has the copy's last row: it was trimmed, or `is_lost`."""
         self._was_cut = self.driver is self.shown and not is_lost
         self.left = self.left or self.ledger
         self.ledger, self.driver = None, self.shown
         self.doubt()
 
     def resume(self) -> None:
-        """Undo `drop`, since another server may have the last row."""
+        """Undo `drop`, because the process has reached another server, whose log may have the copy's last row."""
         if self.left is not None:
             self._begin(self.left)
             self.left, self.driver = None, self.shown
 
     def doubt(self) -> None:
-        """End all reads from memory, until the next `confirm`."""
+        """Stop serving reads from memory until the next `confirm`."""
         self.shown.confirm(0, 0)
         self.leases.withdraw(self.shown)
 
     def apply(self, body: bytes, decoded: Row | None = None) -> Row:
-        """Apply the next row. Raises `Unknown`."""
+        """Apply the next row, and return it decoded. Raises `Unknown` if this release cannot understand it."""
         ledger, row = self.ledger, decoded or Row.decode(body)
         assert ledger is not None
         try:
@@ -110,7 +112,7 @@ class Copy:
 
     @property
     def has_gone_back(self) -> bool:
-        """Whether readers have seen versions that the log's last epoch does not lie above."""
+        """Whether rows were lost, and no epoch has yet raised the version above what readers have seen."""
         return (
             self.driver is not self.shown
             and self.ledger is not None
@@ -118,7 +120,7 @@ class Copy:
         )
 
     async def show(self) -> None:
-        """Give readers the state of the second machine."""
+        """Copy the second machine's state into the machine that readers use."""
         loading = self.shown.loading()
         for piece in self.driver.dump():
             loading.feed(piece)
@@ -127,13 +129,13 @@ class Copy:
         self.left, self.driver = None, self.shown
 
     def confirm(self, sent: Instant) -> None:
-        """A statement that left at this instant has found no further row (rule 12)."""
+        """Record that the copy was up to date at `sent`, and extend its read leases from then (rule 12)."""
         assert self.ledger is not None
         self.shown.confirm(*sent)
         self.leases.publish(self.ledger, self.shown, sent)
 
     def may_evaluate(self, post: Post, now_ms: int) -> bool:
-        """Rule 5."""
+        """Whether another process's request is certainly unanswered, unexpired and of this epoch (rule 5)."""
         assert self.ledger is not None
         is_open = post.id not in self._answered and post.after >= self._seen_after
         return is_open and post.epoch == self.ledger.epoch.version and now_ms <= post.ends_ms

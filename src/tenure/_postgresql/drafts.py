@@ -1,4 +1,9 @@
-"""`Draft`: evaluates requests against a copy, and makes the row that would follow it. The copy does not change."""
+"""`Draft`: evaluates requests against the local copy to build the log's next row. The copy does not change.
+
+A request comes as a `Post`, whether from this process or another. A *topic* is the hash of a lock's name. A key prefix
+is *leased* while processes may read it from memory, *closing* while those leases run out, and otherwise *open* for
+writes. Rule numbers refer to docs/internals/design/0020-postgresql.md.
+"""
 
 from __future__ import annotations
 
@@ -31,20 +36,20 @@ STATUSES = {
 
 
 def answer_of(code: int, value: bytes) -> Answer | None:
-    """Interpret what `Driver.evaluate` has returned. None: the request waits."""
+    """Convert a result of `Driver.evaluate` to an `Answer`; None if the request is blocked."""
     return None if code == codes.BLOCKED else Answer(STATUSES[code], value if code == codes.DONE else b"")
 
 
 class Draft:
-    """Fills a row. A request that is neither answered nor waits did not fit.
+    """Fills one row with effects and answers. A request that is not answered, waiting or held did not fit.
 
     Attributes:
-        size: of all its requests.
+        size: the total bytes of the requests.
         waiting: the topic of each request that waits for a lock, by its id.
-        held: for how many seconds each request waits that would write below a prefix that is not open.
-            With `math.inf`, it waits for the next statement.
-        topics: the locks whose takers or releasers it answers.
-        heeded: those that the row takes or frees, so that their waiters come first.
+        held: by request id, the seconds that a write must wait for a prefix to open; `math.inf`: until the next
+            statement.
+        topics: the topics of the requests to acquire or release a lock that the row answers.
+        heeded: the topics of the locks that the row grants or releases. Earlier waiters for those must come first.
     """
 
     def __init__(self, copy: Copy, row: Row, size: int, time: GroupTime) -> None:
@@ -59,7 +64,10 @@ class Draft:
         self._prefixes = tuple(copy.ledger.prefixes)
 
     def fill(self, posts: Sequence[Post], *, collects: bool, offset_ms: int | None = None) -> None:
-        """Remove expired keys if `collects`, move the date to `offset_ms`, and evaluate the requests in this order."""
+        """Evaluate the requests in order, and write the results into the row.
+
+        Before that, remove expired keys if `collects`, and set the offset of the store's date if `offset_ms` is given.
+        """
         driver, now_ms = self._copy.driver, self.row.time_ms
         while True:
             count = len(self.held)
@@ -100,7 +108,7 @@ class Draft:
         return answers, opened
 
     def _close(self, prefix: bytes) -> float:
-        """Begin to close a prefix. Returns how long a write below it must wait (rule 15)."""
+        """Mark a leased prefix as closing. Returns the seconds that a write below it must still wait (rule 15)."""
         record = self._ledger.prefixes[prefix]
         if record.state is not State.CLOSING:
             self.row.prefixes[prefix] = record._replace(state=State.CLOSING)

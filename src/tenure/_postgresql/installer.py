@@ -1,4 +1,7 @@
-"""`Installer`: checks that a connection leads to a whole store in a primary, and creates or upgrades it (rule 23)."""
+"""`Installer`: checks that a connection leads to a complete store on a primary, and creates or upgrades the schema.
+
+See rule 23 of docs/internals/design/0020-postgresql.md.
+"""
 
 from __future__ import annotations
 
@@ -28,10 +31,10 @@ OUTDATED = (
 
 
 class Installer:
-    """For the instance's task. The calls raise `Trouble`.
+    """Checks each new connection once. Only the `Instance`'s task uses it. Failures raise `Trouble`.
 
     Attributes:
-        is_writable: whether this role could append when it last looked, or has appended since.
+        is_writable: whether the database role could append at the last check, or has appended since.
     """
 
     def __init__(self, tables: Tables, address: Address, *, may_create: bool) -> None:
@@ -39,7 +42,7 @@ class Installer:
         self.is_writable = False
         self._tables, self._address = tables, address
         self._command = f"tenure postgresql schema --name {address.name}"
-        self._checked = 0  # the number of the connection
+        self._checked = 0  # the number of the last connection that passed the check
         self._has_seen_store = self._has_warned = False
 
     @property
@@ -48,11 +51,14 @@ class Installer:
         return self._checked != self._tables.session.connections
 
     def doubt(self) -> None:
-        """Have the present connection checked again."""
+        """Mark the present connection as unchecked, so that `is_due` is true."""
         self._checked = 0
 
     async def check(self, *, is_new_server: bool) -> None:
-        """Check the present connection. On a new server, or before a load, the tables must have their rows, too."""
+        """Check the server and the schema, and create or upgrade the schema if needed.
+
+        With `is_new_server`, also check that the tables are not empty.
+        """
         self.doubt()
         number, found = self._tables.session.connections, await self._tables.inspect()
         if found.is_standby:
@@ -85,7 +91,10 @@ class Installer:
         return await self._tables.inspect()
 
     async def _add_marker(self) -> None:
-        """The store works without one, as with a full disk."""
+        """Try to add the marker row, by which a restore is detected.
+
+        The store works without the marker, so a statement that the server refuses, as on a full disk, is ignored.
+        """
         try:
             await self._tables.install()
         except Trouble as trouble:
@@ -93,7 +102,7 @@ class Installer:
                 raise
 
     async def _upgrade(self, found: Findings) -> None:
-        """Outdated functions still work, so a failure stops nothing."""
+        """Replace outdated SQL functions if the role may, or else warn once. The old functions still work."""
         cause = ""
         if found.is_owner and found.is_writable:
             try:

@@ -1,6 +1,9 @@
-"""`Instance`: one process's copy of a store, and the task that serves its calls with one statement at a time.
+"""`Instance`: one process's copy of a PostgreSQL store, and the task that serves its calls, one statement at a time.
 
-The task exists only while there are calls or a connection. An instance without calls sends nothing.
+The store's log is a table. Each statement fetches the rows that the copy lacks, and may *offer* the next row. An
+*epoch* is the run of rows written on one server between restarts or failovers. The task exists only while there are
+calls or a connection, and an instance without calls sends nothing. Rule numbers refer to
+docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -45,7 +48,7 @@ logger = logging.getLogger("tenure.postgresql")
 
 FIRST_RETRY_S, LAST_RETRY_S = 0.02, 1.0
 BACK_OFF_S = 0.2  # after an append that the server has not taken
-DUTY_BACK_OFF_S = 2.0  # the same for rows that no caller waits for; longer than a retry, so that reads get their turn
+DUTY_BACK_OFF_S = 2.0  # the same for maintenance rows; longer than a retry, so that reads get their turn
 NO_EPOCH = (
     "the server lacks rows that this instance has seen, and takes no writes: point the address at the primary, "
     "make it writable, or restart this process"
@@ -53,11 +56,11 @@ NO_EPOCH = (
 LEASE_WAIT = (
     "a write below a prefix of read_mostly, or after the server has changed, waits 1.1 s: give it a timeout of 2 s"
 )
-REMEMBERED_S = 1.0  # for which a trouble explains timeouts although statements succeed
+REMEMBERED_S = 1.0  # for this long, timeouts cite the last error even though statements succeed again
 
 
 class Terms(NamedTuple):
-    """The checked arguments of a store."""
+    """The validated options of a store in PostgreSQL."""
 
     address: Address
     prefixes: tuple[bytes, ...]
@@ -67,14 +70,14 @@ class Terms(NamedTuple):
 
 
 class Instance:
-    """Background thread only, except for `diagnosis` and for reading attributes.
+    """Serves one process's calls to a store. Background thread only, except `check`, `diagnosis` and attributes.
 
     Attributes:
-        trouble: the last one; None once a statement has succeeded after it.
-        confirmed_at: when the copy was last known to be complete.
-        index: of the state that readers see.
-        counts: of events, for the metrics.
-        on_change: called after rows were applied, and before any caller hears of them.
+        trouble: the last error; None once the copy was brought up to date after it.
+        confirmed_at: when the copy was last known to be up to date.
+        index: the log index of the state that readers see.
+        counts: event counters for the metrics.
+        on_change: called after rows were applied, before any caller gets an answer from them.
     """
 
     def __init__(self, terms: Terms, machine: KeyValueMachine) -> None:
@@ -94,18 +97,18 @@ class Instance:
         self._time = clock.GroupTime()
         self.author = Author(self.copy, self.calls, self._time, self.upkeep)
         self.servers = Servers()
-        self._lost_row: int | None = None  # until it is known whether the server is only a former primary
+        self._lost_row: int | None = None  # a missing row; reported unless the server proves to be a former primary
         self._id = new_id()
         self._has_reached_end = False  # on this connection
         self._end: Callable[[], TenureError] | None = None  # makes the error for all further calls
         self._last_trouble: tuple[float, str] = (-math.inf, "")
-        self._failures = 0  # in a row
+        self._failures = 0  # consecutive ones
         self._retry_at = self._append_at = self._duty_at = 0.0
         self._task: asyncio.Task[None] | None = None
         self._nap = Nap()
 
     def add(self, call: Call) -> None:
-        """Serve a call."""
+        """Queue a call, and wake the task that serves it."""
         if self._end is not None:
             call.end(self._end())
             return
@@ -115,17 +118,17 @@ class Instance:
         self._wake()
 
     def forsake(self, call: Call) -> None:
-        """See `Calls.forsake`."""
+        """Record that a call's caller has given up, and wake the task to cancel the request."""
         self.calls.forsake(call)
         self._wake()
 
     def check(self) -> None:
-        """Raise the error of an instance that has stopped for good. Any thread."""
+        """Raise the instance's error if it has stopped permanently. Any thread."""
         if self._end is not None:
             raise self._end()
 
     def measure(self) -> None:
-        """Have `Upkeep.size` renewed, if the server answers."""
+        """Schedule a measurement of the tables' size (`Upkeep.size`), unless the server is failing."""
         if self._end is None and self.trouble is None and self.copy.ledger is not None:
             self.upkeep.measure()
             self._wake()
@@ -146,14 +149,14 @@ class Instance:
         return f"; {self.terms.address}: {text}"
 
     async def finish(self) -> None:
-        """Wait for the writes and the snapshot that are under way, unless the server is in trouble."""
+        """Wait for pending writes and maintenance, but not for lock waiters. Returns early if the server fails."""
         while self._task is not None and self.trouble is None:
             if not self.upkeep.is_busy and all(call.waits_since != math.inf for call in self.calls.front()[0]):
                 return
             await asyncio.sleep(0.005)
 
     async def close(self) -> None:
-        """End all calls and the connection."""
+        """Fail all pending calls, stop the task, and close the connection."""
         self._stop(lambda: Closed("the store is closed"))
         if self._task is not None:
             self._task.cancel()
@@ -221,7 +224,7 @@ class Instance:
         self._failures += 1
 
     async def _step(self) -> float:
-        """Do what is due. Returns when more will be."""
+        """Do the work that is due: connect, send a statement, or run maintenance. Returns when to run next."""
         own, due_at = self.calls.front()
         if now_s() < self._retry_at:
             return max(due_at, self._retry_at)
@@ -237,7 +240,7 @@ class Instance:
                 due_at = self.calls.front()[1]
         if is_due := offer is not None or due_at <= now_s():
             await self._exchange(offer)
-        if self.upkeep.is_busy and not self.installer.is_due:  # a new connection may lead to a subscriber
+        if self.upkeep.is_busy and not self.installer.is_due:  # an unchecked connection may lead to a replica
             await self.upkeep.step()
             return 0.0
         return 0.0 if is_due else due_at
@@ -258,7 +261,7 @@ class Instance:
         return self.author.offer(own)
 
     def _may_write_unasked(self) -> bool:
-        """Whether to offer an epoch, a lease or an expiry although no write waits."""
+        """Whether the instance may append a row that no write waits for, as for an epoch, a lease or an expiry."""
         return self.installer.is_writable and now_s() >= self._duty_at
 
     def _needs_epoch(self) -> bool:
@@ -303,14 +306,14 @@ class Instance:
             self._resume()
 
     def _resume(self) -> None:
-        """Go on from what readers see, if the copy was dropped for another server's log."""
+        """Continue from the state that readers see, if the copy was dropped because of another server's log."""
         if self.copy.left is not None:
             self.copy.resume()
             self._time.forget()
             self._lost_row = None
 
     def _judge_server(self) -> None:
-        """Rules 20 and 21. A copy that was loaded again has reached the end of the log."""
+        """After a reload, refuse the server if it is a former primary, or else log any lost rows (rules 20, 21)."""
         if self.copy.left is not None and self.copy.ledger is not None:
             try:
                 self.servers.compare(self.copy.ledger.epoch, self.copy.left.epoch)
@@ -329,6 +332,7 @@ class Instance:
     # --------------------------------------------------------------------------------------------------- one statement
 
     async def _exchange(self, offer: Offer | None) -> None:
+        """Send one statement, apply the rows in its reply, and answer the calls that were waiting for them."""
         ledger, writes = self.copy.ledger, self.calls.writes
         assert ledger is not None
         carried = [] if offer is None else [writes[one] for one in offer.requests() if one in writes]
@@ -369,7 +373,11 @@ class Instance:
                 raise Trouble(NO_EPOCH)
 
     def _note_refusal(self, trouble: Trouble, first: list[Call]) -> None:
-        """The server has rolled the statement back. Reads go on meanwhile."""
+        """Back off from appending after the server rolled a statement back. Reads continue meanwhile.
+
+        `first` has the calls that no earlier statement carried. They count as unsent, and fail unless the error is an
+        outage.
+        """
         self._append_at = now_s() + BACK_OFF_S * chance.uniform(0.25, 1)
         self._duty_at = now_s() + DUTY_BACK_OFF_S
         for call in first:
@@ -397,7 +405,7 @@ class Instance:
                 self.installer.is_writable, self._duty_at = True, 0.0
 
     async def _follow(self, offer: Offer | None, reply: Reply) -> bool:
-        """Apply the rows of a reply. Returns whether they end the log."""
+        """Apply the rows of a reply. Returns whether the copy has reached the end of the log."""
         self._has_reached_end = False
         if reply.outcome == b"standby":
             self.tables.session.disconnect()
@@ -434,7 +442,10 @@ class Instance:
             self.on_change()
 
     async def _confirm(self, sent: clock.Instant, fenced: list[Call], *, has_epoch: bool) -> None:
-        """The copy has all rows that were committed before `sent`. Without an epoch, no later read may rely on that."""
+        """Record that the copy has all rows committed before `sent`, and answer the reads among `fenced`.
+
+        If the server has no epoch yet, later reads may not be served from memory.
+        """
         copy = self.copy
         if copy.driver is not copy.shown:
             await copy.show()
@@ -456,7 +467,10 @@ class Instance:
                     self.author.read(call)
 
     def _drop_copy(self, *, is_lost: bool) -> None:
-        """Rule 20. A lock's request may be evaluated twice, so it goes on."""
+        """Discard the copy, because the log no longer has its last row (rule 20).
+
+        Writes that were sent fail with `OutcomeUnknown`. Lock requests are safe to repeat, so they stay queued.
+        """
         assert self.copy.ledger is not None
         if is_lost and self._lost_row is None:
             self._lost_row = self.copy.ledger.number

@@ -1,7 +1,9 @@
-"""`Leases`: when an instance may lease a prefix, rely on its lease, and open it for a write (rules 13 to 16).
+"""`Leases`: read leases on key prefixes, which let a process read those keys from memory without asking PostgreSQL.
 
-Rows change the states. The waits count from when this instance has seen a row committed, by its lease clock. A writer
-may also count from the group's time at which another instance had seen that.
+A prefix is *open* (writable), *leased*, or *closing* (a writer waits for the leases to expire). Only rows of the log
+change that state. A wait counts from when this process (*instance*) saw the row committed, by its monotonic *lease
+clock*. A writer may also count from the time at which another instance saw the row. See rules 13 to 16 of
+docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -29,8 +31,8 @@ if TYPE_CHECKING:
 __all__ = ["EVERY_KEY", "LEASE_MS", "Leases", "checked_prefixes"]
 
 LEASE_MS = 1000
-ABANDONED = 3  # after so many leases, a reader opens a closing prefix: its writer has gone
-EVERY_KEY = b""  # an epoch closes this prefix, since lost rows may have leased any (rule 18)
+ABANDONED = 3  # after this many lease lengths, a reader opens a closing prefix, since its writer has left
+EVERY_KEY = b""  # closed after a change of server, since lost rows may have leased any prefix (rule 18)
 OPEN, LEASED, CLOSING = State
 
 
@@ -39,7 +41,7 @@ def overlap(one: bytes, other: bytes) -> bool:
 
 
 def checked_prefixes(given: Iterable[Key]) -> tuple[bytes, ...]:
-    """Return the argument `read_mostly` in order, without the prefixes that another one covers."""
+    """Validate the argument `read_mostly`. Returns its prefixes sorted, without those that another one covers."""
     if isinstance(given, str | bytes) or not hasattr(given, "__iter__"):
         raise refuse("read_mostly", f'{given!r} is not a list of prefixes, such as ["flags/"]')
     kept: list[bytes] = []
@@ -56,23 +58,23 @@ def checked_prefixes(given: Iterable[Key]) -> tuple[bytes, ...]:
 
 
 class Leases:
-    """Background thread only."""
+    """Tracks the lease timers of one instance, whose `read_mostly` prefixes are `own`. Background thread only."""
 
     def __init__(self, own: tuple[bytes, ...]) -> None:
         self._own = own
         self._closing_seen_ns: dict[bytes, int] = {}
         self._write_seen_ns: dict[bytes, int] = {}
-        self._wanted_ns: dict[bytes, int] = {}  # when a reader has asked for it
-        self._with_ttl: set[bytes] = set()  # as far as is known, until the next write there
+        self._wanted_ns: dict[bytes, int] = {}  # when a reader last asked for each prefix's lease
+        self._with_ttl: set[bytes] = set()  # prefixes known to contain a TTL; valid until the next write there
 
     def begin(self, ledger: Ledger) -> None:
-        """A snapshot was loaded, so anything may have happened just now."""
+        """Restart all timers after a snapshot was loaded, since any prefix may have just been written or closed."""
         self._closing_seen_ns = dict.fromkeys(ledger.prefixes, now_ns())
         self._write_seen_ns = dict.fromkeys(self._own, now_ns())
         self._with_ttl.clear()
 
     def note(self, row: Row) -> None:
-        """A row was applied."""
+        """Restart the timers of the prefixes that an applied row closes or writes to."""
         for prefix, change in row.prefixes.items():
             if change.state is CLOSING:
                 self._closing_seen_ns[prefix] = now_ns()
@@ -84,27 +86,28 @@ class Leases:
                 self._with_ttl.discard(prefix)
 
     def want(self, bits: int) -> None:
-        """Readers want the prefixes of these numbers leased."""
+        """Record that readers want leases. `bits` is a bit mask over this instance's prefixes."""
         self._wanted_ns |= {prefix: now_ns() for number, prefix in enumerate(self._own) if bits >> number & 1}
 
     def closes_in_s(self, prefix: bytes, record: Prefix, passed_ms: int = 0, leases: float = 1 + DRIFT) -> float:
-        """How long a closing prefix may still be read from memory somewhere. At 0, it may be opened (rule 15).
+        """Return the seconds until no instance reads a closing prefix from memory. At 0, it may be opened (rule 15).
 
-        `passed_ms` are known to have passed since another instance saw the closing row.
+        `passed_ms` is the time known to have passed since another instance saw the closing row. `leases` is the full
+        wait, in lease lengths.
         """
         passed_ns = max(now_ns() - self._closing_seen_ns[prefix], passed_ms * 1_000_000)
         return max(0, record.lease_ms * leases * 1e6 - passed_ns) / 1e9
 
     def saw_closing_before(self, prefix: bytes, lease_ns: int) -> bool:
-        """Whether this instance had seen the prefix's closing row committed before an instant."""
+        """Whether this instance saw the row that closes `prefix` before the lease clock read `lease_ns`."""
         return self._closing_seen_ns[prefix] < lease_ns
 
     def lacks_any(self, ledger: Ledger) -> bool:
-        """Whether a prefix that readers have ever wanted is not leased."""
+        """Whether any prefix that local readers have ever wanted leased is without a lease now."""
         return any(prefix not in ledger.prefixes or not ledger.prefixes[prefix].is_leased for prefix in self._wanted_ns)
 
     def for_readers(self, ledger: Ledger, driver: Driver) -> dict[bytes, Prefix]:
-        """Return the changes that this instance's readers need (rule 16)."""
+        """Return the changes of prefix states that would lease the prefixes that local readers want (rule 16)."""
         changes: dict[bytes, Prefix] = {}
         for prefix, wanted_ns in self._wanted_ns.items():
             record, since_ns = ledger.prefixes.get(prefix), now_ns() - LEASE_MS * 1_000_000
@@ -126,13 +129,13 @@ class Leases:
         return changes
 
     def publish(self, ledger: Ledger, driver: Driver, sent: Instant) -> None:
-        """Tell readers what follows from a statement that has found the end of the log (rule 14)."""
+        """Extend the local read leases, counting from `sent`, when the copy was known to be up to date (rule 14)."""
         for number, prefix in enumerate(self._own):
             if (record := ledger.prefixes.get(prefix)) is not None and record.state is LEASED:
                 lasts_ns = int(record.lease_ms * (1 - DRIFT) * 1e6)
                 driver.lease(number, sent.lease_ns + lasts_ns, sent.wall_ns + lasts_ns)
 
     def withdraw(self, driver: Driver) -> None:
-        """End all reads from memory."""
+        """Revoke all local read leases."""
         for number in range(len(self._own)):
             driver.lease(number, 0, 0)

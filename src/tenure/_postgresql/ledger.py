@@ -1,4 +1,8 @@
-"""`Ledger`: what the rows say besides the keys. It is the same in all instances that have applied the same rows."""
+"""`Ledger`: the metadata that the log's rows accumulate, apart from keys and values.
+
+All processes that have applied the same rows have equal ledgers. Rule numbers refer to
+docs/internals/design/0020-postgresql.md.
+"""
 
 from __future__ import annotations
 
@@ -8,17 +12,17 @@ __all__ = ["Ledger"]
 
 
 class Ledger:
-    """It begins at a snapshot.
+    """The log's metadata as of the last applied row. A ledger starts from a snapshot's summary.
 
     Attributes:
-        number: of the last row.
-        hash: of that row.
-        last: that row.
-        kinds: the highest kind of effect that may be written (rule 24).
-        prefixes: those that are not open.
-        seen_ms: see `Row`.
-        unsaved_bytes: of the rows since the last attempt at a snapshot.
-        attempt: the row and the time of that attempt, until an instance has checked it.
+        number: the last row's number.
+        hash: the last row's hash.
+        last: the last row.
+        kinds: the highest kind of effect (change to the store) that may be written (rule 24).
+        prefixes: the key prefixes that are leased to readers, or whose leases are running out.
+        seen_ms: for each of the latter, a time from which writers may count their wait (rule 15).
+        unsaved_bytes: the size of the rows since the last attempt to write a snapshot.
+        attempt: the row number and time of that attempt, until a process has checked its success.
     """
 
     def __init__(self, number: int, row_hash: bytes, summary: Row) -> None:
@@ -32,7 +36,7 @@ class Ledger:
         self.add(summary, row_hash, 0)
 
     def add(self, row: Row, row_hash: bytes, size: int) -> None:
-        """Note the next row."""
+        """Update the metadata with the next row, which takes `size` bytes."""
         self.number, self.hash, self.last = self.number + 1, row_hash, row
         self.unsaved_bytes += size
         self.epoch = row.epoch or self.epoch
@@ -49,7 +53,7 @@ class Ledger:
             self.attempt = None
 
     def summary(self) -> Row:
-        """Return what a snapshot of the last row stores."""
+        """Return the ledger as a single row, which is stored with a snapshot and from which `Ledger` can start."""
         last = self.last
         return Row(
             last.time_ms, last.skew_ms, last.ahead_ms, prefixes=dict(self.prefixes), epoch=self.epoch, kinds=self.kinds,

@@ -1,4 +1,4 @@
-"""Why a login has failed, in whatever language the server speaks.
+"""Finds out why a login to PostgreSQL failed, even if the server's messages are not in English.
 
 libpq puts the server's SQLSTATE into its message only if the connection is verbose, and psycopg cannot make it so
 before the login. So a failure that no English text explains is repeated once, with libpq's own calls.
@@ -35,7 +35,10 @@ new_poll = unpatched("select", "poll")
 
 
 def diagnose(text: str, parameters: Mapping[str, Any], limit_s: float) -> Trouble:
-    """Interpret the message of a failed login with these parameters. It blocks for about `limit_s` at most."""
+    """Repeat a failed login to learn its SQLSTATE, and return the error for its message `text`.
+
+    This blocks for up to about `limit_s` seconds.
+    """
     conninfo = make_conninfo("", **parameters).encode()
     connection = pq.PGconn.connect_start(conninfo)
     try:
@@ -49,7 +52,7 @@ def diagnose(text: str, parameters: Mapping[str, Any], limit_s: float) -> Troubl
 
 
 def make_verbose(connection: PGconn) -> bool:
-    """Returns False if the libpq that psycopg has loaded cannot be found."""
+    """Have libpq include the SQLSTATE in this connection's errors. Returns False if libpq cannot be found."""
     module = sys.modules[pq.PGconn.__module__]
     try:
         library = module.impl.pq if pq.__impl__ == "python" else ctypes.CDLL(module.__file__)

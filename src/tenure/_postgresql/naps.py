@@ -1,4 +1,4 @@
-"""`Nap`: a wait with a time limit, for one task that waits thousands of times a second."""
+"""`Nap`: a cheap interruptible sleep, for one task that waits thousands of times a second."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ __all__ = ["Nap"]
 
 
 class Nap:
-    """Setting and cancelling a timer for each wait would cost as much as a statement. So an earlier timer is reused."""
+    """A wait with a timeout. It reuses its timer, since a timer per wait would cost as much as a statement."""
 
     def __init__(self) -> None:
         self._future: asyncio.Future[bool] | None = None
@@ -16,7 +16,7 @@ class Nap:
         self._ends_at = 0.0
 
     def take(self, limit_s: float) -> asyncio.Future[bool]:
-        """Begin a wait. Its result is False if the time ends before `end` is called."""
+        """Begin a wait. The future's result is True if `end` is called within `limit_s` seconds, and else False."""
         loop = asyncio.get_running_loop()
         self._future, self._ends_at = loop.create_future(), loop.time() + limit_s
         if self._timer is None or self._timer.when() > self._ends_at:
@@ -25,14 +25,14 @@ class Nap:
         return self._future
 
     def end(self) -> bool:
-        """End the wait. Returns False if there is none."""
+        """Wake the waiting task. Returns False if no task is waiting."""
         if self._future is None or self._future.done():
             return False
         self._future.set_result(True)
         return True
 
     def close(self) -> None:
-        """Drop the timer. Call this before the event loop may end."""
+        """Cancel the timer. Call this before the event loop ends."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

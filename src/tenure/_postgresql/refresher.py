@@ -1,4 +1,8 @@
-"""`Refresher`: keeps a copy as recent as the reads of this process need it, and no longer than they do."""
+"""`Refresher`: polls PostgreSQL in the background, to keep the local copy as fresh as recent reads have needed it.
+
+Reads record their `max_age`, and the key prefixes that they want read leases for, in a `CopyCell`. Polling stops soon
+after such reads stop.
+"""
 
 from __future__ import annotations
 
@@ -18,46 +22,49 @@ if TYPE_CHECKING:
 
 __all__ = ["Refresher", "watched_age_s"]
 
-LEASED_AGE_S = 1.0  # the age up to which a lease of a prefix holds
-WATCHED_AGE_S = 1.0  # of a copy that is watched, by default
+LEASED_AGE_S = 1.0  # the length of a prefix's read lease
+WATCHED_AGE_S = 1.0  # the default `max_age` of a copy that has watchers
 SHORTEST_S, LONGEST_S = 0.01, 86400.0  # between two polls
-LINGER_POLLS, LINGER_S = 10, 10.0  # it goes on after the last read, for whichever is less
+LINGER_POLLS, LINGER_S = 10, 10.0  # polling continues after the last read, for whichever is less
 ATTEMPT_S = 5.0
-CLOCK = 7 / 8  # an age allows for a slow clock
+CLOCK = 7 / 8  # shortens each age, in case this machine's clock is slow
 
 
 def watched_age_s(poll_interval_s: float) -> float:
-    """The `max_age` that makes the copy poll at this interval; 0 stands for the default."""
+    """Return the `max_age` that results in this poll interval. An interval of 0 selects the default."""
     return 2 * poll_interval_s / CLOCK or WATCHED_AGE_S
 
 
 def period_of(max_age_s: float, prefixes: int) -> float:
-    """Two polls in each `max_age`; `math.inf` if no read needs any."""
+    """Return the poll period: about half of `max_age_s`, or of a lease if the bit mask `prefixes` has any.
+
+    The result is `math.inf` if no polling is needed.
+    """
     period_s = min(max_age_s, LEASED_AGE_S if prefixes else math.inf) * CLOCK / 2
     return max(period_s, SHORTEST_S) if period_s <= LONGEST_S + 1 else math.inf
 
 
 class Refresher:
-    """`notice` and `stop` are for any thread."""
+    """Runs the polling task on the background thread. Any thread may call `notice` and `stop`."""
 
     def __init__(self, cell: CopyCell, refresh: Callable[[int, float], Awaitable[object]]) -> None:
-        """`refresh(prefixes, timeout_s)` fences the copy, and asks for the leases that have a bit."""
+        """`refresh(prefixes, timeout_s)` must update the copy, and request leases for the bit mask `prefixes`."""
         self._cell, self._refresh = cell, refresh
-        self._periods: dict[float, float] = {}  # until when each is wanted
-        self._prefixes: dict[int, float] = {}  # the same by their numbers
+        self._periods: dict[float, float] = {}  # poll period -> until when reads need it
+        self._prefixes: dict[int, float] = {}  # index of a prefix -> until when reads want its lease
         self._period_s, self._bits = math.inf, 0  # what the task is serving
         self._task: asyncio.Task[None] | None = None
         self._rest: asyncio.Future[None] | None = None
         self._is_stopped = False
 
     def notice(self) -> None:
-        """A read has not found the copy recent enough, or may not the next time."""
+        """Wake the polling task if reads need a fresher copy, or more leases, than it currently provides."""
         max_age_s, bits = self._cell.use.look()
         if bits & ~self._bits or period_of(max_age_s, bits) < self._period_s:
             background().post(self._wake)
 
     def stop(self) -> None:
-        """End the task."""
+        """Stop polling permanently."""
         self._is_stopped = True
         if (task := self._task) is not None:
             background().post(task.cancel)
@@ -86,7 +93,7 @@ class Refresher:
                 self._take_marks()
                 if self._period_s == math.inf:
                     return
-                # Other calls and other processes refresh the copy, too. But they may not want this one's leases.
+                # Other calls and other processes refresh the copy, too. But they may not ask for these leases.
                 since_s = now_s() - asked_at
                 if self._has_leases():
                     since_s = min(since_s, self._cell.age_s * CLOCK)

@@ -1,4 +1,4 @@
-"""What an instance tells operators: its metrics, and the facts for the page and for `tenure status`. Any thread."""
+"""The metrics of a PostgreSQL store, and its status for the admin page and `tenure status`. Any thread."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def values_of(instance: Instance) -> dict[str, float]:
 
 
 def metrics_of(instance: Instance) -> list[Metric]:
-    """It does not wait, so the sizes are those of an earlier call."""
+    """Return the instance's metrics without waiting. The tables' sizes come from an earlier measurement."""
     background().post(instance.measure)
     values = values_of(instance)
     counters = [
@@ -66,7 +66,7 @@ def metrics_of(instance: Instance) -> list[Metric]:
 
 
 def overview_of(instance: Instance) -> Overview:
-    """It waits a moment for the sizes."""
+    """Return the instance's status for operators. Waits up to `MEASURING_S` for a first measurement of the tables."""
     background().post(instance.measure)
     with contextlib.suppress(Overdue, RuntimeError):
         background().run(instance.upkeep.measured, MEASURING_S)
@@ -102,7 +102,7 @@ def server_text(instance: Instance) -> str:
 
 
 def prefixes_text(ledger: Ledger) -> str:
-    """Without their names, since every visitor of the page sees it."""
+    """Count the leased and the closing prefixes. Their names are omitted, since any visitor of the page sees this."""
     prefixes = [one for prefix, one in ledger.prefixes.copy().items() if prefix != EVERY_KEY]
     leased = sum(one.is_leased for one in prefixes)
     return f"{leased} leased, {len(prefixes) - leased} closing"

@@ -1,4 +1,8 @@
-"""What an author must know about the requests that it evaluates. `_store/locks.pxd` and its kin have their formats."""
+"""Inspects and adjusts encoded requests before they are evaluated for a row of the log.
+
+`_store/locks.pxd`, `transaction.pxd` and `deduplication.pxd` have the formats. Rule numbers refer to
+docs/internals/design/0020-postgresql.md.
+"""
 
 from __future__ import annotations
 
@@ -15,10 +19,13 @@ SESSION_BYTES = 8
 
 
 class LockRequest(NamedTuple):
-    """A lock's request, cut around its two durations.
+    """A lock request, split so that its TTL and timeout can be replaced.
 
     Attributes:
-        topic: stands for the lock's name in the table of posts.
+        topic: a hash of the lock's name, under which waiting requests are stored in the table `posts`.
+        head: the bytes before the TTL.
+        is_padded: whether the timeout's varint is padded, which marks a repeated request.
+        tail: the bytes after the timeout.
     """
 
     kind: int
@@ -30,7 +37,7 @@ class LockRequest(NamedTuple):
     tail: bytes
 
     def adjusted(self, grace_ms: int, waited_ms: int) -> bytes:
-        """Return the request with a longer TTL (rule 9), and with what is left of its timeout."""
+        """Return the encoded request, with `grace_ms` added to its TTL (rule 9) and `waited_ms` off its timeout."""
         timeout_ms = self.timeout_ms
         if self.kind == locks.TAKE and timeout_ms < locks.FOR_EVER_MS:
             timeout_ms = max(0, timeout_ms - waited_ms)
@@ -39,7 +46,7 @@ class LockRequest(NamedTuple):
 
 
 def lock_request(request: bytes) -> LockRequest | None:
-    """Return None for another request, or a malformed one."""
+    """Parse a lock request. Returns None for any other request, or a malformed one."""
     if not (kind := locks.kind_of(request)) or (parts := split_lock(request)) is None:
         return None
     name, head, ttl, timeout, tail = parts
@@ -52,7 +59,7 @@ def lock_request(request: bytes) -> LockRequest | None:
 
 
 def read_before(request: bytes, version: int) -> bool:
-    """Whether it is a transaction that has read something in a state before `version`."""
+    """Whether `request` commits a transaction that has read keys or ranges at a version below `version`."""
     try:
         offset = 0
         if request[0] == ONCE:

@@ -1,10 +1,11 @@
-"""The stored formats: a row of the log, and a post. Numbers are big-endian, and instants are milliseconds.
+"""The binary formats of a row of the log, and of a `Post`. Numbers are big-endian, and times are in milliseconds.
 
     row      format u8 = 1, time i64, skew i64, ahead i64; then records until the end
-    record   kind u8, size u32, and that many bytes. A release skips an unknown kind from 128 on, and stops at another.
+    record   kind u8, size u32, and that many bytes. An unknown kind is skipped from 128 on; below that, it is an error.
     post     release u16, id i64, epoch u64, after i64, arrival i64, end i64; then the request
 
-`Record` lists the kinds. A snapshot stores its `Ledger` as the row that would make it from nothing.
+`Record` lists the kinds. A snapshot stores the log's metadata (`Ledger`) in the format of a row, too.
+Rule numbers refer to docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -18,9 +19,9 @@ from typing import NamedTuple
 __all__ = ["RELEASE", "Answer", "Epoch", "Post", "Prefix", "Row", "Server", "State", "Status", "Unknown", "chained"]
 
 FORMAT = 1
-RELEASE = 2  # of the requests. It rises when the store sends one that an earlier release would refuse or misread.
+RELEASE = 2  # the version of the requests; raise it for a request that an earlier release would refuse or misread
 OPTIONAL = 128
-REVOCATION = b"\4\4"  # the language and the kind of that request
+REVOCATION = b"\4\4"  # the first bytes of a request that revokes a lock
 
 HEAD = struct.Struct("!Bqqq")
 RECORD = struct.Struct("!BI")
@@ -32,7 +33,7 @@ POST = struct.Struct("!HqQqqq")
 
 
 class Record:
-    """The kinds of records."""
+    """The type codes of the records within a row."""
 
     EFFECTS = 1  # an entry of the store's log
     ANSWER = 2  # id of the request i64, `Status` u8, the store's answer
@@ -45,7 +46,7 @@ class Record:
 
 
 class Status:
-    """What has become of a request. Only after DONE it may have changed something."""
+    """The result codes of a request. Only a request with DONE may have changed the store."""
 
     DONE = 0
     TIMEOUT = 1
@@ -56,21 +57,24 @@ class Status:
 
 
 class Unknown(Exception):
-    """A row has something that this release does not know. The text names it."""
+    """A row or snapshot is damaged, or uses a format that this release does not know. The message says which."""
 
 
 class Answer(NamedTuple):
-    """A `Status`, and the store's answer."""
+    """The result of one request: a `Status`, and the encoded answer if the status is DONE."""
 
     status: int
     value: bytes = b""
 
 
 class Server(NamedTuple):
-    """A running PostgreSQL, with a store's table. The last two fields are 0 where they cannot be read.
+    """Identifies one run of a PostgreSQL server, and the store's tables on it.
 
     Attributes:
-        table: the second number of the function `identity`, which each restore changes.
+        table: a number that changes whenever the tables are restored; see `identity()` in `schema.sql`.
+        started_us: when the server started.
+        system: PostgreSQL's system identifier; 0 if it cannot be read.
+        timeline: the WAL timeline; 0 if it cannot be read.
     """
 
     started_us: int = 0
@@ -80,19 +84,21 @@ class Server(NamedTuple):
 
     @property
     def identity(self) -> bytes:
-        """What each reply says about its server."""
+        """The start time and the table number, in the form in which each reply reports them."""
         return b"%d/%d" % self[:2]
 
     def continues(self, former: Server) -> bool:
-        """Whether it is known to be `former` after a restart."""
+        """Whether this is known to be the same server as `former`, at most restarted, so that no row was lost."""
         return self.timeline != 0 and self[1:] == former[1:]
 
 
 class Epoch(NamedTuple):
-    """The rows of one server. It is known by the store's version at its beginning.
+    """A run of rows written on one server. A restart, failover or restore begins a new epoch.
 
     Attributes:
         arrival: the version of the first epoch on this server, if only restarts have followed it. Otherwise 0.
+        version: the store's version at the start of the epoch, which identifies the epoch.
+        grants_from_ms: no lock is granted before this time, since a failover may have lost held locks.
     """
 
     version: int = 0
@@ -107,7 +113,7 @@ class Epoch(NamedTuple):
 
 
 class State(enum.IntEnum):
-    """Of a prefix. Readers use memory while it is leased, and writers wait until it is open."""
+    """The lease state of a key prefix. Readers use memory while it is LEASED, and writers wait until it is OPEN."""
 
     OPEN = 0
     LEASED = 1
@@ -122,19 +128,21 @@ class Prefix(NamedTuple):
 
     @property
     def is_leased(self) -> bool:
-        """Whether readers may begin to rely on it."""
+        """Whether readers may start or extend a read lease on the prefix."""
         return self.state is State.LEASED
 
 
 @dataclass(slots=True)
 class Row:
-    """One step of the store. An epoch begins before the effects.
+    """One entry of the log: changes to the store, answers to requests, and metadata.
+
+    If the row begins an epoch, that applies before its changes.
 
     Attributes:
-        time_ms: the group's time.
+        time_ms: the *group's time*: the store's shared clock for TTLs, which never goes back.
         skew_ms: the database's clock minus the group's time.
-        ahead_ms: the database's clock minus the wall clock of the row's author, or a little less.
-        seen_ms: for closing prefixes, a time from which any instance may count its wait (rule 15).
+        ahead_ms: the database's clock minus the wall clock of the process that wrote the row, or a little less.
+        seen_ms: for CLOSING prefixes, a time from which any writer may count its wait for the leases (rule 15).
     """
 
     time_ms: int
@@ -173,7 +181,7 @@ class Row:
 
     @classmethod
     def decode(cls, body: bytes) -> Row:
-        """The reverse of `encode`. Raises `Unknown`."""
+        """Parse a stored row. Raises `Unknown` if the row is damaged or needs a later release."""
         if body[:1] != b"\1":
             raise Unknown(f"the format {int.from_bytes(body[:1])}")
         try:
@@ -213,23 +221,23 @@ class Row:
 
 
 def chained(previous: bytes, body: bytes) -> bytes:
-    """The hash of a row, which stands for all rows up to it."""
+    """Return a row's hash from the previous row's hash and its own body, so that it covers the whole log so far."""
     digest = hashlib.sha256(previous)
     digest.update(body)
     return digest.digest()[:16]
 
 
 def release_of(request: bytes) -> int:
-    """The first `RELEASE` that understands a request. Earlier ones go on serving all other posts."""
+    """Return the lowest `RELEASE` that understands a request. Older processes skip only posts above their own."""
     return 2 if b"TENURE.EVICTABLE" in request[:64] or request.startswith(REVOCATION) else 1
 
 
 class Post(NamedTuple):
-    """A request that any instance may evaluate.
+    """A pending request in the table `posts`, which any process may evaluate and answer in its next row.
 
     Attributes:
-        after: the last row that its owner had applied.
-        ends_ms: no later row evaluates it.
+        after: the number of the last row that the posting process had applied.
+        ends_ms: the post's expiry. No row with a later time evaluates it.
     """
 
     id: int
@@ -245,7 +253,7 @@ class Post(NamedTuple):
 
     @classmethod
     def decode(cls, body: bytes) -> Post | None:
-        """Return None if it needs a newer release (rule 4)."""
+        """Parse a stored post. Returns None if it is truncated, or needs a later release (rule 4)."""
         if len(body) <= POST.size or int.from_bytes(body[:2]) > RELEASE:
             return None
         return cls._make((*POST.unpack_from(body)[1:], body[POST.size :]))

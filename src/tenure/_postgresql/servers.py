@@ -1,4 +1,8 @@
-"""`Servers`: which PostgreSQL an instance accepts, and the epoch that a new one begins (rules 17 to 19, and 21)."""
+"""`Servers`: refuses a PostgreSQL server that is a former primary. `next_epoch`: starts an epoch on a new server.
+
+An *epoch* is the run of log rows written on one server between restarts or failovers. See rules 17 to 19 and 21 of
+docs/internals/design/0020-postgresql.md.
+"""
 
 from __future__ import annotations
 
@@ -12,17 +16,19 @@ if TYPE_CHECKING:
 
 __all__ = ["Servers", "next_epoch"]
 
-LEAP = 1 << 32  # of the versions, if the database's clock is not above them
+LEAP = 1 << 32  # added to the version at a new epoch, if the database's clock is not above the version
 REPLACED = (
     "the server is a former primary: point the address at the present one. If you mean to go back, restart this process"
 )
 
 
 class Servers:
-    """The log says which of two servers is newer. The order in which an instance meets them says nothing.
+    """Tracks which server this process uses.
+
+    The log's epochs decide which of two servers is newer, not the order in which the process reaches them.
 
     Attributes:
-        present: the last one that it has accepted.
+        present: the server that was accepted last.
     """
 
     def __init__(self) -> None:
@@ -30,7 +36,7 @@ class Servers:
         self._refused: tuple[bytes, int] | None = None  # so that its store is not loaded again at each attempt
 
     def accept(self, server: Server, own: Epoch) -> None:
-        """Raises `Trouble` for a server that is known to precede the epoch of the instance's copy."""
+        """Make `server` the present one, or raise `Trouble` if it is known to be older than the copy's epoch `own`."""
         # Servers made from one image have the same system. Only physical copies also share the table's number.
         is_related = (server.system, server.table) == (own.server.system, own.server.table)
         is_older_timeline = is_related and 0 < server.timeline < own.server.timeline
@@ -39,10 +45,10 @@ class Servers:
         self.present = server
 
     def compare(self, found: Epoch, own: Epoch) -> None:
-        """The present server lacks the copy's last row, and its log ends in the epoch `found`. Raises `Trouble`.
+        """Raise `Trouble` if the present server, which lacks the local copy's last row, is a former primary.
 
-        A promoted or restored server has an epoch that was written elsewhere, or a later one. A former primary still
-        has its own.
+        `found` is the last epoch in the server's log, and `own` the copy's. On a promoted or restored server, `found`
+        was written elsewhere, or is later than `own`. A former primary still has an older epoch that it wrote itself.
         """
         server = self.present
         if (
@@ -59,9 +65,10 @@ def is_same(server: Server, former: Server) -> bool:
 
 
 def next_epoch(copy: Copy, server: Server, clock_ms: int, pause_ends_ms: int) -> Epoch:
-    """Return the epoch that follows the copy's last row.
+    """Return the epoch that follows the local copy's last row.
 
-    Its versions begin at the database's clock in microseconds, and so above those of lost rows that nobody has seen.
+    Its versions begin at the database's clock in microseconds, and so above those of any lost rows, even unseen ones.
+    If rows may have been lost, the epoch grants no lock before `pause_ends_ms`.
     """
     assert copy.ledger is not None
     former, highest = copy.ledger.epoch, max(copy.shown.version, copy.driver.version)

@@ -1,7 +1,8 @@
-"""`Session`: an instance's connection, its replacement, and the time that a statement may take (rule 26).
+"""`Session`: keeps one connection to PostgreSQL, replaces it periodically, and sets the timeouts of statements.
 
-There is one connection, and a second one only until it replaces the first. The server ends each statement shortly
-before the instance would give it up, so no abandoned statement keeps a third.
+A second connection exists only until it replaces the first. The server ends each statement shortly before the client
+would time out, so no abandoned statement occupies a third. Rule numbers refer to
+docs/internals/design/0020-postgresql.md. This module implements rule 26.
 """
 
 from __future__ import annotations
@@ -25,18 +26,18 @@ __all__ = ["GrowingTimeout", "Session"]
 
 logger = logging.getLogger("tenure.postgresql")
 
-RENEWAL_S = 60.0  # of the connection, so that it follows DNS (rule 21); an unused one is closed after as long
-NEXT_ATTEMPT_S = 2.0  # after a renewal has failed, at first
-SILENCE_S = 3.0  # after which a statement is given up, at first
+RENEWAL_S = 60.0  # a connection is replaced after this, to follow DNS (rule 21), or closed if it was idle as long
+NEXT_ATTEMPT_S = 2.0  # the initial delay after a failed replacement
+SILENCE_S = 3.0  # the initial timeout of a statement
 BYTES_PER_S = 2 << 20  # a large statement gets more time
-SERVERS_SHARE = 0.8  # of that time, after which the server ends the statement
+SERVERS_SHARE = 0.8  # `statement_timeout`, as a fraction of the client's timeout
 MAX_FACTOR = 32
 MEMORY_S = 30.0
 FAILED = b"failed "  # begins an error that was caught, to keep the statement out of the server's log (rule 27)
 
 
 class GrowingTimeout:
-    """The factor of a timeout. It doubles when the server is too slow, and is 1 again after `memory_s` without that."""
+    """A multiplier for a timeout. It doubles after each timeout, and resets to 1 after `memory_s` without one."""
 
     def __init__(self, memory_s: float = math.inf) -> None:
         self._memory_s = memory_s
@@ -44,31 +45,31 @@ class GrowingTimeout:
 
     @property
     def factor(self) -> int:
-        """For the next attempt."""
+        """The multiplier for the next attempt."""
         return self._factor if now_s() < self._until else 1
 
     def grow(self) -> None:
-        """An attempt has run out of time."""
+        """Double the multiplier, because an attempt has timed out."""
         self._factor, self._until = min(2 * self.factor, MAX_FACTOR), now_s() + self._memory_s
 
     def keep(self) -> None:
-        """An attempt has needed more than half of the shortest timeout."""
+        """Keep the multiplier at 2 or more, because an attempt took over half of the base timeout."""
         self._factor, self._until = max(self.factor, 2), now_s() + self._memory_s
 
 
 class Session:
-    """For one task at a time. The calls raise `Trouble`.
+    """Runs statements on the current connection, for one task at a time. Failures raise `Trouble`.
 
     Attributes:
-        statements: how many were sent.
-        connections: how many were used.
+        statements: the number of statements sent.
+        connections: the number of connections used so far.
     """
 
     def __init__(self, address: Address) -> None:
         self.statements = self.connections = 0
         self._address = address
         self._connection: Connection | None = None
-        self._successor: Connection | None = None  # it waits for the end of a statement
+        self._successor: Connection | None = None  # takes over once the running statement has ended
         self._connecting: asyncio.Task[Trouble | None] | None = None
         self._is_busy = False
         self._failed_renewals = 0
@@ -76,19 +77,19 @@ class Session:
         self._statement_timeout, self._connect_timeout = GrowingTimeout(MEMORY_S), GrowingTimeout(MEMORY_S)
 
     def usable_for_s(self) -> float:
-        """How long the connection is kept without a statement. Without one, it is 0."""
+        """Return the seconds until the connection counts as idle for too long; 0 if there is no open connection."""
         connection = self._connection
         return 0 if connection is None or not connection.is_open else max(0, self._used_at + RENEWAL_S - now_s())
 
     async def connect(self) -> None:
-        """Get a connection in place of one that is no longer usable."""
+        """Close the current connection, if any, and open a new one."""
         if self._connection is not None:
             self._connection.close()
         if (trouble := await self._start_connecting()) is not None:
             raise trouble
 
     def renew_soon(self) -> None:
-        """The address may lead to a better server by now."""
+        """Bring the connection's replacement forward, since the address may lead to a new primary by now."""
         if self._connection is not None and not self._failed_renewals:
             self._renew_at = min(self._renew_at, self._connection.made_at + NEXT_ATTEMPT_S)
 
@@ -107,7 +108,7 @@ class Session:
         return self._connecting
 
     async def _connect(self) -> Trouble | None:
-        """If a renewal fails, the present connection goes on."""
+        """Open the next connection. A failure is returned, not raised, and leaves the current connection in use."""
         try:
             self._successor = await Connection.to(self._address, self._connect_timeout.factor)
         except Trouble as trouble:
@@ -134,7 +135,7 @@ class Session:
     async def row(self, text: bytes, growth: GrowingTimeout | None = None) -> list[bytes]:
         """Run a statement, and return the fields of its first row, with empty ones for NULL.
 
-        Statements that may be slow by their nature have a `growth` of their own.
+        Statements that are slow by nature pass their own timeout multiplier as `growth`.
         """
         if self._connection is None or not self._connection.is_open:
             raise Trouble("the server has closed the connection")

@@ -36,7 +36,10 @@ def terms_of(
     create: bool = True,
     poll_interval: Duration | None = None,
 ) -> Terms:
-    """Check the arguments of `tenure.open`. The URL's values come first, and its prefixes are added."""
+    """Validate and combine the options of `tenure.open` and the URL.
+
+    A value in the URL overrides the argument, except that the `read_mostly` prefixes of both are merged.
+    """
     given_s = FAILOVER_PAUSE_S if failover_pause_s is None else as_seconds("failover_pause_s", failover_pause_s)
     if not 0 <= (pause_s := given_s if url.failover_pause_s is None else url.failover_pause_s) <= MAX_PAUSE_S:
         raise refuse("failover_pause_s", f"{pause_s!r} is not from 0 to {MAX_PAUSE_S} seconds")
@@ -55,7 +58,7 @@ def terms_of(
 
 
 class WithoutMember(Store):
-    """A store in PostgreSQL."""
+    """The base of the stores in PostgreSQL, which run no Raft member and so have no engine."""
 
     _address: Address
 
@@ -74,7 +77,7 @@ class WithoutMember(Store):
 
 
 class PostgresStore(WithoutMember):
-    """Its copy is in this process. It survives forks."""
+    """A store in PostgreSQL whose in-memory copy lives in this process. It stays usable in a forked child."""
 
     _backend: InstanceBackend
 

@@ -1,6 +1,10 @@
-"""`Tables`: the statements of one store. `schema.sql` has its tables and functions.
+"""`Tables`: the SQL statements of one store. `schema.sql` defines the tables and functions that they use.
 
-Only numbers, base64 and the checked name of the schema become part of a statement.
+Each process (*instance*) follows the table `log`, and may *offer* its next row. A *post* is a pending request in the
+table `posts`, for any instance to evaluate. Its *topic* is the hash of the lock that it waits for, or 0. Rule numbers
+refer to docs/internals/design/0020-postgresql.md.
+
+Only numbers, base64 and the validated name of the schema are interpolated into a statement.
 """
 
 from __future__ import annotations
@@ -24,11 +28,11 @@ if TYPE_CHECKING:
 __all__ = ["Findings", "Offer", "Reply", "Snapshot", "Tables", "script"]
 
 REVISION = 2  # of the functions in `schema.sql`
-RECENT_S = 1.0  # for which the schema is taken to be there, after a statement
+RECENT_S = 1.0  # for this long after a successful statement, the schema is assumed to exist
 KEPT_MS = 60_000  # rows stay for at least this long, so that a slow instance need not load everything again
-CUT_ROWS = 5000  # in one statement
+CUT_ROWS = 5000  # the most rows that one statement deletes
 WRITING = b"SET TRANSACTION ISOLATION LEVEL READ COMMITTED;"
-# A statement that uses several tables gives way, before the server ends a deadlock with an administrator's statement.
+# A statement that uses several tables times out first, so that a deadlock never aborts an administrator's statement.
 YIELDING = b"SET LOCAL lock_timeout = 500;"
 UPKEEP = WRITING + YIELDING + b"SET LOCAL synchronous_commit = local;"  # a wait for a standby has no timeout
 INSPECTION = (
@@ -42,7 +46,7 @@ INSPECTION = (
 
 
 def script(name: str, role: str | None = None) -> str:
-    """Return the SQL that creates a store. It also gives `role` all that an instance needs."""
+    """Return the SQL that creates or upgrades a store. With `role`, it also grants that role what an instance needs."""
     plain = schema_of(name)
     text = resources.files(__package__).joinpath("schema.sql").read_text()
     text = text.replace("{schema}", f'"{plain}"').replace("{name}", plain).replace("{revision}", str(REVISION))
@@ -59,9 +63,9 @@ def text_of(data: bytes) -> bytes:
 
 
 def unlogged(statement: bytes) -> bytes:
-    """Wrap a statement of PL/pgSQL that has stored values, so that the server logs no error with its text (rule 27).
+    """Wrap a PL/pgSQL statement so that an error is returned instead of raised (rule 27).
 
-    The result is the variable `reply`.
+    The server would log a failed statement with the user's values in it. The wrapper returns the variable `reply`.
     """
     return (
         b"DO $$DECLARE reply text := ''; BEGIN BEGIN %b; EXCEPTION WHEN OTHERS OR query_canceled THEN"
@@ -75,11 +79,12 @@ def list_of(numbers: Iterable[int]) -> bytes:
 
 
 class Offer(NamedTuple):
-    """The arguments of `exchange_1`, which explains them. An empty body offers no row.
+    """A row to append and requests to post: the arguments of `exchange_1`, which `schema.sql` explains.
 
     Attributes:
-        posts: each with its topic.
-        row: the body, as it was before its encoding.
+        posts: (topic, post) pairs.
+        row: the decoded form of `body`.
+        body: the encoded row; empty if no row is offered.
     """
 
     body: bytes = b""
@@ -98,17 +103,19 @@ class Offer(NamedTuple):
         return () if self.row is None else self.row.answers
 
     def requests(self) -> set[int]:
-        """The ids of all requests that the statement may tell the database of."""
+        """The ids of all requests that the offer answers or posts."""
         return {*self.carried(), *(post.id for _, post in self.posts)}
 
 
 class Reply(NamedTuple):
-    """What a statement has found.
+    """The parsed result of `tail_1` or `exchange_1`.
 
     Attributes:
-        fate: of the offered row: none, won, crowded (it has won, but posts were left out), beaten, mistimed,
-            held, or outnumbered (it has lost, and should leave the next row to others).
-        outcome: of the log: end, more, cut, lost or standby.
+        fate: what became of the offered row: none (not tried), won, crowded (won, but some posts did not fit into the
+            reply), beaten (another row came first), mistimed (its time was out of range), held (it overlooks waiting
+            posts), or outnumbered (it lost, and the instance should leave the next row to others).
+        outcome: the state of the log: end (no further rows), more (further rows remain), cut (the instance's last row
+            was trimmed away), lost (that row is missing or differs), or standby (the server is no primary).
     """
 
     fate: bytes
@@ -125,23 +132,23 @@ class Reply(NamedTuple):
 
     @property
     def has_lost(self) -> bool:
-        """Whether the offered row was refused, and all its posts were kept."""
+        """Whether the offered row was refused. The offer's posts were all stored then."""
         return self.fate != b"none" and not self.has_won
 
     def bodies(self) -> Iterator[bytes]:
-        """The rows after the instance's last one."""
+        """Yield the encoded rows that follow the instance's last row."""
         data, at = a2b_base64(self.tail), 0
         while at < len(data):
             first, at = at + 4, at + 4 + int.from_bytes(data[at : at + 4])
             yield data[first:at]
 
     def posts(self) -> list[Post]:
-        """Those of other instances that this release can evaluate."""
+        """Return the other instances' posts, without those that need a later release."""
         return [post for one in self.posted.split(b",") if one and (post := Post.decode(a2b_base64(one)))]
 
 
 class Snapshot(NamedTuple):
-    """The store after a row."""
+    """The metadata of a dump of the store as of log row `number`. The dump is stored in `pieces` chunks."""
 
     number: int
     hash: bytes
@@ -151,12 +158,12 @@ class Snapshot(NamedTuple):
 
 
 class Findings(NamedTuple):
-    """What the catalog says about a store.
+    """What PostgreSQL's system catalog says about a store's schema.
 
     Attributes:
         is_standby: the server is a standby, or a logical subscriber of the log.
-        is_outdated: the functions are of an earlier revision.
-        is_owner: this role may replace them.
+        is_outdated: the SQL functions are of an earlier revision.
+        is_owner: this role may replace the functions.
     """
 
     is_standby: bool
@@ -168,7 +175,7 @@ class Findings(NamedTuple):
 
 
 class Tables:
-    """For one task at a time. The calls raise `Trouble`."""
+    """Runs the statements of one store, for one task at a time. Failures raise `Trouble`."""
 
     def __init__(self, address: Address) -> None:
         self.session = Session(address)
@@ -180,11 +187,11 @@ class Tables:
 
     @property
     def statements(self) -> int:
-        """How many were sent."""
+        """The number of statements sent."""
         return self.session.statements
 
     async def _row(self, text: bytes, growth: GrowingTimeout | None = None) -> list[bytes]:
-        """See `Session.row`. `@` stands for the schema."""
+        """Run a statement in which `@` stands for the schema, and return the fields of its first row."""
         fields = await self.session.row(text.replace(b"@", self._schema), growth)
         self._answered_at = now_s()
         return fields
@@ -192,13 +199,13 @@ class Tables:
     # --------------------------------------------------------------------------------------------------------- the log
 
     async def tail(self, after: int, row_hash: bytes) -> Reply:
-        """Read what follows a row."""
+        """Fetch the log's rows after row number `after`, which must have the hash `row_hash`."""
         (text,) = await self._row(b"SELECT @.tail_1(%d,'%b')" % (after, text_of(row_hash)))
         outcome, clock_ms, identity, tail = text.split(b" ")
         return Reply(b"none", b"", outcome, int(clock_ms), identity, tail)
 
     async def exchange(self, after: int, row_hash: bytes, server: Server, author: int, offer: Offer) -> Reply:
-        """Append a row if it follows the last one, and post requests."""
+        """Append the offered row if row `after` still ends the log, store the posts, and fetch any newer rows."""
         posts = b",".join([
             b"%d %d %d %b" % (topic, post.arrived_ms, post.id, text_of(post.encode()))
             for topic, post in sorted(offer.posts, reverse=True)  # the function looks at the first topic
@@ -218,22 +225,25 @@ class Tables:
     # ------------------------------------------------------------------------------------------------------ the server
 
     async def inspect(self) -> Findings:
-        """It needs no permission on the tables, and waits for none of their locks."""
+        """Look the store up in the system catalog. This needs no permission on the tables, and waits for no lock."""
         found = Findings(*(field == b"t" for field in await self._row(INSPECTION)))
         self._is_outdated = found.is_outdated
         return found
 
     async def contents(self) -> tuple[bool, bool]:
-        """Whether the store lists a snapshot, and whether it has a marker.
+        """Return whether the store has a snapshot, and whether it has the marker row that detects restores.
 
-        A schema-only copy has neither. A restore brings the snapshots last, and no marker if its dump is old.
+        A schema-only copy has neither. A restore fills `snapshots` last, and brings no marker if its dump is old.
         """
         text = b"SELECT EXISTS (SELECT FROM @.snapshots), EXISTS (SELECT FROM @.pieces WHERE id = -1)"
         has_snapshot, has_marker = await self._row(YIELDING + text)
         return has_snapshot == b"t", has_marker == b"t"
 
     async def is_unused(self) -> bool:
-        """Whether the log has never had a row. TRUNCATE gives it another file, and DELETE leaves pages in its index."""
+        """Whether the log table has never had a row.
+
+        An emptied table is recognized: TRUNCATE gives it another file, and DELETE leaves pages in its index.
+        """
         (found,) = await self._row(
             YIELDING + b"SELECT pg_relation_filenode(log) = log::oid"
             b" AND pg_indexes_size(log) <= current_setting('block_size')::int FROM to_regclass('@.log') AS log"
@@ -249,7 +259,7 @@ class Tables:
         await self._row(b"DROP SCHEMA @ CASCADE", self._bulk)
 
     async def server(self) -> Server:
-        """Some hosted servers do not tell their timeline."""
+        """Return the server's identity. System and timeline are 0 on hosted servers that do not reveal them."""
         try:
             identity, system, timeline = await self._row(
                 b"SELECT @.identity(), system_identifier, left(pg_walfile_name(pg_current_wal_lsn()), 8)"
@@ -278,7 +288,7 @@ class Tables:
     # ------------------------------------------------------------------------------------------------------- snapshots
 
     async def newest_snapshot(self) -> Snapshot:
-        """A store has at least one."""
+        """Return the latest snapshot's metadata. Raises `Trouble` if there is none, as during a restore."""
         found = await self._row(
             YIELDING + b"SELECT n, encode(hash, 'base64'), id, pieces, encode(summary, 'base64')"
             b" FROM @.snapshots JOIN @.log USING (n) ORDER BY n DESC LIMIT 1"
@@ -289,24 +299,24 @@ class Tables:
         return Snapshot(int(number), a2b_base64(row_hash), int(snapshot_id), int(pieces), a2b_base64(summary))
 
     async def piece(self, snapshot: Snapshot, number: int) -> bytes:
-        """Read a piece of a dump."""
+        """Read one chunk of a snapshot's dump."""
         text = b"SELECT encode(body, 'base64') FROM @.pieces WHERE id = %d AND piece = %d" % (snapshot.id, number)
         if not (found := await self._row(text, self._bulk)):
             raise Trouble("a piece of the newest snapshot is missing: if that lasts, restore all of the store's tables")
         return a2b_base64(found[0])
 
     async def add_piece(self, snapshot: Snapshot, piece: bytes) -> Snapshot:
-        """Write the next piece, and return the snapshot with it."""
+        """Write the next chunk of a dump, and return the snapshot's metadata with that chunk counted."""
         values = b"%d, %d, %d, decode('%b', 'base64')" % (snapshot.id, snapshot.pieces, snapshot.number, text_of(piece))
         await self._row(UPKEEP + unlogged(b"INSERT INTO @.pieces VALUES (%b)" % values), self._bulk)
         return snapshot._replace(pieces=snapshot.pieces + 1)
 
     async def add_snapshot(self, snapshot: Snapshot) -> None:
-        """List a snapshot, if its row and all its pieces are still there."""
+        """Register a finished snapshot, provided that its log row and all its chunks still exist."""
         await self._row(UPKEEP + listing(snapshot), self._bulk)
 
     async def begin_with(self, snapshot: Snapshot) -> None:
-        """Make a snapshot of row 1 the beginning of a store that no instance has used."""
+        """Replace an unused store's empty initial state with `snapshot`, as row 1 of the log."""
         values = b"1, decode('%b', 'base64'), ''" % text_of(snapshot.hash)
         await self._row(
             WRITING + b"SET LOCAL synchronous_commit = on; INSERT INTO @.log VALUES (%b);" % values + listing(snapshot)
@@ -318,7 +328,10 @@ class Tables:
     # ---------------------------------------------------------------------------------------------------------- upkeep
 
     async def drop_old_snapshots(self) -> None:
-        """Rule 22. Each deletion finds its own bounds, since the server may change between two statements."""
+        """Delete the snapshots and chunks that are no longer needed (rule 22).
+
+        Each deletion computes its own bounds, since the server may change between two statements.
+        """
         await self._row(
             UPKEEP + b"DELETE FROM @.snapshots WHERE n < (SELECT n FROM @.snapshots ORDER BY n DESC OFFSET 1 LIMIT 1)"
             b" AND n < (SELECT max(n) FROM @.snapshots WHERE abs(@.clock_ms() - made_ms) >= %d);"
@@ -337,7 +350,7 @@ class Tables:
         return int(count) == CUT_ROWS
 
     async def drop_posts(self, from_ms: int, to_ms: int) -> None:
-        """Delete the posts that have ended in this interval of the database's clock."""
+        """Delete the posts that expired in this interval of the database's clock."""
         await self._row(
             WRITING + b"DELETE FROM @.posts WHERE until_ms BETWEEN %d AND %d" % (from_ms, to_ms), self._bulk
         )

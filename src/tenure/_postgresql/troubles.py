@@ -1,4 +1,4 @@
-"""`Trouble`: why PostgreSQL does not serve the store, in words that name the cause and the remedy."""
+"""`Trouble`: the internal error for a failure of PostgreSQL, with a message that names the cause and the remedy."""
 
 from __future__ import annotations
 
@@ -54,11 +54,11 @@ WRONG_OPTION_STATES = {"42704", "42601", "22023", "55P02"}  # of a setting in `o
 
 
 class Trouble(Exception):
-    """The instance tries again, whatever the cause.
+    """A connection or a statement has failed. The `Instance` catches this error and retries, whatever the cause.
 
     Attributes:
-        error: makes the error for a caller, if only an operator can remove the cause. None: it is an outage.
-        state: PostgreSQL's code, if the statement is known to have had no effect.
+        error: the public exception class for callers, if only an operator can remove the cause; None for an outage.
+        state: the SQLSTATE, if the statement is known to have had no effect.
     """
 
     def __init__(self, text: str, error: Callable[[str], TenureError] | None = None, state: str | None = None) -> None:
@@ -73,7 +73,7 @@ class Trouble(Exception):
 
 
 class Silence(Trouble):
-    """An answer has not come in time. The server may only be slow."""
+    """A connection attempt or a statement has timed out. The server may only be slow."""
 
 
 def one_line(text: str) -> str:
@@ -81,7 +81,10 @@ def one_line(text: str) -> str:
 
 
 def of_connecting(text: str, state: str = "") -> Trouble:
-    """Interpret libpq's message. The server's part may be in any language, so `state` is its code, if that is known."""
+    """Return the error for libpq's message about a failed connection.
+
+    The server's part of the message may be in any language, so pass its SQLSTATE as `state` if that is known.
+    """
     said = one_line(text).removeprefix("connection failed: ")
     if REFUSED_ACCESS.search(text) or state == "42501":
         return Trouble(f"the login was refused ({said}): allow this role to connect from here", Unauthorized)
@@ -101,14 +104,17 @@ def of_connecting(text: str, state: str = "") -> Trouble:
 
 
 def wrong_option(said: str) -> Trouble:
-    """The trouble for a parameter of the connection that libpq or the server does not accept."""
+    """Return the error for a connection parameter that libpq or the server rejects with the message `said`."""
     return Trouble(
         f"a parameter is wrong ({said}): correct the URL, or the variable that begins with PG", InvalidArgument
     )
 
 
 def of_statement(state: str, text: str, *, is_rolled_back: bool) -> Trouble:
-    """Interpret an error of the server. A pooler's errors have the class 08, and say nothing about the statement."""
+    """Return the error for a statement that failed with the SQLSTATE `state` and the message `text`.
+
+    A pooler's errors have the class 08, and leave the statement's outcome unknown.
+    """
     said, known = one_line(text), state if is_rolled_back and not state.startswith("08") else None
     if state == "53100":
         return Trouble(f"the server's disk is full ({said}): make room there", DiskFull, known)

@@ -1,4 +1,9 @@
-"""`Upkeep`: keeps the tables short (rule 22). It sends one statement at a time, between those of the callers."""
+"""`Upkeep`: table maintenance. It writes snapshots, trims the log, and deletes expired posts (pending requests).
+
+Maintenance sends one statement at a time, between the callers' statements. A process announces a snapshot in a row of
+the log (an *attempt*), and another process later checks that it exists. See rule 22 of
+docs/internals/design/0020-postgresql.md.
+"""
 
 from __future__ import annotations
 
@@ -25,18 +30,18 @@ __all__ = ["Upkeep"]
 
 logger = logging.getLogger("tenure.postgresql")
 
-SNAPSHOT_BYTES = 2 << 20  # of rows, unless the store is larger
-SWEEP_POSTS, SWEEP_S = 1000, 30.0  # an instance that posts deletes ended posts after either
+SNAPSHOT_BYTES = 2 << 20  # a snapshot is due after this many bytes of rows, or the store's size if that is larger
+SWEEP_POSTS, SWEEP_S = 1000, 30.0  # a process deletes expired posts after this many posts or seconds
 MEASURE_S = 10.0
-ENDED_MS = 1000  # ago; an author may still be deleting later ones
+ENDED_MS = 1000  # only posts that expired this long ago are swept; an append may still be deleting later ones
 
 
 class Upkeep:
-    """Background thread only. It may stop at any point.
+    """A queue of maintenance tasks, each of which is safe to abandon at any point. Background thread only.
 
     Attributes:
-        is_snapshot_missing: whether this instance has found that the last attempt has failed.
-        snapshots: how many it has written.
+        is_snapshot_missing: whether this process has found that the last attempt left no snapshot.
+        snapshots: the number of snapshots that this process has written.
         size: the rows in the log and the bytes of all tables, once they were measured.
     """
 
@@ -58,7 +63,7 @@ class Upkeep:
         return bool(self._chores)
 
     def attempt_for(self, ledger: Ledger, driver: Driver, now_ms: int) -> bool | None:
-        """Return `Row.attempt` for the next row."""
+        """Return `Row.attempt` for the next row: True to write a snapshot, False to check the last attempt, or None."""
         if self._saving in self._chores:
             return None
         if self.is_snapshot_missing or ledger.unsaved_bytes > max(SNAPSHOT_BYTES, driver.bytes_in_use):
@@ -66,18 +71,18 @@ class Upkeep:
         return False if ledger.attempt is not None and now_ms - ledger.attempt[1] > statements.KEPT_MS else None
 
     def save(self, ledger: Ledger, driver: Driver) -> None:
-        """Write a snapshot of the last row."""
+        """Queue writing a snapshot as of the last applied row, and then trimming the log."""
         self.is_snapshot_missing = False
         snapshot = Snapshot(ledger.number, ledger.hash, new_id(), 0, ledger.summary().encode())
         self._saving = self._save(snapshot, driver.dump())
         self._chores += (self._saving, self._cut())
 
     def check(self, attempted: int) -> None:
-        """See whether a snapshot has followed the attempt of that row."""
+        """Queue a check that the snapshot announced in row `attempted` exists, and then trimming the log."""
         self._chores += (self._check(attempted), self._cut())
 
     def note_posts(self, count: int, clock_ms: int) -> None:
-        """This instance has posted."""
+        """Count the posts that this process has stored, and queue a deletion of expired posts when one is due."""
         self._posts += count
         if self._posts >= SWEEP_POSTS or now_s() > self._swept_at + SWEEP_S:
             to_ms = clock_ms - ENDED_MS
@@ -85,18 +90,18 @@ class Upkeep:
             self._posts, self._swept_at, self._swept_ms = 0, now_s(), to_ms
 
     def measure(self) -> None:
-        """Renew `size`, unless that is recent."""
+        """Queue a measurement of `size`, unless the last one is recent."""
         if now_s() > self._measured_at + MEASURE_S:
             self._measured_at = now_s()
             self._chores.append(self._measure())
 
     async def measured(self) -> None:
-        """Wait for the first `size`, while it may still come."""
+        """Wait until `size` has a value, or no task is left that could set it."""
         while self.size is None and self._chores:  # noqa: ASYNC110 - only operators wait
             await asyncio.sleep(0.005)
 
     async def step(self) -> None:
-        """Send the next statement. After a failure, a later author repeats the work."""
+        """Send the next maintenance statement. A failed task is logged and dropped; some process repeats it later."""
         chore = self._chores[0]
         try:
             await anext(chore)
@@ -112,7 +117,7 @@ class Upkeep:
             )
 
     def give_up(self) -> None:
-        """Drop all work."""
+        """Drop all queued tasks."""
         self._chores.clear()
         self._saving = None
 

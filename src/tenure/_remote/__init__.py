@@ -1,1 +1,1 @@
-"""The way to a group over the network: `tenure.connect`. It needs no compiled module."""
+"""The client behind `tenure.connect`, which reaches a Raft group over the network. It needs no compiled module."""

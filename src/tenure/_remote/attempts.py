@@ -1,6 +1,7 @@
-"""`Attempts`: one call on its way from member to member. It decides what a failure means, and does no I/O.
+"""The retry policy of `tenure.connect`: which member a call tries next, and what each failure means. No I/O.
 
-Trying again is safe because a request only reads, has a deduplication number, or names the holder of a lock.
+A *member* is one server of the Raft group. Retrying is safe because a request either only reads, has a deduplication
+number, or names the holder of a lock.
 """
 
 from __future__ import annotations
@@ -54,10 +55,14 @@ class Kind(Enum):
 
 
 class Attempts:
-    """The first attempt costs little, since most calls need no other.
+    """The retry state of one call. `Remote` drives it, from a blocking caller or from a task.
+
+    The driver calls `next_member` before each attempt, `after_failure` after a failed one, and `overdue` at the
+    deadline. Defaults are class attributes, so that a call that succeeds at once sets few fields.
 
     Attributes:
-        is_unknown: whether a member may have executed it. Another member's refusal then proves nothing.
+        is_unknown: whether a member may have executed the request. Another member's refusal then proves nothing.
+        waits: whether the request may wait in a lock's queue.
     """
 
     is_unknown = False
@@ -87,7 +92,7 @@ class Attempts:
         return None if self.deadline <= now_s() else route.current
 
     def after_failure(self, route: Route, member: Member, error: Exception) -> float:
-        """Return the pause before the next attempt, or raise what the caller gets."""
+        """Record a failed attempt. Returns the seconds to pause before the next, or raises if the error is final."""
         if str(error).startswith(UNKNOWN_COMMAND):  # the same member understands the older command
             member.old_until = now_s() + OLD_S
             return 0.0
@@ -114,7 +119,7 @@ class Attempts:
         return max(0.0, min(PAUSE_S if self._failures < MANY_FAILURES else LONG_PAUSE_S, self.deadline - now_s()))
 
     def note_loss(self) -> None:
-        """It was sent, and no answer came."""
+        """Record that the request was sent but not answered. Later copies of a write are marked as repetitions."""
         if self.is_unknown or self.kind in (Kind.READ, Kind.POLL):
             return
         self.is_unknown = True
@@ -128,7 +133,7 @@ class Attempts:
         raise refused from cause
 
     def check_closed(self) -> None:
-        """Raise what the caller gets now that its store is closed."""
+        """Raise the error for a call whose store was closed, unless the call releases a lock."""
         if self.kind is Kind.GIVE_BACK:
             return
         if self.is_unknown:
@@ -136,7 +141,7 @@ class Attempts:
         raise Closed(CLOSED)
 
     def overdue(self, diagnosis: str) -> Exception:
-        """Return what the caller gets at the deadline."""
+        """Return the error for a call whose deadline has passed. `diagnosis` is appended to the message."""
         error: Exception
         if self.is_unknown:
             error = OutcomeUnknown(f"no outcome before the deadline: {ANY_FATE}{diagnosis}")
@@ -150,11 +155,11 @@ class Attempts:
 
 
 class Take(Attempts):
-    """A request for a lock. `_store/locks.pxd` has the format; only its first five fields are known here.
+    """The retry state of a request to acquire a lock.
 
     Attributes:
-        name: that of the lock.
-        waits: whether it may wait in the lock's queue.
+        name: the lock's name.
+        waits: whether the request may wait in the lock's queue.
     """
 
     def __init__(self, request: bytes, timeout_s: float) -> None:
@@ -166,7 +171,7 @@ class Take(Attempts):
         super().__init__(Kind.TAKE, [b"TENURE.TAKE", self._head + b"\0" + self._tail], timeout_s)
 
     def waiting_request(self) -> bytes:
-        """Return the request with what is left of its wait. `arguments` has it without any."""
+        """Return the request with its remaining timeout. The copy in `arguments` has a timeout of 0."""
         wait_ms, _ = decode_varint(self._wait)
         if wait_ms < locks.FOR_EVER_MS:
             wait_ms = max(0, wait_ms - int((now_s() - self.begun) * 1000))
@@ -174,7 +179,7 @@ class Take(Attempts):
         return as_repetition(request) if self.is_unknown else request
 
     def undo(self, reply: Any) -> list[bytes] | None:
-        """Return the release of a lock that was granted after its caller had gone.
+        """Return the command that releases the lock if `reply` granted it, else None. For a caller that has left.
 
         The caller's own release travels on another connection, and may have arrived before this request.
         """
@@ -184,7 +189,7 @@ class Take(Attempts):
 
 
 class Poll(Attempts):
-    """A question for changes, which the member keeps open."""
+    """The retry state of a long poll for changes: the member replies when a key changes or the wait ends."""
 
     def __init__(self, prefixes: Sequence[bytes], after: tuple[int, int], wait_s: float, timeout_s: float) -> None:
         super().__init__(Kind.POLL, prefixes, wait_s + timeout_s)
@@ -192,7 +197,7 @@ class Poll(Attempts):
         self._wait_s = wait_s
 
     def command(self) -> list[bytes]:
-        """Return the command, with what is left of its wait."""
+        """Return the TENURE.POLL command, with the remaining time to wait."""
         wait_ms = max(0, math.ceil((self.begun + self._wait_s - now_s()) * 1000))
         return [b"TENURE.POLL", b"%d" % self._after[0], b"%d" % self._after[1], b"%d" % wait_ms, *self.arguments]
 

@@ -1,12 +1,13 @@
-"""`Remote`: the way to a group for a process that has no member, over the port of the Redis clients.
+"""`Remote`: the backend of `tenure.connect`. It sends requests to the Redis port of a Raft group's members.
 
-Any member can serve a request, and if one fails, the next is tried. The serving member fences reads. Members keep no
-state for a client: a transaction sends along what it has read, and continues only while that is unchanged, so its
-function still sees one instant.
+Any member can serve a request, and if one fails, the next is tried; `Attempts` has the retry policy. The serving member
+makes reads linearizable. Members keep no state for a client: a transaction sends along what it has read, and continues
+only while that is unchanged, so its function still sees one consistent state.
 
-A blocking caller has a connection of its own while it asks. The tasks of an event loop share a few links, one for each
-kind of request, so that no kind delays another. Threads that wait for a lock, and threads beyond a limit, share those
-of the background loop. A forked child makes its own connections and a new session: what it inherits stays its parent's.
+A blocking caller has a connection to itself during a call. The tasks of an event loop share a few *links* (pipelined
+connections), one for each kind of request, so that no kind delays another. Threads that wait for a lock, and threads
+beyond the connection limit, use the links of tenure's background event loop. A forked child opens its own connections
+and a new deduplication session, and leaves the inherited ones to its parent.
 """
 
 from __future__ import annotations
@@ -50,19 +51,19 @@ if TYPE_CHECKING:
 __all__ = ["Remote", "has_gone"]
 
 LAST_WORD_S = 0.25  # the longest that `close` waits for the group
-MAX_CONNECTIONS = 64  # of blocking callers
+MAX_CONNECTIONS = 64  # for blocking callers; further callers share the background loop's links
 MAX_FOR_LOCKS = 8  # a caller that may have to wait for a lock opens no connection beyond these
 LARGE_BYTES = 1 << 16
 POLL_ANSWER_S = 5.0  # the longest that a poll waits for its answer, beyond its wait for changes
 FAILURES = (OSError, ValueError, ReplyError, NotSentError)  # ValueError: a reply in another protocol
-IS_WINDOWS = sys.platform == "win32"  # its usual event loop cannot watch a socket
+IS_WINDOWS = sys.platform == "win32"  # Windows' default event loop cannot watch a socket
 
 READS, WRITES, LARGE, RENEWALS = Mode(), Mode(), Mode(), Mode(gathers=True)
 WAITS = Mode(1000, is_tagged=True)  # a member allows 1,024 for each connection
 OLD_WAITS = Mode(1, blocks=True)
 LOCK_KINDS = {locks.TAKE: Kind.TAKE, locks.KEEP: Kind.KEEP, locks.REVOKE: Kind.KEEP, locks.GIVE_BACK: Kind.GIVE_BACK}
 
-# In a thread that works for a task: whether that task was cancelled. Nothing more is sent for it then.
+# In a thread that works for a task: tests whether the task was cancelled. Only releases of locks are sent then.
 has_gone: contextvars.ContextVar[Callable[[], bool]] = contextvars.ContextVar("tenure.has_gone", default=bool)
 
 
@@ -70,7 +71,7 @@ class Own:
     """The per-process state of a `Remote`.
 
     Attributes:
-        takers: for each lock, the first thread that asks for it now.
+        takers: by lock name, the request of the one thread that may try that lock on its own connection.
     """
 
     def __init__(self) -> None:
@@ -79,11 +80,11 @@ class Own:
         self.connections = Connections()
         self.links = Links()
         self.takers: dict[bytes, Take] = {}
-        weakref.finalize(self, self.links.retire).atexit = False  # the loops outlive a store that was forgotten
+        weakref.finalize(self, self.links.retire).atexit = False  # event loops may outlive an unclosed store
 
 
 class Remote(Backend):
-    """The `Backend` of `tenure.connect`: it asks any member that it can reach."""
+    """The `Backend` of `tenure.connect`: sends each request to any member that it can reach."""
 
     def __init__(
         self, addresses: Sequence[tuple[str, int]], password: str | None, tls: ssl.SSLContext | None, timeout_s: float
@@ -123,19 +124,19 @@ class Remote(Backend):
     # -------------------------------------------------------------------------------------------------------- requests
 
     def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
-        """See `Backend`."""
+        """Run a Redis command that only reads on a member, and return the decoded reply."""
         return self._ask(Attempts(Kind.READ, command, self._limit_s(timeout_s)))
 
     def query_async(self, command: Sequence[bytes], timeout_s: float | None) -> Coroutine[Any, Any, Any]:
-        """See `Backend`."""
+        """The asyncio form of `query`."""
         return self._ask_async(Attempts(Kind.READ, command, self._limit_s(timeout_s)))
 
     def send(self, request: bytes, timeout_s: float | None) -> bytes:
-        """See `Backend`."""
+        """Have a member execute an encoded write or lock request, and return the answer. Retries are deduplicated."""
         limit_s = self._limit_s(timeout_s)
         if (kind := LOCK_KINDS.get(locks.kind_of(request))) is Kind.TAKE:
             return self._take(Take(request, limit_s))
-        if kind is not None:  # a repetition finds the same holder
+        if kind is not None:  # the holder's id makes a retry safe, so no deduplication number is needed
             return cast("bytes", self._ask(Attempts(kind, [b"TENURE.CALL", request], limit_s)))
         own = self._own.get()
         session, write = own.session, Write(limit_s)
@@ -148,7 +149,7 @@ class Remote(Backend):
         return answer
 
     async def send_async(self, request: bytes, timeout_s: float | None) -> bytes:
-        """See `Backend`."""
+        """The asyncio form of `send`."""
         limit_s = self._limit_s(timeout_s)
         if (kind := LOCK_KINDS.get(locks.kind_of(request))) is not None:
             call = Take(request, limit_s) if kind is Kind.TAKE else Attempts(kind, [b"TENURE.CALL", request], limit_s)
@@ -169,12 +170,15 @@ class Remote(Backend):
         return frozenset(coarsened(prefixes))
 
     async def changes_async(self, prefixes: Collection[bytes], after: Place, wait_s: float) -> ChangePage:
-        """See `Backend`."""
+        """Return the changes below `prefixes` since the cursor `after`, waiting up to `wait_s` for one.
+
+        If the member is too old for long polls or cannot watch more prefixes, this falls back to `Backend`'s method.
+        """
         if self._route.current.old_until < now_s():
             poll = Poll(coarsened(frozenset(prefixes)), after, wait_s, min(self._timeout_s, POLL_ANSWER_S))
             try:
                 return page_of(await self._ask_async(poll))
-            except StoreFull:  # the member has no room for more prefixes
+            except StoreFull:  # the member cannot watch more prefixes
                 pass
             except InvalidArgument as refused:
                 if refused.details.get("reason") != "older_member":
@@ -185,7 +189,10 @@ class Remote(Backend):
     # ------------------------------------------------------------------------------------------------ blocking callers
 
     def _take(self, take: Take) -> bytes:
-        """A free lock is taken on the caller's own connection, by a request that does not wait."""
+        """Acquire a lock for a blocking caller, and return the answer.
+
+        The first try uses the caller's own connection, and does not wait. Any waiting happens on the background loop.
+        """
         own = self._own.get()
         try:
             if not take.waits:
@@ -200,19 +207,21 @@ class Remote(Backend):
                 del own.takers[take.name]
 
     def _ask(self, call: Attempts, most: int = MAX_CONNECTIONS) -> Any:
-        """Return the reply of the first member that serves the call.
+        """Send a call from a blocking caller, with retries, and return the first member's reply that serves it.
+
+        The call moves to the background loop if `most` connections are in use, or if it must wait for a lock.
 
         Raises:
-            Timeout: no member took it in time.
-            OutcomeUnknown: a member took a write, but no answer came.
-            InvalidArgument, StoreFull, Unauthorized: it was refused.
+            Timeout: no member accepted the request in time.
+            OutcomeUnknown: a member may have executed a write, but no answer came.
+            InvalidArgument, StoreFull, Unauthorized: a member refused the request.
             CredentialsError: no member has a certificate that is trusted.
         """
         connections = self._own.get().connections
         waits = call.waits
         while member := call.next_member(self._route, self._closed, has_gone.get()()):
             is_crowded = len(connections.users) >= most and not connections.idle
-            # The answer to a repeated request for a lock is final, so it must be the request that waits.
+            # A member's answer to a repeated lock request is final, so a repetition must be sent with its timeout.
             if (is_crowded and not background().is_current_thread()) or (waits and call.is_unknown):
                 break
             try:
@@ -249,7 +258,7 @@ class Remote(Backend):
             is_whole = True
             raise
         except ConnectionError:
-            connections.close_idle()  # they have ended in the same way
+            connections.close_idle()  # the idle connections are probably broken too
             raise
         finally:
             if is_whole:
@@ -270,7 +279,7 @@ class Remote(Backend):
     # ----------------------------------------------------------------------------------------------------- event loops
 
     async def _ask_async(self, call: Attempts) -> Any:
-        """See `_ask`."""
+        """Send a call on the running loop's links, with retries. The result and errors are those of `_ask`."""
         if IS_WINDOWS and not isinstance(asyncio.get_running_loop(), asyncio.SelectorEventLoop):
             return await background().run_async(partial(self._ask_async, call))
         links = self._own.get().links
@@ -284,7 +293,7 @@ class Remote(Backend):
                 reply = send_on(link, call, mode)
                 if self._closed:
                     link.retire()
-                del link  # a traceback would keep it
+                del link  # a traceback would keep the link alive
                 return await reply
             except FAILURES as error:
                 if is_from_signal_handler(error):
@@ -304,7 +313,7 @@ class Remote(Backend):
                     await self._ask_async(last_word)
         finally:
             self._end_connections(own)
-        await asyncio.sleep(0)  # this loop's links close in its next turn
+        await asyncio.sleep(0)  # this loop's links close in its next iteration
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """Close all connections. Requests in progress are still answered, but waits for locks are cancelled."""
@@ -323,7 +332,7 @@ class Remote(Backend):
 
 
 class Write:
-    """Makes the call for a numbered request. If the request needs a second number, both share one deadline."""
+    """Creates the `Attempts` for a write. If the write is sent again in a new session, the deadline stays the same."""
 
     __slots__ = ("_deadline",)
 
@@ -335,7 +344,10 @@ class Write:
 
 
 def another_session(own: Own, refused_session: Session, refused: InvalidArgument) -> Session:
-    """Replace a session that is shared with a copy of this process, as of a cloned machine. Raise other refusals."""
+    """Return a new deduplication session if `refused` says that a request number was already used.
+
+    That happens when a copy of this process has the same session, as on a cloned machine. Other errors are raised.
+    """
     if refused.details.get("reason") != NUMBER_TAKEN:
         raise refused
     if own.session is refused_session:
@@ -344,7 +356,10 @@ def another_session(own: Own, refused_session: Session, refused: InvalidArgument
 
 
 def last_word_of(own: Own) -> Attempts | None:
-    """Return the call that frees the memory of large answers now. Without it, the leader does that minutes later."""
+    """Return the call that lets the leader drop this session's large stored answers, or None if none is due.
+
+    The leader keeps answers for deduplication. Without this call, it drops them minutes later.
+    """
     if not own.had_large_answer or not own.session.is_idle():
         return None
     own.had_large_answer = False

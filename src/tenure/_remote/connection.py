@@ -1,4 +1,4 @@
-"""`Connection`: one blocking socket to a member, in the protocol of Redis."""
+"""`Connection`: one blocking socket to a member (a server of the Raft group), which speaks the Redis protocol."""
 
 from __future__ import annotations
 
@@ -32,7 +32,11 @@ FRESH_S = 0.02  # a connection that was used this recently is not checked
 
 
 class Connection:
-    """One thread at a time. With `member`, a call also ends when that member is found silent."""
+    """A blocking connection that sends one command at a time. The constructor connects and authenticates.
+
+    Only one thread may use it at a time. If `member` is given, a call also fails once that member is found
+    unresponsive.
+    """
 
     def __init__(
         self,
@@ -120,7 +124,7 @@ class Connection:
         raise ConnectionError("the connection has ended")
 
     def _patiently(self, call: Callable[[Any], T], argument: object) -> T:
-        """Repeat a call of the socket until it makes progress."""
+        """Repeat a socket call until it succeeds, the deadline passes, or the member is found unresponsive."""
         left_s = self._deadline - self._heard_at
         while left_s > 0:
             if (step_s := min(left_s, STEP_S, self._quiet_s / 2)) != self._step_s:
@@ -129,7 +133,7 @@ class Connection:
             try:
                 result = call(argument)
             except TimeoutError as error:
-                if error.errno or is_from_signal_handler(error):  # with a number, the kernel has given up
+                if error.errno or is_from_signal_handler(error):  # an errno means that TCP itself timed out
                     raise
             else:
                 self._heard_at = now_s()
@@ -157,7 +161,7 @@ class Connection:
 
     def close(self) -> None:
         """Close the connection, also for forked children that have copies of the socket."""
-        if self._process.here[0]:  # else it would end the parent's connection
+        if self._process.here[0]:  # in a forked child, a shutdown would end the parent's connection
             with suppress(OSError):
                 socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
         self._socket.close()

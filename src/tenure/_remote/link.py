@@ -1,9 +1,11 @@
-"""`Link`: one connection of one event loop, on which any number of commands are under way. Only that loop's thread.
+"""`Link`: a pipelined connection from one event loop to a member (a server of the Raft group).
 
-It has no task and no transport, only callbacks, and only its loop refers to it. So a loop that is closed takes its
-links along. One timer serves the deadlines of all commands.
+Only that loop's thread may use a link, except for `retire`. A link has no task and no transport, only callbacks, and
+only its loop refers to it. So closing the loop frees its links. One timer serves the deadlines of all commands.
 
-A *tagged* command waits without blocking the connection: `_redis/connections/tagged.pxd` has the protocol.
+A *tagged* command carries a number, and its result arrives later as a push message with that number. So it can wait
+without blocking the connection. Meanwhile the member sends heartbeats. `_redis/connections/tagged.pxd` has the
+protocol.
 """
 
 from __future__ import annotations
@@ -32,24 +34,24 @@ if TYPE_CHECKING:
 
 __all__ = ["Link", "Mode"]
 
-IDLE_S = 30.0  # after which a link closes
+IDLE_S = 30.0  # a link closes after this long without a command
 FRESH_S = 0.02  # a link that was used this recently is not checked
 SHORTEST_STEP_S = 0.01
-BEAT_S = 0.75  # a member beats twice a second
+BEAT_S = 0.75  # a heartbeat is late after this; a member sends two a second
 BATCH_BYTES = 1 << 18
 
-# The caller's future, its deadline, the silence after which it doubts the member, and its tag or 0.
+# The caller's future, its deadline, the seconds of silence after which the member is probed, and its tag or 0.
 Entry: TypeAlias = "tuple[asyncio.Future[Any], float, float, int]"
 Undo: TypeAlias = "Callable[[Any], Sequence[bytes] | None]"
 
 
 class Mode:
-    """How a link is used.
+    """The options of a link. Each kind of request has its own `Mode`, and so its own links.
 
     Attributes:
         capacity: how many commands may be under way on one link; None: any number.
-        gathers: whether even the first command of a turn of the loop waits for the others, to leave in one send.
-        blocks: whether the member may keep a command without any sign of life.
+        gathers: whether every command waits for the next loop iteration, so that several are sent together.
+        blocks: whether a command may block the connection indefinitely, without heartbeats.
         is_tagged: whether the commands are tagged.
     """
 
@@ -63,10 +65,10 @@ class Mode:
 
 
 class Link:
-    """It connects when it is first asked.
+    """A pipelined connection, which connects when the first command is sent.
 
-    A command's future fails with `NotSentError`, with the `ReplyError` of its reply, or with the `OSError` that leaves
-    its outcome unknown. Cancelling the future drops a command that has not left, and ends a wait.
+    A command's future fails with `NotSentError`, with the `ReplyError` of its reply, or with an `OSError` if its
+    outcome is unknown. Cancelling the future drops an unsent command, and withdraws one that waits on the member.
     """
 
     def __init__(self, member: Member, targets: list[Target], mode: Mode, *, doubts: bool = True) -> None:
@@ -89,7 +91,7 @@ class Link:
         self._is_in_step = False  # if a step finds this set, a signal handler has raised in the middle of the last one
         self._request_bytes = 0
         self._heard_at = now_s()
-        self._missed_at = math.inf  # since when beats are missing although the address serves
+        self._missed_at = math.inf  # since when heartbeats are missing although the address answers probes
         self._due = math.inf
 
     def load(self) -> int:
@@ -97,7 +99,7 @@ class Link:
         return len(self._unsent) + max(len(self._asked), len(self._tagged))
 
     def is_usable(self) -> bool:
-        """Whether it is still open. Its loop may not have run since the member closed it."""
+        """Whether the link can take a command. An idle link first checks whether the member has closed the socket."""
         if self._is_ready and now_s() - self._heard_at > FRESH_S and not self._asked and not self._tagged:
             self._step(self.close if self._member.left_at > self._heard_at else self._receive)
         return not self.is_closed and not (self._is_retired and not self.load())
@@ -105,7 +107,11 @@ class Link:
     def ask(
         self, arguments: Sequence[bytes], deadline: float, quiet_s: float = QUIET_S, undo: Undo | None = None
     ) -> asyncio.Future[Any]:
-        """Send a command. If a tagged one is answered after its caller has gone, `undo(reply)` may name another."""
+        """Send a command, and return the future of its reply.
+
+        The member is probed after `quiet_s` seconds of silence. If a tagged command is answered after its caller has
+        left, `undo(reply)` may return a command that reverts it, which is then sent.
+        """
         future, now, tag = self.loop.create_future(), now_s(), 0
         if self._mode.is_tagged:
             self._last_tag = tag = self._last_tag + 1
@@ -128,18 +134,18 @@ class Link:
         return future
 
     def retire(self) -> None:
-        """End its waits, and close it once the other commands are answered. Any thread."""
+        """Cancel the commands that wait on the member, and close the link once the others are answered. Any thread."""
         self._is_retired = True
         if (stream := self._stream) is not None and (self._mode.is_tagged or self._mode.blocks or not self.load()):
-            stream.socket.end()  # its loop may never run again
+            stream.socket.end()  # the link's loop may never run again
         if self.loop.is_closed():
             self.close()
         elif self._here[0]:
-            with suppress(RuntimeError):  # it has just been closed
+            with suppress(RuntimeError):  # the loop has just been closed
                 self.loop.call_soon_threadsafe(self._step, self._close_if_retired)
 
     def close(self, error: BaseException | None = None) -> None:
-        """Close it, and fail all its commands. It may be called repeatedly."""
+        """Close the socket, and fail all pending commands. Calling this again is harmless."""
         self.is_closed = True
         self._drop_stream()
         error = error or ConnectionError("the connection was closed")
@@ -155,6 +161,7 @@ class Link:
     # ----------------------------------------------------------------------------------------------------------- steps
 
     def _step(self, step: Callable[..., None], *arguments: object) -> None:
+        """Run a callback of the link, and close the link on an I/O error. Does nothing in a forked child."""
         if not self._here[0]:  # a forked child runs its parent's loop
             return
         if self.is_closed or self._is_in_step:
@@ -173,7 +180,7 @@ class Link:
         self._is_in_step = False
 
     def _dial(self, error: OSError | None = None) -> None:
-        """Try the next target. `error` is that of the last one."""
+        """Begin to connect to the next resolved address. If none is left, raise `error`, the previous failure."""
         while self._targets:
             self._drop_stream()
             try:
@@ -235,7 +242,10 @@ class Link:
             self._is_flushing = True
 
     def _flush(self) -> None:
-        """Commands stay in `_unsent` while the socket takes nothing, so that they can still be dropped."""
+        """Connect, send HELLO, or write the queued commands, whichever is due.
+
+        Commands stay in `_unsent` while the socket is full, so that they can still be cancelled.
+        """
         self._is_flushing = False
         if (stream := self._stream) is None:
             self._dial()
@@ -296,7 +306,7 @@ class Link:
     # ----------------------------------------------------------------------------------------------------------- waits
 
     def _end_wait(self, tag: int, reply: Any) -> None:
-        if (entry := self._tagged.get(tag)) is None:  # a beat
+        if (entry := self._tagged.get(tag)) is None:  # a heartbeat
             return
         undo = self._undoing.pop(tag, None)
         if entry[0].done() and undo is not None and (command := undo(reply)) is not None:
@@ -316,7 +326,7 @@ class Link:
         self._flush_soon()
 
     def _close_if_left(self, future: asyncio.Future[Any]) -> None:
-        """Only the end of its connection withdraws a command that blocks."""
+        """Close the link if the caller of its blocking command has left. Nothing else withdraws that command."""
         if self._asked and self._asked[0][0] is future:
             self.close()
 
@@ -327,7 +337,10 @@ class Link:
     # ------------------------------------------------------------------------------------------------------------ time
 
     def _wake_at(self, due: float, now: float) -> None:
-        """Earlier timers are not cancelled: a reference to one would keep the link alive after its loop."""
+        """Schedule `_tick` for the time `due`.
+
+        Earlier timers are not cancelled, since a reference to one would keep the link alive after its loop.
+        """
         self.loop.call_later(max(due - now, 0.0), self._tick, due)
         self._due = due
 
@@ -336,7 +349,7 @@ class Link:
             return
         now = now_s()
         if self._is_connected:
-            self._step(self._receive)  # a loop that was blocked has not looked yet
+            self._step(self._receive)  # if the loop was blocked, replies may be waiting unread
         try:
             self._step(self._check, now)
         finally:
@@ -372,7 +385,11 @@ class Link:
             self._member.check_silence(self._heard_at, quiet_s, size)
 
     def _check_beats(self, now: float, quiet_s: float) -> None:
-        """If the address serves and beats stay away, it leads to another member by now, as a load balancer's does."""
+        """Probe the member if heartbeats are late, and raise `TimeoutError` if the link should be abandoned.
+
+        If the address answers probes but heartbeats stay away, it now leads to another member, as behind a load
+        balancer.
+        """
         member = self._member
         if is_silent := now - self._heard_at >= (quiet_s if self._asked else BEAT_S):
             member.doubt(member, quiet_s)

@@ -1,7 +1,7 @@
-"""`Member`: one address of a group, and what a client has learned about it. Any thread, without a lock.
+"""`Member`: the address of one server of a Raft group, and what a client knows of its health. Any thread, no lock.
 
-Silence does not tell a stopped member from a slow one. So a client that hears nothing only *doubts* its member, and
-`Route` finds out. The client leaves once another member has answered what this one has not.
+Silence does not distinguish a stopped member from a slow one. So a client that hears nothing only *doubts* its member,
+and `Route` probes it with a read. The client switches once another member has answered a probe and this one has not.
 """
 
 from __future__ import annotations
@@ -21,34 +21,37 @@ __all__ = ["DIAL_S", "QUIET_S", "STEP_S", "Member", "NotSentError", "quiet_limit
 logger = logging.getLogger("tenure")
 
 DIAL_S = 2.0
-QUIET_S = 0.5  # the longest silence that raises no doubt
+QUIET_S = 0.5  # a member is probed after at most this much silence
 # How often a wait wakes up. Timeouts ignore a suspend, and a signal need not interrupt the system call.
 STEP_S = 0.25
 # A member answers every command that does not wait within five seconds, if only with an error. After that the
-# connection is dead, even if its address serves, as behind a load balancer.
+# connection is dead, even if its address answers probes, as behind a load balancer.
 DEAD_S = 6.0
 SLOWEST_BYTES_PER_S = 100_000  # a request may still be on its way from the kernel's buffer
 SILENT = "the member does not answer"
 
 
 class NotSentError(Exception):
-    """No byte of the request has left. The cause says why."""
+    """No byte of the request was sent, so a retry is safe. `__cause__` has the reason."""
 
 
 def quiet_limit_s(timeout_s: float) -> float:
-    """Return the silence after which a call with this timeout doubts its member. It can leave after half the time."""
+    """Return the seconds of silence after which a call with this timeout has its member probed.
+
+    The limit is short enough that the call can switch to another member within half of its timeout.
+    """
     return QUIET_S if timeout_s > 5 * QUIET_S else max(timeout_s / 5, 0.01)
 
 
 class Member:
-    """The instants are those of `now_s`.
+    """The health of one server address. Times are readings of `now_s`.
 
     Attributes:
-        doubt: has the route find out whether it serves. It takes the seconds that the member gets for that.
-        served_at: when it last answered such a probe.
-        left_at: when it was last found silent. Connections that have heard nothing since then are given up.
-        probed_until: no further probe begins before this.
-        old_until: until then it counts as a member of an earlier release, which has no tagged waits.
+        doubt: `doubt(member, seconds)` starts a probe. After those seconds, the other members are probed too.
+        served_at: when the member last answered a probe.
+        left_at: when the member was last found unresponsive. Connections that have heard nothing since are closed.
+        probed_until: no further probe begins before this time.
+        old_until: until this time, the member counts as an older release that lacks TENURE.QUEUE and TENURE.POLL.
     """
 
     def __init__(
@@ -69,7 +72,7 @@ class Member:
         self._has_warned = False
 
     def note_greeting(self, reply: object) -> None:
-        """Warn, once, if its reply to HELLO names several groups."""
+        """Warn once if the member's reply to HELLO says that it hosts several groups."""
         if isinstance(reply, list) and b"groups" in reply[:-1:2] and not self._has_warned:
             self._has_warned = True
             logger.warning(
@@ -82,13 +85,14 @@ class Member:
             )
 
     def dial_limit_s(self, quiet_s: float) -> float:
-        """Return how long finding and reaching its machine may take."""
+        """Return the timeout for resolving the host and connecting. It is shorter if other members can take over."""
         return 2 * quiet_s if self.has_peers else DIAL_S
 
     def check_silence(self, heard_at: float, quiet_s: float, request_bytes: float) -> None:
-        """Raise `TimeoutError` if a client should leave that has heard nothing since `heard_at`.
+        """Check a connection that has heard nothing since `heard_at`. Raises `TimeoutError` to abandon it.
 
-        `request_bytes` is infinite for a request that may wait.
+        After `quiet_s` seconds of silence, this starts a probe. A larger request gets more time; `request_bytes` is
+        infinite for a request that may block on the member.
         """
         silent_s = now_s() - heard_at
         if silent_s >= quiet_s and self.has_peers and self.left_at <= heard_at:

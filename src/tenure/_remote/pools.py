@@ -1,4 +1,4 @@
-"""The connections that one store has in one process: `Connections` for blocking callers, and `Links` for event loops.
+"""The connection pools of one store in one process: `Connections` for blocking callers, `Links` for event loops.
 
 Any thread. All state changes in single operations, so a caller may be interrupted anywhere.
 """
@@ -20,15 +20,15 @@ if TYPE_CHECKING:
 
 __all__ = ["Connections", "Links"]
 
-Slot: TypeAlias = "tuple[int, Member, Mode, int]"  # the id of a loop, and the number among equal links
+Slot: TypeAlias = "tuple[int, Member, Mode, int]"  # loop id, member, mode, and index among such links
 
 
 class Connections:
-    """A blocking caller has a connection to itself while it asks.
+    """The pool of blocking connections. A caller has a connection to itself during a call.
 
     Attributes:
-        idle: the most recently used is the last.
-        users: the calls that have a connection or make one.
+        idle: the unused connections, the most recently used last.
+        users: the calls that are using or opening a connection.
     """
 
     def __init__(self) -> None:
@@ -48,14 +48,14 @@ class Connections:
         return None
 
     def close_idle(self) -> None:
-        """Close the connections that no caller has."""
+        """Close all idle connections."""
         with contextlib.suppress(IndexError):
             while True:
                 self.idle.pop().close()
 
 
 class Links:
-    """It refers to the links weakly: their loops own them."""
+    """The pool of links (pipelined asyncio connections). Each event loop owns its links, so references are weak."""
 
     def __init__(self) -> None:
         self._links: dict[Slot, weakref.ref[Link]] = {}
@@ -72,19 +72,19 @@ class Links:
             number += 1
 
     def open(self, member: Member, mode: Mode, targets: list[Target]) -> Link:
-        """Like `find`, but it makes the new link."""
+        """Return a link of the running loop that can take another command, creating one if necessary."""
         if isinstance(slot := self.find(member, mode), Link):  # another task was faster
             return slot
         if slot[3] == 0:
             for other in self._all():
-                if other.loop.is_closed():  # a traceback may still refer to it
+                if other.loop.is_closed():  # a traceback may have kept the link alive
                     other.close()
         links, link = self._links, Link(member, targets, mode)
         links[slot] = weakref.ref(link, lambda _: links.pop(slot, None))
         return link
 
     def retire(self) -> None:
-        """See `Link.retire`."""
+        """Have each link cancel its waiting commands, and close once the others are answered."""
         for link in self._all():
             link.retire()
 

@@ -1,4 +1,4 @@
-"""Turns the prefixes that a process watches into the few that one poll may name."""
+"""Reduces the key prefixes that a process watches to a list that is short enough for one poll request."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ MAX_BYTES = 256
 
 @lru_cache(maxsize=4)
 def coarsened(prefixes: frozenset[bytes]) -> list[bytes]:
-    """Return prefixes that cover these. They are in order, and none begins with another."""
+    """Return at most `MAX_PREFIXES` sorted prefixes that match all keys that `prefixes` match, and perhaps more.
+
+    No returned prefix begins with another.
+    """
     outermost = cut(sorted(prefixes), MAX_BYTES)
     if len(outermost) <= MAX_PREFIXES:
         return outermost

@@ -1,4 +1,4 @@
-"""The protocol of Redis, as far as tenure's own commands need it. Nothing here touches a socket."""
+"""Parses replies in the Redis protocol (RESP3), as far as `tenure.connect` needs it. No I/O."""
 
 from __future__ import annotations
 
@@ -18,22 +18,22 @@ BULK, TEXT, INTEGER, NULL, SIMPLE, ERROR, ARRAY, MAP, PUSH = b"$=:_+-*%>"
 
 
 def greeting(password: str | None) -> list[bytes]:
-    """Return the first command of a connection."""
+    """Return the HELLO command that opens a connection: it selects RESP3 and authenticates."""
     return [b"HELLO", b"3"] + ([] if password is None else [b"AUTH", b"default", password.encode()])
 
 
 class Push(list[Any]):
-    """A message that is not the reply to the next command."""
+    """A RESP3 push message: the server sends it outside the order of commands and replies."""
 
 
 class Replies:
-    """Turns the bytes of one connection into replies. An error reply is a `ReplyError`, and a map is a flat list."""
+    """An incremental parser for one connection. An error reply becomes a `ReplyError`, and a map a flat list."""
 
     __slots__ = ("_missing", "_open", "_parts")
 
     def __init__(self) -> None:
-        self._parts: list[bytes] = []  # of an incomplete line or string
-        self._missing = 0  # bytes of that string
+        self._parts: list[bytes] = []  # the received chunks of an incomplete line or string
+        self._missing = 0  # the bytes that an incomplete string still lacks
         self._open: list[tuple[list[Any], int]] = []  # incomplete arrays and their sizes, the innermost last
 
     def feed(self, data: bytes) -> list[Any]:
@@ -60,7 +60,7 @@ class Replies:
                     break
                 if stop < following:
                     value, at = None, following
-                else:  # a text begins with its format, "txt:"
+                else:  # a verbatim string begins with its format, "txt:"
                     value, at = data[following if kind == BULK else following + 4 : stop], stop + 2
             else:
                 value, at = scalar(kind, line), following
@@ -87,7 +87,7 @@ class Replies:
 
 
 def scalar(kind: int, line: bytes) -> Any:
-    """Return what a line stands for. An array begins empty."""
+    """Return the value of a one-line reply of type `kind`. The header of an array, map or push gives an empty list."""
     if kind == INTEGER:
         return int(line)
     if kind == NULL:

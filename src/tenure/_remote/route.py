@@ -1,7 +1,8 @@
-"""`Route`: which member a client asks now, and why none answers. Any thread, without a lock.
+"""`Route`: chooses the member (server) that a client sends to, and finds out why none answers. Any thread, no lock.
 
-A member in doubt gets a *probe*: a linearizable read on a new connection. A member that is cut off from the others
-fails that, too. If no member passes, as during an election, every client stays and keeps its position in a queue.
+A silent member gets a *probe*: a linearizable read on a new connection. A member that is cut off from the others fails
+the probe too. If no member passes, as during an election, clients stay with their member, and so keep their positions
+in the queues of locks.
 """
 
 from __future__ import annotations
@@ -34,28 +35,28 @@ PROBE_S = 2.0
 INFO = (b"INFO", b"replication")
 NO_LEADER_REASON = re.compile(rb"^no_leader_reason:(.*)\r$", re.MULTILINE)
 
-searches: set[asyncio.Task[None]] = set()  # those on the application's loops, which keep no task alive
+searches: set[asyncio.Task[None]] = set()  # keeps probes on the application's loops from garbage collection
 
 
 class Route:
-    """The members of one store.
+    """The members of one store, and the choice among them.
 
     Attributes:
-        current: the member that is asked now.
+        current: the member that gets the next request.
     """
 
     def __init__(self, addresses: Sequence[tuple[str, int]], password: str | None, tls: ssl.SSLContext | None) -> None:
         self.members = [Member(one, password, tls, self._doubt, has_peers=len(addresses) > 1) for one in addresses]
         self.current = self.members[0]
-        self._diagnosis = (0.0, "")  # until when it holds, and its text
+        self._diagnosis = (0.0, "")  # the cached diagnosis: its expiry and its text
 
     def after(self, member: Member) -> list[Member]:
-        """Return all members in turn, with this one last."""
+        """Return all members in round-robin order, starting after `member` and ending with it."""
         following = self.members.index(member) + 1
         return self.members[following:] + self.members[:following]
 
     def leave(self, member: Member) -> None:
-        """Go on to the next member, unless another caller has done so."""
+        """Switch from `member` to the next one, unless another caller has already switched."""
         if self.current is member:
             self.current = self.after(member)[0]
 
@@ -76,6 +77,7 @@ class Route:
                 background().run(search, quiet_s + min(quiet_s / 2, DIAGNOSIS_S))
 
     async def _search(self, doubted: Member, quiet_s: float) -> None:
+        """Probe a silent member, and after `quiet_s` the others too. Switch to the first member that answers."""
         deadline = now_s() + quiet_s + PROBE_S
         own = asyncio.create_task(serves(doubted, deadline))
         probes = {own: doubted}
@@ -105,7 +107,10 @@ class Route:
     # ------------------------------------------------------------------------------------------------------- diagnosis
 
     def diagnosis(self) -> str:
-        """See `Backend`. Calls that time out together share one answer."""
+        """Ask the members why the group has no leader. Returns a suffix for an error message, or "".
+
+        The answer is cached briefly, so that calls that time out together share it.
+        """
         if not background_runs_here():
             deadline = now_s() + DIAGNOSIS_S
             for member in self._to_diagnose():
@@ -121,7 +126,7 @@ class Route:
         return self._diagnosis[1]
 
     async def diagnosis_async(self) -> str:
-        """See `diagnosis`."""
+        """The asyncio form of `diagnosis`."""
         deadline = now_s() + DIAGNOSIS_S
         for member in self._to_diagnose():
             with contextlib.suppress(OSError, NotSentError, ReplyError):
@@ -130,7 +135,7 @@ class Route:
         return self._diagnosis[1]
 
     def _to_diagnose(self) -> list[Member]:
-        """Return the members to ask: none if that was just done."""
+        """Return the members to ask for a diagnosis, the current one first; none while the cached one is valid."""
         if now_s() < self._diagnosis[0]:
             return []
         self._diagnosis = (now_s() + DIAGNOSIS_KEPT_S, "")

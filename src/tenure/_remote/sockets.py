@@ -1,6 +1,6 @@
-"""What blocking and asyncio connections share before the first byte: finding an address, and the socket's options.
+"""Name resolution and socket options, for both blocking and asyncio connections.
 
-The system's resolver has no time limit, so it runs on a thread that the caller can leave behind.
+The system's resolver has no time limit, so it runs on a thread that the caller can stop waiting for.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ __all__ = ["Target", "resolve", "resolve_async", "set_options"]
 
 Target: TypeAlias = "tuple[int, Any]"  # a family, and an address for `connect`
 
-KEPT_S = 2.0  # a caller that has given up on a slow resolver finds its answer at the next attempt
+KEPT_S = 2.0  # a lookup's result is cached, so that a caller that timed out finds it at its next attempt
 # Keepalives keep a firewall from forgetting an idle connection, and notice a dead machine within 30 s.
 KEEPALIVE = [
     (getattr(socket, name), value)
@@ -37,7 +37,7 @@ lookups: PerProcess[dict[tuple[str, int], asyncio.Task[list[Target] | OSError]]]
 
 
 def set_options(one: _socket.socket) -> None:
-    """Prepare a new socket."""
+    """Enable TCP_NODELAY and TCP keepalives on a new socket."""
     one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     one.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for option, value in KEEPALIVE:
@@ -45,21 +45,21 @@ def set_options(one: _socket.socket) -> None:
 
 
 def resolve(address: tuple[str, int], limit_s: float) -> list[Target]:
-    """Return the targets of a host and port, or raise `OSError`."""
+    """Resolve a host and port to (family, address) pairs within `limit_s` seconds, or raise `OSError`."""
     if found := numeric(address):
         return found
     try:
         return checked(background().run(partial(shared_lookup, lookups.get(), address), limit_s))
     except Overdue:
         raise too_slow(address) from None
-    except RuntimeError as error:  # no thread can help
+    except RuntimeError as error:  # no thread can be started
         if is_from_signal_handler(error):
             raise
         return checked(lookup(address))
 
 
 async def resolve_async(address: tuple[str, int], limit_s: float) -> list[Target]:
-    """See `resolve`."""
+    """The asyncio form of `resolve`."""
     if found := numeric(address):
         return found
     try:

@@ -1,4 +1,4 @@
-"""`connect`: a store for a process that has no member."""
+"""`connect`: a `Store` for a process that is only a client, and runs no member of the Raft group."""
 
 from __future__ import annotations
 
@@ -39,10 +39,10 @@ NO_MEMBER = "a store from `tenure.connect` has no `{}`, since its members run el
 
 
 class Connected(Store):
-    """What `tenure.connect` returns. Closing it closes its sockets.
+    """The store that `tenure.connect` returns. Closing the store closes its sockets.
 
-    A snapshot or a listing shows one instant as long as what was read stays unchanged; after that, reading it raises
-    `Conflict`.
+    A snapshot or a listing shows one consistent state as long as the keys that it has read stay unchanged. After such a
+    change, reading from it raises `Conflict`.
     """
 
     _backend: Remote
@@ -90,7 +90,7 @@ class AsyncConnected(AsyncKeyValue):
         """Return the value of `key` as bytes, or `default` if the key does not exist. See `KeyValue.get`."""
         if max_age is not None:
             return await super().get(key, default, max_age=max_age, timeout=timeout)
-        # There is no replica to look for, and each layer of coroutines would be passed twice.
+        # A client has no local replica, so this skips the general read path and the cost of its nested coroutines.
         value = await spans.query_async(self._remote, (b"GET", key_bytes(key)), timeout)
         return default if value is None else value
 
@@ -171,7 +171,7 @@ def connect(
     Connections are made on first use, so an outage or a wrong password shows at the first call.
 
     Args:
-        addresses: where Redis clients reach its members, as "10.0.0.1:7121,10.0.0.2:7121". One is enough; with several,
+        addresses: the members' Redis addresses, such as "10.0.0.1:7121,10.0.0.2:7121". One is enough; with several,
             the others take over when one fails.
         password: the members' Redis password.
         tls: how their certificates are checked: the path of their authority's certificate, True for the system's

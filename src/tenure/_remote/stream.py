@@ -1,6 +1,6 @@
-"""`Stream`: a socket that never blocks, with TLS if the member has it. One thread.
+"""`Stream`: a non-blocking TCP socket with optional TLS, for one thread.
 
-It is made of the compiled socket and TLS over memory, so gevent's patches do not reach it.
+It uses `_socket` and `ssl.MemoryBIO` directly, so gevent's monkey patches do not affect it.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ UNDER_WAY = (0, errno.EINPROGRESS, errno.EWOULDBLOCK, errno.EINTR)
 
 
 class Socket(_socket.socket):
-    """An event loop that is closed drops its sockets without telling anybody. That is no cause for a warning."""
+    """A socket that closes without a `ResourceWarning` when it is collected, as after its event loop was closed."""
 
     here: Mark = NOWHERE
 
     def end(self) -> None:
-        """End the connection, also for forked children that have copies of the socket. Any thread."""
+        """Shut the connection down, even if forked children have copies. Does nothing in such a child. Any thread."""
         if self.here[0]:
-            try:  # at exit, this runs without the module's names
+            try:  # at interpreter exit, the module's globals may be gone
                 self.shutdown(2)  # both directions
             except OSError:
                 pass
@@ -45,11 +45,11 @@ class Socket(_socket.socket):
 
 
 class Stream:
-    """It begins to connect at once.
+    """A non-blocking connection with a send buffer. The constructor begins to connect.
 
     Attributes:
         backlog: bytes that the socket has not taken yet.
-        is_secure: whether the handshake of TLS is over, or none is needed.
+        is_secure: whether the TLS handshake is complete, or none is needed.
     """
 
     def __init__(self, target: Target, tls: ssl.SSLContext | None, host: str) -> None:
@@ -69,7 +69,7 @@ class Stream:
             raise OSError(code, os.strerror(code))
 
     def begin(self) -> None:
-        """Call this once the socket is writable. Raises `OSError` if it has not connected."""
+        """Finish connecting once the socket is writable, and start the TLS handshake. Raises `OSError` on failure."""
         if code := self.socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             raise OSError(code, os.strerror(code))
         if self._tls is not None:
@@ -92,7 +92,7 @@ class Stream:
         self.backlog = b"" if sent == len(self.backlog) else memoryview(self.backlog)[sent:]
 
     def read(self) -> bytes | None:
-        """Return the next bytes, which may be none during a record of TLS. None: nothing has arrived."""
+        """Return the received bytes: None if nothing has arrived, and empty if a TLS record is still incomplete."""
         try:
             data = self.socket.recv(READ_BYTES)
         except BlockingIOError:

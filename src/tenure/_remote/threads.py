@@ -1,4 +1,4 @@
-"""`in_thread`: runs a transaction's function for a task, since its reads block.
+"""`in_thread`: runs a transaction's function in a thread for an asyncio caller, since the function's reads block.
 
 Each call has a daemon thread that ends with it. At exit, Python waits for the threads of every `ThreadPoolExecutor`,
 and a child that was forked without Python's hooks would wait for ever for its parent's.
@@ -31,7 +31,7 @@ turns: PerProcess[WeakValueDictionary[int, asyncio.Semaphore]] = PerProcess(Weak
 
 
 async def in_thread(function: Callable[[], T], deadline: float | None) -> T:
-    """Return what `function` returns. Once the task is cancelled, the function's next request is not sent.
+    """Run `function` in a new thread, and return its result. After cancellation, its next request is not sent.
 
     Raises:
         Timeout: no thread was free before `deadline`.
@@ -61,7 +61,7 @@ async def in_thread(function: Callable[[], T], deadline: float | None) -> T:
     finally:
         is_over = True
         turn.release()
-    if is_uwsgi_master():  # no thread may stay behind there
+    if is_uwsgi_master():  # the master forks, so no thread may outlive the call
         thread.join()
     if errors:
         raise errors.pop()
