@@ -1,24 +1,26 @@
-"""`Attempts`: one call on its way from member to member. It decides what a failure means, and does no I/O.
+"""The retry policy of `tenure.connect`: which member a call tries next, and what each failure means. No I/O.
 
-Trying again is safe because a request only reads, has a deduplication number, or names the holder of a lock.
+A *member* is one server of the Raft group. Retrying is safe because a request either only reads, has a deduplication
+number, or names the holder of a lock.
 """
 
 from __future__ import annotations
 
+import asyncio
 import math
-import re
 import ssl
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Any
 
 from tenure._api.backend import ANY_FATE
 from tenure._api.codec import ReplyError, locks
-from tenure._api.codec_python import pack, unpack
+from tenure._api.codec_python import split_lock
 from tenure._api.commands import refusal
 from tenure._api.repetitions import as_repetition
 from tenure._api.sessions import REPEATED_S
 from tenure._process.clock import now_s
 from tenure._remote.member import NotSentError, quiet_limit_s
+from tenure._wire.varints import decode_varint, encode_varint
 from tenure.errors import Closed, CredentialsError, InvalidArgument, OutcomeUnknown, Timeout, Unauthorized
 
 if TYPE_CHECKING:
@@ -27,7 +29,7 @@ if TYPE_CHECKING:
     from tenure._remote.member import Member
     from tenure._remote.route import Route
 
-__all__ = ["CLOSED", "NUMBER_TAKEN", "Attempts", "Kind", "Poll", "Take"]
+__all__ = ["CLOSED", "NUMBER_TAKEN", "OLD_S", "Attempts", "Kind", "Poll", "Take"]
 
 PAUSE_S = 0.05
 LONG_PAUSE_S = 0.25  # after many failures: in an outage, a thousand callers try again
@@ -37,8 +39,8 @@ NOT_ADMITTED = ("NOAUTH", "WRONGPASS", "NOPERM")
 NUMBER_TAKEN = "number_taken"
 # Replies that mean "not executed"; a retry or another member may succeed.
 ELSEWHERE = ("TRYAGAIN", "CLUSTERDOWN", "LOADING")
-CONTINUES = 0x80  # in a byte of a number
-AFTER_NAME = re.compile(rb"(?:[\x80-\xff]*[\x00-\x7f]){2}([\x80-\xff]*[\x00-\x7f])")  # holder, TTL, wait
+UNKNOWN_COMMAND = "ERR unknown command 'TENURE.QUEUE'"
+OLD_S = 60.0  # after this, a member of an earlier release may have been upgraded
 
 
 class Kind(Enum):
@@ -53,13 +55,18 @@ class Kind(Enum):
 
 
 class Attempts:
-    """The first attempt costs little, since most calls need no other.
+    """The retry state of one call. `Remote` drives it, from a blocking caller or from a task.
+
+    The driver calls `next_member` before each attempt, `after_failure` after a failed one, and `overdue` at the
+    deadline. Defaults are class attributes, so that a call that succeeds at once sets few fields.
 
     Attributes:
-        is_unknown: whether a member may have executed it. Another member's refusal then proves nothing.
+        is_unknown: whether a member may have executed the request. Another member's refusal then proves nothing.
+        waits: whether the request may wait in a lock's queue.
     """
 
     is_unknown = False
+    waits = False
     _failures = 0
     _error: BaseException | None = None
     _untrusted: frozenset[Member] = frozenset()
@@ -73,8 +80,22 @@ class Attempts:
         self.deadline = self.begun + timeout_s
         self.quiet_s = quiet_limit_s(timeout_s)
 
+    def next_member(self, route: Route, is_closed: bool, is_cancelled: bool = False) -> Member | None:
+        """Return the member for the next attempt, or None once the deadline has passed.
+
+        Raises if the store is closed or the caller is cancelled. Only the release of a lock is still sent then.
+        """
+        if is_closed:
+            self.check_closed()
+        if is_cancelled and self.kind is not Kind.GIVE_BACK:
+            raise asyncio.CancelledError
+        return None if self.deadline <= now_s() else route.current
+
     def after_failure(self, route: Route, member: Member, error: Exception) -> float:
-        """Return the pause before the next attempt, or raise what the caller gets."""
+        """Record a failed attempt. Returns the seconds to pause before the next, or raises if the error is final."""
+        if str(error).startswith(UNKNOWN_COMMAND):  # the same member understands the older command
+            member.old_until = now_s() + OLD_S
+            return 0.0
         cause = error.__cause__ if (is_unsent := isinstance(error, NotSentError)) else error
         text = str(cause) if isinstance(cause, ReplyError) else None
         self._error = cause
@@ -98,7 +119,7 @@ class Attempts:
         return max(0.0, min(PAUSE_S if self._failures < MANY_FAILURES else LONG_PAUSE_S, self.deadline - now_s()))
 
     def note_loss(self) -> None:
-        """It was sent, and no answer came."""
+        """Record that the request was sent but not answered. Later copies of a write are marked as repetitions."""
         if self.is_unknown or self.kind in (Kind.READ, Kind.POLL):
             return
         self.is_unknown = True
@@ -112,7 +133,7 @@ class Attempts:
         raise refused from cause
 
     def check_closed(self) -> None:
-        """Raise what the caller gets now that its store is closed."""
+        """Raise the error for a call whose store was closed, unless the call releases a lock."""
         if self.kind is Kind.GIVE_BACK:
             return
         if self.is_unknown:
@@ -120,7 +141,7 @@ class Attempts:
         raise Closed(CLOSED)
 
     def overdue(self, diagnosis: str) -> Exception:
-        """Return what the caller gets at the deadline."""
+        """Return the error for a call whose deadline has passed. `diagnosis` is appended to the message."""
         error: Exception
         if self.is_unknown:
             error = OutcomeUnknown(f"no outcome before the deadline: {ANY_FATE}{diagnosis}")
@@ -134,32 +155,31 @@ class Attempts:
 
 
 class Take(Attempts):
-    """A request for a lock. `_store/locks.pxd` has the format; only its first five fields are known here.
+    """The retry state of a request to acquire a lock.
 
     Attributes:
-        name: that of the lock.
-        waits: whether it may wait in the lock's queue.
+        name: the lock's name.
+        waits: whether the request may wait in the lock's queue.
     """
 
     def __init__(self, request: bytes, timeout_s: float) -> None:
-        size, at = (request[2], 3) if request[2] < CONTINUES else (unpack(request[2:4], 1)[0], 4)
-        if (numbers := AFTER_NAME.match(request, at + size)) is None:
+        if (parts := split_lock(request)) is None:
             raise InvalidArgument("the request for a lock is malformed", field="request")
-        self.name = request[at : at + size]
-        self._head, self._wait, self._tail = request[: numbers.start(1)], numbers[1], request[numbers.end() :]
+        self.name, head, ttl, self._wait, self._tail = parts
+        self._head = head + ttl
         self.waits = self._wait != b"\0"
         super().__init__(Kind.TAKE, [b"TENURE.TAKE", self._head + b"\0" + self._tail], timeout_s)
 
     def waiting_request(self) -> bytes:
-        """Return the request with what is left of its wait. `arguments` has it without any."""
-        (wait_ms,) = unpack(self._wait, 1)
+        """Return the request with its remaining timeout. The copy in `arguments` has a timeout of 0."""
+        wait_ms, _ = decode_varint(self._wait)
         if wait_ms < locks.FOR_EVER_MS:
             wait_ms = max(0, wait_ms - int((now_s() - self.begun) * 1000))
-        request = self._head + pack(wait_ms) + self._tail
+        request = self._head + encode_varint(wait_ms) + self._tail
         return as_repetition(request) if self.is_unknown else request
 
     def undo(self, reply: Any) -> list[bytes] | None:
-        """Return the release of a lock that was granted after its caller had gone.
+        """Return the command that releases the lock if `reply` granted it, else None. For a caller that has left.
 
         The caller's own release travels on another connection, and may have arrived before this request.
         """
@@ -169,7 +189,7 @@ class Take(Attempts):
 
 
 class Poll(Attempts):
-    """A question for changes, which the member keeps open."""
+    """The retry state of a long poll for changes: the member replies when a key changes or the wait ends."""
 
     def __init__(self, prefixes: Sequence[bytes], after: tuple[int, int], wait_s: float, timeout_s: float) -> None:
         super().__init__(Kind.POLL, prefixes, wait_s + timeout_s)
@@ -177,7 +197,7 @@ class Poll(Attempts):
         self._wait_s = wait_s
 
     def command(self) -> list[bytes]:
-        """Return the command, with what is left of its wait."""
+        """Return the TENURE.POLL command, with the remaining time to wait."""
         wait_ms = max(0, math.ceil((self.begun + self._wait_s - now_s()) * 1000))
         return [b"TENURE.POLL", b"%d" % self._after[0], b"%d" % self._after[1], b"%d" % wait_ms, *self.arguments]
 
