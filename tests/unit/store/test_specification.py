@@ -171,7 +171,10 @@ def test_both_stores_answer_generated_requests_alike(seed, monkeypatch):
         monkeypatch.setitem(
             COMMANDS, name, lambda *given, name=name, command=command: used.add(name) or command(*given)
         )
-    for _ in range(3000):
+    endings = {b"\0", b"\x80\0"}  # of waits that have timed out, and of waits that were dismissed
+    for step in range(30_000):
+        if step >= 3000 and endings <= both.ended_waits.keys():  # a dismissal is rare, so some seeds need longer
+            break
         both.now_ms += draw.choice([0, 0, 0, 1, 4, 30])
         both.catch_up()
         state, kind = both.plain.state, draw.random()
@@ -186,7 +189,7 @@ def test_both_stores_answer_generated_requests_alike(seed, monkeypatch):
             both.compiled.forget(ticket)
     assert used == COMMANDS.keys() - NOT_IN_A_SEQUENCE
     assert len(both.ended_waits) > 10
-    assert {b"\0", b"\x80\0"} <= both.ended_waits.keys()  # some have timed out, and some were dismissed
+    assert endings <= both.ended_waits.keys()
 
 
 def test_both_stores_refuse_the_same_sizes(monkeypatch):
