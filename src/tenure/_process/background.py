@@ -64,8 +64,8 @@ class Doorbell(_socket.socket):
         pass
 
 
-def new_loop(turn: threading.Lock) -> asyncio.AbstractEventLoop:
-    """Return a loop that releases `turn` while it sleeps.
+def new_loop(turn: threading.Lock, awake: threading.Lock) -> asyncio.AbstractEventLoop:
+    """Return a loop that releases `turn` while it sleeps, and holds `awake` while it waits to have `turn` back.
 
     `poll` keeps no state in the kernel. With `epoll`, a forked child could change what its parent waits for.
     """
@@ -76,11 +76,14 @@ def new_loop(turn: threading.Lock) -> asyncio.AbstractEventLoop:
         _selector_cls = unpatched("select", "poll")
 
         def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+            if timeout == 0:  # tasks are ready
+                return super().select(timeout)
             turn.release()
             try:
                 return super().select(timeout)
             finally:
-                turn.acquire()
+                with awake:
+                    turn.acquire()
 
     return asyncio.SelectorEventLoop(Selector())
 
@@ -134,6 +137,7 @@ class Background:
         self._thread: int | None = None
         self._turn = new_lock()  # free only while the thread sleeps and no helper stands in for it
         self._turn.acquire()
+        self._awake = new_lock()  # locks are not fair: a busy helper would take the turn again and again
         self._stand_in: int | None = None
         self._starting: set[object] = set()  # an entry for each thread that has not run yet
         self._needs: set[object] = set()
@@ -232,9 +236,9 @@ class Background:
         """In a function given to `aside`: call `function` while no task runs, so it may touch the tasks' state.
 
         That saves waking the thread. Like a task, `function` must not block. It must not use the event loop either.
-        Returns None without the call if the thread stays busy.
+        Returns None without the call if the thread stays busy, or waits for its turn.
         """
-        if not self._turn.acquire(timeout=STAND_IN_S):
+        if self._awake.locked() or not self._turn.acquire(timeout=STAND_IN_S):
             return None
         try:
             self._stand_in = thread_id()
@@ -354,7 +358,7 @@ class Background:
             try:
                 with contextlib.closing(_socket.socket()), contextlib.closing(_socket.socket()):
                     pass  # a loop that is half made would print an error when it is collected
-                return new_loop(self._turn)
+                return new_loop(self._turn, self._awake)
             except OSError as error:
                 if error.errno not in (errno.EMFILE, errno.ENFILE):
                     raise

@@ -197,6 +197,36 @@ def test_a_helper_stands_in_only_while_no_task_runs():
     assert (outcomes[0], outcomes[-1]) == (None, True)
 
 
+def test_a_helper_does_not_stand_in_between_the_steps_of_a_task():
+    owner, outcomes = background(), []
+
+    async def work():
+        helper = threading.Thread(target=lambda: outcomes.append(owner.stand_in(lambda: True)))
+        helper.start()
+        while helper.is_alive():  # noqa: ASYNC110 - the loop must never sleep
+            await asyncio.sleep(0)
+
+    for _ in range(5):
+        owner.run(work, HANG_S)
+    assert outcomes == [None] * 5
+
+
+def test_a_busy_helper_gives_way_to_the_background_thread():
+    owner = background()
+
+    def until_the_thread_waits(ran):
+        owner.post(ran.append, True)
+        return wait_until(owner._awake.locked, "the thread waits for its turn")
+
+    def helper():
+        ran = []
+        wait_until(lambda: owner.stand_in(until_the_thread_waits, ran), "the helper stands in")
+        return owner.stand_in(lambda: bool(ran))
+
+    outcomes = [owner.run(lambda: owner.aside(helper), HANG_S) for _ in range(20)]
+    assert outcomes.count(False) <= 3  # a timer may have woken the thread just before the post
+
+
 def test_a_watch_on_a_removed_member_raises():
     with LocalCluster(3) as cluster:
         leader, follower = cluster.leader, cluster.followers[0]
