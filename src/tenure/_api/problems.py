@@ -96,10 +96,12 @@ def resolve(backend: Backend, kind: Kind, subject: bytes) -> None:
 def log(logger: logging.Logger, level: int, message: str, *arguments: object, **options: Any) -> None:
     """Log from any thread. Handlers are the application's code and may block, so the background thread calls none."""
     record = partial(logger.log, level, message, *arguments, **options)
-    if background().is_current_thread():
-        board().log_aside(record)
-    else:
+    if not background().is_current_thread():
         record()
+    elif asyncio._get_running_loop() is None:  # a finaliser, in a helper that stands in
+        background().post(board().log_aside, record)
+    else:
+        board().log_aside(record)
 
 
 class Board:

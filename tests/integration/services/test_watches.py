@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import logging
 import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -15,7 +16,7 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
-from tenure._api import journals, watchers
+from tenure._api import journals, problems, watchers
 from tenure._process.background import background
 from tenure.coordinator import Coordinator
 from tenure.errors import Closed, Compacted, InvalidArgument, Timeout
@@ -225,6 +226,17 @@ def test_a_busy_helper_gives_way_to_the_background_thread():
 
     outcomes = [owner.run(lambda: owner.aside(helper), HANG_S) for _ in range(20)]
     assert outcomes.count(False) <= 3  # a timer may have woken the thread just before the post
+
+
+def test_a_finaliser_can_log_while_a_helper_stands_in(caplog):
+    owner = background()
+
+    def finaliser():
+        problems.log(logging.getLogger("tenure.test"), logging.WARNING, "from a finaliser")
+        return True
+
+    wait_until(lambda: owner.run(lambda: owner.aside(owner.stand_in, finaliser), HANG_S), "the helper stands in")
+    wait_until(lambda: "from a finaliser" in caplog.messages, "the record is written")
 
 
 def test_a_watch_on_a_removed_member_raises():
