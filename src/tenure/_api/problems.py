@@ -106,10 +106,12 @@ def log(logger: logging.Logger, level: int, message: str, *arguments: object, **
     thread.
     """
     record = partial(logger.log, level, message, *arguments, **options)
-    if background().is_current_thread():
-        board().log_aside(record)
-    else:
+    if not background().is_current_thread():
         record()
+    elif asyncio._get_running_loop() is None:  # a finaliser, in a helper that stands in
+        background().post(board().log_aside, record)
+    else:
+        board().log_aside(record)
 
 
 class Board:
