@@ -22,10 +22,10 @@ if TYPE_CHECKING:
     from tenure._api.changes import Change
     from tenure._api.holders import LockOwner
     from tenure._api.keyvalue import AsyncKeyValue, KeyValue
+    from tenure._api.limits.limiter import Decision
     from tenure._api.locks import AsyncLock, AsyncPermit, AsyncSemaphore, Lock, Permit, Semaphore
-    from tenure._api.services.limits import Decision
-    from tenure._api.services.schedules import LastRun, Run, Schedule
-    from tenure._api.services.settings_feed import Feed, feed_of
+    from tenure._api.schedules.scheduler import LastRun, Run, Schedule
+    from tenure._api.settings.feed import Feed, feed_of
     from tenure._api.snapshots import Snapshot
     from tenure._api.transactions import Transaction
     from tenure._api.watching import AsyncWatch, Watch
@@ -76,22 +76,22 @@ _MODULE_OF = {
     "Cached": "tenure._api.caching.functions",
     "Change": "tenure._api.changes",
     "Config": "tenure.config",
-    "Decision": "tenure._api.services.limits",
-    "Feed": "tenure._api.services.settings_feed",
+    "Decision": "tenure._api.limits.limiter",
+    "Feed": "tenure._api.settings.feed",
     "KeyValue": "tenure._api.keyvalue",
-    "LastRun": "tenure._api.services.schedules",
+    "LastRun": "tenure._api.schedules.scheduler",
     "Lock": "tenure._api.locks",
     "LockOwner": "tenure._api.holders",
     "Permit": "tenure._api.locks",
-    "Run": "tenure._api.services.schedules",
-    "Schedule": "tenure._api.services.schedules",
+    "Run": "tenure._api.schedules.scheduler",
+    "Schedule": "tenure._api.schedules.scheduler",
     "Semaphore": "tenure._api.locks",
     "Snapshot": "tenure._api.snapshots",
     "Store": "tenure.store",
     "Transaction": "tenure._api.transactions",
     "Watch": "tenure._api.watching",
     "connect": "tenure._remote.store",
-    "feed_of": "tenure._api.services.settings_feed",
+    "feed_of": "tenure._api.settings.feed",
     "open": "tenure._open",
 }
 

@@ -18,14 +18,14 @@ LONG_TIMEOUTS = [
     ("tenure._api.locks.claims", "GRACE_S", HANG_S),
     ("tenure._api.locks.faces", "LEAVING_S", HANG_S),
     ("tenure._api.locks.renewals:give_back_all", "__defaults__", (HANG_S,)),
-    ("tenure._api.own_writes", "WAIT_S", HANG_S),
+    ("tenure._api.settings.own_writes", "WAIT_S", HANG_S),
     ("tenure._api.services.calls", "BLOCKS_S", HANG_S),
-    ("tenure._api.services.limits", "OUTAGE_S", HANG_S),
+    ("tenure._api.limits.limiter", "OUTAGE_S", HANG_S),
     ("tenure._api.services.registry", "COUNTS_S", HANG_S),
     ("tenure._api.services.registry", "RUNS_S", HANG_S),
     ("tenure._api.services.registry", "START_S", HANG_S),
-    ("tenure._api.services.schedule_reports", "TOLERANCE_S", HANG_S),
-    ("tenure._api.services.settings", "CHILD_WAIT_S", HANG_S),
+    ("tenure._api.schedules.reports", "TOLERANCE_S", HANG_S),
+    ("tenure._api.settings.live", "CHILD_WAIT_S", HANG_S),
 ]
 # One line of Python for programs in other processes.
 LENGTHEN = (

@@ -46,7 +46,7 @@ cdef class Tally:
 
 @cython.final
 cdef class LimitShortcut:
-    """See `tenure._api.services.limits` for the rules, and `limit_windows` for the order in which fields are read."""
+    """See `tenure._api.limits.limiter` for the rules, and `windows.py` for the order in which fields are read."""
 
     cdef dict windows
     cdef set unsent

@@ -1,7 +1,7 @@
 """Which keys of database 0 a settings object follows, in any process. They are not evicted. The store's writer only.
 
 Such an object reads its own copy, so its keys look unused. But its process keeps a notice for each field
-(`_api/services/settings_catalog.py`), which is a lock (`locks.pxd`) and expires some minutes after the last process.
+(`_api/settings/catalog.py`), which is a lock (`locks.pxd`) and expires some minutes after the last process.
 """
 
 from libc.stdint cimport uint32_t

@@ -1,7 +1,7 @@
 """`SettingsReads`: the read of a field of a settings object as one compiled call. Any thread.
 
 In the usual case a task of this process keeps the instance current, and the field is a scalar. Everything else goes to the
-functions of `settings_proxy.py`, which alone serve installations without compiled modules.
+functions of `_api/settings/proxy.py`, which alone serve installations without compiled modules.
 """
 
 cimport cython

@@ -15,7 +15,7 @@ import asyncio
 import math
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
-from tenure._api import commands, key_reads, own_writes, readiness, spans
+from tenure._api import commands, key_reads, readiness, spans
 from tenure._api.caching.calls import CacheCalls
 from tenure._api.codec import UNDECIDED, LeaseReads
 from tenure._api.commands import (
@@ -31,11 +31,12 @@ from tenure._api.commands import (
 )
 from tenure._api.groups import groups_of
 from tenure._api.json_values import AsyncJsonValues, JsonValues
+from tenure._api.limits.calls import AsyncLimitCalls, LimitCalls
 from tenure._api.locks import AsyncLock, AsyncSemaphore, Lock, Semaphore
 from tenure._api.locks.claims import ROLE
 from tenure._api.reads import TTL_MS, VALUE
 from tenure._api.services.calls import AsyncServiceCalls, ServiceCalls
-from tenure._api.services.limit_calls import AsyncLimitCalls, LimitCalls
+from tenure._api.settings import own_writes
 from tenure._api.transactions import Transactions
 from tenure._api.watching import AsyncWatch, Watch
 from tenure._docstrings import complete_docstrings

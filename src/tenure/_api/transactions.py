@@ -15,12 +15,13 @@ from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 from weakref import WeakValueDictionary
 
-from tenure._api import own_writes, reads, spans
+from tenure._api import reads, spans
 from tenure._api.checked_state import CheckedState
 from tenure._api.codec import transaction
 from tenure._api.commands import REQUIRED, deadline_of, key_bytes, left_of, or_default, ttl_ms, value_bytes
 from tenure._api.groups import groups_of, tag_of
 from tenure._api.json_values import JsonTransaction
+from tenure._api.settings import own_writes
 from tenure._api.snapshots import Snapshot
 from tenure._api.views import ReadView, WriteBuffer
 from tenure._process.clock import now_s

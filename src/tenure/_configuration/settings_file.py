@@ -37,7 +37,6 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._configuration.doubts import check_text
 from tenure._configuration.sizes import size_in_bytes
-from tenure._password_files import password_in, token_in
 from tenure.adapters.dynamodb.access_keys import read_access_keys
 from tenure.admin.address import split_address
 from tenure.admin.server import check_token
@@ -46,6 +45,7 @@ from tenure.engine._directory.conversion import is_fresh
 from tenure.engine._directory.names import directory_named, holds_member, is_literal
 from tenure.engine._network.addresses import format_address
 from tenure.engine._network.credentials import read_private
+from tenure.engine._network.password_files import password_in, token_in
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:

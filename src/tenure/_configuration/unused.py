@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING
 from tenure._configuration import variables
 from tenure._configuration.doubts import report
 from tenure._configuration.variables import full_name, variable
-from tenure._urls import MembersUrl
+from tenure.engine._network.urls import MembersUrl
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from tenure._urls import MemoryUrl, PostgresqlUrl
     from tenure.engine._arguments import MemberArguments
+    from tenure.engine._network.urls import MemoryUrl, PostgresqlUrl
 
 __all__ = [
     "OF_A_MEMBER",

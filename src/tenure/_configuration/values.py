@@ -17,8 +17,8 @@ from tenure._configuration.doubts import check_text, report
 from tenure._configuration.unused import note_use
 from tenure._configuration.variables import check_variables, unquoted
 from tenure._installation import has_compiled_core
-from tenure._urls import SCHEME, MembersUrl, MemoryUrl, PostgresqlUrl, parse_url
 from tenure.config import refuse
+from tenure.engine._network.urls import SCHEME, MembersUrl, MemoryUrl, PostgresqlUrl, parse_url
 
 if TYPE_CHECKING:
     from collections.abc import Callable

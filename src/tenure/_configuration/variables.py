@@ -11,8 +11,8 @@ import os
 import re
 
 from tenure._configuration.doubts import check_text, report
-from tenure._password_files import read_password
 from tenure.config import Config, refuse
+from tenure.engine._network.password_files import read_password
 
 __all__ = ["MEMBER", "SETTINGS", "check_variables", "client_password", "full_name", "member_id", "unquoted", "variable"]
 

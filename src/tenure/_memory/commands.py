@@ -12,7 +12,7 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._api.commands import INT64_MAX
-from tenure._api.watchers import WHOLE
+from tenure._api.watching.watchers import WHOLE
 from tenure._memory.locks import Grant
 from tenure._memory.state import LOCKS, NEVER, keys_between
 from tenure._memory.transactions import check_sizes, first_changed_read

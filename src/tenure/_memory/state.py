@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._api.changes import Change
 from tenure._api.databases import DATABASES
-from tenure._api.watchers import WHOLE, bytes_of
+from tenure._api.watching.watchers import WHOLE, bytes_of
 
 if TYPE_CHECKING:
     from tenure._api.changes import Place

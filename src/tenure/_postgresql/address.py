@@ -8,9 +8,9 @@ import re
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
-from tenure._password_files import read_password
 from tenure._postgresql import troubles
 from tenure.config import refuse
+from tenure.engine._network.password_files import read_password
 from tenure.errors import CredentialsError, InvalidArgument
 
 try:

@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from tenure._api.commands import Key
-    from tenure._urls import PostgresqlUrl
     from tenure.config import Duration
+    from tenure.engine._network.urls import PostgresqlUrl
 
 __all__ = ["PostgresStore", "WithoutMember", "terms_of"]
 

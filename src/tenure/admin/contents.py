@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from tenure._api.groups import Groups
-from tenure._api.services.settings_catalog import HIDDEN
+from tenure._api.settings.catalog import HIDDEN
 from tenure._api.snapshots import span
 from tenure._observation import service
 from tenure._observation.inspection import OWN, ReplicaInspection, inspect, readable

@@ -14,8 +14,8 @@ from tenure._api.codec import encode, transaction
 from tenure._api.commands import left_of, outcome
 from tenure._api.locks.claims import is_listed
 from tenure._api.locks.revocation import MAX_TOKEN, revoke
-from tenure._api.services.run_now import request_run
-from tenure._api.services.schedule_records import RECORDS
+from tenure._api.schedules.records import RECORDS
+from tenure._api.schedules.run_now import request_run
 from tenure._api.views import WriteBuffer
 from tenure._observation.inspection import OWN, inspect
 from tenure._observation.service import digest_of, is_secret, is_setting

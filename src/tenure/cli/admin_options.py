@@ -82,7 +82,7 @@ def console_for_tables() -> Console:
 
 def read_token(file: Path | None) -> str | None:
     """Return the token from the file, else from the environment, else None."""
-    from tenure._password_files import token_in
+    from tenure.engine._network.password_files import token_in
     from tenure.errors import InvalidArgument
 
     if file is None:

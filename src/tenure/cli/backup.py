@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from tenure._urls import PostgresqlUrl, names_postgresql
 from tenure.cli.admin_options import admin_options, ask, client_of, echo_json, read_token, trust
 from tenure.cli.directory_type import Directory
 from tenure.cli.store_options import directory_of, located
+from tenure.engine._network.urls import PostgresqlUrl, names_postgresql
 from tenure.errors import TenureError
 from tenure.migration.report import MigrationError
 

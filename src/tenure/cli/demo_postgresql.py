@@ -23,7 +23,7 @@ from tenure.errors import TenureError
 
 if TYPE_CHECKING:
     from tenure._postgresql.address import Address
-    from tenure._urls import PostgresqlUrl
+    from tenure.engine._network.urls import PostgresqlUrl
 
 __all__ = ["run"]
 

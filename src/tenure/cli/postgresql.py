@@ -6,9 +6,9 @@ import sys
 
 import click
 
-from tenure._urls import PostgresqlUrl
 from tenure.cli.admin_options import EXIT_REFUSED, ask, echo_json
 from tenure.cli.store_options import database, located
+from tenure.engine._network.urls import PostgresqlUrl
 
 __all__ = ["database_url", "postgresql", "show_status"]
 

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from tenure._api.services.run_now import request_run
-from tenure._api.services.schedule_records import RECORDS, Record
-from tenure._api.services.timetables import date_of, every_of, timetable_of, zone_of
+from tenure._api.schedules.records import RECORDS, Record
+from tenure._api.schedules.run_now import request_run
+from tenure._api.schedules.timetables import date_of, every_of, timetable_of, zone_of
 from tenure.cli.admin_options import EXIT_REFUSED, echo_json, leave
 from tenure.cli.keys import echo_columns, json_lines, json_text, printable, scan, sole_group
 from tenure.cli.store_options import with_store

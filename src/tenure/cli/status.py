@@ -22,8 +22,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from tenure._urls import names_postgresql
 from tenure.cli.admin_options import ca_option, console_for_tables, read_token, token_option, trust
+from tenure.engine._network.urls import names_postgresql
 
 if TYPE_CHECKING:
     import ssl

@@ -14,10 +14,10 @@ from click.core import ParameterSource
 
 from tenure._configuration import values
 from tenure._configuration.variables import client_password, variable
-from tenure._password_files import password_in
-from tenure._urls import MembersUrl, MemoryUrl, PostgresqlUrl
 from tenure.cli.admin_options import EXIT_REFUSED, EXIT_UNKNOWN, leave, trust
 from tenure.cli.directory_type import Directory
+from tenure.engine._network.password_files import password_in
+from tenure.engine._network.urls import MembersUrl, MemoryUrl, PostgresqlUrl
 from tenure.errors import InvalidArgument, OutcomeUnknown, TenureError, Timeout, Unauthorized
 
 if TYPE_CHECKING:

@@ -10,9 +10,9 @@ from tenure._compat.finder import moved_module
 if TYPE_CHECKING:
     from tenure._api.changes import Change
     from tenure._api.keyvalue import AsyncKeyValue, KeyValue
+    from tenure._api.limits.limiter import Decision
     from tenure._api.locks import AsyncLock, Lock
-    from tenure._api.services.limits import Decision
-    from tenure._api.services.schedules import LastRun, Run, Schedule
+    from tenure._api.schedules.scheduler import LastRun, Run, Schedule
     from tenure._api.snapshots import Snapshot
     from tenure._api.transactions import Transaction
     from tenure._store.machine import KeyValueMachine

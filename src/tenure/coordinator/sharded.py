@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from tenure._api.commands import Key
-    from tenure._api.services.limits import Limiter
+    from tenure._api.limits.limiter import Limiter
     from tenure._api.services.registry import Services
     from tenure._api.transactions import Transaction
     from tenure._core.read_source import ReadHandle

@@ -16,10 +16,10 @@ from tenure._configuration import doubts
 from tenure._configuration.values import Directory, SettingsFile, location_of
 from tenure._installation import require_compiled_core
 from tenure._open import check_options
-from tenure._urls import MemoryUrl, PostgresqlUrl
 from tenure.django._stores import is_testing, opened, options, project_value, refuse_address
 from tenure.django.cache import configured_caches, has_sessions
 from tenure.engine._arguments import MemberArguments, fields_of
+from tenure.engine._network.urls import MemoryUrl, PostgresqlUrl
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:

@@ -11,17 +11,17 @@ from typing import TYPE_CHECKING, Any, cast
 
 from tenure._api.backend import Backend
 from tenure._api.codec import LeaseReads
-from tenure._api.services.schedules import Schedule
-from tenure._api.services.settings_deferred import DeferredFeed
+from tenure._api.schedules.scheduler import Schedule
+from tenure._api.settings.deferred import DeferredFeed
 from tenure.errors import Closed
 from tenure.store import Store
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from tenure._api.schedules.plans import Plan
+    from tenure._api.schedules.scheduler import Scheduler
     from tenure._api.services.registry import Services
-    from tenure._api.services.schedule_plans import Plan
-    from tenure._api.services.schedules import Scheduler
     from tenure._core.read_source import ReadHandle
 
 __all__ = ["DeferredStore"]

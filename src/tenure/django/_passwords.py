@@ -8,7 +8,7 @@ from django.conf import settings
 from django.core.signals import request_started
 
 from tenure._configuration.values import URL_VARIABLE
-from tenure._urls import without_password
+from tenure.engine._network.urls import without_password
 
 __all__ = ["hide_passwords"]
 

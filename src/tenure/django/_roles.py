@@ -7,7 +7,7 @@ import os
 import sys
 from typing import TYPE_CHECKING
 
-from tenure._api.services.participation import switch
+from tenure._api.schedules.participation import switch
 from tenure._process.hosts import stack_of
 from tenure.django._commands import is_short_command
 

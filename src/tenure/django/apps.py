@@ -12,7 +12,7 @@ from django.core.signals import request_started
 from django.db import close_old_connections, connections
 from django.utils.module_loading import autodiscover_modules
 
-from tenure._api.services import participation
+from tenure._api.schedules import participation
 from tenure.django import _checks
 from tenure.django._passwords import hide_passwords
 from tenure.django._roles import Role, role_of_process
@@ -22,7 +22,7 @@ from tenure.testing._isolation import isolate
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from tenure._api.services.jobs import Run
+    from tenure._api.schedules.jobs import Run
 
 __all__ = ["TenureConfig"]
 

@@ -10,10 +10,10 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from tenure._api import commands
-from tenure._api.services.jobs import Run, logger
-from tenure._api.services.schedule_records import Record
-from tenure._api.services.schedules import Scheduler
-from tenure._api.services.timetables import date_of
+from tenure._api.schedules.jobs import Run, logger
+from tenure._api.schedules.records import Record
+from tenure._api.schedules.scheduler import Scheduler
+from tenure._api.schedules.timetables import date_of
 from tenure._process.hosts import loading_module
 from tenure._process.waiting import Flag
 from tenure.errors import InvalidArgument, Timeout
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from tenure._api.backend import Backend
-    from tenure._api.services.schedule_plans import Plan
+    from tenure._api.schedules.plans import Plan
 
 __all__ = ["Declared", "DrivenScheduler"]
 

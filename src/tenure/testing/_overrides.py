@@ -9,8 +9,8 @@ import sys
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from tenure._api.services.settings_feed import Feed
-from tenure._api.services.settings_hints import key_of, pydantic_fields_of
+from tenure._api.settings.feed import Feed
+from tenure._api.settings.hints import key_of, pydantic_fields_of
 from tenure.config import refuse
 from tenure.errors import Timeout
 

@@ -11,7 +11,7 @@ from tenure._api import commands, reads
 from tenure._api.codec import encode, locks
 from tenure._api.databases import DATABASES
 from tenure._api.locks.renewals import renewals
-from tenure._api.services.schedules import Schedule
+from tenure._api.schedules.scheduler import Schedule
 from tenure._api.views import ReadView
 from tenure._docstrings import complete_docstrings
 from tenure._installation import has_compiled_core

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
+from tenure._api.schedules.scheduler import Schedule
 from tenure._api.services.registry import Services
-from tenure._api.services.schedules import Schedule
 from tenure._process.forks import PerProcess
 from tenure.store import Store
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from tenure._api.commands import Key
     from tenure._api.groups import Groups
     from tenure._api.locks.blocks import Caller
-    from tenure._api.services.schedule_plans import Plan
+    from tenure._api.schedules.plans import Plan
     from tenure.testing._jobs import DrivenScheduler
 
 __all__ = ["SandboxStore"]

@@ -24,9 +24,12 @@ from tests.integration.services.runs import run_here
 import tenure
 import tenure.admin
 from tenure._api.backend import Metric, Overview
-from tenure._api.services import limit_refusals, schedule_runner, schedules, settings_catalog
-from tenure._api.services.schedule_records import Record
-from tenure._api.services.settings_fields import fields_of
+from tenure._api.limits import refusals as limit_refusals
+from tenure._api.schedules import runner as schedule_runner
+from tenure._api.schedules import scheduler as schedules
+from tenure._api.schedules.records import Record
+from tenure._api.settings import catalog as settings_catalog
+from tenure._api.settings.fields import fields_of
 from tenure.cli.app import app
 from tenure.errors import InvalidArgument
 

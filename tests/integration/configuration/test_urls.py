@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 import tenure
 from tenure._configuration.values import Directory, location_of
-from tenure._urls import MembersUrl, PostgresqlUrl, parse_url, without_password
+from tenure.engine._network.urls import MembersUrl, PostgresqlUrl, parse_url, without_password
 from tenure.errors import CredentialsError, InvalidArgument
 
 

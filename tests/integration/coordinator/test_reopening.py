@@ -201,7 +201,7 @@ def test_a_failure_that_does_not_pass_is_left_alone(tmp_path, monkeypatch):
         causes.append(passing_failures.passing_failure(engine))
         return causes[-1]
 
-    monkeypatch.setattr("tenure._reopener.passing_failure", noting)
+    monkeypatch.setattr("tenure._open.reopener.passing_failure", noting)
     with tenure.open(tmp_path / "data", config=STABLE) as store:
         (tmp_path / "data").rename(tmp_path / "moved")
         with pytest.raises((OutcomeUnknown, MemberFailed)):

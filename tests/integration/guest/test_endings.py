@@ -13,15 +13,15 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import environment
 
 import tenure
+from tenure._api.schedules.records import Record
 from tenure._api.services import calls
-from tenure._api.services.schedule_records import Record
 from tenure.errors import Closed, LockHeld
 
 KEY = "tenure:schedule:job"
 HEAD = f"""
 import sys, threading, time, tenure
 from concurrent.futures import ThreadPoolExecutor
-from tenure._api.services import schedule_runner
+from tenure._api.schedules import runner as schedule_runner
 schedule_runner.SETTLING_S = 0
 {LENGTHEN}
 store = tenure.open(sys.argv[1], shared=True) if sys.argv[2] == "shared" else tenure.connect(sys.argv[2])

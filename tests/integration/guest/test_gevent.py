@@ -141,8 +141,8 @@ def test_an_engines_thread_takes_no_lock_of_a_log_handler():
 def test_a_process_whose_hub_is_blocked_takes_no_run(tmp_path):
     body = """
         from tenure._api import problems
-        tenure._api.services.schedule_runner.SETTLING_S = 0
-        tenure._api.services.schedule_runner.HUB_S = 0.1
+        tenure._api.schedules.runner.SETTLING_S = 0
+        tenure._api.schedules.runner.HUB_S = 0.1
         reports, ran = [], gevent.event.Event()
         problems.report = lambda backend, kind, *_, **__: reports.append(kind)
         with tenure.connect(sys.argv[1]) as store:

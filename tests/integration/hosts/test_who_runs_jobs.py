@@ -13,7 +13,7 @@ pytestmark = pytest.mark.uninstrumented
 APPLICATION = f"""
 import json, os, tenure
 {LENGTHEN}
-tenure._api.services.schedule_runner.SETTLING_S = 0
+tenure._api.schedules.runner.SETTLING_S = 0
 store = tenure.open("data", shared=True)
 
 def declare(name):

@@ -21,9 +21,9 @@ class Flags:
 def test_with_a_long_interval_an_idle_process_sends_nothing(place, monkeypatch):
     """All timers that would ask the database run twenty times as fast."""
     for name in (
-        "watchers.CONFIRM_S", "services.settings.STALE_S", "services.schedules.REQUESTS_S",
-        "services.schedule_runner.MAX_SLEEP_S", "services.schedule_runner.SETTLING_S",
-        "services.settings_catalog.REVIEW_S", "services.settings_catalog.SETTLING_S",
+        "watching.watchers.CONFIRM_S", "settings.live.STALE_S", "schedules.scheduler.REQUESTS_S",
+        "schedules.runner.MAX_SLEEP_S", "schedules.runner.SETTLING_S",
+        "settings.catalog.REVIEW_S", "settings.catalog.SETTLING_S",
     ):  # fmt: skip
         monkeypatch.setattr(f"tenure._api.{name}", 0.1)
     store = place.open(poll_interval=ENDLESS_S)

@@ -18,7 +18,7 @@ from tests.unit.store.test_compaction import memory_files
 
 import tenure
 from tenure._api import commands
-from tenure._api.services import settings_catalog
+from tenure._api.settings import catalog as settings_catalog
 from tenure.config import EVICTION_POLICIES
 from tenure.engine._runtime.full_store import fullest
 
@@ -150,7 +150,7 @@ def test_no_policy_evicts_the_fields_of_a_settings_object(tmp_path, monkeypatch,
 
 def test_settings_without_a_notice_and_lookups_in_a_clients_snapshot_count_as_reads(monkeypatch):
     monkeypatch.setattr(settings_catalog, "MAX_FIELDS", 0)
-    monkeypatch.setattr("tenure._api.services.settings.ATTEMPT_S", 0.001)
+    monkeypatch.setattr("tenure._api.settings.live.ATTEMPT_S", 0.001)
     with (
         LocalCluster(1, redis=True, config=dataclasses.replace(STABLE, eviction_policy="allkeys-lfu")) as cluster,
         Wire(int(cluster.engines[1].redis_address.rpartition(":")[2])) as wire,

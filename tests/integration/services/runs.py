@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._api import reads
 from tenure._api.locks import Lock
-from tenure._api.services.jobs import Run, failure_text, span_of
-from tenure._api.services.schedule_records import Record, replace_record
-from tenure._api.services.timetables import date_of
+from tenure._api.schedules.jobs import Run, failure_text, span_of
+from tenure._api.schedules.records import Record, replace_record
+from tenure._api.schedules.timetables import date_of
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.waiting import Flag
@@ -21,7 +21,7 @@ from tenure._process.waiting import Flag
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Iterator
 
-    from tenure._api.services.schedules import Schedule
+    from tenure._api.schedules.scheduler import Schedule
 
 
 def run_here(schedule: Schedule[Any, Any]) -> Any:

@@ -18,7 +18,7 @@ from tests.integration.cli import processes
 import tenure
 from tenure._api import problems
 from tenure._api.codec import locks
-from tenure._api.services.limit_credit import CLAIM
+from tenure._api.limits.credit import CLAIM
 from tenure.cli import keys
 from tenure.cli.app import app
 

@@ -18,9 +18,14 @@ from tests.harness.waiting import HANG_S, wait_until, wait_until_async
 import tenure
 from tenure._api import codec, codec_python, commands, problems
 from tenure._api.activity import activity_of
-from tenure._api.services import limit_calls, limit_counters, limit_credit, limit_sender, limit_windows, limits
-from tenure._api.services.limit_credit import ALL_UNITS, CLAIM, MAX_UNITS, Grant
-from tenure._api.services.limits import Limiter
+from tenure._api.limits import calls as limit_calls
+from tenure._api.limits import counters as limit_counters
+from tenure._api.limits import credit as limit_credit
+from tenure._api.limits import limiter as limits
+from tenure._api.limits import sender as limit_sender
+from tenure._api.limits import windows as limit_windows
+from tenure._api.limits.credit import ALL_UNITS, CLAIM, MAX_UNITS, Grant
+from tenure._api.limits.limiter import Limiter
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure.errors import Closed, InvalidArgument, Timeout
@@ -272,7 +277,7 @@ def test_a_count_far_below_its_limit_arrives_with_fewer_writes_and_still_in_time
 
 @pytest.mark.parametrize(("key", "exact"), [("k", None), (b"k", None), ("größe", None), ("k", False)])
 def test_the_compiled_shortcut_decides_as_the_limiter_does(key, exact, monkeypatch):
-    monkeypatch.setattr("tenure._api.services.limit_refusals.MAX_POSTED", 0)
+    monkeypatch.setattr("tenure._api.limits.refusals.MAX_POSTED", 0)
 
     class Idle:
         is_polled = False

@@ -6,7 +6,7 @@ import pytest
 from tests.harness.speed import fast_enough
 from tests.harness.waiting import HANG_S
 
-from tenure._api.services.limit_credit import CLAIM
+from tenure._api.limits.credit import CLAIM
 
 from .programs import run_program
 

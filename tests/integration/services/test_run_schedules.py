@@ -12,7 +12,7 @@ from tests.integration.cli.processes import environment
 MODULE = """
 import os, time, tenure
 {lengthen}
-tenure._api.services.schedule_runner.SETTLING_S = 0
+tenure._api.schedules.runner.SETTLING_S = 0
 tenure._api.services.registry.RUNS_S = 0  # an ordinary exit would not wait
 store = tenure.connect({addresses!r})
 

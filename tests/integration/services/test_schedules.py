@@ -18,9 +18,9 @@ from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure._api import problems
-from tenure._api.services import schedule_runner
-from tenure._api.services.jobs import caller_of
-from tenure._api.services.schedule_records import Record
+from tenure._api.schedules import runner as schedule_runner
+from tenure._api.schedules.jobs import caller_of
+from tenure._api.schedules.records import Record
 from tenure._process import background
 from tenure.errors import InvalidArgument, OutcomeUnknown, StoreFull
 
@@ -161,7 +161,7 @@ def test_a_run_whose_process_is_killed(addresses, connect, retry):
     store[KEY] = LONG_AGO
     program = """
         import datetime, signal
-        tenure._api.services.schedule_runner.SETTLING_S = 0
+        tenure._api.schedules.runner.SETTLING_S = 0
         store.every(datetime.timedelta(days=20_000), name="job", ttl=4)(lambda: os.kill(os.getpid(), 9))
         signal.pause()
     """
@@ -428,7 +428,7 @@ def test_only_a_process_that_has_loaded_its_module_and_stays_takes_a_run(cluster
     head = f"""
         import queue, sys
         sys.path.append({str(tmp_path)!r})
-        tenure._api.services.schedule_plans.LATE_MS = 6000
+        tenure._api.schedules.plans.LATE_MS = 6000
         store.get("connected")
         runs, began = queue.Queue(), time.monotonic()
         due = int(time.time())  # as an interval, it has just ended for the first time since 1970

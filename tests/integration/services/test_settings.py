@@ -24,7 +24,7 @@ from tests.harness.waiting import HANG_S, wait_until
 import tenure
 from tenure._api import problems
 from tenure._api.services import registry
-from tenure._api.services import settings as feeds
+from tenure._api.settings import live as feeds
 from tenure.errors import Closed, InvalidArgument, Timeout
 
 from .programs import run_program
@@ -176,7 +176,7 @@ def test_a_child_that_is_forked_during_an_outage_has_its_parents_values_until_it
         if os.fork():
             assert os.wait()[1] == 0
         else:
-            tenure._api.services.settings.CHILD_WAIT_S = 0.2
+            tenure._api.settings.live.CHILD_WAIT_S = 0.2
             assert settings.n == 1
             with tenure.open({str(tmp_path)!r}, redis={address!r}) as member:
                 member.json["app/n"] = 2

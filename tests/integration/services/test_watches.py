@@ -15,7 +15,7 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
-from tenure._api import journals, watchers
+from tenure._api.watching import journals, watchers
 from tenure._process.background import background
 from tenure.coordinator import Coordinator
 from tenure.errors import Closed, Compacted, InvalidArgument, Timeout

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tenure._api.holders import notice_request
-from tenure._api.services import settings_catalog
+from tenure._api.settings import catalog as settings_catalog
 from tenure._redis.codec import ReplyError, decode, encode
 from tenure._store import locks, transaction
 from tenure._store.host_by_hand import HostByHand

@@ -14,7 +14,7 @@ from tenure._api import commands
 from tenure._api.codec import decode, encode, locks, pin, transaction
 from tenure._api.databases import ANY_VERSION, scan_command
 from tenure._api.holders import holders_command
-from tenure._api.watchers import WHOLE
+from tenure._api.watching.watchers import WHOLE
 from tenure._memory import transactions
 from tenure._memory.commands import COMMANDS
 from tenure._memory.locks import Grant

@@ -1,1 +1,1 @@
-"""Rate limits, schedules and settings objects. They are built on the calls of a store and need no compiled module."""
+"""Starts and ends what a store runs in the background: its rate limits, schedules and settings objects."""

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, ParamSpec, TypeVar
 from tenure._api.commands import key_bytes
 from tenure._api.locks.blocks import Caller
 from tenure._api.locks.renewals import BLOCKS_S, give_back_all, has_claims
+from tenure._api.schedules.plans import Plan
 from tenure._api.services.registry import Services
-from tenure._api.services.schedule_plans import Plan
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from tenure._api.commands import Key
     from tenure._api.groups import Groups
-    from tenure._api.services.schedules import Schedule
+    from tenure._api.schedules.scheduler import Schedule
     from tenure.config import Duration
 
 __all__ = ["AsyncServiceCalls", "ServiceCalls"]

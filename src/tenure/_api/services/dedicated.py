@@ -6,7 +6,7 @@ import math
 import signal
 from typing import TYPE_CHECKING
 
-from tenure._api.services import participation
+from tenure._api.schedules import participation
 from tenure._api.services.registry import Services, for_all, in_use
 from tenure._process.waiting import Flag
 from tenure.errors import Closed, InvalidArgument

@@ -7,10 +7,10 @@ import contextlib
 from functools import partial
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
-from tenure._api import own_writes
-from tenure._api.services.limits import Limiter
-from tenure._api.services.schedules import Schedule, Scheduler
-from tenure._api.services.settings import LiveSettings
+from tenure._api.limits.limiter import Limiter
+from tenure._api.schedules.scheduler import Schedule, Scheduler
+from tenure._api.settings import own_writes
+from tenure._api.settings.live import LiveSettings
 from tenure._process import celery_pool, ending
 from tenure._process.background import background
 from tenure._process.clock import now_s
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
 
     from tenure._api.groups import Groups
-    from tenure._api.services.schedule_plans import Plan
-    from tenure._api.services.settings import Stored
+    from tenure._api.schedules.plans import Plan
+    from tenure._api.settings.live import Stored
     from tenure.config import Duration
 
 __all__ = ["Services"]

@@ -10,9 +10,9 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from tenure._urls import SCHEME
 from tenure.config import refuse
 from tenure.engine._directory.conversion import is_fresh
+from tenure.engine._network.urls import SCHEME
 
 if TYPE_CHECKING:
     from collections.abc import Callable

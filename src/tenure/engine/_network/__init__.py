@@ -1,1 +1,1 @@
-"""Addresses, credentials, and the front ends that clients connect to."""
+"""Addresses and URLs, credentials, and the front ends that clients connect to."""

@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING, Any, NoReturn, Protocol
 
 from tenure._api import problems
 from tenure._api.codec import SettingsReads
-from tenure._api.services.settings_copies import copied_items, copiers_of
+from tenure._api.settings.copies import copied_items, copiers_of
 
 if TYPE_CHECKING:
-    from tenure._api.services.settings_copies import Copiers
+    from tenure._api.settings.copies import Copiers
     from tenure._process.forks import Mark
 
 __all__ = ["proxy_of", "source_of"]

@@ -5,7 +5,7 @@ it within the limit, or it passes *ahead* of the group and is counted soon after
 
 1. A request passes only if the last count that the process saw, and all that it has let pass since, leave room for it.
 2. The process is ahead by at most its *share*: nothing for a limit up to `EXACT_UP_TO`, and otherwise the part of the
-   limit that its credit stands for. All processes together have a quarter (`limit_credit`).
+   limit that its credit stands for. All processes together have a quarter (`credit.py`).
 3. Credit is used only with a count that was seen after the credit began. Without a count, the credit must be older
    than the window can be. So credit that moves to another process is not spent again on a window that is full.
 
@@ -31,12 +31,12 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
 
 from tenure._api.activity import activity_of
 from tenure._api.codec import UNDECIDED, LimitShortcut
+from tenure._api.limits.counters import number_in
+from tenure._api.limits.credit import NO_GRANT, UNIT_BITS
+from tenure._api.limits.refusals import note_refusal
+from tenure._api.limits.sender import NO_ANSWER, Sender
+from tenure._api.limits.windows import Decision, Question, Window, check_amounts, name_of
 from tenure._api.reads import recent_state
-from tenure._api.services.limit_counters import number_in
-from tenure._api.services.limit_credit import NO_GRANT, UNIT_BITS
-from tenure._api.services.limit_refusals import note_refusal
-from tenure._api.services.limit_sender import NO_ANSWER, Sender
-from tenure._api.services.limit_windows import Decision, Question, Window, check_amounts, name_of
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
 from tenure._process.forks import this_process
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 
     from tenure._api.backend import Backend
     from tenure._api.commands import Key
-    from tenure._api.services.limit_windows import Name
+    from tenure._api.limits.windows import Name
     from tenure.config import Duration
 
 __all__ = ["Decision", "Limiter"]

@@ -25,10 +25,10 @@ from tenure._api.codec import locks
 from tenure._api.locks.blocks import Block, Entry
 from tenure._api.locks.claims import Claim, Loss, Terms
 from tenure._api.locks.renewals import renewals
-from tenure._api.services.jobs import Job, Outcome, Run, logger
-from tenure._api.services.schedule_records import Record, read_record, replace_record
-from tenure._api.services.schedule_reports import Reports
-from tenure._api.services.timetables import date_of
+from tenure._api.schedules.jobs import Job, Outcome, Run, logger
+from tenure._api.schedules.records import Record, read_record, replace_record
+from tenure._api.schedules.reports import Reports
+from tenure._api.schedules.timetables import date_of
 from tenure._process import celery_pool, ending
 from tenure._process.background import background
 from tenure._process.clock import now_s
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from types import FrameType
 
     from tenure._api.backend import Backend
-    from tenure._api.services.schedule_plans import Plan
+    from tenure._api.schedules.plans import Plan
 
 __all__ = ["Runner"]
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from tenure._api import commands, reads
 from tenure._api.commands import deadline_of, left_of
-from tenure._api.services.schedule_records import RECORDS, REQUESTS
+from tenure._api.schedules.records import RECORDS, REQUESTS
 
 if TYPE_CHECKING:
     from tenure._api.backend import Backend

@@ -9,9 +9,9 @@ from concurrent import futures
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from tenure._api.services.settings import LiveSettings
-from tenure._api.services.settings_deferred import DeferredFeed
-from tenure._api.services.settings_proxy import source_of
+from tenure._api.settings.deferred import DeferredFeed
+from tenure._api.settings.live import LiveSettings
+from tenure._api.settings.proxy import source_of
 from tenure._docstrings import complete_docstrings
 from tenure._process.forks import this_process
 from tenure.config import as_seconds

@@ -7,14 +7,14 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from tenure._api import commands
-from tenure._api.services.schedule_records import RECORDS, REQUESTS
-from tenure._api.services.timetables import description_of, latest_due, timetable_of, zone_of
+from tenure._api.schedules.records import RECORDS, REQUESTS
+from tenure._api.schedules.timetables import description_of, latest_due, timetable_of, zone_of
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
     from datetime import tzinfo
 
-    from tenure._api.services.schedule_records import Record
+    from tenure._api.schedules.records import Record
     from tenure.config import Duration
 
 __all__ = ["LATE_MS", "Plan"]

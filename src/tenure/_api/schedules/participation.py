@@ -11,7 +11,7 @@ from tenure.errors import InvalidArgument
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from tenure._api.services.jobs import Run
+    from tenure._api.schedules.jobs import Run
 
 __all__ = ["SWITCH", "call_wrapped", "dedicate", "holds", "switch", "takes_part", "wrappers"]
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from tenure._api import commands
 from tenure._api.codec import Tally
-from tenure._api.services.limit_credit import NO_GRANT
+from tenure._api.limits.credit import NO_GRANT
 from tenure._compat.pickles import pickled_as_part_of
 from tenure._process.clock import wall_ms
 from tenure._process.waiting import Bell

@@ -14,9 +14,9 @@ from tenure._configuration.unused import report_for_url
 from tenure._configuration.values import location_of
 from tenure._configuration.variables import client_password, variable
 from tenure._installation import require_compiled_core
-from tenure._urls import MembersUrl, MemoryUrl, PostgresqlUrl
 from tenure.config import checked_config, refuse
 from tenure.engine._arguments import MemberArguments
+from tenure.engine._network.urls import MembersUrl, MemoryUrl, PostgresqlUrl
 from tenure.errors import DirectoryLocked
 from tenure.store import Store
 
@@ -197,7 +197,7 @@ def open_member(
     directory: str | os.PathLike[str], given: MemberArguments, front_ends: Sequence[FrontEndFactory] = ()
 ) -> Store:
     """Start a member in this process; see `tenure.open`."""
-    from tenure._reopener import Reopener
+    from tenure._open.reopener import Reopener
 
     store = start_member(directory, given, front_ends)
     Reopener(store, partial(start_member, store.engine.directory, given, front_ends))  # the store keeps it

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 from tenure._api import spans
 from tenure._api.commands import deadline_of
-from tenure._api.services import limit_counters as counters
-from tenure._api.services.limit_refusals import note_refusal
-from tenure._api.services.limit_windows import check_amounts, name_of
+from tenure._api.limits import counters
+from tenure._api.limits.refusals import note_refusal
+from tenure._api.limits.windows import check_amounts, name_of
 from tenure._process.hosts import may_keep_threads
 from tenure.config import as_seconds
 from tenure.errors import InvalidArgument
@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from tenure._api.backend import Backend
     from tenure._api.commands import Key
     from tenure._api.groups import Groups
-    from tenure._api.services.limit_windows import Name
-    from tenure._api.services.limits import Decision, Limiter
+    from tenure._api.limits.limiter import Decision, Limiter
+    from tenure._api.limits.windows import Name
     from tenure._api.services.registry import Services
     from tenure.config import Duration
 

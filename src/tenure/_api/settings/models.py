@@ -15,7 +15,7 @@ from functools import partial
 from types import NoneType, UnionType
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, Union, get_args, get_origin, get_type_hints
 
-from tenure._api.services.settings_hints import Number, key_of, pydantic_fields_of, with_decimals
+from tenure._api.settings.hints import Number, key_of, pydantic_fields_of, with_decimals
 from tenure._process.signals import is_from_signal_handler
 from tenure.errors import InvalidArgument
 

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 from tenure._api import commands, spans
 from tenure._api.codec import encode
 from tenure._api.commands import left_of, outcome
+from tenure._api.limits.credit import NO_GRANT
+from tenure._api.limits.windows import MAX_TOTAL, Decision, Question, Window, counter_of
 from tenure._api.reads import TTL_MS, VALUES, read, read_async
-from tenure._api.services.limit_credit import NO_GRANT
-from tenure._api.services.limit_windows import MAX_TOTAL, Decision, Question, Window, counter_of
 from tenure._process.clock import now_s
 from tenure.errors import TenureError
 
@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from collections.abc import Generator
 
     from tenure._api.backend import Backend
+    from tenure._api.limits.credit import Grant
+    from tenure._api.limits.windows import Name
     from tenure._api.reads import Read
-    from tenure._api.services.limit_credit import Grant
-    from tenure._api.services.limit_windows import Name
 
 __all__ = [
     "Batch",

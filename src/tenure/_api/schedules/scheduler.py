@@ -11,11 +11,11 @@ from functools import partial, update_wrapper
 from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, TypeVar
 
 from tenure._api import commands, reads, spans
-from tenure._api.services.jobs import Run, caller_of, logger
-from tenure._api.services.participation import call_wrapped, takes_part
-from tenure._api.services.schedule_records import REQUESTS, Record
-from tenure._api.services.schedule_runner import Runner
-from tenure._api.services.timetables import date_of
+from tenure._api.schedules.jobs import Run, caller_of, logger
+from tenure._api.schedules.participation import call_wrapped, takes_part
+from tenure._api.schedules.records import REQUESTS, Record
+from tenure._api.schedules.runner import Runner
+from tenure._api.schedules.timetables import date_of
 from tenure._api.snapshots import span
 from tenure._compat.pickles import pickled_as_part_of
 from tenure._process import ending
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tenure._api.backend import Backend
-    from tenure._api.services.schedule_plans import Plan
+    from tenure._api.schedules.plans import Plan
 
 __all__ = ["LastRun", "Run", "Schedule", "Scheduler"]
 

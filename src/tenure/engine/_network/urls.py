@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote, unquote
 
-from tenure._password_files import read_password
 from tenure.config import refuse
+from tenure.engine._network.password_files import read_password
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection

@@ -8,8 +8,8 @@ import re
 from enum import Enum
 from typing import Any, Literal, get_args, get_origin, get_type_hints
 
-from tenure._api.services.settings_catalog import HIDDEN, Field
-from tenure._api.services.settings_hints import has_secret, key_of, pydantic_fields_of
+from tenure._api.settings.catalog import HIDDEN, Field
+from tenure._api.settings.hints import has_secret, key_of, pydantic_fields_of
 
 __all__ = ["fields_of"]
 

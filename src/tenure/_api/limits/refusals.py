@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from tenure._api.activity import activity_of, count
 from tenure._api.codec import locks
 from tenure._api.holders import notice_request
+from tenure._api.limits.windows import window_ms
 from tenure._api.locks.claims import MAX_NAME
-from tenure._api.services.limit_windows import window_ms
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.hosts import may_keep_threads
@@ -24,7 +24,7 @@ from tenure.errors import TenureError
 if TYPE_CHECKING:
     from tenure._api.backend import Backend
     from tenure._api.holders import Held
-    from tenure._api.services.limit_windows import Name
+    from tenure._api.limits.windows import Name
 
 __all__ = ["PREFIX", "RefusingLimit", "note_refusal", "refusing_limit_of"]
 

@@ -13,16 +13,17 @@ import math
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from tenure._api import own_writes, problems, reads
+from tenure._api import problems, reads
 from tenure._api.codec import SettingsCell, read_from
-from tenure._api.services.settings_catalog import keep_listed
-from tenure._api.services.settings_copies import own_copy
-from tenure._api.services.settings_fields import fields_of
-from tenure._api.services.settings_models import Builder, Unfit
-from tenure._api.services.settings_proxy import proxy_of
+from tenure._api.settings import own_writes
+from tenure._api.settings.catalog import keep_listed
+from tenure._api.settings.copies import own_copy
+from tenure._api.settings.fields import fields_of
+from tenure._api.settings.models import Builder, Unfit
+from tenure._api.settings.proxy import proxy_of
 from tenure._api.snapshots import span
 from tenure._api.views import ReadView
-from tenure._api.watchers import POLLS_PER_AGE, WHOLE, Subscription
+from tenure._api.watching.watchers import POLLS_PER_AGE, WHOLE, Subscription
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
 from tenure._process.forks import NOWHERE, PerProcess, this_process
@@ -44,7 +45,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from tenure._api.backend import Backend
-    from tenure._api.services.settings_catalog import Field
+    from tenure._api.settings.catalog import Field
 
 __all__ = ["LiveSettings", "Stored"]
 

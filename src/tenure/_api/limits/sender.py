@@ -15,16 +15,16 @@ import math
 from typing import TYPE_CHECKING
 
 from tenure._api import problems
-from tenure._api.services import limit_counters as counters
-from tenure._api.services.limit_credit import Credit
+from tenure._api.limits import counters
+from tenure._api.limits.credit import Credit
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, Timeout
 
 if TYPE_CHECKING:
     from tenure._api.backend import Backend
-    from tenure._api.services.limit_counters import Batch, Steps
-    from tenure._api.services.limit_windows import Name, Question, Window
+    from tenure._api.limits.counters import Batch, Steps
+    from tenure._api.limits.windows import Name, Question, Window
 
 __all__ = ["NO_ANSWER", "Sender"]
 

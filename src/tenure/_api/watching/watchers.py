@@ -18,8 +18,8 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from tenure._api import reads
-from tenure._api.journals import ChangeReader, JournalSleep
-from tenure._api.watched_prefixes import WatchedPrefixes
+from tenure._api.watching.journals import ChangeReader, JournalSleep
+from tenure._api.watching.prefixes import WatchedPrefixes
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess, this_process

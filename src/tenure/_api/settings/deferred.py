@@ -6,14 +6,14 @@ import asyncio
 from typing import TYPE_CHECKING, Any, cast
 
 from tenure._api.codec import read_from
-from tenure._api.services.settings_models import Builder
-from tenure._api.services.settings_proxy import proxy_of, source_of
+from tenure._api.settings.models import Builder
+from tenure._api.settings.proxy import proxy_of, source_of
 from tenure._process.forks import NOWHERE
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from tenure._api.services.settings import LiveSettings
+    from tenure._api.settings.live import LiveSettings
     from tenure._process.forks import Mark
 
 __all__ = ["DeferredFeed"]

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from tenure._api.backend import Backend
     from tenure._api.changes import Place
-    from tenure._api.watched_prefixes import WatchedPrefixes
+    from tenure._api.watching.prefixes import WatchedPrefixes
     from tenure._store.reading import View
     from tenure._store.watching import Interest, Watcher
 

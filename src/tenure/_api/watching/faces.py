@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from tenure._api import reads
 from tenure._api.checked_state import NEWEST_VERSION
-from tenure._api.watchers import WHOLE, Subscription
+from tenure._api.watching.watchers import WHOLE, Subscription
 from tenure._docstrings import complete_docstrings
 from tenure._process.background import background
 from tenure._process.clock import now_s

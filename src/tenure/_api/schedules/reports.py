@@ -9,16 +9,16 @@ import math
 from typing import TYPE_CHECKING
 
 from tenure._api import problems
-from tenure._api.services.jobs import logger
-from tenure._api.services.schedule_plans import LATE_MS
-from tenure._api.services.timetables import date_of
+from tenure._api.schedules.jobs import logger
+from tenure._api.schedules.plans import LATE_MS
+from tenure._api.schedules.timetables import date_of
 from tenure._process.clock import now_s
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from tenure._api.backend import Backend
-    from tenure._api.services.schedule_plans import Plan
+    from tenure._api.schedules.plans import Plan
 
 __all__ = ["Reports"]
 
