@@ -162,7 +162,7 @@ def reads(server: Server, url: str) -> None:
     ):
         for one in (leader, store):
             one.set_many({f"flags/{number}": b"true" for number in range(1000)})
-        while store.get("flags/1") and store._backend.leased_view(b"flags/") is None:
+        while store.get("flags/1") and not store._backend.prefix_leases.covers(b"flags/"):
             time.sleep(0.05)
 
         def ns(on: Any, arguments: str) -> Callable[[], float]:
@@ -235,7 +235,10 @@ def prefixes(server: Server, url: str) -> None:
             together(three, "keep_reading")
             times = []
             for _ in range(1 if QUICK else 5):
-                while not store.get("other") and "1 leased" not in dict(store._backend.overview().facts)["Prefixes"]:
+                while (
+                    not store.get("other")
+                    and "1 leased" not in dict(store._backend.monitor.overview().facts)["Prefixes"]
+                ):
                     time.sleep(0.1)
                 os.kill(three[0].pid, signal.SIGSTOP)
                 times.append(timeit.timeit(lambda: store.set("flags/a", b"true"), number=1))

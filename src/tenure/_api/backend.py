@@ -9,17 +9,19 @@ from __future__ import annotations
 
 import asyncio
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from tenure._api.changes import page_of, range_around
-from tenure._api.views import count_keys
-from tenure.errors import Closed, InvalidArgument
+from tenure.errors import Closed
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
+    from collections.abc import Collection, Sequence
 
     from tenure._api.changes import ChangePage, Place
+    from tenure._api.monitor import Monitor
+    from tenure._store.copy_reads import CopyCell
     from tenure._store.reading import View
+    from tenure.errors import TenureError
 
 __all__ = [
     "ANY_FATE",
@@ -27,8 +29,7 @@ __all__ = [
     "DIAGNOSIS_S",
     "Backend",
     "BackendSource",
-    "Metric",
-    "Overview",
+    "Traits",
     "backend_of",
 ]
 
@@ -38,54 +39,44 @@ DIAGNOSIS_KEPT_S = 1.0  # calls that time out together share one
 POLL_S = 0.025  # between two questions for changes, where the leader cannot wait for them
 
 
-class Metric(NamedTuple):
-    """A number of a backend's own, for Prometheus.
+class Traits(NamedTuple):
+    """What calls and services must allow for on one way to a group. The defaults suit a group of members.
 
     Attributes:
-        name: without the prefix `tenure_`. That of a counter ends with `_total`.
-        kind: whether it only grows.
-        help: what it means.
-        value: its value in this process.
+        max_read_pause_s: the longest pause of a caller that repeats a read until a value appears.
+        write_pause_s: the pause between two writes that no caller waits for, where each costs all processes something.
+        poll_interval_s: the least time between two reads that no caller waits for. 0: each has its own default.
+        replica_lag_s: how far the replica of a healthy group may fall behind while no read asks for a newer state.
+        counts_wall_clock: whether a lock also expires by the wall clock, because a freeze may stop the lease clock.
+        may_lose_renewals: whether a failover may lose renewals of locks that the group has acknowledged.
+        may_block_a_loop: whether a snapshot without a replica may wait for a member while it has an event loop.
+        read_only_errors: the refusals of a write after which a fenced replica can still be read.
     """
 
-    name: str
-    kind: Literal["counter", "gauge"]
-    help: str
-    value: float
-
-
-class Overview(NamedTuple):
-    """What the admin page shows of a store that has no member in this process. Every visitor sees it: no secrets.
-
-    Attributes:
-        headline: the state of this way to the store, in a few words.
-        facts: a short table of labels and values.
-        needs_attention: whether the headline is a warning. The page finds out by itself that the store does not answer.
-    """
-
-    headline: str
-    facts: Sequence[tuple[str, str]] = ()
-    needs_attention: bool = False
+    max_read_pause_s: float = 0.05
+    write_pause_s: float = 0.0
+    poll_interval_s: float = 0.0
+    replica_lag_s: float = 0.0
+    counts_wall_clock: bool = False
+    may_lose_renewals: bool = False
+    may_block_a_loop: bool = False
+    read_only_errors: Collection[type[TenureError]] = ()
 
 
 class Backend(ABC):
-    """A way without a replica writes only the abstract methods.
+    """A way without a replica writes only the abstract methods, and sets `monitor`.
 
     Attributes:
+        traits: how this way differs from others, for code that must allow for it.
+        monitor: what this way reports about itself.
         lease_source: the arguments of `LeaseReads`, which answers most reads of a replica in one compiled call.
-        may_block_a_loop: whether a snapshot without a replica may wait for a member while it has an event loop.
-        clock_may_stop: whether a freeze of its processes may stop the lease clock. The wall clock then counts, too.
-        is_polled: whether its replica follows the group only while reads ask for that.
-        write_pause_s: between two writes that nobody waits for, where each one costs all processes something.
-        poll_interval_s: the least time between two questions that no caller waits for. 0: each has its own default.
+        prefix_leases: knows which prefixes of the replica are leased. None: a lease covers all keys or none.
     """
 
+    traits = Traits()
+    monitor: Monitor[Any]
     lease_source: tuple[Any, Any] = (None, None)
-    may_block_a_loop = False
-    clock_may_stop = False
-    is_polled = False
-    write_pause_s = 0.0
-    poll_interval_s = 0.0
+    prefix_leases: CopyCell | None = None
 
     @abstractmethod
     def check(self) -> None:
@@ -115,10 +106,6 @@ class Backend(ABC):
         """Raise `InvalidArgument` if the calls for asyncio are not available."""
         return
 
-    @abstractmethod
-    def diagnosis(self) -> str:
-        """Return what keeps calls from being answered, as a suffix for an error message. It may wait a little."""
-
     # ------------------------------------------------------------------------------------------------------ the leader
 
     @abstractmethod
@@ -140,10 +127,6 @@ class Backend(ABC):
     @abstractmethod
     async def query_async(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
         """See `query`."""
-
-    def covering(self, prefixes: frozenset[bytes]) -> Collection[bytes]:
-        """Return the prefixes that `changes_async` would ask for in place of these: fewer and shorter, or the same."""
-        return prefixes
 
     async def changes_async(self, prefixes: Collection[bytes], after: Place, wait_s: float) -> ChangePage:
         """Ask the leader for the next changes of keys with these prefixes. The page may have other keys, too.
@@ -179,46 +162,15 @@ class Backend(ABC):
         """
         return None
 
-    def leased_view(self, prefix: bytes) -> View | None:
-        """Return the replica if a lease of a prefix covers all keys that begin with `prefix`, at this instant."""
-        return None
-
-    def notices(self) -> Mapping[str, str]:
-        """Return what the replica's member tells operators, by code. It may wait a little."""
-        return {}
-
     def watched_view(self) -> View | None:
         """Like `view`, but raise `Closed` if no more changes can be expected."""
         self.check()
         return self.view()
 
-    # ------------------------------------------------------------------------------------------ facts, without a fence
-
-    def metrics(self) -> Sequence[Metric]:
-        """Return its own numbers, for the collector and for /metrics. It does not wait."""
-        return ()
-
-    def read_counts(self) -> tuple[int, int] | None:
-        """Return the lease hits and misses of this process, unless the metrics of a member have them."""
-        return None
-
-    def overview(self) -> Overview:
-        """Return what the admin page shows in place of Raft's details. It may wait a little."""
-        return Overview("The store is working")
-
-    def count(self) -> int:
-        """Return the number of keys."""
-        view = self.view()
-        return int(self.query([b"DBSIZE"], None)) if view is None else count_keys(view)
-
-    def state_hash(self) -> int:
-        """Return the hash of the member's state."""
-        if (view := self.view()) is None:
-            raise InvalidArgument("this needs a member in this process: `tenure.open`", field="state_hash")
-        return view.state_hash
+    # -------------------------------------------------------------------------------------------------------- the date
 
     def date_ms(self) -> int:
-        """Return the group's date as Unix time."""
+        """Return the group's date as Unix time. It takes no fence."""
         if (view := self.view()) is not None:
             return view.date_ms()
         return ms_of(self.query([b"TIME"], None))

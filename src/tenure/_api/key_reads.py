@@ -133,8 +133,13 @@ async def items_async(
 
 def leased_snapshot(groups: Groups, max_age: Duration | None, prefix: Key) -> Snapshot | None:
     """Return a state in which only the keys below `prefix` are known to be the newest."""
-    view = None if groups.sole is None or max_age is not None else groups.sole.leased_view(key_bytes(prefix))
-    return None if view is None else Snapshot(ReadView(pin(view)), 0.0, groups)
+    if groups.sole is None or max_age is not None:
+        return None
+    first = key_bytes(prefix)
+    if (leases := groups.sole.prefix_leases) is None or (view := groups.sole.view()) is None:
+        return None
+    # The holder of a shared replica may change at any moment, so the lease must be that of this very view.
+    return Snapshot(ReadView(pin(view)), 0.0, groups) if leases.covers(first) and leases.reader is view else None
 
 
 def merged(groups: Groups, snapshots: list[Snapshot], wanted: dict[str, Any]) -> Iterator[tuple[bytes, bytes]]:

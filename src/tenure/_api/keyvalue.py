@@ -621,7 +621,7 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
 
     def __len__(self) -> int:
         """Return this member's number of keys, without a fence. A key that has just expired may still count."""
-        return sum(backend.count() for backend in self._groups.backends)
+        return sum(backend.monitor.count() for backend in self._groups.backends)
 
     @property
     def state_hash(self) -> int:
@@ -629,7 +629,7 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
 
         With `tenure.connect`, reading it raises `InvalidArgument`.
         """
-        return sum(backend.state_hash() for backend in self._groups.backends) % (1 << 64)
+        return sum(backend.monitor.state_hash() for backend in self._groups.backends) % (1 << 64)
 
     @property
     def json(self) -> JsonValues:

@@ -20,7 +20,7 @@ from tenure._api.commands import deadline_of, left_of
 from tenure._api.unconfirmed_state import UnconfirmedState
 from tenure._api.views import ReadView
 from tenure.config import timeout_seconds
-from tenure.errors import DiskFull, InvalidArgument, OutcomeUnknown, Refused, TenureError, Timeout, Unauthorized
+from tenure.errors import DiskFull, InvalidArgument, OutcomeUnknown, Refused, TenureError, Timeout
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -141,15 +141,15 @@ async def newest_state_async(backend: Backend, timeout: Duration | None, databas
             return pin(view)
     if isinstance(backend, PinningBackend):
         return backend.pin(database)
-    if not backend.may_block_a_loop:
+    if not backend.traits.may_block_a_loop:
         raise InvalidArgument(USE_RUN, field="snapshot")
     await backend.query_async(NEWEST_VERSION, left_of(deadline))  # so that an outage does not block the loop
     return CheckedState(backend, timeout_seconds(timeout))
 
 
 def unconfirmed(backend: Backend, state: PinnedState, view: View, database: int, refusal: TenureError) -> PinnedState:
-    """Return what can be read of a fenced state although PostgreSQL takes no writes. Any other refusal is raised."""
-    if not backend.is_polled or database or type(refusal) not in {Refused, DiskFull, Unauthorized}:
+    """Return what can be read of a fenced state although the store takes no writes. Any other refusal is raised."""
+    if database or type(refusal) not in backend.traits.read_only_errors:
         raise refusal
     return UnconfirmedState(state, view, refusal)
 

@@ -56,6 +56,7 @@ MOVED: dict[str, str | tuple[str, ...]] = RECORDED | {
     "tenure._api.services.timetables": "tenure._api.schedules.timetables",
     "tenure._api.watchers": "tenure._api.watching.watchers",
     "tenure._password_files": "tenure.engine._network.password_files",
+    "tenure._remote.prefixes": "tenure._api.watching.coarsening",
     "tenure._reopener": "tenure._open.reopener",
     "tenure._urls": "tenure.engine._network.urls",
     "tenure.cli.settings": "tenure._configuration.settings_file",

@@ -10,10 +10,11 @@ import time
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic
 
-from tenure._api.backend import Backend, Overview
+from tenure._api.backend import Backend
 from tenure._api.changes import page_of, range_around
 from tenure._api.codec import encode
 from tenure._api.commands import outcome
+from tenure._api.monitor import Monitor, Overview
 from tenure._api.reads import PinningBackend
 from tenure._memory.group import Group, M
 from tenure._memory.machine import PlainMachine
@@ -45,16 +46,13 @@ class GroupBackend(Backend, Generic[M]):
     def __init__(self, group: Callable[[], Group[M]]) -> None:
         self.group = group
         self.outages = 0
+        self.monitor = GroupMonitor(self)
 
     def check(self) -> None:
         """See `Backend`."""
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """It stays open: an application's shutdown closes the store that the next test needs."""
-
-    def diagnosis(self) -> str:
-        """See `Backend`."""
-        return f"; {OUTAGE}" if self.outages else ""
 
     def _reached(self) -> Group[M]:
         self.check()
@@ -130,6 +128,10 @@ class PlainBackend(GroupBackend[PlainMachine], PinningBackend):
 
     group: Callable[[], PlainGroup]
 
+    def __init__(self, group: Callable[[], PlainGroup]) -> None:
+        super().__init__(group)
+        self.monitor = PlainMonitor(self)
+
     def pin(self, database: int) -> Pinned:
         """See `PinningBackend`."""
         return self._reached().look(lambda machine: Pinned(machine.state, database))
@@ -150,22 +152,14 @@ class PlainBackend(GroupBackend[PlainMachine], PinningBackend):
         finally:
             group.look(lambda _: group.watchers.discard(wake))
 
-    def count(self) -> int:
-        """See `Backend`. Like a member's, it answers in an outage."""
-        self.check()
-        return self.group().look(lambda machine: len(machine.state.databases[0]))
-
-    def state_hash(self) -> int:
-        """See `Backend`. It is not comparable with a member's."""
-        self.check()
-        items = self.group().look(lambda machine: [sorted(one.items()) for one in machine.state.databases])
-        return int.from_bytes(hashlib.sha256(repr(items).encode()).digest()[:8])
-
 
 class MemoryBackend(PlainBackend):
     """That of `memory://`. Closing it leaves the data to the other stores of this process."""
 
-    _is_closed = False
+    def __init__(self, group: Callable[[], PlainGroup]) -> None:
+        super().__init__(group)
+        self.monitor = MemoryMonitor(self)
+        self._is_closed = False
 
     def check(self) -> None:
         """See `Backend`."""
@@ -176,6 +170,35 @@ class MemoryBackend(PlainBackend):
         """See `Backend`."""
         self._is_closed = True
 
+
+class GroupMonitor(Monitor[GroupBackend[Any]]):
+    """It names the outage that a test has asked for."""
+
+    def diagnosis(self) -> str:
+        """See `Monitor`."""
+        return f"; {OUTAGE}" if self.backend.outages else ""
+
+
+class PlainMonitor(GroupMonitor):
+    """It reads the plain store directly."""
+
+    backend: PlainBackend
+
+    def count(self) -> int:
+        """See `Monitor`. Like a member's, it answers in an outage."""
+        self.backend.check()
+        return self.backend.group().look(lambda machine: len(machine.state.databases[0]))
+
+    def state_hash(self) -> int:
+        """See `Monitor`. It is not comparable with a member's."""
+        self.backend.check()
+        items = self.backend.group().look(lambda machine: [sorted(one.items()) for one in machine.state.databases])
+        return int.from_bytes(hashlib.sha256(repr(items).encode()).digest()[:8])
+
+
+class MemoryMonitor(PlainMonitor):
+    """It warns that nothing is kept."""
+
     def overview(self) -> Overview:
-        """See `Backend`."""
+        """See `Monitor`."""
         return Overview("The store is in the memory of one process, and keeps nothing", needs_attention=True)

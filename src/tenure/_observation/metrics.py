@@ -97,7 +97,7 @@ def process_metrics(*stores: KeyValue) -> Iterator[Family]:
         ("locks_lost_total", "locks and roles that were lost while their block ran", sum_of("locks_lost")),
     ):
         yield Family(name, "counter", meaning, [Sample(process, total)])
-    if (reads := backends[0].read_counts()) is not None:
+    if (reads := backends[0].monitor.read_counts()) is not None:
         for (name, meaning), count in zip(SHARED_READS.items(), reads, strict=True):
             yield Family(name, "counter", meaning, [Sample(process, count)])
     stale: dict[str, bool] = {}

@@ -38,7 +38,7 @@ class StoreReport:
         """Return the report. If the store does not answer, `error` says why, and the rest is what a replica has."""
         backend, error = self.backend, self._probe()
         report: dict[str, Any] = {"version": __version__, "pid": os.getpid(), "error": error}
-        report["metrics"] = [one._asdict() for one in backend.metrics()]
+        report["metrics"] = [one._asdict() for one in backend.monitor.metrics()]
         with contextlib.suppress(TenureError):  # the store is closed, or has stopped answering since the probe
             if error is None or backend.view() is not None:
                 inspection = inspect(backend, now_s() + INSPECTION_S)

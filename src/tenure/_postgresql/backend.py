@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+import math
 from typing import TYPE_CHECKING, Any, NamedTuple
 from weakref import WeakSet
 
-from tenure._api.backend import Backend
+from tenure._api.backend import Backend, Traits
 from tenure._api.codec import encode
 from tenure._api.commands import left_of, outcome
+from tenure._api.monitor import Monitor
 from tenure._api.reads import as_a_read
 from tenure._api.views import count_keys
 from tenure._postgresql import report
@@ -24,18 +26,32 @@ from tenure._store.copy_reads import CopyCell
 from tenure._store.driver import KINDS
 from tenure._store.machine import KeyValueMachine
 from tenure.config import check_seconds
-from tenure.errors import Closed
+from tenure.errors import Closed, DiskFull, Refused, Unauthorized
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from tenure._api.backend import Metric, Overview
+    from tenure._api.monitor import Metric, Overview
     from tenure._postgresql.instance import Terms
     from tenure._store.reading import View
 
-__all__ = ["WRITE_PAUSE_S", "InstanceBackend"]
+__all__ = ["InstanceBackend", "traits_of"]
 
 WRITE_PAUSE_S = 1.0  # rule 25
+MAX_READ_PAUSE_S = 0.25  # each read is a statement of the application's database
+
+
+def traits_of(terms: Terms) -> Traits:
+    """Return the traits of a store in PostgreSQL, shared or not."""
+    return Traits(
+        max_read_pause_s=MAX_READ_PAUSE_S,
+        write_pause_s=WRITE_PAUSE_S,
+        poll_interval_s=terms.poll_interval_s,
+        replica_lag_s=math.inf,  # the copy follows the log only while reads ask for that
+        counts_wall_clock=True,
+        may_lose_renewals=True,
+        read_only_errors=(Refused, DiskFull, Unauthorized),
+    )
 
 
 class Local(NamedTuple):
@@ -49,14 +65,12 @@ class Local(NamedTuple):
 class InstanceBackend(Backend):
     """A forked child makes an instance of its own on first use."""
 
-    clock_may_stop = is_polled = True
-    write_pause_s = WRITE_PAUSE_S
-
     def __init__(self, terms: Terms, timeout_s: float) -> None:
         self._terms, self._timeout_s = terms, timeout_s
-        self.poll_interval_s = terms.poll_interval_s
+        self.traits = traits_of(terms)
+        self.monitor = InstanceMonitor(self)
         self._is_closed = False
-        self._cell = CopyCell(terms.prefixes)
+        self._cell = self.prefix_leases = CopyCell(terms.prefixes)
         self.lease_source = (None, self._cell)
         self._locals = PerProcess(self._begin)
 
@@ -99,10 +113,6 @@ class InstanceBackend(Backend):
             local.refresher.stop()
             end(local.instance, (CLOSING_S if timeout is None else timeout) if graceful else 0)
             instances().discard(local.instance)
-
-    def diagnosis(self) -> str:
-        """See `Backend`."""
-        return "" if (local := self._locals.if_made()) is None else local.instance.diagnosis()
 
     # ----------------------------------------------------------------------------------------------------------- calls
 
@@ -165,26 +175,13 @@ class InstanceBackend(Backend):
         """See `Backend`. No lease covers all keys."""
         return None if leased or self._is_closed else self._local().view
 
-    def leased_view(self, prefix: bytes) -> View | None:
-        """See `Backend`."""
-        view = self._local().view
-        return view if self._cell.covers(prefix) else None
-
     def watched_view(self) -> View:
         """See `Backend`."""
         local = self._local()
         local.instance.check()
-        self._cell.use.accept(watched_age_s(self.poll_interval_s))
+        self._cell.use.accept(watched_age_s(self.traits.poll_interval_s))
         local.refresher.notice()
         return local.view
-
-    def metrics(self) -> Sequence[Metric]:
-        """See `Backend`."""
-        return () if self._is_closed else report.metrics_of(self.instance)
-
-    def overview(self) -> Overview:
-        """See `Backend`."""
-        return report.overview_of(self._locals.get().instance)
 
     def allow_all_kinds(self) -> tuple[int, int]:
         """Rule 24. Returns the highest kind of effect that may be written, before and afterwards."""
@@ -196,13 +193,29 @@ class InstanceBackend(Backend):
                 found.append(ledger.kinds)
         return found[0], found[-1]
 
+
+class InstanceMonitor(Monitor[InstanceBackend]):
+    """It reports on the instance of this process."""
+
+    def diagnosis(self) -> str:
+        """See `Monitor`."""
+        return "" if (local := self.backend._locals.if_made()) is None else local.instance.diagnosis()
+
+    def overview(self) -> Overview:
+        """See `Monitor`."""
+        return report.overview_of(self.backend._locals.get().instance)
+
+    def metrics(self) -> Sequence[Metric]:
+        """See `Monitor`."""
+        return () if self.backend._is_closed else report.metrics_of(self.backend.instance)
+
     def count(self) -> int:
-        """See `Backend`. It takes a fence, since nothing else keeps the copy recent."""
-        return count_keys(self.fence(None))
+        """See `Monitor`. It takes a fence, since nothing else keeps the copy recent."""
+        return count_keys(self.backend.fence(None))
 
     def state_hash(self) -> int:
         """See `count`."""
-        return self.fence(None).state_hash
+        return self.backend.fence(None).state_hash
 
 
 def finish_all() -> None:

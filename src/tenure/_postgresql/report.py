@@ -7,7 +7,7 @@ import datetime
 import math
 from typing import TYPE_CHECKING
 
-from tenure._api.backend import Metric, Overview
+from tenure._api.monitor import Metric, Overview
 from tenure._postgresql.leases import EVERY_KEY
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s

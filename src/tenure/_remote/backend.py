@@ -20,10 +20,12 @@ import weakref
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
-from tenure._api.backend import DIAGNOSIS_S, Backend, Overview
+from tenure._api.backend import DIAGNOSIS_S, Backend
 from tenure._api.changes import page_of
 from tenure._api.codec import ReplyError, locks
+from tenure._api.monitor import Monitor, Overview
 from tenure._api.sessions import SMALL_ANSWER_BYTES, Session
+from tenure._api.watching.coarsening import coarsened
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
@@ -33,7 +35,6 @@ from tenure._remote.connection import Connection
 from tenure._remote.link import Link, Mode
 from tenure._remote.member import NotSentError
 from tenure._remote.pools import Connections, Links
-from tenure._remote.prefixes import coarsened
 from tenure._remote.route import Route
 from tenure._remote.sockets import resolve_async
 from tenure.config import as_seconds
@@ -94,6 +95,7 @@ class Remote(Backend):
         self._timeout_s = timeout_s
         self._own = PerProcess(Own)
         self._closed = False
+        self.monitor = RemoteMonitor(self)
 
     @property
     def addresses(self) -> str:
@@ -111,13 +113,8 @@ class Remote(Backend):
         self._own.get()
 
     def diagnosis(self) -> str:
-        """See `Backend`."""
+        """See `Monitor`."""
         return self._route.diagnosis()
-
-    def overview(self) -> Overview:
-        """See `Backend`."""
-        facts = [("Members", self.addresses.replace(",", ", ")), ("Asks", format_address(*self._route.current.address))]
-        return Overview("The store is working", facts)
 
     def _limit_s(self, timeout_s: float | None) -> float:
         return self._timeout_s if timeout_s is None else as_seconds("timeout", timeout_s)
@@ -165,10 +162,6 @@ class Remote(Backend):
         if len(answer) > SMALL_ANSWER_BYTES:
             own.had_large_answer = True
         return answer
-
-    def covering(self, prefixes: frozenset[bytes]) -> Collection[bytes]:
-        """See `Backend`."""
-        return frozenset(coarsened(prefixes))
 
     async def changes_async(self, prefixes: Collection[bytes], after: Place, wait_s: float) -> ChangePage:
         """See `Backend`."""
@@ -334,6 +327,19 @@ class Remote(Backend):
         self._closed = True
         own.connections.close_idle()
         own.links.retire()
+
+
+class RemoteMonitor(Monitor[Remote]):
+    """It reports what the route knows of the members."""
+
+    def diagnosis(self) -> str:
+        """See `Monitor`."""
+        return self.backend.diagnosis()
+
+    def overview(self) -> Overview:
+        """See `Monitor`."""
+        members, asked = self.backend.addresses.replace(",", ", "), self.backend._route.current.address
+        return Overview("The store is working", [("Members", members), ("Asks", format_address(*asked))])
 
 
 class Write:

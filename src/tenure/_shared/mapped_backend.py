@@ -12,7 +12,7 @@ from tenure._api.commands import left_of
 from tenure._api.views import count_keys
 from tenure._process.background import background
 from tenure._process.clock import now_s
-from tenure._shared.socket_backend import SocketBackend
+from tenure._shared.socket_backend import SocketBackend, SocketMonitor
 from tenure._store.lease_reads import ReaderCell
 from tenure.errors import Closed
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from tenure._store.attached import Reader
     from tenure._store.copy_reads import CopyCell
 
-__all__ = ["MappedBackend"]
+__all__ = ["MappedBackend", "MappedMonitor"]
 
 PASS_S = 0.001  # the member may answer a fence before the end of the pass in which it exports that index
 
@@ -46,6 +46,7 @@ class MappedBackend(SocketBackend):
         self._counts = self._cell if isinstance(self._cell, ReaderCell) else None  # PostgreSQL has its own metrics
         self._missing: tuple[object, float] | None = None  # which holder watchers have lost, and when
         super().__init__(directory, arguments, is_copy=is_copy, keeper=keeper)
+        self.monitor = MappedMonitor(self)
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """See `Backend`."""
@@ -74,10 +75,6 @@ class MappedBackend(SocketBackend):
         """The holder may have changed since the fence, and a new one may still be replaying its log."""
         reader = self._reader()
         return reader if reader is not None and reader.wait_applied(index, PASS_S) else None
-
-    def notices(self) -> Mapping[str, str]:
-        """See `Backend`."""
-        return {one.code: one.message for one in self.ask_holder("status").notices}
 
     def watched_view(self) -> Reader | None:
         """See `Backend`."""
@@ -118,20 +115,6 @@ class MappedBackend(SocketBackend):
             (self._counts.note_miss if reader is None else self._counts.note_hit)()
         return reader
 
-    def read_counts(self) -> tuple[int, int] | None:
-        """See `Backend`."""
-        return None if self._counts is None else self._counts.read_counts()
-
-    def count(self) -> int:
-        """See `Backend`. It takes a fence, since a new holder begins with an older state."""
-        reader = self.fence(None)
-        return int(self.query([b"DBSIZE"], None)) if reader is None else count_keys(reader)
-
-    def state_hash(self) -> int:
-        """See `Backend`."""
-        reader = self._reader()
-        return int(self.ask_holder("state_hash")) if reader is None else reader.state_hash
-
     def date_ms(self) -> int:
         """See `Backend`."""
         reader = self._reader()
@@ -141,3 +124,27 @@ class MappedBackend(SocketBackend):
         """See `Backend`."""
         reader = self._reader()
         return await background().aside(self.date_ms) if reader is None else reader.date_ms()
+
+
+class MappedMonitor(SocketMonitor):
+    """It reads the mapped memory, and asks the holder for the rest."""
+
+    backend: MappedBackend
+
+    def notices(self) -> Mapping[str, str]:
+        """See `Monitor`."""
+        return {one.code: one.message for one in self.backend.ask_holder("status").notices}
+
+    def read_counts(self) -> tuple[int, int] | None:
+        """See `Monitor`."""
+        return None if self.backend._counts is None else self.backend._counts.read_counts()
+
+    def count(self) -> int:
+        """See `Monitor`. It takes a fence, since a new holder begins with an older state."""
+        reader = self.backend.fence(None)
+        return int(self.backend.query([b"DBSIZE"], None)) if reader is None else count_keys(reader)
+
+    def state_hash(self) -> int:
+        """See `Monitor`."""
+        reader = self.backend._reader()
+        return int(self.backend.ask_holder("state_hash")) if reader is None else reader.state_hash

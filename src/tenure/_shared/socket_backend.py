@@ -13,9 +13,10 @@ import logging
 import time
 from typing import TYPE_CHECKING, Any, Protocol
 
-from tenure._api.backend import ANY_FATE, DIAGNOSIS_KEPT_S, DIAGNOSIS_S, Backend, Overview
+from tenure._api.backend import ANY_FATE, DIAGNOSIS_KEPT_S, DIAGNOSIS_S, Backend, Traits
 from tenure._api.codec import encode, locks
 from tenure._api.commands import outcome
+from tenure._api.monitor import Monitor, Overview
 from tenure._api.repetitions import as_repetition
 from tenure._api.sessions import REPEATED_S
 from tenure._host.local_front import CALL, FENCE
@@ -36,7 +37,7 @@ if TYPE_CHECKING:
     from tenure._shared.directory import SharedDirectory
     from tenure._shared.link import Link
 
-__all__ = ["Arguments", "Attempts", "SocketBackend"]
+__all__ = ["Arguments", "Attempts", "SocketBackend", "SocketMonitor"]
 
 logger = logging.getLogger("tenure.sharing")
 
@@ -56,7 +57,7 @@ class Arguments(Protocol):
 class SocketBackend(Backend):
     """One `tenure.open(..., shared=True)`. In a forked child it attaches again on first use."""
 
-    may_block_a_loop = True  # the member is on this machine
+    traits = Traits(may_block_a_loop=True)  # the member is on this machine
 
     def __init__(
         self, directory: SharedDirectory, arguments: Arguments, *, is_copy: bool = False, keeper: bool | None = None
@@ -67,6 +68,7 @@ class SocketBackend(Backend):
         self._request = (time.time_ns(), asked)
         self._closed = False
         self._keeper = keeper
+        self.monitor = SocketMonitor(self)
         self._link = link = links_of_process().acquire(directory, given, {}, self._request, keeper=keeper)
         try:
             deadline = now_s() + OPEN_S
@@ -172,18 +174,9 @@ class SocketBackend(Backend):
 
     # ------------------------------------------------------------------------------------------- calls of the holder
 
-    def diagnosis(self) -> str:
-        """See `Backend`."""
-        return Attempts(self, Call.READ, None)._diagnosis(b"")
-
     def late_error(self, call: Call, diagnosis: str, *, is_in_doubt: bool) -> TenureError:
         """Return the error of a call whose time is up."""
         return (timed_out if is_in_doubt else given_up)(call, diagnosis)
-
-    def overview(self) -> Overview:
-        """See `Backend`."""
-        holder = f"process {self._link.handshake['pid']} of this machine"
-        return Overview("The store is working", [("Member", f"shared, and held by {holder}")])
 
     def ask_holder(self, name: str, *arguments: object, repeatable: bool = True, **named: Any) -> Any:
         """Return the answer of `Holder` to a call."""
@@ -202,6 +195,19 @@ class SocketBackend(Backend):
                     raise OutcomeUnknown(f"the holder of the member did not answer: {ANY_FATE}") from error
                 reason = b""
             time.sleep(attempts.failed(Code.CLOSED, reason))
+
+
+class SocketMonitor(Monitor[SocketBackend]):
+    """It reports on the link to the holder."""
+
+    def diagnosis(self) -> str:
+        """See `Monitor`."""
+        return Attempts(self.backend, Call.READ, None)._diagnosis(b"")
+
+    def overview(self) -> Overview:
+        """See `Monitor`."""
+        holder = f"process {self.backend._link.handshake['pid']} of this machine"
+        return Overview("The store is working", [("Member", f"shared, and held by {holder}")])
 
 
 def checked_plain(arguments: Arguments) -> dict[str, Any]:

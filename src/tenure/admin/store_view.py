@@ -16,7 +16,7 @@ __all__: list[str] = []
 
 def store_view(report: StoreReport, *, shows_names: bool) -> dict[str, Any]:
     """The counterpart of `GroupView.current`. It has the backend's overview in place of the members."""
-    status, overview = report.status(shows_names=shows_names), report.backend.overview()
+    status, overview = report.status(shows_names=shows_names), report.backend.monitor.overview()
     return {
         "store": overview._asdict() | {"error": status["error"], "pid": status["pid"]},
         "headline": headline_of(status),

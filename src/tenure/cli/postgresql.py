@@ -60,7 +60,7 @@ def show_status(location: PostgresqlUrl, timeout_s: float, *, as_json: bool) -> 
 
     with ask(lambda: database(location, timeout_s), as_json=as_json) as store:
         store.is_ready(timeout=timeout_s)
-        report, overview = StoreReport(store).status(shows_names=True), store._backend.overview()
+        report, overview = StoreReport(store).status(shows_names=True), store._backend.monitor.overview()
     facts = [(label, text) for label, text in overview.facts if label != "This instance"]
     if as_json:
         echo_json(report | {"headline": overview.headline, "facts": dict(facts)})

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 from tenure._api.backend import Backend
 from tenure._api.codec import encode
 from tenure._api.commands import left_of, outcome
+from tenure._api.monitor import Monitor
 from tenure._api.reads import as_a_read
 from tenure._process.background import background
 from tenure.engine.group import GroupEngine
@@ -68,6 +69,7 @@ class MemberBackend(Backend):
     """A coordinator, and the machine that its engine applies commands to."""
 
     def __init__(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
+        self.monitor = MemberMonitor(self)
         self.move_to(coordinator, machine)
 
     def move_to(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
@@ -96,11 +98,6 @@ class MemberBackend(Backend):
     def check_async(self) -> None:
         """See `Backend`."""
         awaited(self._coordinator.engine)
-
-    def diagnosis(self) -> str:
-        """See `Backend`."""
-        engine = self._coordinator.engine
-        return engine._calls.diagnosis() if isinstance(engine, GroupEngine) else ""
 
     def send(self, request: bytes, timeout_s: float | None) -> bytes:
         """See `Backend`."""
@@ -149,10 +146,6 @@ class MemberBackend(Backend):
         coordinator, machine = self._current
         return None if leased and coordinator.try_local_read() is None else machine.view
 
-    def notices(self) -> Mapping[str, str]:
-        """See `Backend`."""
-        return {one.code: one.message for one in self._coordinator.engine.status().notices}
-
     def watched_view(self) -> View:
         """See `Backend`."""
         coordinator, machine = self._current
@@ -164,3 +157,16 @@ class MemberBackend(Backend):
     def _has_aio(self) -> bool:
         """Without calls for asyncio, an engine still serves the background thread: helper threads wait for it."""
         return getattr(self._coordinator.engine, "aio", None) is not None or not background().is_current_thread()
+
+
+class MemberMonitor(Monitor[MemberBackend]):
+    """It asks the engine of the current member."""
+
+    def diagnosis(self) -> str:
+        """See `Monitor`."""
+        engine = self.backend._coordinator.engine
+        return engine._calls.diagnosis() if isinstance(engine, GroupEngine) else ""
+
+    def notices(self) -> Mapping[str, str]:
+        """See `Monitor`."""
+        return {one.code: one.message for one in self.backend._coordinator.engine.status().notices}

@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 
 __all__ = ["DeferredStore"]
 
+INTERFACE = {*dir(Backend), *Backend.__annotations__}
+
 
 @Backend.register
 class DeferredBackend:
@@ -81,7 +83,7 @@ class DeferredBackend:
         self.close()
 
     def __getattr__(self, name: str) -> Any:
-        if self.opened is None and (name.startswith("_") or not hasattr(Backend, name)):
+        if self.opened is None and (name.startswith("_") or name not in INTERFACE):
             raise AttributeError(name)  # a debugger or gevent is looking
         return getattr(self.store()._backend, name)
 

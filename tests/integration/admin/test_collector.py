@@ -50,7 +50,9 @@ def registry_of(store):
 def test_it_reports_the_service_the_process_and_a_member_on_this_machine(store, monkeypatch):
     registry = registry_of(store)
     value = registry.get_sample_value
-    monkeypatch.setattr(store._backend, "metrics", lambda: [Metric("rows_total", "counter", "rows that were read", 7)])
+    monkeypatch.setattr(
+        store._backend.monitor, "metrics", lambda: [Metric("rows_total", "counter", "rows that were read", 7)]
+    )
     run_here(store.every("@yearly", name='a "job"', take_part=False)(lambda: None))
     store["shop/size"] = b"many"
     store.settings("shop/", dataclasses.make_dataclass("Shop", [("size", int, 1), ("other", int, 1)]))

@@ -23,8 +23,8 @@ from tests.integration.services.runs import run_here
 
 import tenure
 import tenure.admin
-from tenure._api.backend import Metric, Overview
 from tenure._api.limits import refusals as limit_refusals
+from tenure._api.monitor import Metric, Overview
 from tenure._api.schedules import runner as schedule_runner
 from tenure._api.schedules import scheduler as schedules
 from tenure._api.schedules.records import Record
@@ -300,8 +300,8 @@ def test_a_store_without_a_member_shows_its_backends_facts_and_metrics_and_an_ou
         assert ask(endpoint, "/v1/members")[0] == 404
         assert ask(endpoint, "/page/service", {}, {"Host": "rebound.test"})[0] == 403
         assert ask(endpoint, "/page/setting", {})[0] == 403
-        monkeypatch.setattr(service._backend, "overview", lambda: Overview("Behind", [("Rows", "7")], True))
-        monkeypatch.setattr(service._backend, "metrics", lambda: [Metric("rows_total", "counter", "rows", 7)])
+        monkeypatch.setattr(service._backend.monitor, "overview", lambda: Overview("Behind", [("Rows", "7")], True))
+        monkeypatch.setattr(service._backend.monitor, "metrics", lambda: [Metric("rows_total", "counter", "rows", 7)])
         assert "# TYPE tenure_rows_total counter\ntenure_rows_total 7\n" in metrics_text(endpoint)
         assert metrics(endpoint)["tenure_reachable"] == 1
 

@@ -24,7 +24,7 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
-from tenure._remote.prefixes import MAX_PREFIXES, coarsened
+from tenure._api.watching.coarsening import MAX_PREFIXES, coarsened
 from tenure._remote.protocol import Push, Replies
 from tenure._store import locks
 from tenure.errors import Timeout, Unauthorized

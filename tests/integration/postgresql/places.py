@@ -84,7 +84,7 @@ def counts(store):
 
 def await_lease(store, key):
     """Read until a read comes from memory."""
-    wait_until(lambda: (store.get(key), store._backend.leased_view(key.encode()))[1] is not None)
+    wait_until(lambda: (store.get(key), store._backend.prefix_leases.covers(key.encode()))[1])
 
 
 def is_stale(reader, key):

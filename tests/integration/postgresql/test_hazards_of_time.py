@@ -83,7 +83,8 @@ def test_p08_the_wall_clock_ages_a_copy_and_a_lock_whose_lease_clock_stood_still
     launcher = ["env", *(f"{name}={value}" for name, value in wall.environment().items())]
     worker = place.worker(network, launcher, "read_mostly=['flags/']")
     if broken:
-        worker.do("from tenure._postgresql import copy; store._backend.clock_may_stop = False")
+        worker.do("from tenure._postgresql import copy")
+        worker.do("store._backend.traits = store._backend.traits._replace(counts_wall_clock=False)")
         worker.do(
             "was = copy.Copy.confirm; copy.Copy.confirm = lambda self, sent: was(self, sent._replace(wall_ns=1 << 62))"
         )
@@ -92,7 +93,7 @@ def test_p08_the_wall_clock_ages_a_copy_and_a_lock_whose_lease_clock_stood_still
 
     def outcomes():
         network.point(place.server.port)
-        wait_until(lambda: worker.do("store.get('flags/a') and store._backend.leased_view(b'flags/') is not None"))
+        wait_until(lambda: worker.do("store.get('flags/a') and store._backend.prefix_leases.covers(b'flags/')"))
         worker.do("store.get('elsewhere')")
         network.point()
         wall.set(next(offsets_s))

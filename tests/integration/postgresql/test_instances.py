@@ -125,7 +125,7 @@ def test_reads_with_max_age_come_from_memory_and_polls_end_with_them(place, shar
     writer, reader = place.open(), place.open(shared=shared)
 
     def sent():
-        metrics = wait_until(reader._backend.metrics)  # a stalled holder gives none
+        metrics = wait_until(reader._backend.monitor.metrics)  # a stalled holder gives none
         return next(one.value for one in metrics if one.name == "postgresql_statements_total")
 
     def sends_nothing_during(call):
@@ -191,7 +191,7 @@ def test_a_prefix_with_a_ttl_in_it_is_leased_only_once_that_key_is_gone(place):
     store.set("flags/brief", b"", ex=2.5)
 
     def is_gone():
-        was_leased = store._backend.leased_view(b"flags/") is not None
+        was_leased = store._backend.prefix_leases.covers(b"flags/")
         found = store.get("flags/brief")
         assert found is None or not was_leased
         return found is None

@@ -54,7 +54,7 @@ def test_reads_status_and_backup_work_while_an_epoch_and_an_expiry_are_due(place
     assert dict(store.items("flags/")) == {b"flags/size": b"3"}
     assert asyncio.run(store.aio.get("flags/size")) == b"3"
     assert store.settings("flags/", Flags).size == 3
-    assert store._backend.leased_view(b"flags/") is None
+    assert not store._backend.prefix_leases.covers(b"flags/")
     for call in (
         lambda: store.get("sessions/ada"),
         lambda: list(store.items("sessions/")),
@@ -78,7 +78,7 @@ def test_after_a_restart_each_read_asks_until_the_database_is_writable(stack):
     operations.set_read_only(place.server, True)
     place.server.crash()
     place.server.start()
-    wait_until(lambda: store.get("other") or store._backend.leased_view(b"flags/") is None)
+    wait_until(lambda: store.get("other") or not store._backend.prefix_leases.covers(b"flags/"))
     before = statements(store)
     assert [store["flags/a"] for _ in range(10)] == [b"1"] * 10
     assert statements(store) >= before + 10

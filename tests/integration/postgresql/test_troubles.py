@@ -24,7 +24,9 @@ def test_a_refused_password_and_a_missing_database_raise_at_once(place, caplog, 
         tenure.open(url_of(port, f"guarded:{PASSWORD}", "other"), shared=shared)
     store = place.open(url_of(port, f"guarded:{PASSWORD}"), shared=shared)
     store["key"] = b""
-    assert "s3cret" not in f"{wrong.value!r} {missing.value!r} {store!r} {store._backend.overview()} {caplog.text}"
+    assert (
+        "s3cret" not in f"{wrong.value!r} {missing.value!r} {store!r} {store._backend.monitor.overview()} {caplog.text}"
+    )
 
 
 def test_a_role_without_create_works_after_the_printed_script(place):

@@ -18,6 +18,7 @@ from tests.harness.waiting import HANG_S, wait_until, wait_until_async
 import tenure
 from tenure._api import codec, codec_python, commands, problems
 from tenure._api.activity import activity_of
+from tenure._api.backend import Traits
 from tenure._api.limits import calls as limit_calls
 from tenure._api.limits import counters as limit_counters
 from tenure._api.limits import credit as limit_credit
@@ -280,7 +281,7 @@ def test_the_compiled_shortcut_decides_as_the_limiter_does(key, exact, monkeypat
     monkeypatch.setattr("tenure._api.limits.refusals.MAX_POSTED", 0)
 
     class Idle:
-        is_polled = False
+        traits = Traits()
         attach = view = check = lambda self: None
 
     def outcomes(call, limit, cost, others, unconfirmed, left_s, age_s):

@@ -53,7 +53,7 @@ class Client:
         if kind == "flag":
             key = f"flags/{round_ // 4}/{chance.randrange(2)}"
             kind = "set" if chance.random() < FLAG_WRITES else "get"
-            self.note(is_leased=store._backend.leased_view(b"flags/") is not None)
+            self.note(is_leased=store._backend.prefix_leases.covers(b"flags/"))
         if kind in {"incr", "count"}:
             key, kind = f"count/{round_}", "get" if kind == "count" else kind
         if kind == "get":

@@ -42,8 +42,6 @@ PREVIOUS = b"tenure:cached:\0previous:"
 CLAIM_TTL_S = 10.0
 RENEWALS = 4  # within the claim's TTL
 FIRST_PAUSE_S = 0.002
-MAX_PAUSE_S = 0.05
-MAX_POLLED_PAUSE_S = 0.25  # where each read is a statement of the application's database
 WARN_AGAIN_S = 60.0
 
 running: ContextVar[tuple[Computation, ...]] = ContextVar("tenure_computations", default=())
@@ -177,7 +175,7 @@ class Computation:
         """Returns None if this call must compute, with the claim or without it."""
         backend, policy = self._data.backend, self._policy
         keys = [self._key, self._claim, self._previous][: 3 if policy.stale_ms else 2]
-        pause_s, max_pause_s = FIRST_PAUSE_S, MAX_POLLED_PAUSE_S if backend.is_polled else MAX_PAUSE_S
+        pause_s, max_pause_s = FIRST_PAUSE_S, backend.traits.max_read_pause_s
         with self._tolerating_failures():
             while True:
                 with self._guard(writes=False):

@@ -101,7 +101,7 @@ class Outage:
         while not await self._is_answered(data):
             if data.backend.is_closed():
                 return
-            await asyncio.sleep(max(PROBE_PAUSE_S, data.backend.poll_interval_s))
+            await asyncio.sleep(max(PROBE_PAUSE_S, data.backend.traits.poll_interval_s))
         has_lost_writes, self._has_lost_writes = self._has_lost_writes, False
         self._skips_reads = self._skips_writes = False
         if (began := self._began.pop(None, None)) is not None:

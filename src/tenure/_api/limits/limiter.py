@@ -158,7 +158,7 @@ class Limiter:
 
     def _count_in_replica(self, window: Window, version: int) -> int | None:
         """Returns None if no replica of this version can tell at once."""
-        if self._backend.is_polled and recent_state(self._backend, 2 * FRESH_S) is None:
+        if self._backend.traits.replica_lag_s > FRESH_S and recent_state(self._backend, 2 * FRESH_S) is None:
             return None
         view = self._backend.view()
         if view is None or view.version < version:
@@ -278,7 +278,7 @@ class Limiter:
         finally:
             waits.close()
         if result is None:
-            raise Timeout(NO_ANSWER + self._backend.diagnosis())
+            raise Timeout(NO_ANSWER + self._backend.monitor.diagnosis())
         return result
 
     async def wait_async(self, waits: Waits[T | None]) -> T:
@@ -294,7 +294,7 @@ class Limiter:
         finally:
             waits.close()
         if result is None:
-            raise Timeout(NO_ANSWER + await asyncio.to_thread(self._backend.diagnosis))
+            raise Timeout(NO_ANSWER + await asyncio.to_thread(self._backend.monitor.diagnosis))
         return result
 
     # ---------------------------------------------------------------------------------------------------------- ending

@@ -170,7 +170,7 @@ class Sender:
 
     def _pause_s(self) -> float:
         """Where each write costs all processes something, the counts wait longer the more is written."""
-        if not (least_s := self._backend.write_pause_s) or (view := self._backend.view()) is None:
+        if not (least_s := self._backend.traits.write_pause_s) or (view := self._backend.view()) is None:
             return PAUSE_S
         (then, former), self._seen = self._seen, (now_s(), view.version)
         writes_a_second = (self._seen[1] - former) / max(self._seen[0] - then, least_s)

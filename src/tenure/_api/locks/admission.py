@@ -189,7 +189,7 @@ class Admission:
         permits = (yield from self._list_promptly()).permits
         ahead = count_ahead(permits, permit.token, self._size) if was_quick else len(permits) - 1
         may_enter = ahead < self._size and any(one.token == permit.token for one in permits)
-        if may_enter and self._backend.is_polled:  # PostgreSQL
+        if may_enter and self._backend.traits.may_lose_renewals:
             may_enter = yield from self._take_again(permit)
         if permit.is_unwanted:
             raise renewals().refusal()

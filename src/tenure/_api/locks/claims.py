@@ -256,7 +256,7 @@ class Claim:
 
     def ask(self) -> float:
         """Note that a request to take or renew it is about to leave, and return the instant."""
-        if self.terms.backend.clock_may_stop:
+        if self.terms.backend.traits.counts_wall_clock:
             self._asked_on = time.time()
         return now_s()
 

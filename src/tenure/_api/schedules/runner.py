@@ -173,7 +173,9 @@ class Runner:
                 pause_s, is_blocked = RETRY_S, True
             if pause_s > 0 and not self._was_woken and self.is_wanted():
                 self._sleep = asyncio.get_running_loop().create_future()
-                await asyncio.wait([self._sleep], timeout=min(pause_s, self._backend.poll_interval_s or MAX_SLEEP_S))
+                await asyncio.wait(
+                    [self._sleep], timeout=min(pause_s, self._backend.traits.poll_interval_s or MAX_SLEEP_S)
+                )
             else:
                 await asyncio.sleep(0)
         problems.resolve(self._backend, "schedule_blocked", self.plan.name.encode())
@@ -258,7 +260,7 @@ class Runner:
         if due_ms is None and not is_asked:
             pause_s = (plan.timetable(max(after_ms, now_ms)) - now_ms) / 1000
             # Where writes are dear, most processes should read that the run has begun, and not compete for it.
-            return pause_s + secrets.randbelow(1000) / 1000 * min(self._backend.write_pause_s / 2, pause_s / 10)
+            return pause_s + secrets.randbelow(1000) / 1000 * min(self._backend.traits.write_pause_s / 2, pause_s / 10)
         wanted = last.following(max(now_ms, after_ms + 1) if due_ms is None else due_ms)
         # A new schedule has missed nothing while its first process was starting.
         skips_from_ms = max(after_ms, admitted_ms) if last.state == "new" else after_ms

@@ -234,7 +234,7 @@ class Scheduler:
     def _begin(self, runner: Runner) -> None:
         runner.begin()
         # With a `poll_interval`, each runner wakes that often, and looks for its own request.
-        if not self.backend.poll_interval_s and (self._asking is None or self._asking.done()):
+        if not self.backend.traits.poll_interval_s and (self._asking is None or self._asking.done()):
             self._asking = background().spawn(self._look_for_requests())
 
     async def _look_for_requests(self) -> None:

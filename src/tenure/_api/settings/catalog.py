@@ -97,9 +97,9 @@ async def keep_listed(backend: Backend, prefix: bytes, fields: Mapping[str, Fiel
             try:
                 await review(backend, prefix, notes)
             except TenureError as error:  # a leader of release 3757888 keeps no notes
-                await asyncio.sleep(max(RETRY_S if error.retryable else REVIEW_S, backend.poll_interval_s))
+                await asyncio.sleep(max(RETRY_S if error.retryable else REVIEW_S, backend.traits.poll_interval_s))
             else:
-                await asyncio.sleep(max(REVIEW_S, backend.poll_interval_s))
+                await asyncio.sleep(max(REVIEW_S, backend.traits.poll_interval_s))
     finally:
         known -= own
 
@@ -109,7 +109,7 @@ async def review(backend: Backend, prefix: bytes, notes: Mapping[bytes, bytes]) 
     found = {
         one.name: one for one in map(held_from, await backend.query_async(holders_command(first, end or b""), None))
     }
-    ttl_s = max(TTL_S, 5 * backend.poll_interval_s)
+    ttl_s = max(TTL_S, 5 * backend.traits.poll_interval_s)
     for name, note in notes.items():
         held = found.get(name)
         if held is not None and held.remark.encode() != note[1:]:  # a renewal would keep the former note

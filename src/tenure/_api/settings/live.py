@@ -407,7 +407,7 @@ class LiveSettings(SettingsCell):
         watchers = None if subscription is None else subscription.watchers
         heard_at = max(follower.read_at, -math.inf if watchers is None else watchers.confirmed_at)
         return (
-            now_s() - heard_at < STALE_S + POLLS_PER_AGE * self._backend.poll_interval_s
+            now_s() - heard_at < STALE_S + POLLS_PER_AGE * self._backend.traits.poll_interval_s
             and not self._backend.is_closed()
         )
 

@@ -193,7 +193,7 @@ class ChangeReader:
         if is_replica_back:
             return ChangePage([], self.place, True)
         if self._waits:
-            page = await self._backend.changes_async(self._prefixes.covering(self._backend), self.place, WAIT_S)
+            page = await self._backend.changes_async(self._prefixes.covering(), self.place, WAIT_S)
         else:
             first, end = self._prefixes.first, self._prefixes.end
             command = [b"TENURE.CHANGES", b"%d" % self.place[0], b"%d" % self.place[1], first, end or b""]

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 
 from tenure._api.changes import range_around
 from tenure._api.codec import watching
+from tenure._api.watching.coarsening import coarsened
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from tenure._api.backend import Backend
     from tenure._store.reading import View
     from tenure._store.watching import Interest
 
@@ -65,10 +65,10 @@ class WatchedPrefixes:
             for prefix in self._all:
                 self.interest.add(prefix)
 
-    def covering(self, backend: Backend) -> Collection[bytes]:
+    def covering(self) -> Collection[bytes]:
         """Return the prefixes to ask the leader for."""
         if self._removals >= len(self._all):
             self._covering, self._added, self._removals = (), self._all.copy(), 0
         if self._added:
-            self._covering, self._added = backend.covering(frozenset((*self._covering, *self._added))), set()
+            self._covering, self._added = coarsened(frozenset((*self._covering, *self._added))), set()
         return self._covering

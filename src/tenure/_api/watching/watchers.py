@@ -256,7 +256,7 @@ class Watchers:
 
     async def _confirm(self) -> None:
         """The journal of a member that was cut off or removed is as silent as that of an idle group."""
-        max_age_s = max(CONFIRM_S, POLLS_PER_AGE * self._backend.poll_interval_s)
+        max_age_s = max(CONFIRM_S, POLLS_PER_AGE * self._backend.traits.poll_interval_s)
         while True:
             await asyncio.sleep(CONFIRM_S)
             began = now_s()
@@ -266,7 +266,7 @@ class Watchers:
                     if (age_s := await reads.replica_age_async(self._backend, max_age_s)) is not None:
                         self.confirmed_at = max(self.confirmed_at, began - age_s)
                 except (Timeout, NotLeader):
-                    if removal := (await background().aside(self._backend.notices)).get("removed"):
+                    if removal := (await background().aside(self._backend.monitor.notices)).get("removed"):
                         self._fail(Closed(f"no more changes arrive here, since {removal}"))
 
     def _remove_all(self) -> list[Subscription]:

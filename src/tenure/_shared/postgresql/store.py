@@ -5,14 +5,14 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING
 
-from tenure._api.backend import Metric, Overview
-from tenure._postgresql.backend import WRITE_PAUSE_S
+from tenure._api.monitor import Metric, Overview
+from tenure._postgresql.backend import traits_of
 from tenure._postgresql.calls import late_error
 from tenure._postgresql.refresher import Refresher, watched_age_s
 from tenure._postgresql.store import WithoutMember
 from tenure._process.forks import PerProcess
 from tenure._shared.descriptors import fill_standard_streams
-from tenure._shared.mapped_backend import MappedBackend
+from tenure._shared.mapped_backend import MappedBackend, MappedMonitor
 from tenure._shared.postgresql.front import LEASING
 from tenure._shared.postgresql.meeting import CopyArguments, MeetingPlace
 from tenure._shared.socket_backend import Attempts
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 
     from tenure._postgresql.instance import Terms
     from tenure._store.attached import Reader
-    from tenure._store.reading import View
 
 __all__ = ["SharedPostgresStore"]
 
@@ -35,14 +34,12 @@ ANSWER_S = 0.5
 class SharedCopyBackend(MappedBackend):
     """It reads the holder's copy, and has that refreshed as its own reads need it."""
 
-    clock_may_stop = is_polled = True
-    write_pause_s = WRITE_PAUSE_S
-
     def __init__(self, arguments: CopyArguments, *, keeper: bool | None) -> None:
-        self.poll_interval_s = arguments.terms.poll_interval_s
-        self._copy = CopyCell(arguments.terms.prefixes)
+        self.traits = traits_of(arguments.terms)._replace(may_block_a_loop=True)  # the holder is on this machine
+        self._copy = self.prefix_leases = CopyCell(arguments.terms.prefixes)
         self._refreshers = PerProcess(lambda: Refresher(self._copy, self._refresh))
         super().__init__(MeetingPlace(arguments.digest()), arguments, keeper=keeper, cell=self._copy)
+        self.monitor = SharedCopyMonitor(self)
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """See `Backend`."""
@@ -69,40 +66,39 @@ class SharedCopyBackend(MappedBackend):
         self._refreshers.get().notice()
         return await super().fence_async(deadline)
 
-    def leased_view(self, prefix: bytes) -> View | None:
-        """See `Backend`. The holder may change at any moment, so the lease must be that of this very view."""
-        view = self.view()
-        return view if self._copy.covers(prefix) and self._copy.reader is view else None
-
     def watched_view(self) -> Reader | None:
         """See `Backend`."""
-        self._copy.use.accept(watched_age_s(self.poll_interval_s))
+        self._copy.use.accept(watched_age_s(self.traits.poll_interval_s))
         self._refreshers.get().notice()
         return super().watched_view()
+
+
+class SharedCopyMonitor(MappedMonitor):
+    """It asks the holder about the copy."""
 
     def notices(self) -> dict[str, str]:
         """Only members have them."""
         return {}
 
-    def state_hash(self) -> int:
-        """See `count`."""
-        self.fence(None)
-        return super().state_hash()
-
-    def metrics(self) -> Sequence[Metric]:
-        """See `Backend`."""
-        with contextlib.suppress(TenureError):  # the copy is moving to another process
-            return [Metric(*one) for one in self.ask_holder("metrics", timeout=ANSWER_S)]
-        return ()
-
     def overview(self) -> Overview:
-        """See `Backend`."""
+        """See `Monitor`."""
         try:
-            headline, facts, needs_attention = self.ask_holder("overview", timeout=4 * ANSWER_S)
+            headline, facts, needs_attention = self.backend.ask_holder("overview", timeout=4 * ANSWER_S)
         except TenureError as error:
             return Overview("The copy is moving to another process", [("Cause", str(error))], needs_attention=True)
-        holder = ("Copy", f"shared, and held by process {self._link.handshake['pid']} of this machine")
+        holder = ("Copy", f"shared, and held by process {self.backend._link.handshake['pid']} of this machine")
         return Overview(headline, [*facts, holder], needs_attention)
+
+    def metrics(self) -> Sequence[Metric]:
+        """See `Monitor`."""
+        with contextlib.suppress(TenureError):  # the copy is moving to another process
+            return [Metric(*one) for one in self.backend.ask_holder("metrics", timeout=ANSWER_S)]
+        return ()
+
+    def state_hash(self) -> int:
+        """See `count`."""
+        self.backend.fence(None)
+        return super().state_hash()
 
 
 class SharedPostgresStore(WithoutMember):
