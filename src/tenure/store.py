@@ -6,7 +6,7 @@ This module loads no compiled code, because `tenure.connect` returns a `Store` t
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, ClassVar, Self
 
 from tenure._api.keyvalue import KeyValue
 from tenure.config import MAX_SECONDS, as_seconds
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from tenure.coordinator.coordinator import Coordinator
     from tenure.engine.native import NativeEngine
 
-__all__ = ["Store"]
+__all__ = ["Store", "WithoutMember"]
 
 
 class Store(KeyValue):
@@ -115,3 +115,19 @@ class Store(KeyValue):
 
     def __repr__(self) -> str:
         return f"<Store of {self.engine!r}>"
+
+
+class WithoutMember(Store):
+    """The base of the stores that have no member, and so neither `engine` nor `coordinator`."""
+
+    _no_member: ClassVar[str]  # the error's message, with `{}` for the attribute's name
+
+    @property
+    def engine(self) -> Any:  # type: ignore[override]
+        """Raises `AttributeError`: this store has no member."""
+        raise AttributeError(self._no_member.format("engine"))
+
+    @property
+    def coordinator(self) -> Any:  # type: ignore[override]
+        """Raises `AttributeError`: this store has no member."""
+        raise AttributeError(self._no_member.format("coordinator"))

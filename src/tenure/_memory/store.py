@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import logging
-from typing import Any
 
 from tenure._memory.backend import MemoryBackend, PlainGroup
 from tenure._process.forks import PerProcess
-from tenure.store import Store
+from tenure.store import WithoutMember
 
 __all__ = ["MemoryStore"]
 
@@ -28,22 +27,14 @@ def new_group() -> PlainGroup:
 own_group = PerProcess(new_group).get
 
 
-class MemoryStore(Store):
+class MemoryStore(WithoutMember):
     """All of them in a process have the same data. A forked child begins with none, and logs the warning again."""
+
+    _no_member = NO_MEMBER
 
     def __init__(self) -> None:
         own_group()
         self._own(MemoryBackend(own_group))
-
-    @property
-    def engine(self) -> Any:  # type: ignore[override]
-        """Only a member has one."""
-        raise AttributeError(NO_MEMBER.format("engine"))
-
-    @property
-    def coordinator(self) -> Any:  # type: ignore[override]
-        """Only a member has one."""
-        raise AttributeError(NO_MEMBER.format("coordinator"))
 
     def __repr__(self) -> str:
         return "<Store: memory://>"

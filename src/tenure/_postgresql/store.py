@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from tenure._postgresql.address import Address
 from tenure._postgresql.asking import await_first_copy
@@ -10,7 +10,7 @@ from tenure._postgresql.backend import InstanceBackend
 from tenure._postgresql.instance import Terms
 from tenure._postgresql.leases import checked_prefixes
 from tenure.config import as_seconds, refuse
-from tenure.store import Store
+from tenure.store import WithoutMember
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from tenure.config import Duration
     from tenure.engine._network.urls import PostgresqlUrl
 
-__all__ = ["PostgresStore", "WithoutMember", "terms_of"]
+__all__ = ["InPostgres", "PostgresStore", "terms_of"]
 
 MAX_PAUSE_S = MAX_POLL_INTERVAL_S = 86400
 MIN_POLL_INTERVAL_S = 0.05
@@ -54,26 +54,17 @@ def terms_of(
     return Terms(address, checked_prefixes([*prefixes, *url.read_mostly]), pause_s, may_create, interval_s)
 
 
-class WithoutMember(Store):
+class InPostgres(WithoutMember):
     """A store in PostgreSQL."""
 
     _address: Address
-
-    @property
-    def engine(self) -> Any:  # type: ignore[override]
-        """Only a member has one."""
-        raise AttributeError(NO_MEMBER.format("engine"))
-
-    @property
-    def coordinator(self) -> Any:  # type: ignore[override]
-        """Only a member has one."""
-        raise AttributeError(NO_MEMBER.format("coordinator"))
+    _no_member = NO_MEMBER
 
     def __repr__(self) -> str:
         return f"<Store: {self._address}>"
 
 
-class PostgresStore(WithoutMember):
+class PostgresStore(InPostgres):
     """Its copy is in this process. It survives forks."""
 
     _backend: InstanceBackend

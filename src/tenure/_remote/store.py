@@ -21,7 +21,7 @@ from tenure._remote.threads import in_thread
 from tenure.config import as_seconds, refuse
 from tenure.engine._network.addresses import parse_dial_address
 from tenure.errors import CredentialsError, InvalidArgument
-from tenure.store import Store
+from tenure.store import Store, WithoutMember
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -38,7 +38,7 @@ CALL_S = 10.0
 NO_MEMBER = "a store from `tenure.connect` has no `{}`, since its members run elsewhere: use `tenure.open` for one"
 
 
-class Connected(Store):
+class Connected(WithoutMember):
     """What `tenure.connect` returns. Closing it closes its sockets.
 
     A snapshot or a listing shows one instant as long as what was read stays unchanged; after that, reading it raises
@@ -46,19 +46,10 @@ class Connected(Store):
     """
 
     _backend: Remote
+    _no_member = NO_MEMBER
 
     def __init__(self, remote: Remote) -> None:
         self._own(remote)
-
-    @property
-    def engine(self) -> Any:  # type: ignore[override]
-        """Raises `AttributeError`: a store of `tenure.connect` has no member."""
-        raise AttributeError(NO_MEMBER.format("engine"))
-
-    @property
-    def coordinator(self) -> Any:  # type: ignore[override]
-        """Raises `AttributeError`: a store of `tenure.connect` has no member."""
-        raise AttributeError(NO_MEMBER.format("coordinator"))
 
     @property
     def holder_pid(self) -> int:

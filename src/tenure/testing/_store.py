@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, ParamSpec, TypeVar
 
 from tenure._api.schedules.scheduler import Schedule
 from tenure._api.services.registry import Services
 from tenure._process.forks import PerProcess
-from tenure.store import Store
+from tenure.store import WithoutMember
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -44,24 +44,15 @@ class SandboxServices(Services):
         return schedule
 
 
-class SandboxStore(Store):
+class SandboxStore(WithoutMember):
     """Closing it does nothing: an application's shutdown closes the store that the next test needs."""
 
     _background: SandboxServices
+    _no_member = NO_MEMBER
 
     def __init__(self, backend: Backend, scheduler: DrivenScheduler) -> None:
         self._own(backend)
         self._background = SandboxServices(self._groups, self, scheduler)
-
-    @property
-    def engine(self) -> Any:  # type: ignore[override]
-        """Raises `AttributeError`."""
-        raise AttributeError(NO_MEMBER.format("engine"))
-
-    @property
-    def coordinator(self) -> Any:  # type: ignore[override]
-        """Raises `AttributeError`."""
-        raise AttributeError(NO_MEMBER.format("coordinator"))
 
     def _limiter_of(self, key: Key) -> None:
         """Every limit is exact. A limiter would remember windows by the real clock, and from one test to the next."""

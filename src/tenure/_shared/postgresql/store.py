@@ -9,7 +9,7 @@ from tenure._api.monitor import Metric, Overview
 from tenure._postgresql.backend import traits_of
 from tenure._postgresql.calls import late_error
 from tenure._postgresql.refresher import Refresher, watched_age_s
-from tenure._postgresql.store import WithoutMember
+from tenure._postgresql.store import InPostgres
 from tenure._process.forks import PerProcess
 from tenure._shared.descriptors import fill_standard_streams
 from tenure._shared.mapped_backend import MappedBackend, MappedMonitor
@@ -101,7 +101,7 @@ class SharedCopyMonitor(MappedMonitor):
         return super().state_hash()
 
 
-class SharedPostgresStore(WithoutMember):
+class SharedPostgresStore(InPostgres):
     """A store whose copy is in some process of this machine. It survives forks."""
 
     _backend: SharedCopyBackend
