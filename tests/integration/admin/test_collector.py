@@ -18,7 +18,7 @@ from tests.integration.cli.processes import NO_ANSWER, environment
 from tests.integration.services.runs import run_here
 
 import tenure
-from tenure._api.backend import Metric
+from tenure._api.monitor import Metric
 from tenure.errors import LockHeld
 
 client = pytest.importorskip("prometheus_client")
