@@ -141,8 +141,13 @@ def leased_snapshot(groups: Groups, max_age: Duration | None, prefix: Key) -> Sn
 
     The snapshot's other keys may be out of date.
     """
-    view = None if groups.sole is None or max_age is not None else groups.sole.leased_view(key_bytes(prefix))
-    return None if view is None else Snapshot(ReadView(pin(view)), 0.0, groups)
+    if groups.sole is None or max_age is not None:
+        return None
+    first = key_bytes(prefix)
+    if (leases := groups.sole.prefix_leases) is None or (view := groups.sole.view()) is None:
+        return None
+    # The holder of a shared replica may change at any moment, so the lease must be that of this very view.
+    return Snapshot(ReadView(pin(view)), 0.0, groups) if leases.covers(first) and leases.reader is view else None
 
 
 def merged(groups: Groups, snapshots: list[Snapshot], wanted: dict[str, Any]) -> Iterator[tuple[bytes, bytes]]:

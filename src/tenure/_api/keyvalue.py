@@ -17,7 +17,7 @@ import asyncio
 import math
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
-from tenure._api import commands, key_reads, own_writes, readiness, spans
+from tenure._api import commands, key_reads, readiness, spans
 from tenure._api.caching.calls import CacheCalls
 from tenure._api.codec import UNDECIDED, LeaseReads
 from tenure._api.commands import (
@@ -33,11 +33,12 @@ from tenure._api.commands import (
 )
 from tenure._api.groups import groups_of
 from tenure._api.json_values import AsyncJsonValues, JsonValues
+from tenure._api.limits.calls import AsyncLimitCalls, LimitCalls
 from tenure._api.locks import AsyncLock, AsyncSemaphore, Lock, Semaphore
 from tenure._api.locks.claims import ROLE
 from tenure._api.reads import TTL_MS, VALUE
 from tenure._api.services.calls import AsyncServiceCalls, ServiceCalls
-from tenure._api.services.limit_calls import AsyncLimitCalls, LimitCalls
+from tenure._api.settings import own_writes
 from tenure._api.transactions import Transactions
 from tenure._api.watching import AsyncWatch, Watch
 from tenure._docstrings import complete_docstrings
@@ -622,7 +623,7 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
 
     def __len__(self) -> int:
         """Return this member's number of keys, without a fence. A key that has just expired may still count."""
-        return sum(backend.count() for backend in self._groups.backends)
+        return sum(backend.monitor.count() for backend in self._groups.backends)
 
     @property
     def state_hash(self) -> int:
@@ -630,7 +631,7 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
 
         With `tenure.connect`, reading it raises `InvalidArgument`.
         """
-        return sum(backend.state_hash() for backend in self._groups.backends) % (1 << 64)
+        return sum(backend.monitor.state_hash() for backend in self._groups.backends) % (1 << 64)
 
     @property
     def json(self) -> JsonValues:

@@ -23,7 +23,7 @@ from tenure._api.commands import deadline_of, left_of
 from tenure._api.unconfirmed_state import UnconfirmedState
 from tenure._api.views import ReadView
 from tenure.config import timeout_seconds
-from tenure.errors import DiskFull, InvalidArgument, OutcomeUnknown, Refused, TenureError, Timeout, Unauthorized
+from tenure.errors import DiskFull, InvalidArgument, OutcomeUnknown, Refused, TenureError, Timeout
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -144,18 +144,18 @@ async def newest_state_async(backend: Backend, timeout: Duration | None, databas
             return pin(view)
     if isinstance(backend, PinningBackend):
         return backend.pin(database)
-    if not backend.may_block_a_loop:
+    if not backend.traits.may_block_a_loop:
         raise InvalidArgument(USE_RUN, field="snapshot")
     await backend.query_async(NEWEST_VERSION, left_of(deadline))  # so that an outage does not block the loop
     return CheckedState(backend, timeout_seconds(timeout))
 
 
 def unconfirmed(backend: Backend, state: PinnedState, view: View, database: int, refusal: TenureError) -> PinnedState:
-    """Return `state` as an `UnconfirmedState`, after PostgreSQL has refused the write that confirms expiries.
+    """Return `state` as an `UnconfirmedState`, after a read-only store has refused the write that confirms expiries.
 
-    Raises `refusal` for any other backend, database or kind of error.
+    Raises `refusal` for any other database or kind of error.
     """
-    if not backend.is_polled or database or type(refusal) not in {Refused, DiskFull, Unauthorized}:
+    if database or type(refusal) not in backend.traits.read_only_errors:
         raise refusal
     return UnconfirmedState(state, view, refusal)
 

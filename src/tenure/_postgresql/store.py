@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from tenure._postgresql.address import Address
 from tenure._postgresql.asking import await_first_copy
@@ -10,16 +10,16 @@ from tenure._postgresql.backend import InstanceBackend
 from tenure._postgresql.instance import Terms
 from tenure._postgresql.leases import checked_prefixes
 from tenure.config import as_seconds, refuse
-from tenure.store import Store
+from tenure.store import WithoutMember
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from tenure._api.commands import Key
-    from tenure._urls import PostgresqlUrl
     from tenure.config import Duration
+    from tenure.engine._network.urls import PostgresqlUrl
 
-__all__ = ["PostgresStore", "WithoutMember", "terms_of"]
+__all__ = ["InPostgres", "PostgresStore", "terms_of"]
 
 MAX_PAUSE_S = MAX_POLL_INTERVAL_S = 86400
 MIN_POLL_INTERVAL_S = 0.05
@@ -57,26 +57,17 @@ def terms_of(
     return Terms(address, checked_prefixes([*prefixes, *url.read_mostly]), pause_s, may_create, interval_s)
 
 
-class WithoutMember(Store):
+class InPostgres(WithoutMember):
     """The base of the stores in PostgreSQL, which run no Raft member and so have no engine."""
 
     _address: Address
-
-    @property
-    def engine(self) -> Any:  # type: ignore[override]
-        """Only a member has one."""
-        raise AttributeError(NO_MEMBER.format("engine"))
-
-    @property
-    def coordinator(self) -> Any:  # type: ignore[override]
-        """Only a member has one."""
-        raise AttributeError(NO_MEMBER.format("coordinator"))
+    _no_member = NO_MEMBER
 
     def __repr__(self) -> str:
         return f"<Store: {self._address}>"
 
 
-class PostgresStore(WithoutMember):
+class PostgresStore(InPostgres):
     """A store in PostgreSQL whose in-memory copy lives in this process. It stays usable in a forked child."""
 
     _backend: InstanceBackend

@@ -6,9 +6,9 @@ import sys
 
 import click
 
-from tenure._urls import PostgresqlUrl
 from tenure.cli.admin_options import EXIT_REFUSED, ask, echo_json
 from tenure.cli.store_options import database, located
+from tenure.engine._network.urls import PostgresqlUrl
 
 __all__ = ["database_url", "postgresql", "show_status"]
 
@@ -60,7 +60,7 @@ def show_status(location: PostgresqlUrl, timeout_s: float, *, as_json: bool) -> 
 
     with ask(lambda: database(location, timeout_s), as_json=as_json) as store:
         store.is_ready(timeout=timeout_s)
-        report, overview = StoreReport(store).status(shows_names=True), store._backend.overview()
+        report, overview = StoreReport(store).status(shows_names=True), store._backend.monitor.overview()
     facts = [(label, text) for label, text in overview.facts if label != "This instance"]
     if as_json:
         echo_json(report | {"headline": overview.headline, "facts": dict(facts)})

@@ -11,20 +11,22 @@ from typing import TYPE_CHECKING, Any, cast
 
 from tenure._api.backend import Backend
 from tenure._api.codec import LeaseReads
-from tenure._api.services.schedules import Schedule
-from tenure._api.services.settings_deferred import DeferredFeed
+from tenure._api.schedules.scheduler import Schedule
+from tenure._api.settings.deferred import DeferredFeed
 from tenure.errors import Closed
 from tenure.store import Store
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from tenure._api.schedules.plans import Plan
+    from tenure._api.schedules.scheduler import Scheduler
     from tenure._api.services.registry import Services
-    from tenure._api.services.schedule_plans import Plan
-    from tenure._api.services.schedules import Scheduler
     from tenure._core.read_source import ReadHandle
 
 __all__ = ["DeferredStore"]
+
+INTERFACE = {*dir(Backend), *Backend.__annotations__}
 
 
 @Backend.register
@@ -81,7 +83,7 @@ class DeferredBackend:
         self.close()
 
     def __getattr__(self, name: str) -> Any:
-        if self.opened is None and (name.startswith("_") or not hasattr(Backend, name)):
+        if self.opened is None and (name.startswith("_") or name not in INTERFACE):
             raise AttributeError(name)  # a debugger or gevent is looking
         return getattr(self.store()._backend, name)
 

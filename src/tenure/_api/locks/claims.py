@@ -270,7 +270,7 @@ class Claim:
 
     def ask(self) -> float:
         """Record that a request to acquire or renew the lock is about to be sent. Returns the instant, for `hold`."""
-        if self.terms.backend.clock_may_stop:
+        if self.terms.backend.traits.counts_wall_clock:
             self._asked_on = time.time()
         return now_s()
 

@@ -21,8 +21,8 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from tenure._api import reads
-from tenure._api.journals import ChangeReader, JournalSleep
-from tenure._api.watched_prefixes import WatchedPrefixes
+from tenure._api.watching.journals import ChangeReader, JournalSleep
+from tenure._api.watching.prefixes import WatchedPrefixes
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess, this_process
@@ -268,7 +268,7 @@ class Watchers:
 
         Silence proves nothing: a member that was cut off or removed reports no changes, just as an idle group does.
         """
-        max_age_s = max(CONFIRM_S, POLLS_PER_AGE * self._backend.poll_interval_s)
+        max_age_s = max(CONFIRM_S, POLLS_PER_AGE * self._backend.traits.poll_interval_s)
         while True:
             await asyncio.sleep(CONFIRM_S)
             began = now_s()
@@ -278,7 +278,7 @@ class Watchers:
                     if (age_s := await reads.replica_age_async(self._backend, max_age_s)) is not None:
                         self.confirmed_at = max(self.confirmed_at, began - age_s)
                 except (Timeout, NotLeader):
-                    if removal := (await background().aside(self._backend.notices)).get("removed"):
+                    if removal := (await background().aside(self._backend.monitor.notices)).get("removed"):
                         self._fail(Closed(f"no more changes arrive here, since {removal}"))
 
     def _remove_all(self) -> list[Subscription]:

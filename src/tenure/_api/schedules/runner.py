@@ -26,10 +26,10 @@ from tenure._api.codec import locks
 from tenure._api.locks.blocks import Block, Entry
 from tenure._api.locks.claims import Claim, Loss, Terms
 from tenure._api.locks.renewals import renewals
-from tenure._api.services.jobs import Job, Outcome, Run, logger
-from tenure._api.services.schedule_records import Record, read_record, replace_record
-from tenure._api.services.schedule_reports import Reports
-from tenure._api.services.timetables import date_of
+from tenure._api.schedules.jobs import Job, Outcome, Run, logger
+from tenure._api.schedules.records import Record, read_record, replace_record
+from tenure._api.schedules.reports import Reports
+from tenure._api.schedules.timetables import date_of
 from tenure._process import celery_pool, ending
 from tenure._process.background import background
 from tenure._process.clock import now_s
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from types import FrameType
 
     from tenure._api.backend import Backend
-    from tenure._api.services.schedule_plans import Plan
+    from tenure._api.schedules.plans import Plan
 
 __all__ = ["Runner"]
 
@@ -183,7 +183,9 @@ class Runner:
                 pause_s, is_blocked = RETRY_S, True
             if pause_s > 0 and not self._was_woken and self.is_wanted():
                 self._sleep = asyncio.get_running_loop().create_future()
-                await asyncio.wait([self._sleep], timeout=min(pause_s, self._backend.poll_interval_s or MAX_SLEEP_S))
+                await asyncio.wait(
+                    [self._sleep], timeout=min(pause_s, self._backend.traits.poll_interval_s or MAX_SLEEP_S)
+                )
             else:
                 await asyncio.sleep(0)
         problems.resolve(self._backend, "schedule_blocked", self.plan.name.encode())
@@ -274,7 +276,7 @@ class Runner:
         if due_ms is None and not is_asked:
             pause_s = (plan.timetable(max(after_ms, now_ms)) - now_ms) / 1000
             # Where writes are expensive, most processes should read that the run has begun, and not compete for it.
-            return pause_s + secrets.randbelow(1000) / 1000 * min(self._backend.write_pause_s / 2, pause_s / 10)
+            return pause_s + secrets.randbelow(1000) / 1000 * min(self._backend.traits.write_pause_s / 2, pause_s / 10)
         wanted = last.following(max(now_ms, after_ms + 1) if due_ms is None else due_ms)
         # A new schedule has missed nothing while its first process was starting.
         skips_from_ms = max(after_ms, admitted_ms) if last.state == "new" else after_ms

@@ -34,12 +34,12 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
 
 from tenure._api.activity import activity_of
 from tenure._api.codec import UNDECIDED, LimitShortcut
+from tenure._api.limits.counters import number_in
+from tenure._api.limits.credit import NO_GRANT, UNIT_BITS
+from tenure._api.limits.refusals import note_refusal
+from tenure._api.limits.sender import NO_ANSWER, Sender
+from tenure._api.limits.windows import Decision, Question, Window, check_amounts, name_of
 from tenure._api.reads import recent_state
-from tenure._api.services.limit_counters import number_in
-from tenure._api.services.limit_credit import NO_GRANT, UNIT_BITS
-from tenure._api.services.limit_refusals import note_refusal
-from tenure._api.services.limit_sender import NO_ANSWER, Sender
-from tenure._api.services.limit_windows import Decision, Question, Window, check_amounts, name_of
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
 from tenure._process.forks import this_process
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 
     from tenure._api.backend import Backend
     from tenure._api.commands import Key
-    from tenure._api.services.limit_windows import Name
+    from tenure._api.limits.windows import Name
     from tenure.config import Duration
 
 __all__ = ["Decision", "Limiter"]
@@ -168,7 +168,7 @@ class Limiter:
 
         Returns None if there is no replica, if the replica is behind `version` or too old, or if the count is in doubt.
         """
-        if self._backend.is_polled and recent_state(self._backend, 2 * FRESH_S) is None:
+        if self._backend.traits.replica_lag_s > FRESH_S and recent_state(self._backend, 2 * FRESH_S) is None:
             return None
         view = self._backend.view()
         if view is None or view.version < version:
@@ -301,7 +301,7 @@ class Limiter:
         finally:
             waits.close()
         if result is None:
-            raise Timeout(NO_ANSWER + self._backend.diagnosis())
+            raise Timeout(NO_ANSWER + self._backend.monitor.diagnosis())
         return result
 
     async def wait_async(self, waits: Waits[T | None]) -> T:
@@ -317,7 +317,7 @@ class Limiter:
         finally:
             waits.close()
         if result is None:
-            raise Timeout(NO_ANSWER + await asyncio.to_thread(self._backend.diagnosis))
+            raise Timeout(NO_ANSWER + await asyncio.to_thread(self._backend.monitor.diagnosis))
         return result
 
     # ---------------------------------------------------------------------------------------------------------- ending

@@ -15,11 +15,11 @@ from functools import partial, update_wrapper
 from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, TypeVar
 
 from tenure._api import commands, reads, spans
-from tenure._api.services.jobs import Run, caller_of, logger
-from tenure._api.services.participation import call_wrapped, takes_part
-from tenure._api.services.schedule_records import REQUESTS, Record
-from tenure._api.services.schedule_runner import Runner
-from tenure._api.services.timetables import date_of
+from tenure._api.schedules.jobs import Run, caller_of, logger
+from tenure._api.schedules.participation import call_wrapped, takes_part
+from tenure._api.schedules.records import REQUESTS, Record
+from tenure._api.schedules.runner import Runner
+from tenure._api.schedules.timetables import date_of
 from tenure._api.snapshots import span
 from tenure._compat.pickles import pickled_as_part_of
 from tenure._process import ending
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tenure._api.backend import Backend
-    from tenure._api.services.schedule_plans import Plan
+    from tenure._api.schedules.plans import Plan
 
 __all__ = ["LastRun", "Run", "Schedule", "Scheduler"]
 
@@ -241,7 +241,7 @@ class Scheduler:
     def _begin(self, runner: Runner) -> None:
         runner.begin()
         # With a `poll_interval`, each runner wakes that often, and looks for its own request.
-        if not self.backend.poll_interval_s and (self._asking is None or self._asking.done()):
+        if not self.backend.traits.poll_interval_s and (self._asking is None or self._asking.done()):
             self._asking = background().spawn(self._look_for_requests())
 
     async def _look_for_requests(self) -> None:

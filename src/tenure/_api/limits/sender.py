@@ -19,16 +19,16 @@ import math
 from typing import TYPE_CHECKING
 
 from tenure._api import problems
-from tenure._api.services import limit_counters as counters
-from tenure._api.services.limit_credit import Credit
+from tenure._api.limits import counters
+from tenure._api.limits.credit import Credit
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, Timeout
 
 if TYPE_CHECKING:
     from tenure._api.backend import Backend
-    from tenure._api.services.limit_counters import Batch, Steps
-    from tenure._api.services.limit_windows import Name, Question, Window
+    from tenure._api.limits.counters import Batch, Steps
+    from tenure._api.limits.windows import Name, Question, Window
 
 __all__ = ["NO_ANSWER", "Sender"]
 
@@ -181,7 +181,7 @@ class Sender:
         On a backend where each write burdens all processes (`write_pause_s`), the pause grows with the store's write
         rate.
         """
-        if not (least_s := self._backend.write_pause_s) or (view := self._backend.view()) is None:
+        if not (least_s := self._backend.traits.write_pause_s) or (view := self._backend.view()) is None:
             return PAUSE_S
         (then, former), self._seen = self._seen, (now_s(), view.version)
         writes_a_second = (self._seen[1] - former) / max(self._seen[0] - then, least_s)

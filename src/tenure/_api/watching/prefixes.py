@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING
 
 from tenure._api.changes import range_around
 from tenure._api.codec import watching
+from tenure._api.watching.coarsening import coarsened
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from tenure._api.backend import Backend
     from tenure._store.reading import View
     from tenure._store.watching import Interest
 
@@ -71,10 +71,10 @@ class WatchedPrefixes:
             for prefix in self._all:
                 self.interest.add(prefix)
 
-    def covering(self, backend: Backend) -> Collection[bytes]:
-        """Return the prefixes to ask the leader for. The backend may have merged them into fewer and shorter ones."""
+    def covering(self) -> Collection[bytes]:
+        """Return the prefixes to ask the leader for. Many prefixes are merged into fewer and shorter ones."""
         if self._removals >= len(self._all):
             self._covering, self._added, self._removals = (), self._all.copy(), 0
         if self._added:
-            self._covering, self._added = backend.covering(frozenset((*self._covering, *self._added))), set()
+            self._covering, self._added = coarsened(frozenset((*self._covering, *self._added))), set()
         return self._covering
