@@ -7,6 +7,7 @@ functions of `settings_proxy.py`, which alone serve installations without compil
 cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.object cimport PyObject, PyObject_GetAttr
+from cpython.ref cimport Py_XDECREF
 from libcpp.atomic cimport atomic, memory_order_acquire, memory_order_release
 
 from tenure._store.spare_references cimport (
@@ -94,7 +95,11 @@ cdef class SettingsReads:
             value = PyObject_GetAttr(<object>instance, name)
             return value if is_scalar(value) else self.for_reader(<object>instance, name, value)
         finally:
-            loan_end(&loan)
+            # A property may switch greenlets. Their loans can have the same address, so the mark may be a later reader's.
+            if instance == <PyObject*>(<SettingsCell>cell).instance:
+                loan_end(&loan)
+            else:
+                Py_XDECREF(instance)
 
 
 def read_from(SettingsReads proxy not None, SettingsCell cell not None) -> None:

@@ -151,6 +151,26 @@ def test_a_forked_child_follows_the_keys_too(addresses):
     assert run_program(addresses, program).split() == ["current", "current"]
 
 
+def test_a_property_that_switches_greenlets_brings_no_former_values_back(tmp_path):
+    """Without a GIL, each thread keeps a spare reference to the instance."""
+    greenlet = pytest.importorskip("greenlet")
+    main = greenlet.getcurrent()
+
+    @dataclass(frozen=True)
+    class Model:
+        n: int = 0
+        slow = property(lambda self: main.switch())
+
+    with tenure.open(tmp_path) as store:
+        settings = store.settings("app/", Model)
+        before, after = (greenlet.greenlet(lambda: settings.slow) for _ in range(2))
+        before.switch()
+        store.json["app/n"] = 1
+        for one in (after, before, after):
+            one.switch()
+        assert settings.n == 1
+
+
 def test_a_child_without_fork_hooks_does_not_show_its_parents_values(addresses):
     program = """
         import ctypes
