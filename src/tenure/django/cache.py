@@ -37,7 +37,6 @@ OPTIONS = ("database", "evictable", "max_age", "timeout", "serializer", "fail_op
 FAIL_OPEN_TIMEOUT_S = 1.0
 PICKLED = pickle.PROTO[0]
 CACHE_SESSIONS = "django.contrib.sessions.backends.cache"
-NOT_OPEN = LeaseReads(None, None)  # it answers no read
 
 T = TypeVar("T")
 F = TypeVar("F")
@@ -87,6 +86,8 @@ class TenureCache(BaseCache):
         stale_ms: the option "stale": for so long after an expiry, the other callers get the previous value meanwhile.
     """
 
+    _reads = LeaseReads(None, None)  # answers no read; here, since an unused cache can be pickled and this cannot
+
     def __init__(self, location: Any, params: Mapping[str, Any]) -> None:
         super().__init__(params)
         options = params.get("OPTIONS", {})
@@ -112,7 +113,6 @@ class TenureCache(BaseCache):
             location = location[0] if len(location) == 1 else tuple(location)
         self._location = location or None
         self.evictable = bool(options["evictable"]) if "evictable" in options else None
-        self._reads = NOT_OPEN
         self._is_validated_by_django = super().validate_key.__module__ == BaseCache.__module__
 
     @cached_property

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 import json
 import pickle
 import shutil
@@ -164,6 +165,27 @@ def test_under_a_lease_reads_skip_the_general_path_and_return_fresh_copies():
             return not general.mock_calls
 
         wait_until(need_no_general_path)
+
+
+@pytest.mark.parametrize("max_age", [None, 0, 0.001])
+def test_a_cache_in_use_shows_no_older_value_than_it_may(max_age):
+    with LocalCluster(3, config=STABLE) as cluster:
+        follower = cluster.followers[0]
+        cache_over(follower).set("a", 1)
+        assert cache_over(follower).get("a") == 1
+        for id in set(cluster.engines) - {follower.engine.member_id}:
+            cluster.kill(id)
+        cache = cache_over(follower, max_age=max_age, timeout=0.05)
+        reads = (cache.get, cache.has_key, lambda key: cache.get_many([key]), lambda key: asyncio.run(cache.aget(key)))
+        time.sleep(0.01)
+        for read in (cache.get, *reads):  # the first call opens the store, and so takes the general path
+            with pytest.raises(Timeout):
+                read("a")
+
+
+def test_an_unused_cache_can_be_copied_and_pickled():
+    cache = TenureCache("", {"KEY_PREFIX": "shop"})
+    assert [one.key_prefix for one in (copy.deepcopy(cache), pickle.loads(pickle.dumps(cache)))] == ["shop"] * 2
 
 
 def test_keys_get_the_warnings_of_django():

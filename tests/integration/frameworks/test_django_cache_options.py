@@ -93,7 +93,7 @@ def test_a_lock_that_meets_the_outage_first_raises_and_spares_the_next_calls(mon
 
 def test_while_reads_are_skipped_a_lease_does_not_answer_them():
     with LocalCluster(1) as cluster:
-        cache = cache_over(cluster.leader, fail_open=True)
+        cache = cache_over(cluster.leader, fail_open=True, timeout=HANG_S)  # a real outage's probe would end this one
         cache_over(cluster.leader).set("a", 1)
         wait_until(lambda: cache.get("a") == 1)
         outage = outages.outage_of(cluster.leader._backend)
