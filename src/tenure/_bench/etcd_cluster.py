@@ -20,6 +20,7 @@ __all__ = ["Members", "installed_version", "leads", "metric", "offers_keys_api",
 
 START_LIMIT_S = 30.0
 ANSWER_S = 10.0
+ELECTION_TIMEOUT_MS = 3000  # with etcd's 1000, a slow sync of the disk ends a term, and the calls under way fail
 KEYS_API_REMOVED_IN = (3, 6)
 
 
@@ -84,6 +85,7 @@ def three_members(directory: Path) -> Iterator[Members]:
                 "--listen-client-urls", f"http://127.0.0.1:{clients[i]}",
                 "--advertise-client-urls", f"http://127.0.0.1:{clients[i]}",
                 "--initial-cluster", cluster, "--initial-cluster-state", "new",
+                "--election-timeout", str(ELECTION_TIMEOUT_MS),
                 *(["--enable-v2"] if has_keys_api else []),
             ]  # fmt: skip
             log = directory / f"etcd-{i}.log"
