@@ -21,7 +21,7 @@ import pytest
 sys.path.append(str(Path(__file__).parents[1]))  # an installed wheel is tested from another folder
 
 from tests.harness import disturbances, leftovers, scheduling, speed, tiers
-from tests.harness.compiled_sources import ROOT, SDIST_LOCK, compiled_modules, same_version, trouble_with
+from tests.harness.compiled_sources import ROOT, SDIST_LOCK, compiled_modules, problem_with, same_version
 from tests.harness.file_lock import one_at_a_time
 from tests.harness.scheduling import needs_the_wheel, shared_folder
 
@@ -48,8 +48,8 @@ class FreshModulesOnly(importlib.abc.MetaPathFinder):
 
     def find_spec(self, fullname, path=None, target=None):
         source = self.modules.get(fullname)
-        if source is not None and (trouble := trouble_with(fullname, source, self.folder)):
-            pytest.exit(f"{trouble}.\n{REBUILD}", returncode=3)
+        if source is not None and (problem := problem_with(fullname, source, self.folder)):
+            pytest.exit(f"{problem}.\n{REBUILD}", returncode=3)
         return
 
 
@@ -85,11 +85,11 @@ def pytest_configure(config: pytest.Config) -> None:
     folder = package_folder()
     finder = FreshModulesOnly(folder)
     if config.args_source is not pytest.Config.ArgsSource.ARGS:
-        troubles = [
-            trouble for name, source in finder.modules.items() if (trouble := trouble_with(name, source, folder))
+        problems = [
+            problem for name, source in finder.modules.items() if (problem := problem_with(name, source, folder))
         ]
-        if troubles:
-            pytest.exit("\n".join([*troubles, REBUILD]), returncode=3)
+        if problems:
+            pytest.exit("\n".join([*problems, REBUILD]), returncode=3)
     sys.meta_path.insert(0, finder)
 
 

@@ -123,13 +123,13 @@ class Client:
     acknowledged: list[tuple[int, int]] = field(default_factory=list)  # (call_ns, ret_ns) of writes
     codes: dict[str, int] = field(default_factory=dict)
     slowest_ns: int = 0
-    trouble: BaseException | None = None
+    error: BaseException | None = None
 
     def run(self) -> None:
         try:
             self.work()
         except BaseException as error:  # noqa: BLE001 - told by Load.finish
-            self.trouble = error
+            self.error = error
 
     def work(self) -> None:
         source = random.Random(self.seed)
@@ -268,8 +268,8 @@ class Load:
             thread.join(2 * HANG_S)
         assert not any(thread.is_alive() for thread in self.threads), "a client never got an answer"
         for client in self.clients:
-            if client.trouble is not None:
-                raise client.trouble
+            if client.error is not None:
+                raise client.error
 
     def hush(self) -> None:
         """Send no new requests, and wait until all pending ones are answered."""

@@ -102,7 +102,7 @@ class Pipelines:
         self.refused = 0
         self.last_answered_ns = {f"p{i}": 0 for i in range(clients)}  # when each client last had all its replies
         self.too_slow: list[str] = []  # commands that timed out on an open connection
-        self.trouble: list[BaseException] = []
+        self.errors: list[BaseException] = []
         self.over = threading.Event()
         self.connections = itertools.count(seed * 1_000_000)
         self.threads = [
@@ -122,8 +122,8 @@ class Pipelines:
         for thread in self.threads:
             thread.join(self.answer_s[1] + HANG_S)
         assert not any(thread.is_alive() for thread in self.threads), "a client never got an answer"
-        if self.trouble:
-            raise self.trouble[0]
+        if self.errors:
+            raise self.errors[0]
 
     def wait_for_answers(self, count: int) -> None:
         """Wait until that many more commands were carried out."""
@@ -134,7 +134,7 @@ class Pipelines:
         try:
             self.work(name, random.Random(seed))
         except BaseException as error:  # noqa: BLE001 - told by finish
-            self.trouble.append(error)
+            self.errors.append(error)
 
     def work(self, name: str, source: random.Random) -> None:
         wire: Wire | None = None

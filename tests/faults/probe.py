@@ -35,14 +35,14 @@ class LeaseProbe:
         self.every_s = every_s
         self.reads: list[Read] = []
         self.over = threading.Event()
-        self.trouble: BaseException | None = None
+        self.error: BaseException | None = None
         self.thread = threading.Thread(target=self.run, daemon=True, name=name)
 
     def run(self) -> None:
         try:
             self.work()
         except BaseException as error:  # noqa: BLE001 - told at the end of the block
-            self.trouble = error
+            self.error = error
 
     def work(self) -> None:
         connection: Connection | None = None
@@ -78,5 +78,5 @@ class LeaseProbe:
         self.over.set()
         self.thread.join(HANG_S)
         assert not self.thread.is_alive(), "the probe never got an answer"
-        if self.trouble is not None:
-            raise self.trouble
+        if self.error is not None:
+            raise self.error

@@ -151,13 +151,13 @@ def test_the_printed_input_is_made_anew_by_a_shell(tmp_path):
     "begin",
     ["INVARIANT VIOLATED: a term fell", "==12== ERROR: libFuzzer: deadly signal", "a/b.cpp:1:2: runtime error: null"],
 )
-def test_the_excerpt_begins_with_the_trouble(begin):
+def test_the_excerpt_begins_with_the_error(begin):
     noise = "".join(f"#{i}\tNEW    cov: 1 ft: 1\n" for i in range(500))
     stack = "".join(f"    #{i} 0x1 in f\n" for i in range(9))
     assert excerpt(f"{noise}{begin}\n{stack}", lines=5).splitlines() == [begin, *stack.splitlines()[:4]]
 
 
-def test_without_known_trouble_the_excerpt_is_the_end():
+def test_without_a_known_error_the_excerpt_is_the_end():
     assert excerpt("a\nb\nc\n", lines=2) == "b\nc"
 
 

@@ -93,7 +93,7 @@ def built_module(name: str, package_folder: Path) -> Path | None:
     return None
 
 
-def trouble_with(name: str, source: Path, package_folder: Path) -> str | None:
+def problem_with(name: str, source: Path, package_folder: Path) -> str | None:
     """Why the module `name` must be rebuilt before it is tested: it is missing, or older than one of its sources."""
     built = built_module(name, package_folder)
     if built is None:

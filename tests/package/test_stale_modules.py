@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from tests.harness import compiled_sources
-from tests.harness.compiled_sources import ROOT, built_module, compiled_modules, dependencies, trouble_with
+from tests.harness.compiled_sources import ROOT, built_module, compiled_modules, dependencies, problem_with
 
 
 @pytest.fixture
@@ -38,28 +38,28 @@ def built_module_path(root: Path) -> Path:
     return root / "src" / "tenure" / "_core" / ("word" + importlib.machinery.EXTENSION_SUFFIXES[0])
 
 
-def trouble(root: Path):
-    return trouble_with("tenure._core.word", root / "cython/tenure/_core/word.pyx", root / "src/tenure")
+def problem(root: Path):
+    return problem_with("tenure._core.word", root / "cython/tenure/_core/word.pyx", root / "src/tenure")
 
 
-def test_a_module_younger_than_its_sources_is_no_trouble(tree):
-    assert trouble(tree) is None
+def test_a_module_younger_than_its_sources_is_no_problem(tree):
+    assert problem(tree) is None
 
 
 @pytest.mark.parametrize("name", ["word.pyx", "word.pxd", "word.hpp", "bits.hpp", "clock.pxd"])
 def test_a_touched_source_makes_its_module_stale(tree, name):
     os.utime(tree / "cython/tenure/_core" / name, (3000, 3000))
-    assert trouble(tree) == f"tenure._core.word is older than cython/tenure/_core/{name}"
+    assert problem(tree) == f"tenure._core.word is older than cython/tenure/_core/{name}"
 
 
 def test_a_source_the_module_does_not_use_does_not_matter(tree):
     os.utime(tree / "cython/tenure/_core/other.pxd", (3000, 3000))
-    assert trouble(tree) is None
+    assert problem(tree) is None
 
 
 def test_a_missing_module_is_named(tree):
     built_module_path(tree).unlink()
-    assert trouble(tree) == "tenure._core.word is not built for this interpreter"
+    assert problem(tree) == "tenure._core.word is not built for this interpreter"
 
 
 def test_a_run_over_a_missing_module_stops_and_names_the_command(tmp_path):

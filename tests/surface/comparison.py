@@ -132,4 +132,4 @@ def breaks(old: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[str]:
                 if whole in after or whole not in before:  # otherwise it is gone entirely, which is reported once
                     yield f"{section} {name}: gone"
             elif what != after[name]:
-                yield from (f"{section} {name}: {trouble}" for trouble in RULES[section](what, after[name]))
+                yield from (f"{section} {name}: {problem}" for problem in RULES[section](what, after[name]))

@@ -17,8 +17,8 @@ def broken() -> dict[str, str]:
     """Every break, with the first release whose programs meet it."""
     now, found = described(ROOT), {}
     for release in releases():
-        for trouble in breaks(offered(release), now):
-            found.setdefault(trouble, release)
+        for problem in breaks(offered(release), now):
+            found.setdefault(problem, release)
     return found
 
 
@@ -29,7 +29,7 @@ def test_every_release_is_recorded(release):
 
 def test_nothing_that_a_release_offered_is_gone_or_stricter(broken):
     excepted = tomllib.loads(EXCEPTIONS.read_text())
-    left = [f"{trouble} (in {release})" for trouble, release in broken.items() if trouble not in excepted]
+    left = [f"{problem} (in {release})" for problem, release in broken.items() if problem not in excepted]
     assert not left, "other than in a release:\n" + "\n".join(left)
 
 
@@ -58,7 +58,7 @@ OLD = {
 
 
 @pytest.mark.parametrize(
-    ("section", "name", "now", "trouble"),
+    ("section", "name", "now", "problem"),
     [
         ("python", "tenure.Store", None, "python tenure.Store: gone"),
         ("python", GET, None, "python tenure.a.Store.get: gone"),
@@ -87,12 +87,12 @@ OLD = {
         ("c_interface", "tenure_capi[0]", "uint64_t version", "was uint32_t version"),
     ],
 )
-def test_what_counts_as_a_break(section, name, now, trouble):
+def test_what_counts_as_a_break(section, name, now, problem):
     changed = {**OLD[section], name: now}
     if now is None:
         del changed[name]
     (found,) = breaks(OLD, {**OLD, section: changed})
-    assert trouble in found
+    assert problem in found
 
 
 def test_more_is_no_break():

@@ -24,7 +24,7 @@ from tenure._net.transport cimport (
     transport_route, transport_send_data, transport_set_handshake_timeout, transport_set_identity,
     transport_set_peer_destinations, transport_set_tls, transport_statistics, transport_tick, transport_totals,
 )
-from tenure._net.route import TROUBLES
+from tenure._net.route import DIAL_ERRORS
 from tenure._dev.raft.node cimport Message
 from tenure._raft.types cimport Message as CMessage
 from tenure._raft.types cimport Snapshot, entries_push, message_release
@@ -230,7 +230,8 @@ cdef class Endpoint:
         if route == NULL:
             raise KeyError(id)
         for i in range(route.count):
-            destinations.append((*written_destination(&route.destinations[i].at), TROUBLES.get(route.destinations[i].trouble)))
+            destinations.append(
+                (*written_destination(&route.destinations[i].at), DIAL_ERRORS.get(route.destinations[i].last_error)))
         return {"met": written_destination(&route.met), "places": destinations}
 
     def remove_peer(self, uint64_t id) -> None:

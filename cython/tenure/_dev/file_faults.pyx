@@ -98,7 +98,7 @@ cdef enum Kind:
 
 KIND_NAMES = {"sync": SYNC, "write": WRITE, "rename": RENAME, "preallocate": PREALLOCATE, "open": OPEN, "read": READ}
 
-cdef struct Trouble:
+cdef struct InjectedError:
     uint64_t calls
     uint64_t at                 # the call that fails, counted from 1; 0 = none
     bint onwards                # and every later one
@@ -131,7 +131,7 @@ cdef struct HeldName:
     char path[PATH_BYTES]
     char to[PATH_BYTES]         # HELD_RENAME
 
-cdef Trouble troubles[KINDS]
+cdef InjectedError injected_errors[KINDS]
 cdef bint holding = False
 cdef size_t short_write = 0
 cdef uint64_t stall_at = 0
@@ -145,11 +145,11 @@ cdef const FileHooks* real = file_hooks_production()
 
 cdef int meet(Kind kind, uint64_t* call) noexcept nogil:
     """Count a call; the errno it has to fail with, or 0. Under the mutex."""
-    cdef Trouble* trouble = &troubles[<int> kind]
-    trouble.calls += 1
-    call[0] = trouble.calls
-    if trouble.at and (trouble.calls == trouble.at or (trouble.onwards and trouble.calls > trouble.at)):
-        return trouble.errno_value
+    cdef InjectedError* injected = &injected_errors[<int> kind]
+    injected.calls += 1
+    call[0] = injected.calls
+    if injected.at and (injected.calls == injected.at or (injected.onwards and injected.calls > injected.at)):
+        return injected.errno_value
     return 0
 
 
@@ -602,7 +602,7 @@ cdef configure_item(str item):
         if number is None:
             raise ValueError(f"not the name of an errno: {reason!r}")
         kind = <int> KIND_NAMES[name.removeprefix("fail_")]
-        troubles[kind].at, troubles[kind].onwards, troubles[kind].errno_value = first, onwards, number
+        injected_errors[kind].at, injected_errors[kind].onwards, injected_errors[kind].errno_value = first, onwards, number
     else:
         raise ValueError(f"not a storage fault: {item!r}")
 
@@ -628,7 +628,7 @@ def clear() -> None:
     file_hooks_install(NULL)
     faults_lock()
     drop_everything()
-    memset(troubles, 0, sizeof(troubles))
+    memset(injected_errors, 0, sizeof(injected_errors))
     holding = False
     short_write = stall_at = stall_ns = 0
     faults_unlock()
@@ -649,4 +649,4 @@ def let_syncs_go() -> None:
 
 def calls() -> dict[str, int]:
     """How often each kind of operation was called since `configure`."""
-    return {name: troubles[<int> kind].calls for name, kind in KIND_NAMES.items()}
+    return {name: injected_errors[<int> kind].calls for name, kind in KIND_NAMES.items()}

@@ -29,7 +29,7 @@ cdef inline Peer* find_peer(Transport* t, uint64_t id) noexcept nogil:
     return NULL
 
 # Reports the peer as unreachable, only once until it is connected with an empty queue again.
-cdef void note_trouble(Transport* t, Peer* peer) noexcept nogil
+cdef void note_error(Transport* t, Peer* peer) noexcept nogil
 
 cdef void connection_close(Transport* t, Connection* c, int reason) noexcept nogil     # twice is fine
 # Dials the peer's next address. After the last one there is a delay.

@@ -21,8 +21,8 @@ from tenure._core.reserve cimport RANK_VITAL, takes_reserve
 from tenure._net.buffer cimport buffer_release
 from tenure._net.resolver cimport Lookup, resolver_descriptor, resolver_start, resolver_stop, resolver_take
 from tenure._net.route cimport (
-    ROUTE_ADDRESS, ROUTE_WAIT, TROUBLE_BROKEN, TROUBLE_TIMEOUT, TROUBLE_TURNED_AWAY, RouteStep, Trouble, route_answer,
-    route_failed, route_lost, route_needs_names, route_next, trouble_of_errno,
+    DIAL_ERROR_BROKEN, DIAL_ERROR_TIMEOUT, DIAL_ERROR_TURNED_AWAY, ROUTE_ADDRESS, ROUTE_WAIT, DialError, RouteStep,
+    dial_error_of_errno, route_answer, route_failed, route_lost, route_needs_names, route_next,
 )
 from tenure._net.socket cimport (
     ECONNABORTED, EINPROGRESS, SHUT_RDWR, SOCK_CLOEXEC, SOCK_NONBLOCK, SOCK_STREAM, accept4, connect, shutdown, sockaddr,
@@ -107,7 +107,7 @@ cdef bint peer_source_host(Transport* t, uint64_t id, char* host, uint32_t room)
     return strncmp(host, b"127.", 4) != 0 and strncmp(host, b"::ffff:127.", 11) != 0 and strcmp(host, b"::1") != 0
 
 
-cdef void note_trouble(Transport* t, Peer* peer) noexcept nogil:
+cdef void note_error(Transport* t, Peer* peer) noexcept nogil:
     """To be reported once, until the peer is connected with an empty queue again."""
     if not peer.reported:
         peer.reported = True
@@ -164,10 +164,10 @@ cdef void redial_soon(Peer* peer) noexcept nogil:
     peer.dial_at_ns = 0
 
 
-cdef Trouble trouble_of(int reason) noexcept nogil:
+cdef DialError dial_error_of(int reason) noexcept nogil:
     if reason == CLOSE_TIMEOUT:
-        return TROUBLE_TIMEOUT
-    return TROUBLE_TURNED_AWAY if reason == CLOSE_REFUSED else TROUBLE_BROKEN
+        return DIAL_ERROR_TIMEOUT
+    return DIAL_ERROR_TURNED_AWAY if reason == CLOSE_REFUSED else DIAL_ERROR_BROKEN
 
 
 cdef void connection_close(Transport* t, Connection* c, int reason) noexcept nogil:
@@ -195,7 +195,7 @@ cdef void connection_close(Transport* t, Connection* c, int reason) noexcept nog
     if peer.outbound == c:
         peer.outbound = NULL
         if c.state == OPEN:
-            note_trouble(t, peer)
+            note_error(t, peer)
             peer.statistics.since_ns = clock_monotonic_ns()
             if peer.statistics.since_ns - c.since_ns >= STEADY_NS:
                 peer.backoff_ns = BACKOFF_START_NS
@@ -203,7 +203,7 @@ cdef void connection_close(Transport* t, Connection* c, int reason) noexcept nog
             redial_later(t, peer)
         else:
             if reason != CLOSE_LOCAL:
-                route_failed(&peer.route, trouble_of(reason))
+                route_failed(&peer.route, dial_error_of(reason))
             peer.dial_at_ns = 0     # the next address, if there is one
 
 
@@ -234,13 +234,13 @@ cdef void dial(Transport* t, Peer* peer, int64_t monotonic_ns) noexcept nogil:
         return
     fd = socket(address.storage.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0)
     if fd < 0:
-        route_failed(&peer.route, trouble_of_errno(errno))
+        route_failed(&peer.route, dial_error_of_errno(errno))
         redial_later(t, peer)
         return
     tcp_set_sending(fd)
     # EINPROGRESS is the usual answer; another error is found again by the event that epoll gives for it
     if connect(fd, <sockaddr*>&address.storage, address.bytes) != 0 and errno != EINPROGRESS and errno != EINTR:
-        route_failed(&peer.route, trouble_of_errno(errno))
+        route_failed(&peer.route, dial_error_of_errno(errno))
         close(fd)
         t.statistics.closed[<int>CLOSE_ERROR] += 1
         peer.dial_at_ns = 0

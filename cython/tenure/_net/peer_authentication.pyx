@@ -17,7 +17,7 @@ from tenure._net.handshake cimport (
     REFUSAL_NONE, REFUSAL_OLDER, REFUSAL_VERSION, Hello, Refusal, Refused,
     hello_decode, hello_encode, hello_judge, incarnation_judge, refused_decode, refused_encode,
 )
-from tenure._net.route cimport route_failed, route_reached, trouble_of_errno
+from tenure._net.route cimport dial_error_of_errno, route_failed, route_reached
 from tenure._net.socket cimport SHUT_WR, SOL_SOCKET, SO_ERROR, getsockopt, recv, shutdown, socklen_t
 from tenure._net.tls cimport (
     TLS_IN_THE_CLEAR, TLS_REFUSED, TLS_SECURE, TLS_WAS_REFUSED, stream_send, tls_free, tls_shake, tls_wants_writable,
@@ -40,7 +40,7 @@ cdef void finish_connecting(Transport* t, Connection* c) noexcept nogil:
     cdef socklen_t bytes = sizeof(error)
     if getsockopt(c.fd, SOL_SOCKET, SO_ERROR, &error, &bytes) != 0 or error != 0:
         connection_close(t, c, CLOSE_ERROR)
-        route_failed(&c.peer.route, trouble_of_errno(error))
+        route_failed(&c.peer.route, dial_error_of_errno(error))
         return
     if not watch(t, EPOLL_CTL_MOD, c.fd, c.token, EPOLLIN | EPOLLRDHUP):
         connection_close(t, c, CLOSE_ERROR)

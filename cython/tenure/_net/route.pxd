@@ -14,15 +14,15 @@ from tenure._net.tcp cimport SocketAddress
 cdef enum:
     ROUTE_DESTINATIONS = 3
 
-cdef enum Trouble:
-    TROUBLE_NONE = 0
-    TROUBLE_NAME = 1            # the name does not resolve
-    TROUBLE_NAMES = 2           # the name servers do not answer
-    TROUBLE_REFUSED = 3         # the connection was refused
-    TROUBLE_TIMEOUT = 4
-    TROUBLE_UNREACHABLE = 5     # no route to the host
-    TROUBLE_TURNED_AWAY = 6     # the handshake was refused, by either side
-    TROUBLE_BROKEN = 7          # the connection was closed, or broke the protocol
+cdef enum DialError:
+    DIAL_ERROR_NONE = 0
+    DIAL_ERROR_NAME = 1         # the name does not resolve
+    DIAL_ERROR_NAMES = 2        # the name servers do not answer
+    DIAL_ERROR_REFUSED = 3      # the connection was refused
+    DIAL_ERROR_TIMEOUT = 4
+    DIAL_ERROR_UNREACHABLE = 5  # no route to the host
+    DIAL_ERROR_TURNED_AWAY = 6  # the handshake was refused, by either side
+    DIAL_ERROR_BROKEN = 7       # the connection was closed, or broke the protocol
 
 cdef enum RouteStep:
     ROUTE_ADDRESS = 0           # try this one
@@ -38,7 +38,7 @@ cdef struct Place:
     bint numeric
     uint64_t lookup             # the number of the one that is under way; 0: none
     bint answered               # and not tried since
-    int32_t trouble             # Trouble: why the last attempt failed
+    int32_t last_error          # DialError: why the last attempt failed
     uint32_t count
     SocketAddress addresses[NAME_ADDRESSES]
 
@@ -64,8 +64,8 @@ cdef RouteStep route_next(
     Route* route, Resolver* resolver, uint64_t peer, int64_t monotonic_ns, const SocketAddress** address) noexcept nogil
 # True if a destination was waiting for this answer.
 cdef bint route_answer(Route* route, const Lookup* lookup) noexcept nogil
-cdef void route_failed(Route* route, Trouble trouble) noexcept nogil
+cdef void route_failed(Route* route, DialError error) noexcept nogil
 cdef void route_reached(Route* route) noexcept nogil
 # The connection is gone: start a new round, and resolve names again.
 cdef void route_lost(Route* route) noexcept nogil
-cdef Trouble trouble_of_errno(int code) noexcept nogil
+cdef DialError dial_error_of_errno(int code) noexcept nogil

@@ -13,14 +13,14 @@ from tenure._net.tcp cimport SocketAddress, tcp_resolve, tcp_set_port
 cdef enum:
     PATIENCE_NS = 1000000000    # for a name, before the addresses of its last answer are tried
 
-TROUBLES = {
-    TROUBLE_NAME: "name_unknown",
-    TROUBLE_NAMES: "name_servers_silent",
-    TROUBLE_REFUSED: "refused",
-    TROUBLE_TIMEOUT: "timed_out",
-    TROUBLE_UNREACHABLE: "unreachable",
-    TROUBLE_TURNED_AWAY: "turned_away",
-    TROUBLE_BROKEN: "broken",
+DIAL_ERRORS = {
+    DIAL_ERROR_NAME: "name_unknown",
+    DIAL_ERROR_NAMES: "name_servers_silent",
+    DIAL_ERROR_REFUSED: "refused",
+    DIAL_ERROR_TIMEOUT: "timed_out",
+    DIAL_ERROR_UNREACHABLE: "unreachable",
+    DIAL_ERROR_TURNED_AWAY: "turned_away",
+    DIAL_ERROR_BROKEN: "broken",
 }
 
 
@@ -85,13 +85,13 @@ cdef bint is_ready(Route* route, Place* place, Resolver* resolver, uint64_t peer
     if place.lookup == 0 and resolver != NULL:
         place.lookup = resolver_ask(resolver, peer, place.at.host)
     if place.lookup == 0:
-        place.trouble = TROUBLE_NAMES
+        place.last_error = DIAL_ERROR_NAMES
         return True
     if route.patience_ns == 0:
         route.patience_ns = monotonic_ns + PATIENCE_NS
     if monotonic_ns < route.patience_ns:
         return False
-    place.trouble = TROUBLE_NAMES
+    place.last_error = DIAL_ERROR_NAMES
     return True
 
 
@@ -119,8 +119,8 @@ cdef RouteStep route_next(
     return ROUTE_END
 
 
-cdef inline bint is_of_names(int32_t trouble) noexcept nogil:
-    return trouble == TROUBLE_NAME or trouble == TROUBLE_NAMES
+cdef inline bint is_of_names(int32_t last_error) noexcept nogil:
+    return last_error == DIAL_ERROR_NAME or last_error == DIAL_ERROR_NAMES
 
 
 cdef bint route_answer(Route* route, const Lookup* lookup) noexcept nogil:
@@ -137,10 +137,10 @@ cdef bint route_answer(Route* route, const Lookup* lookup) noexcept nogil:
     place.answered = True
     if lookup.code != 0:
         silent = lookup.code == EAI_AGAIN or lookup.code == EAI_FAIL or lookup.code == EAI_MEMORY or lookup.code == EAI_SYSTEM
-        place.trouble = TROUBLE_NAMES if silent else TROUBLE_NAME
+        place.last_error = DIAL_ERROR_NAMES if silent else DIAL_ERROR_NAME
         return True
-    if is_of_names(place.trouble):
-        place.trouble = TROUBLE_NONE
+    if is_of_names(place.last_error):
+        place.last_error = DIAL_ERROR_NONE
     place.count = 0
     for i in range(lookup.count):
         other = lookup.found[i]
@@ -156,17 +156,17 @@ cdef bint route_answer(Route* route, const Lookup* lookup) noexcept nogil:
     return True
 
 
-cdef void route_failed(Route* route, Trouble trouble) noexcept nogil:
+cdef void route_failed(Route* route, DialError error) noexcept nogil:
     # if an old address was tried because the lookup failed, report the lookup as the problem
-    if route.tried < route.count and not is_of_names(present(route).trouble):
-        present(route).trouble = trouble
+    if route.tried < route.count and not is_of_names(present(route).last_error):
+        present(route).last_error = error
 
 
 cdef void route_reached(Route* route) noexcept nogil:
     cdef Place* place
     if route.tried < route.count and route.next_address > 0:
         place = present(route)
-        place.trouble = TROUBLE_NONE
+        place.last_error = DIAL_ERROR_NONE
         route.met = place.at
         route.met_address = route.dialled
         route.first = (route.first + route.tried) % route.count
@@ -180,11 +180,11 @@ cdef void route_lost(Route* route) noexcept nogil:
     rewind(route)
 
 
-cdef Trouble trouble_of_errno(int code) noexcept nogil:
+cdef DialError dial_error_of_errno(int code) noexcept nogil:
     if code == ECONNREFUSED:
-        return TROUBLE_REFUSED
+        return DIAL_ERROR_REFUSED
     if code == ETIMEDOUT:
-        return TROUBLE_TIMEOUT
+        return DIAL_ERROR_TIMEOUT
     if code == EHOSTUNREACH or code == ENETUNREACH or code == EADDRNOTAVAIL:
-        return TROUBLE_UNREACHABLE
-    return TROUBLE_BROKEN
+        return DIAL_ERROR_UNREACHABLE
+    return DIAL_ERROR_BROKEN

@@ -21,7 +21,7 @@ from tenure._net.buffer cimport (
     Buffer, buffer_commit, buffer_consume, buffer_front, buffer_release, buffer_reserve, buffer_room, buffer_size,
 )
 from tenure._net.connections cimport (
-    BACKOFF_START_NS, LISTENER_SLOT, RESOLVER_SLOT, accept_some, connection_close, dial, enter, find_peer, leave, note_trouble,
+    BACKOFF_START_NS, LISTENER_SLOT, RESOLVER_SLOT, accept_some, connection_close, dial, enter, find_peer, leave, note_error,
     redial_soon, take_answers, token_of, want_writable, watch,
 )
 from tenure._net.frame cimport (
@@ -222,11 +222,11 @@ cdef void write_output(Transport* t, Connection* c) noexcept nogil:
                 connection_close(t, c, CLOSE_ERROR)
             return
         buffer_consume(&c.output, count)
-    c.peer.reported = c.peer.report_due     # a pending report must still be made; otherwise the trouble is over
+    c.peer.reported = c.peer.report_due     # a pending report must still be made; otherwise the error is over
     want_writable(t, c, False)
 
 
-cdef void report_trouble(Transport* t) noexcept nogil:
+cdef void report_errors(Transport* t) noexcept nogil:
     cdef size_t i = 0
     if not t.reports_due:
         return
@@ -378,7 +378,7 @@ cdef char* frame_begin(Transport* t, Peer* peer, uint64_t bytes) noexcept nogil:
         into = buffer_reserve(&c.output, bytes, t.max_queued_bytes)
     if into == NULL:
         peer.statistics.dropped_messages += 1
-        note_trouble(t, peer)
+        note_error(t, peer)
     return into
 
 
@@ -426,7 +426,7 @@ cdef void transport_flush(Transport* t) noexcept nogil:
         c = t.peers.data[i].outbound
         if c != NULL and c.state == OPEN and not c.blocked and buffer_size(&c.output):
             write_output(t, c)
-    report_trouble(t)
+    report_errors(t)
     leave(t)
 
 
@@ -458,7 +458,7 @@ cdef bint transport_on_event(Transport* t, uint64_t token, uint32_t events) noex
                 write_output(t, c)
             if c.fd >= 0 and events & (EPOLLIN | EPOLLRDHUP | EPOLLHUP | EPOLLERR):
                 read_input(t, c)
-    report_trouble(t)
+    report_errors(t)
     leave(t)
     return True
 
@@ -488,7 +488,7 @@ cdef void transport_tick(Transport* t, int64_t monotonic_ns) noexcept nogil:
         peer = t.peers.data[i]
         if peer.outbound == NULL and peer.dial_at_ns <= monotonic_ns:
             dial(t, peer, monotonic_ns)
-    report_trouble(t)
+    report_errors(t)
     leave(t)
 
 

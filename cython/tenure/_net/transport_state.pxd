@@ -101,7 +101,7 @@ cdef struct Peer:
     int64_t dial_at_ns
     int64_t backoff_ns
     uint32_t secret             # which secret is presented to it; the next after each refusal
-    bint reported               # trouble was reported and is not over
+    bint reported               # an error was reported and is not over
     bint report_due
     bint was_connected
     bint has_other_groups       # its last WELCOME named another number of groups

@@ -238,8 +238,8 @@ def parse_settings(
         (own_id,) = named
     if not isinstance(own_id, int) or own_id not in named:
         known = ", ".join(map(str, sorted(named)))
-        trouble = ASK_FOR_ID if own_id is None else f"{own_id!r} is not one of the members"
-        raise InvalidArgument(f"id: {trouble}: {known}", field="id")
+        problem = ASK_FOR_ID if own_id is None else f"{own_id!r} is not one of the members"
+        raise InvalidArgument(f"id: {problem}: {known}", field="id")
     own = dict(named[own_id])
     own = {name: table[name] for name in LISTENS if name in table} | own
     said = {

@@ -1,7 +1,7 @@
 from typing import Any, final
 
 from tenure._dev.raft.node import Message
-from tenure._net.route import TROUBLES as TROUBLES
+from tenure._net.route import DIAL_ERRORS as DIAL_ERRORS
 from tenure._net.tls import SecureContext
 
 @final

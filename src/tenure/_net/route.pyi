@@ -1,1 +1,1 @@
-TROUBLES: dict[int, str]
+DIAL_ERRORS: dict[int, str]

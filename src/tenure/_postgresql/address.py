@@ -8,7 +8,7 @@ import re
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
-from tenure._postgresql import troubles
+from tenure._postgresql import errors
 from tenure.config import refuse
 from tenure.engine._network.password_files import read_password
 from tenure.errors import CredentialsError, InvalidArgument
@@ -60,7 +60,7 @@ class Address:
     ) -> None:
         self.password_file = password_file
         self._has_connected = False
-        self._diagnosis: tuple[str, troubles.Trouble] | None = None  # the last diagnosed login error, by its message
+        self._diagnosis: tuple[str, errors.ServerError] | None = None  # the last diagnosed login error, by its message
         self.name = name
         self.schema = schema_of(name)
         self._function = source if callable(source) else None
@@ -86,7 +86,7 @@ class Address:
         return (self.parameters or {}).get("connect_timeout", os.environ.get("PGCONNECT_TIMEOUT"))
 
     def connect(self, factor: int = 1) -> psycopg.Connection[Any]:
-        """Open a connection, or raise `Trouble`. This blocks, and may call the application's function.
+        """Open a connection, or raise `ServerError`. This blocks, and may call the application's function.
 
         `factor` multiplies the default connect timeout.
         """
@@ -94,14 +94,14 @@ class Address:
         try:
             connection = self._connect(parameters)
         except psycopg.Error as error:
-            raise self._trouble_of(error, parameters) from None  # psycopg's error contains the password
+            raise self._error_of(error, parameters) from None  # psycopg's error contains the password
         except Exception as error:  # noqa: BLE001 - for example, a secrets service is unreachable
-            raise troubles.Trouble(f"the function that connects has raised {error!r}") from None
+            raise errors.ServerError(f"the function that connects has raised {error!r}") from None
         if not isinstance(connection, psycopg.Connection):
             text = (
                 f"the function that connects has returned a {type(connection).__name__}: return `psycopg.connect(...)`"
             )
-            raise troubles.Trouble(text, InvalidArgument)
+            raise errors.ServerError(text, InvalidArgument)
         self._has_connected = True
         return connection
 
@@ -115,7 +115,7 @@ class Address:
             try:
                 parameters["password"] = read_password(self.password_file, "password_file")
             except CredentialsError as error:
-                raise troubles.Trouble(str(error)) from None
+                raise errors.ServerError(str(error)) from None
         return parameters | dict(given)
 
     def _connect(self, parameters: dict[str, Any] | None) -> object:
@@ -126,13 +126,13 @@ class Address:
             connection.commit()  # commits any settings that the function has made
         return connection
 
-    def _trouble_of(self, error: psycopg.Error, parameters: dict[str, Any] | None) -> troubles.Trouble:
-        trouble = troubles.of_connecting(text := str(error))
+    def _error_of(self, error: psycopg.Error, parameters: dict[str, Any] | None) -> errors.ServerError:
+        failure = errors.of_connecting(text := str(error))
         if isinstance(error, psycopg.errors.ConnectionTimeout):
-            return troubles.Silence(str(trouble))
+            return errors.Silence(str(failure))
         # Only `open` needs to know whether the cause lasts, so a running instance spares the server the second login.
-        if trouble.error is not None or parameters is None or error.pgconn is None or self._has_connected:
-            return trouble
+        if failure.error is not None or parameters is None or error.pgconn is None or self._has_connected:
+            return failure
         if self._diagnosis is None or self._diagnosis[0] != text:
             self._diagnosis = (text, diagnose(text, parameters, CONNECT_S))
         return copy.copy(self._diagnosis[1])

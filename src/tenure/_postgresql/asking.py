@@ -77,7 +77,7 @@ def await_first_copy(instance: Instance) -> None:
     progress, deadline = -1, now_s()
     try:
         helper.post(instance.add, call)
-        while not helper.wait_for(bell, call.is_over, 0.01) and instance.trouble is None:
+        while not helper.wait_for(bell, call.is_over, 0.01) and instance.last_error is None:
             if progress != (progress := instance.tables.statements):
                 deadline = now_s() + OPENING_S
             elif now_s() > deadline:
@@ -86,8 +86,8 @@ def await_first_copy(instance: Instance) -> None:
         helper.post(instance.forsake, call)
     if isinstance(call.outcome, TenureError) and not isinstance(call.outcome, Timeout):
         raise call.outcome
-    if (trouble := instance.trouble) is not None and trouble.error is not None and trouble.is_lasting:
-        raise trouble.error(f"{instance.terms.address}: {trouble}")
+    if (failure := instance.last_error) is not None and failure.error is not None and failure.is_lasting:
+        raise failure.error(f"{instance.terms.address}: {failure}")
 
 
 def end(instance: Instance, limit_s: float) -> None:

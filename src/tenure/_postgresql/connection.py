@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 import psycopg
 from psycopg.pq import ConnStatus, DiagnosticField, ExecStatus
 
+from tenure._postgresql.errors import UNREACHABLE, ServerError, Silence, of_statement, one_line
 from tenure._postgresql.naps import Nap
-from tenure._postgresql.troubles import UNREACHABLE, Silence, Trouble, of_statement, one_line
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import this_process
@@ -31,7 +31,7 @@ TUPLES, FAILED = int(ExecStatus.TUPLES_OK), int(ExecStatus.FATAL_ERROR)
 
 
 class Connection:
-    """A non-blocking libpq connection, bound to the event loop that created it. Failures raise `Trouble`.
+    """A non-blocking libpq connection, bound to the event loop that created it. Failures raise `ServerError`.
 
     Attributes:
         made_at: when the connection was made, by `now_s`.
@@ -68,7 +68,7 @@ class Connection:
         except TimeoutError:
             raise Silence(f"no connection was made in {limit_s:g} s: {UNREACHABLE}") from None
         except RuntimeError as error:
-            raise Trouble(f"no thread can be started to connect ({error}): raise the process's limits") from None
+            raise ServerError(f"no thread can be started to connect ({error}): raise the process's limits") from None
         finally:
             is_awaited = False
 
@@ -88,13 +88,13 @@ class Connection:
         except BaseException as error:
             self.close()
             if isinstance(error, psycopg.Error):
-                raise Trouble(f"the connection was lost ({one_line(str(error))}): {UNREACHABLE}") from None
+                raise ServerError(f"the connection was lost ({one_line(str(error))}): {UNREACHABLE}") from None
             raise
         self._is_busy = False
         if self._pq.status != ConnStatus.OK:
             self.close()
         if failure is not None:
-            raise trouble_of(failure, is_open=self.is_open)
+            raise server_error_of(failure, is_open=self.is_open)
         return found
 
     async def _results(self, text: bytes, silence_s: float) -> tuple[PGresult | None, PGresult | None]:
@@ -129,13 +129,13 @@ class Connection:
                 self.close()
 
 
-def trouble_of(failure: PGresult, *, is_open: bool) -> Trouble:
+def server_error_of(failure: PGresult, *, is_open: bool) -> ServerError:
     state, severity, text = (
         (failure.error_field(field) or b"").decode(errors="replace")
         for field in (DiagnosticField.SQLSTATE, DiagnosticField.SEVERITY_NONLOCALIZED, DiagnosticField.MESSAGE_PRIMARY)
     )
     if not state:
-        return Trouble(f"the connection was lost ({one_line(failure.error_message.decode(errors='replace'))})")
+        return ServerError(f"the connection was lost ({one_line(failure.error_message.decode(errors='replace'))})")
     return of_statement(state, text, is_rolled_back=is_open and severity == "ERROR")
 
 

@@ -9,7 +9,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from tenure._api import problems
-from tenure._postgresql.troubles import NO_KEY, STANDBY, Trouble
+from tenure._postgresql.errors import NO_KEY, STANDBY, ServerError
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ OUTDATED = (
 
 
 class Installer:
-    """Checks each new connection once. Only the `Instance`'s task uses it. Failures raise `Trouble`.
+    """Checks each new connection once. Only the `Instance`'s task uses it. Failures raise `ServerError`.
 
     Attributes:
         is_writable: whether the database role could append at the last check, or has appended since.
@@ -63,9 +63,9 @@ class Installer:
         number, found = self._tables.session.connections, await self._tables.inspect()
         if found.is_standby:
             self._tables.session.disconnect()
-            raise Trouble(STANDBY)
+            raise ServerError(STANDBY)
         if found.exists and not found.has_key:
-            raise Trouble(NO_KEY)
+            raise ServerError(NO_KEY)
         has_snapshot = has_marker = found.exists
         if found.exists and (is_new_server or found.is_outdated):
             has_snapshot, has_marker = await self._tables.contents()
@@ -79,14 +79,14 @@ class Installer:
 
     async def _create(self, *, exists: bool) -> Findings:
         if self._has_seen_store:
-            raise Trouble(EMPTY.format(self._command) if exists else GONE)
+            raise ServerError(EMPTY.format(self._command) if exists else GONE)
         if not self._may_create:
-            raise Trouble(FORBIDDEN.format(self._command), InvalidArgument)
+            raise ServerError(FORBIDDEN.format(self._command), InvalidArgument)
         if exists and not await self._tables.is_unused():  # new rows would make a data-only restore fail
-            raise Trouble(EMPTY.format(self._command))
+            raise ServerError(EMPTY.format(self._command))
         await self._tables.install()
         if not (await self._tables.contents())[0]:  # only the log has rows
-            raise Trouble(EMPTY.format(self._command))
+            raise ServerError(EMPTY.format(self._command))
         problems.log(logger, logging.WARNING, CREATED, self._address, self._address.schema)
         return await self._tables.inspect()
 
@@ -97,8 +97,8 @@ class Installer:
         """
         try:
             await self._tables.install()
-        except Trouble as trouble:
-            if trouble.state is None:
+        except ServerError as error:
+            if error.state is None:
                 raise
 
     async def _upgrade(self, found: Findings) -> None:
@@ -107,10 +107,10 @@ class Installer:
         if found.is_owner and found.is_writable:
             try:
                 await self._tables.install()
-            except Trouble as trouble:
-                if trouble.state is None:
+            except ServerError as error:
+                if error.state is None:
                     raise
-                cause = f". This instance could not do it: {trouble}"
+                cause = f". This instance could not do it: {error}"
             else:
                 problems.log(logger, logging.INFO, "%s has got the functions of this release", self._address)
                 await self._tables.inspect()

@@ -20,12 +20,12 @@ from tenure._postgresql import clock
 from tenure._postgresql.author import Author, chance
 from tenure._postgresql.calls import Calls, new_id
 from tenure._postgresql.copy import Copy
+from tenure._postgresql.errors import MISSING, READ_ONLY, STANDBY, ServerError
 from tenure._postgresql.installer import Installer
 from tenure._postgresql.naps import Nap
 from tenure._postgresql.rows import FORMAT, Epoch, Unknown
 from tenure._postgresql.servers import Servers
 from tenure._postgresql.tables import Tables
-from tenure._postgresql.troubles import MISSING, READ_ONLY, STANDBY, Trouble
 from tenure._postgresql.upkeep import Upkeep
 from tenure._process.background import background
 from tenure._process.clock import now_s
@@ -73,7 +73,7 @@ class Instance:
     """Serves one process's calls to a store. Background thread only, except `check`, `diagnosis` and attributes.
 
     Attributes:
-        trouble: the last error; None once the copy was brought up to date after it.
+        last_error: the last error; None once the copy was brought up to date after it.
         confirmed_at: when the copy was last known to be up to date.
         index: the log index of the state that readers see.
         counts: event counters for the metrics.
@@ -89,7 +89,7 @@ class Instance:
         self.installer = Installer(self.tables, terms.address, may_create=terms.may_create)
         self.upkeep = Upkeep(self.tables)
         self.calls = Calls()
-        self.trouble: Trouble | None = None
+        self.last_error: ServerError | None = None
         self.counts = collections.Counter[str]()
         self.on_change: Callable[[], object] | None = None
         self.confirmed_at = -math.inf
@@ -101,7 +101,7 @@ class Instance:
         self._id = new_id()
         self._has_reached_end = False  # on this connection
         self._end: Callable[[], TenureError] | None = None  # makes the error for all further calls
-        self._last_trouble: tuple[float, str] = (-math.inf, "")
+        self._noted_error: tuple[float, str] = (-math.inf, "")
         self._failures = 0  # consecutive ones
         self._retry_at = self._append_at = self._duty_at = 0.0
         self._task: asyncio.Task[None] | None = None
@@ -129,14 +129,14 @@ class Instance:
 
     def measure(self) -> None:
         """Schedule a measurement of the tables' size (`Upkeep.size`), unless the server is failing."""
-        if self._end is None and self.trouble is None and self.copy.ledger is not None:
+        if self._end is None and self.last_error is None and self.copy.ledger is not None:
             self.upkeep.measure()
             self._wake()
 
     def diagnosis(self) -> str:
         """Return what keeps calls from being answered, as a suffix for an error message."""
-        noted_at, text = self._last_trouble
-        if self.trouble is None and now_s() > noted_at + REMEMBERED_S:
+        noted_at, text = self._noted_error
+        if self.last_error is None and now_s() > noted_at + REMEMBERED_S:
             ledger = self.copy.ledger
             if ledger is not None and not all(one.is_leased for one in ledger.prefixes.copy().values()):
                 text = LEASE_WAIT
@@ -150,7 +150,7 @@ class Instance:
 
     async def finish(self) -> None:
         """Wait for pending writes and maintenance, but not for lock waiters. Returns early if the server fails."""
-        while self._task is not None and self.trouble is None:
+        while self._task is not None and self.last_error is None:
             if not self.upkeep.is_busy and all(call.waits_since != math.inf for call in self.calls.front()[0]):
                 return
             await asyncio.sleep(0.005)
@@ -197,10 +197,10 @@ class Instance:
     async def _try_step(self) -> float:
         try:
             return await self._step()
-        except Trouble as trouble:
-            self._note(trouble)
+        except ServerError as error:
+            self._note(error)
         except MemoryError:
-            self._note(Trouble("this process has no memory for its copy: give it more, or delete keys"))
+            self._note(ServerError("this process has no memory for its copy: give it more, or delete keys"))
         except Unknown as unknown:
             address = str(self.terms.address)
             message = f"{address} has {unknown}, which this release of tenure does not know: upgrade this instance"
@@ -208,15 +208,15 @@ class Instance:
             self._stop(lambda: NewerFormat(message, path=address, found=FORMAT + 1, supported=FORMAT))
         return 0.0
 
-    def _note(self, trouble: Trouble) -> None:
+    def _note(self, error: ServerError) -> None:
         self.counts["failures"] += 1
-        if str(trouble) != self._last_trouble[1] or (self.trouble is None and now_s() > self._last_trouble[0] + 60):
-            problems.log(logger, logging.WARNING, "%s: %s", self.terms.address, trouble)
-        self.trouble, self._last_trouble = trouble.with_traceback(None), (now_s(), str(trouble))
+        if str(error) != self._noted_error[1] or (self.last_error is None and now_s() > self._noted_error[0] + 60):
+            problems.log(logger, logging.WARNING, "%s: %s", self.terms.address, error)
+        self.last_error, self._noted_error = error.with_traceback(None), (now_s(), str(error))
         self._has_reached_end = False
-        if trouble.state in MISSING:
+        if error.state in MISSING:
             self.installer.doubt()
-        elif trouble.state == READ_ONLY:  # as after a switchover
+        elif error.state == READ_ONLY:  # as after a switchover
             self.tables.session.renew_soon()
         self._retry_at = now_s() + min(
             FIRST_RETRY_S * (2 ** min(self._failures, 10) - 1), LAST_RETRY_S
@@ -299,7 +299,7 @@ class Instance:
         known = self.copy.left or self.copy.ledger
         try:
             self.servers.accept(server, Epoch() if known is None else known.epoch)
-        except Trouble:
+        except ServerError:
             self.tables.session.disconnect()
             raise
         if server.identity != before.identity:
@@ -317,7 +317,7 @@ class Instance:
         if self.copy.left is not None and self.copy.ledger is not None:
             try:
                 self.servers.compare(self.copy.ledger.epoch, self.copy.left.epoch)
-            except Trouble:
+            except ServerError:
                 self._resume()
                 self.tables.session.disconnect()
                 raise
@@ -347,11 +347,11 @@ class Instance:
                 reply = await self.tables.tail(ledger.number, ledger.hash)
             else:
                 reply = await self.tables.exchange(ledger.number, ledger.hash, self.servers.present, self._id, offer)
-        except Trouble as trouble:
-            if offer is not None and trouble.state is not None:
+        except ServerError as error:
+            if offer is not None and error.state is not None:
                 if offer.row is not None and offer.row.epoch is not None:  # all writes wait for that row
                     first = [call for call in writes.values() if not call.is_sent]
-                self._note_refusal(trouble, first)
+                self._note_refusal(error, first)
             raise
         arrived = clock.now()
         took_s = (arrived.lease_ns - sent.lease_ns) / 1e9
@@ -370,9 +370,9 @@ class Instance:
                 await self._confirm(sent, fenced, has_epoch=False)
             elif not writes:
                 self.tables.session.renew_soon()
-                raise Trouble(NO_EPOCH)
+                raise ServerError(NO_EPOCH)
 
-    def _note_refusal(self, trouble: Trouble, first: list[Call]) -> None:
+    def _note_refusal(self, failure: ServerError, first: list[Call]) -> None:
         """Back off from appending after the server rolled a statement back. Reads continue meanwhile.
 
         `first` has the calls that no earlier statement carried. They count as unsent, and fail unless the error is an
@@ -382,8 +382,8 @@ class Instance:
         self._duty_at = now_s() + DUTY_BACK_OFF_S
         for call in first:
             call.mark_unsent()
-            if trouble.error is not None:
-                self.calls.end(call, trouble.error(f"{self.terms.address}: {trouble}"))
+            if failure.error is not None:
+                self.calls.end(call, failure.error(f"{self.terms.address}: {failure}"))
 
     def _note_fate(self, offer: Offer, reply: Reply, first: list[Call], took_s: float) -> None:
         has_lost, is_heard = reply.has_lost, reply.outcome in {b"end", b"more"}
@@ -409,7 +409,7 @@ class Instance:
         self._has_reached_end = False
         if reply.outcome == b"standby":
             self.tables.session.disconnect()
-            raise Trouble(STANDBY)
+            raise ServerError(STANDBY)
         if reply.identity != self.servers.present.identity:
             await self._meet_server()
             return False
@@ -455,9 +455,9 @@ class Instance:
         if has_epoch:
             copy.confirm(sent)
         self.confirmed_at = sent.lease_ns / 1e9
-        if self.trouble is not None and self._failures > 1:
+        if self.last_error is not None and self._failures > 1:
             problems.log(logger, logging.INFO, "%s is reached again", self.terms.address)
-        self.trouble, self._failures = None, 0
+        self.last_error, self._failures = None, 0
         for call in fenced:
             call.is_fenced = True
             if call in self.calls.reads:
@@ -484,4 +484,4 @@ class Instance:
                     call, OutcomeUnknown(f"the rows that may have answered the request are gone: {ANY_FATE}")
                 )
         if is_lost:
-            raise Trouble("its log lacks this copy's last row, and is loaded again; if that repeats, restore it")
+            raise ServerError("its log lacks this copy's last row, and is loaded again; if that repeats, restore it")

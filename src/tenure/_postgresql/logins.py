@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from psycopg import pq
 from psycopg.conninfo import make_conninfo
 
-from tenure._postgresql.troubles import of_connecting, one_line, wrong_option
+from tenure._postgresql.errors import of_connecting, one_line, wrong_option
 from tenure._process.clock import now_s
 from tenure._process.greenlets import unpatched
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from psycopg.pq.abc import PGconn
 
-    from tenure._postgresql.troubles import Trouble
+    from tenure._postgresql.errors import ServerError
 
 __all__ = ["diagnose"]
 
@@ -34,7 +34,7 @@ EVENTS = {int(pq.PollingStatus.READING): select.POLLIN, int(pq.PollingStatus.WRI
 new_poll = unpatched("select", "poll")
 
 
-def diagnose(text: str, parameters: Mapping[str, Any], limit_s: float) -> Trouble:
+def diagnose(text: str, parameters: Mapping[str, Any], limit_s: float) -> ServerError:
     """Repeat a failed login to learn its SQLSTATE, and return the error for its message `text`.
 
     This blocks for up to about `limit_s` seconds.

@@ -70,7 +70,7 @@ def overview_of(instance: Instance) -> Overview:
     background().post(instance.measure)
     with contextlib.suppress(Overdue, RuntimeError):
         background().run(instance.upkeep.measured, MEASURING_S)
-    values, ledger, trouble = values_of(instance), instance.copy.ledger, instance.trouble
+    values, ledger, error = values_of(instance), instance.copy.ledger, instance.last_error
     facts = [("Store", str(instance.terms.address).removeprefix("the store "))]
     if ledger is not None and math.isfinite(values["copy_age_seconds"]):
         facts += [
@@ -84,8 +84,8 @@ def overview_of(instance: Instance) -> Overview:
     facts.append(
         ("This instance", "{statements:,} statements, {appends:,} rows, {conflicts:,} conflicts".format_map(counts))
     )
-    if trouble is not None:
-        return Overview("PostgreSQL does not serve the store", [*facts, ("Cause", str(trouble))], needs_attention=True)
+    if error is not None:
+        return Overview("PostgreSQL does not serve the store", [*facts, ("Cause", str(error))], needs_attention=True)
     if counts["losses"]:
         return Overview(
             "PostgreSQL has lost acknowledged writes since this instance began", facts, needs_attention=True

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from tenure._postgresql.errors import ServerError
 from tenure._postgresql.rows import Epoch, Server
-from tenure._postgresql.troubles import Trouble
 
 if TYPE_CHECKING:
     from tenure._postgresql.copy import Copy
@@ -36,16 +36,16 @@ class Servers:
         self._refused: tuple[bytes, int] | None = None  # so that its store is not loaded again at each attempt
 
     def accept(self, server: Server, own: Epoch) -> None:
-        """Make `server` the present one, or raise `Trouble` if it is known to be older than the copy's epoch `own`."""
+        """Make `server` the present one, or raise `ServerError` if it is known to be older than the copy's epoch `own`."""
         # Servers made from one image have the same system. Only physical copies also share the table's number.
         is_related = (server.system, server.table) == (own.server.system, own.server.table)
         is_older_timeline = is_related and 0 < server.timeline < own.server.timeline
         if is_older_timeline or self._refused == (server.identity, own.first_version):
-            raise Trouble(REPLACED)
+            raise ServerError(REPLACED)
         self.present = server
 
     def compare(self, found: Epoch, own: Epoch) -> None:
-        """Raise `Trouble` if the present server, which lacks the local copy's last row, is a former primary.
+        """Raise `ServerError` if the present server, which lacks the local copy's last row, is a former primary.
 
         `found` is the last epoch in the server's log, and `own` the copy's. On a promoted or restored server, `found`
         was written elsewhere, or is later than `own`. A former primary still has an older epoch that it wrote itself.
@@ -57,7 +57,7 @@ class Servers:
             and found.first_version < own.first_version
         ):
             self.present, self._refused = Server(), (server.identity, own.first_version)
-            raise Trouble(REPLACED)
+            raise ServerError(REPLACED)
 
 
 def is_same(server: Server, former: Server) -> bool:

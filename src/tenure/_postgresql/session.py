@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from tenure._api import problems
 from tenure._postgresql.connection import Connection
-from tenure._postgresql.troubles import Silence, Trouble, of_statement
+from tenure._postgresql.errors import ServerError, Silence, of_statement
 from tenure._process.background import background
 from tenure._process.clock import now_s
 
@@ -58,7 +58,7 @@ class GrowingTimeout:
 
 
 class Session:
-    """Runs statements on the current connection, for one task at a time. Failures raise `Trouble`.
+    """Runs statements on the current connection, for one task at a time. Failures raise `ServerError`.
 
     Attributes:
         statements: the number of statements sent.
@@ -70,7 +70,7 @@ class Session:
         self._address = address
         self._connection: Connection | None = None
         self._successor: Connection | None = None  # takes over once the running statement has ended
-        self._connecting: asyncio.Task[Trouble | None] | None = None
+        self._connecting: asyncio.Task[ServerError | None] | None = None
         self._is_busy = False
         self._failed_renewals = 0
         self._used_at = self._renew_at = 0.0
@@ -85,8 +85,8 @@ class Session:
         """Close the current connection, if any, and open a new one."""
         if self._connection is not None:
             self._connection.close()
-        if (trouble := await self._start_connecting()) is not None:
-            raise trouble
+        if (error := await self._start_connecting()) is not None:
+            raise error
 
     def renew_soon(self) -> None:
         """Bring the connection's replacement forward, since the address may lead to a new primary by now."""
@@ -102,24 +102,24 @@ class Session:
                 connection.close()
         self._connecting = self._successor = None
 
-    def _start_connecting(self) -> asyncio.Task[Trouble | None]:
+    def _start_connecting(self) -> asyncio.Task[ServerError | None]:
         if self._connecting is None or self._connecting.done():
             self._connecting = background().spawn(self._connect())
         return self._connecting
 
-    async def _connect(self) -> Trouble | None:
+    async def _connect(self) -> ServerError | None:
         """Open the next connection. A failure is returned, not raised, and leaves the current connection in use."""
         try:
             self._successor = await Connection.to(self._address, self._connect_timeout.factor)
-        except Trouble as trouble:
-            if isinstance(trouble, Silence):
+        except ServerError as error:
+            if isinstance(error, Silence):
                 self._connect_timeout.grow()
             if self.usable_for_s() and not self._failed_renewals:
                 text = "%s: the present connection is kept, since no new one can be made: %s"
-                problems.log(logger, logging.WARNING, text, self._address, trouble)
+                problems.log(logger, logging.WARNING, text, self._address, error)
             self._renew_at = now_s() + min(NEXT_ATTEMPT_S * 2 ** min(self._failed_renewals, 10), RENEWAL_S)
             self._failed_renewals += 1
-            return trouble
+            return error
         if not self._is_busy:
             self._switch()
         return None
@@ -138,7 +138,7 @@ class Session:
         Statements that are slow by nature pass their own timeout multiplier as `growth`.
         """
         if self._connection is None or not self._connection.is_open:
-            raise Trouble("the server has closed the connection")
+            raise ServerError("the server has closed the connection")
         began, growth = now_s(), growth or self._statement_timeout
         if began >= self._renew_at:
             self._start_connecting()
@@ -163,7 +163,7 @@ class Session:
         fields = [result.get_value(0, column) or b"" for column in range(result.nfields)]
         if fields[0].startswith(FAILED):
             _, state, message = fields[0].decode(errors="replace").split(" ", 2)
-            if isinstance(trouble := of_statement(state, message, is_rolled_back=True), Silence):
+            if isinstance(error := of_statement(state, message, is_rolled_back=True), Silence):
                 growth.grow()
-            raise trouble
+            raise error
         return fields

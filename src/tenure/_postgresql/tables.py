@@ -14,9 +14,9 @@ from importlib import resources
 from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._postgresql.address import schema_of
+from tenure._postgresql.errors import BUSY, CANCELLED, ServerError
 from tenure._postgresql.rows import Post, Server
 from tenure._postgresql.session import GrowingTimeout, Session
-from tenure._postgresql.troubles import BUSY, CANCELLED, Trouble
 from tenure._process.clock import now_s
 
 if TYPE_CHECKING:
@@ -175,7 +175,7 @@ class Findings(NamedTuple):
 
 
 class Tables:
-    """Runs the statements of one store, for one task at a time. Failures raise `Trouble`."""
+    """Runs the statements of one store, for one task at a time. Failures raise `ServerError`."""
 
     def __init__(self, address: Address) -> None:
         self.session = Session(address)
@@ -265,8 +265,8 @@ class Tables:
                 b"SELECT @.identity(), system_identifier, left(pg_walfile_name(pg_current_wal_lsn()), 8)"
                 b" FROM pg_control_system()"
             )
-        except Trouble as trouble:
-            if trouble.state in {None, BUSY, CANCELLED}:
+        except ServerError as error:
+            if error.state in {None, BUSY, CANCELLED}:
                 raise
             (identity,), system, timeline = await self._row(b"SELECT @.identity()"), b"0", b"0"
         started_us, table = identity.split(b"/")
@@ -288,13 +288,13 @@ class Tables:
     # ------------------------------------------------------------------------------------------------------- snapshots
 
     async def newest_snapshot(self) -> Snapshot:
-        """Return the latest snapshot's metadata. Raises `Trouble` if there is none, as during a restore."""
+        """Return the latest snapshot's metadata. Raises `ServerError` if there is none, as during a restore."""
         found = await self._row(
             YIELDING + b"SELECT n, encode(hash, 'base64'), id, pieces, encode(summary, 'base64')"
             b" FROM @.snapshots JOIN @.log USING (n) ORDER BY n DESC LIMIT 1"
         )
         if not found:
-            raise Trouble("the store has no snapshot: wait for its restore to end, or restore all of its tables")
+            raise ServerError("the store has no snapshot: wait for its restore to end, or restore all of its tables")
         number, row_hash, snapshot_id, pieces, summary = found
         return Snapshot(int(number), a2b_base64(row_hash), int(snapshot_id), int(pieces), a2b_base64(summary))
 
@@ -302,7 +302,9 @@ class Tables:
         """Read one chunk of a snapshot's dump."""
         text = b"SELECT encode(body, 'base64') FROM @.pieces WHERE id = %d AND piece = %d" % (snapshot.id, number)
         if not (found := await self._row(text, self._bulk)):
-            raise Trouble("a piece of the newest snapshot is missing: if that lasts, restore all of the store's tables")
+            raise ServerError(
+                "a piece of the newest snapshot is missing: if that lasts, restore all of the store's tables"
+            )
         return a2b_base64(found[0])
 
     async def add_piece(self, snapshot: Snapshot, piece: bytes) -> Snapshot:

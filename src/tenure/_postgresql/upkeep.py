@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING
 from tenure._api import problems
 from tenure._postgresql import tables as statements
 from tenure._postgresql.calls import new_id
+from tenure._postgresql.errors import ServerError
 from tenure._postgresql.tables import Snapshot
-from tenure._postgresql.troubles import Trouble
 from tenure._process.clock import now_s
 
 if TYPE_CHECKING:
@@ -107,13 +107,13 @@ class Upkeep:
             await anext(chore)
         except StopAsyncIteration:
             self._chores.remove(chore)
-        except Trouble as trouble:
+        except ServerError as error:
             self._chores.remove(chore)
             problems.log(
                 logger,
                 logging.WARNING,
                 "the upkeep of the store's tables has failed, and is repeated later: %s",
-                trouble,
+                error,
             )
 
     def give_up(self) -> None:

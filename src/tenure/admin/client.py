@@ -184,15 +184,15 @@ class AdminClient:
             time.sleep(PAUSE_S)
 
     def _ask(self, method: str, path: str, request: Mapping[str, Any] | None, timeout: float) -> dict[str, Any]:
-        trouble: Exception = ConnectionError("no admin address was given")
+        last_error: Exception = ConnectionError("no admin address was given")
         for address in self.addresses:
             try:
                 status, answer = self._exchange(address, method, path, request, timeout)
             except Timeout as error:
-                trouble = error
+                last_error = error
                 continue
             except OSError as error:
-                trouble = ConnectionError(f"cannot reach {address}: {error}")
+                last_error = ConnectionError(f"cannot reach {address}: {error}")
                 continue
             try:
                 return judged(address, status, answer)
@@ -201,10 +201,10 @@ class AdminClient:
                 if request is not None and "target" in error.details:  # keeps leaders away from the member asked
                     request = {**request, "target": error.details["target"]}
                 if not isinstance(leader, str):
-                    trouble = error
+                    last_error = error
                     continue
             return judged(leader, *self._exchange(leader, method, path, request, timeout))
-        raise trouble
+        raise last_error
 
     def _exchange(
         self, address: str, method: str, path: str, request: Mapping[str, Any] | None, timeout: float

@@ -189,8 +189,8 @@ def peer_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
         yield Family("peer_connected", "gauge", "1 while this member is connected to the peer", reached)
         since = [Sample(labels, one["for_s"]) for labels, one in peers]
         yield Family("peer_state_seconds", "gauge", "how long the peer has been connected or disconnected", since)
-        troubles = [Sample(labels | {"trouble": one["trouble"]}, 1) for labels, one in peers if one["trouble"]]
-        yield Family("peer_trouble", "gauge", "1 for the reason why the peer cannot be reached", troubles)
+        peer_errors = [Sample(labels | {"trouble": one["trouble"]}, 1) for labels, one in peers if one["trouble"]]
+        yield Family("peer_trouble", "gauge", "1 for the reason why the peer cannot be reached", peer_errors)
 
 
 def counter_metrics(report: Mapping[str, Any]) -> Iterator[Family]:

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 __all__: list[str] = []
 
-TROUBLES = {
+PEER_ERRORS = {
     "name_unknown": "the host name is unknown",
     "name_servers_silent": "the name servers do not answer",
     "refused": "nothing listens there",
@@ -125,7 +125,7 @@ def unreachable_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
     """A line for each peer that a member cannot reach, with the remedy."""
     return [
         f"member {report['member_id']} cannot reach member {peer['id']} at {peer['address']} "
-        f"(for {peer['for_s']:.0f} s): {TROUBLES.get(peer['trouble'], peer['trouble'])}"
+        f"(for {peer['for_s']:.0f} s): {PEER_ERRORS.get(peer['trouble'], peer['trouble'])}"
         + (f"; {REMEDIES[peer['trouble']]}" if peer["trouble"] in REMEDIES else "")
         for report in reports
         for peer in report.get("peers", ())

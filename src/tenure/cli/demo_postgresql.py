@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from tenure._postgresql.errors import ServerError
 from tenure._postgresql.store import PostgresStore, terms_of
 from tenure._postgresql.tables import Tables
-from tenure._postgresql.troubles import Trouble
 from tenure._process.background import background
 from tenure.errors import TenureError
 
@@ -157,7 +157,7 @@ async def drop(address: Address) -> None:
     try:
         await tables.session.connect()
         await tables.drop()
-    except Trouble as trouble:
-        click.echo(f"tenure: drop the schema {address.schema} yourself, since {trouble}", err=True)
+    except ServerError as error:
+        click.echo(f"tenure: drop the schema {address.schema} yourself, since {error}", err=True)
     finally:
         tables.session.disconnect()

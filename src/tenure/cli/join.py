@@ -302,21 +302,21 @@ class Joiner:
 
     def _step(self, name: str, attempt: Callable[[], bool]) -> None:
         """Repeat `attempt` until it succeeds or can no longer succeed."""
-        trouble: Exception | None = None
+        last_error: Exception | None = None
         while True:
             if self._stopping.is_set():
                 raise Refused("stopped while joining")
             if time.monotonic() > self._deadline:
-                raise Timeout(f"not {name} in time") from trouble
+                raise Timeout(f"not {name} in time") from last_error
             try:
                 if attempt():
                     break
             except (OutcomeUnknown, OSError) as error:  # includes Timeout and unreachable members
-                trouble = error
+                last_error = error
             except TenureError as error:
                 if not error.retryable:
                     raise
-                trouble = error
+                last_error = error
             self._stopping.wait(PAUSE_S)
         id = self._engine.member_id
         logger.info("member %d is %s", id, name, extra={"event": "joining", "member": id, "step": name})

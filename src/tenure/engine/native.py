@@ -372,8 +372,8 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
             self._calls.check()
             raise Timeout("the host did not report its peer connections in time")
         return tuple(
-            PeerInfo(id, format_address(host, port), connected, since_ns / 1e9, trouble)
-            for id, host, port, connected, since_ns, trouble, belongs in found
+            PeerInfo(id, format_address(host, port), connected, since_ns / 1e9, error)
+            for id, host, port, connected, since_ns, error, belongs in found
             if belongs
         )
 

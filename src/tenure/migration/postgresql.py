@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
 from tenure._postgresql.calls import MAX_VALUE_BYTES, new_id
+from tenure._postgresql.errors import STANDBY, ServerError
 from tenure._postgresql.rows import Row
 from tenure._postgresql.store import PostgresStore
 from tenure._postgresql.tables import Snapshot, Tables
-from tenure._postgresql.troubles import STANDBY, Trouble
 from tenure._process.background import background
 from tenure._storage import records
 from tenure._storage.snapshot_file import SnapshotFolder
@@ -64,8 +64,8 @@ def restore(path: Path, address: Address) -> Manifest:
         driver = loaded(file, manifest)
     try:
         background().run(lambda: fill(Tables(address), driver, IN_USE.format(address, address.schema)))
-    except Trouble as trouble:
-        raise MigrationError(f"{address}: {trouble}") from None
+    except ServerError as error:
+        raise MigrationError(f"{address}: {error}") from None
     return manifest
 
 
@@ -89,7 +89,7 @@ async def fill(tables: Tables, driver: Driver, in_use: str) -> None:
     try:
         await tables.session.connect()
         if (await tables.inspect()).is_standby:
-            raise Trouble(STANDBY)
+            raise ServerError(STANDBY)
         await tables.install()
         if (await tables.size())[0] > 1 or (await tables.newest_snapshot()).number:
             raise MigrationError(in_use)
@@ -101,8 +101,8 @@ async def fill(tables: Tables, driver: Driver, in_use: str) -> None:
         for piece in driver.dump(driver.version):
             snapshot = await tables.add_piece(snapshot, piece)
         await tables.begin_with(snapshot)
-    except Trouble as trouble:
-        if trouble.state == TAKEN:
+    except ServerError as error:
+        if error.state == TAKEN:
             raise MigrationError(in_use) from None
         raise
     finally:

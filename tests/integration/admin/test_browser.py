@@ -73,7 +73,7 @@ def tab_to(page, control):
     pytest.fail(f"the keyboard does not reach {control}")
 
 
-def test_a_follower_shows_the_whole_group_and_its_troubles(page, cluster, endpoints):
+def test_a_follower_shows_the_whole_group_and_its_peer_errors(page, cluster, endpoints):
     for _ in range(50):
         cluster.stores[1].increment("visits")
         cluster.stores[3].get("visits")

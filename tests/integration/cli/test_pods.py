@@ -73,11 +73,11 @@ def test_a_first_start_in_order_and_a_rolling_restart_with_new_addresses(names: 
     try:
         pods.start(1)
 
-        def troubles():
+        def peer_errors():
             return {one["id"]: one["trouble"] for one in pods.running[1].status()["peers"]}
 
         wait_until(
-            lambda: troubles() == {2: "name_unknown", 3: "name_unknown"},
+            lambda: peer_errors() == {2: "name_unknown", 3: "name_unknown"},
             "the first pod says whom it looks for",
             ignoring=NO_ANSWER,
         )

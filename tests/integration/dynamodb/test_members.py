@@ -95,7 +95,7 @@ def kill_leaders(members: ServedCluster, clients: list[Client]) -> None:
 
     def wait_for_calls() -> None:
         goal = sum(one.calls for one in clients) + CALLS_BETWEEN_KILLS
-        wait_until(lambda: sum(one.calls for one in clients) >= goal or any(one.trouble for one in clients))
+        wait_until(lambda: sum(one.calls for one in clients) >= goal or any(one.error for one in clients))
 
     for _ in range(KILLS):
         wait_for_calls()
@@ -115,7 +115,7 @@ class Client(threading.Thread):
         self.dynamodb = client(port)
         self.stop = stop
         self.calls = 0
-        self.trouble: BaseException | None = None
+        self.error: BaseException | None = None
         self.name = f"c{number}"
 
     def run(self) -> None:
@@ -124,7 +124,7 @@ class Client(threading.Thread):
                 self.ask()
                 self.calls += 1
         except BaseException as error:  # noqa: BLE001 - told by `run_together`
-            self.trouble = error
+            self.error = error
 
     def ask(self) -> None:
         raise NotImplementedError
@@ -140,8 +140,8 @@ def run_together(members: ServedCluster, clients: list[Any], stop: threading.Eve
     for one in clients:
         one.join(2 * HANG_S)
         assert not one.is_alive(), "a client never got an answer"
-        if one.trouble is not None:
-            raise one.trouble
+        if one.error is not None:
+            raise one.error
 
 
 class Registers(Client):

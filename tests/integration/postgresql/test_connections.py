@@ -18,7 +18,7 @@ from tenure.errors import DiskFull, InvalidArgument, Refused, Unauthorized
 psycopg = pytest.importorskip("psycopg")
 
 from tenure._postgresql import address, session, tables, upkeep  # noqa: E402
-from tenure._postgresql.troubles import Silence, Trouble  # noqa: E402
+from tenure._postgresql.errors import ServerError, Silence  # noqa: E402
 
 SECRET = b"the-session-of-ada-lovelace"
 
@@ -107,7 +107,7 @@ def test_a_full_server_gets_a_second_login_only_once(place, monkeypatch):
     place.sql(f"CREATE ROLE {place.name} LOGIN CONNECTION LIMIT 0")
     target = address.Address(url_of(place.server.port, place.name), place.name)
     for _ in range(3):
-        with pytest.raises(Trouble, match="no free connection"):
+        with pytest.raises(ServerError, match="no free connection"):
             target.connect()
     assert len(logins) == 1
 

@@ -48,7 +48,7 @@ def test_what_is_no_number_is_refused(text):
 
 
 @pytest.mark.parametrize(
-    ("text", "trouble"),
+    ("text", "problem"),
     [
         ("1" * 39, "more than 38 significant digits"),
         ("1.0000000000000000000000000000000000000001", "more than 38"),
@@ -59,8 +59,8 @@ def test_what_is_no_number_is_refused(text):
         ("1E-1000000000", "Number underflow"),
     ],
 )
-def test_a_number_out_of_range_is_refused(text, trouble):
-    with pytest.raises(ApiError, match=trouble):
+def test_a_number_out_of_range_is_refused(text, problem):
+    with pytest.raises(ApiError, match=problem):
         numbers.canonical(text)
 
 

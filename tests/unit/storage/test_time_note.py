@@ -49,7 +49,7 @@ def test_what_is_no_note_is_replaced(tmp_path: Path, content: bytes) -> None:
     assert read_note(folder, 0, TAKEN) == AHEAD
 
 
-def test_a_directory_that_cannot_be_written_is_no_trouble(tmp_path: Path) -> None:
+def test_a_directory_that_cannot_be_written_is_no_problem(tmp_path: Path) -> None:
     folder = os.fsencode(tmp_path / "gone")
     write_note(folder, 0, TAKEN, AHEAD)
     assert read_note(folder, 0, TAKEN) is None

@@ -34,7 +34,7 @@ from tenure._net.transport cimport (
 )
 from tenure._raft.types cimport Configuration
 
-from tenure._net.route import TROUBLES
+from tenure._net.route import DIAL_ERRORS
 
 cdef enum:
     TELL_EVERY_NS = 2000000000
@@ -48,7 +48,7 @@ cdef struct PeerReport:
     uint16_t port
     uint16_t host_bytes         # which follow
     uint8_t connected
-    uint8_t trouble             # of route.pxd
+    uint8_t last_error          # of route.pxd
     uint8_t belongs             # a configuration here names it, or names neither it nor this host
     uint8_t unused
 
@@ -329,7 +329,7 @@ cdef Blob* links_peers(
             report.for_ns = monotonic_ns - statistics.since_ns
             report.connected = statistics.connected
             report.belongs = outside or is_configured(replicas, n.dialled.data[i])
-            report.trouble = 0 if statistics.connected else <uint8_t>route.destinations[0].trouble
+            report.last_error = 0 if statistics.connected else <uint8_t>route.destinations[0].last_error
             report.port = place.port
             report.host_bytes = size
             out.put(&report, sizeof(report))
@@ -350,7 +350,7 @@ cdef void links_release(PeerLinks* n) noexcept nogil:
 # ---- edge
 
 def decode_peers(bytes data not None) -> list[tuple[int, str, int, bool, int, str | None, bool]]:
-    """Return (id, host, port, connected, nanoseconds in that state, trouble, whether it belongs) for each peer."""
+    """Return (id, host, port, connected, nanoseconds in that state, error, whether it belongs) for each peer."""
     cdef PeerReport report
     cdef Py_ssize_t at = 0
     cdef list found = []
@@ -360,6 +360,6 @@ def decode_peers(bytes data not None) -> list[tuple[int, str, int, bool, int, st
         host = data[at:at + report.host_bytes].decode("ascii", "replace")
         at += report.host_bytes
         found.append((
-            report.id, host, report.port, bool(report.connected), report.for_ns, TROUBLES.get(report.trouble),
+            report.id, host, report.port, bool(report.connected), report.for_ns, DIAL_ERRORS.get(report.last_error),
             bool(report.belongs)))
     return found

@@ -1,3 +1,3 @@
-from tenure._net.route import TROUBLES as TROUBLES
+from tenure._net.route import DIAL_ERRORS as DIAL_ERRORS
 
 def decode_peers(data: bytes) -> list[tuple[int, str, int, bool, int, str | None, bool]]: ...

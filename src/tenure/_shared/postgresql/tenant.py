@@ -88,7 +88,7 @@ class CopyTenant:
 
     def end_session(self, last_word: bytes) -> None:
         """See `Tenant`."""
-        if self._instance.trouble is None:
+        if self._instance.last_error is None:
             ask(self._instance, last_word, LAST_WORD_S, is_read=False)
 
     def failure(self) -> None:

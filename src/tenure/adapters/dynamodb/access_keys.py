@@ -66,7 +66,7 @@ class KeyFile:
         self._path = path
         self._field = field
         self._stamp = self._file_stamp()
-        self._trouble = ""
+        self._last_error = ""
         self._told = False
         self.secrets: Mapping[str, str] = read_access_keys(path, field)
 
@@ -86,13 +86,13 @@ class KeyFile:
             self.secrets = read_access_keys(self._path, self._field)
         except CredentialsError as error:
             # The file may be half written, so log only if the next check fails the same way.
-            if str(error) != self._trouble:
-                self._trouble, self._told = str(error), False
+            if str(error) != self._last_error:
+                self._last_error, self._told = str(error), False
             elif not self._told:
                 self._told = True
                 logger.error("%s; the previous access keys stay in use", error)
             return False
         self._stamp = stamp
-        self._trouble = ""
+        self._last_error = ""
         logger.info("access keys were read again: %s", self._path)
         return True

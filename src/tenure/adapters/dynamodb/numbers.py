@@ -37,8 +37,8 @@ def canonical(text: str) -> str:
         raise invalid(f"The parameter cannot be converted to a numeric value{': ' + text[:MAX_TEXT] if text else ''}")
     try:
         return plain(EXACT.create_decimal(text))
-    except DecimalException as trouble:
-        raise out_of_range(trouble) from None
+    except DecimalException as error:
+        raise out_of_range(error) from None
 
 
 @lru_cache(4096)
@@ -61,8 +61,8 @@ def calculated(operation: Callable[[Decimal, Decimal], Decimal], one: str, other
     """The exact result of an operation on two canonical texts."""
     try:
         return plain(operation(decimal(one), decimal(other)))
-    except Subnormal as trouble:
-        raise out_of_range(trouble) from None
+    except Subnormal as error:
+        raise out_of_range(error) from None
     except DecimalException:  # AWS reports too many digits the same way
         raise out_of_range(Overflow()) from None
 
@@ -85,10 +85,10 @@ def plain(number: Decimal) -> str:
     return format(number.normalize(EXACT), "f")
 
 
-def out_of_range(trouble: DecimalException) -> ApiError:
+def out_of_range(error: DecimalException) -> ApiError:
     """The error for a number that the decimal context refuses."""
-    if isinstance(trouble, Overflow):
+    if isinstance(error, Overflow):
         return invalid("Number overflow. Attempting to store a number with magnitude larger than supported range")
-    if isinstance(trouble, Subnormal):
+    if isinstance(error, Subnormal):
         return invalid("Number underflow. Attempting to store a number with magnitude smaller than supported range")
     return invalid("Attempting to store more than 38 significant digits in a Number")

@@ -535,12 +535,12 @@ def decode(body: bytes, decoder: msgspec.json.Decoder[T]) -> T:
     try:
         return decoder.decode(body)
     except msgspec.ValidationError as error:
-        trouble = str(error)
+        problem = str(error)
     except (msgspec.DecodeError, UnicodeDecodeError):
         raise malformed("The request body is not valid JSON") from None
     except RecursionError:
         raise malformed("The request body is nested too deeply") from None
-    raise explained(trouble, body)
+    raise explained(problem, body)
 
 
 def check_entries(body: bytes) -> None:
@@ -554,15 +554,15 @@ def check_entries(body: bytes) -> None:
         raise invalid("Too many items requested")
 
 
-def explained(trouble: str, body: bytes) -> ApiError:
+def explained(problem: str, body: bytes) -> ApiError:
     """The error for a field with a wrong type or value."""
-    if match := MISSING.fullmatch(trouble):
+    if match := MISSING.fullmatch(problem):
         return violated(
             body, f"{match[2] or ''}.{match[1]}", "Member must not be null", lambda value: value is not None
         )
-    if match := NULL.fullmatch(trouble):
+    if match := NULL.fullmatch(problem):
         return violated(body, match[1], "Member must not be null", lambda value: value is not None)
-    if match := ENUM.fullmatch(trouble):
+    if match := ENUM.fullmatch(problem):
         allowed = enumerated(match[2].rpartition(".")[2])
         return violated(
             body,
@@ -570,21 +570,21 @@ def explained(trouble: str, body: bytes) -> ApiError:
             f"Member must satisfy enum value set: [{', '.join(allowed)}]",
             lambda value: value in allowed,
         )
-    if match := LENGTH.fullmatch(trouble):
+    if match := LENGTH.fullmatch(problem):
         return violated(
             body,
             match[3],
             f"Member must have length {BOUNDS[match[1]]} {match[2]}",
             partial(within, match[1], int(match[2]), len),
         )
-    if match := RANGE.fullmatch(trouble):
+    if match := RANGE.fullmatch(problem):
         return violated(
             body,
             match[3],
             f"Member must have value {BOUNDS[match[1]]} {match[2]}",
             partial(within, match[1], int(match[2]), int),
         )
-    if match := PATTERN.fullmatch(trouble):
+    if match := PATTERN.fullmatch(problem):
         pattern = match[1]
         return violated(
             body,
@@ -592,7 +592,7 @@ def explained(trouble: str, body: bytes) -> ApiError:
             f"Member must satisfy regular expression pattern: {pattern.strip('^$')}",
             lambda value: re.search(pattern, value) is not None,
         )
-    return malformed(trouble.replace("`", ""))
+    return malformed(problem.replace("`", ""))
 
 
 def within(sign: str, bound: int, measure: Callable[[Any], int], value: Any) -> bool:

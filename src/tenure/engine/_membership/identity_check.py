@@ -66,7 +66,7 @@ def meet(core: HostCore, id: int, address: str, pause: Callable[[int], None], de
             )
         if other is not None and (other.greeted or other.refused_there):
             return
-        troubles = {peer: trouble for peer, _, _, _, _, trouble, _ in core.peers(end_ns) or ()}
-        if troubles.get(id) not in (None, TURNED_AWAY):
+        errors = {peer: error for peer, _, _, _, _, error, _ in core.peers(end_ns) or ()}
+        if errors.get(id) not in (None, TURNED_AWAY):
             return
         pause(end_ns)

@@ -150,7 +150,7 @@ class Credentials:
             if name is not None
         ]
         self._stamps = self._file_stamps()
-        self._trouble = ""
+        self._last_error = ""
         self._told = False
         self.expiries: dict[str, float] = {}  # of certificates, by file, in seconds of Unix time
         self.members: SecureContext | None = None
@@ -206,13 +206,13 @@ class Credentials:
             self._read()
         except CredentialsError as error:
             # The second file of a pair may not be written yet, so log only if the next check fails the same way.
-            if str(error) != self._trouble:
-                self._trouble, self._told = str(error), False
+            if str(error) != self._last_error:
+                self._last_error, self._told = str(error), False
             elif not self._told:
                 self._told = True
                 logger.error("%s; the previous credentials stay in use", error)
             return False
         self._stamps = stamps
-        self._trouble = ""
+        self._last_error = ""
         logger.info("credentials were read again: %s", ", ".join(self._files))
         return True

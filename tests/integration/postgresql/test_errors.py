@@ -1,4 +1,4 @@
-"""Each trouble's error has its cause and remedy, and no password. The store heals once the cause has gone."""
+"""Each error has its cause and remedy, and no password. The store heals once the cause has gone."""
 
 from __future__ import annotations
 

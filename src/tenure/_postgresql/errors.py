@@ -1,4 +1,4 @@
-"""`Trouble`: the internal error for a failure of PostgreSQL, with a message that names the cause and the remedy."""
+"""`ServerError`: the internal error for a failure of PostgreSQL, with a message that names the cause and the remedy."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ __all__ = [
     "NO_KEY",
     "READ_ONLY",
     "STANDBY",
+    "ServerError",
     "Silence",
-    "Trouble",
     "of_connecting",
     "of_statement",
 ]
@@ -53,7 +53,7 @@ WRONG_TLS = re.compile(
 WRONG_OPTION_STATES = {"42704", "42601", "22023", "55P02"}  # of a setting in `options`
 
 
-class Trouble(Exception):
+class ServerError(Exception):
     """A connection or a statement has failed. The `Instance` catches this error and retries, whatever the cause.
 
     Attributes:
@@ -72,7 +72,7 @@ class Trouble(Exception):
         return self.error in {Unauthorized, InvalidArgument}
 
 
-class Silence(Trouble):
+class Silence(ServerError):
     """A connection attempt or a statement has timed out. The server may only be slow."""
 
 
@@ -80,59 +80,61 @@ def one_line(text: str) -> str:
     return " ".join(text.strip().partition("\n")[0].split()).removesuffix(".")
 
 
-def of_connecting(text: str, state: str = "") -> Trouble:
+def of_connecting(text: str, state: str = "") -> ServerError:
     """Return the error for libpq's message about a failed connection.
 
     The server's part of the message may be in any language, so pass its SQLSTATE as `state` if that is known.
     """
     said = one_line(text).removeprefix("connection failed: ")
     if REFUSED_ACCESS.search(text) or state == "42501":
-        return Trouble(f"the login was refused ({said}): allow this role to connect from here", Unauthorized)
+        return ServerError(f"the login was refused ({said}): allow this role to connect from here", Unauthorized)
     if REFUSED_LOGIN.search(text) or state.startswith("28"):
-        return Trouble(f"the login was refused ({said}): correct the user or the password", Unauthorized)
+        return ServerError(f"the login was refused ({said}): correct the user or the password", Unauthorized)
     if NO_DATABASE.search(text) or state == "3D000":
-        return Trouble(f"the database is missing ({said}): create it, or correct its name", InvalidArgument)
+        return ServerError(f"the database is missing ({said}): create it, or correct its name", InvalidArgument)
     if WRONG_OPTION.search(text) or state in WRONG_OPTION_STATES:
         return wrong_option(said)
     if WRONG_TLS.search(text):
-        return Trouble(f"TLS cannot be used as asked ({said}): correct sslmode or the certificates", InvalidArgument)
+        return ServerError(
+            f"TLS cannot be used as asked ({said}): correct sslmode or the certificates", InvalidArgument
+        )
     if "too many" in text or "connection slots" in text or "no more connections" in text or state == "53300":
-        return Trouble(f"the server has no free connection ({said}): use shared=True, or a pooler")
+        return ServerError(f"the server has no free connection ({said}): use shared=True, or a pooler")
     if "hot standby mode" in text:
-        return Trouble(STANDBY)
-    return Trouble(f"the server cannot be reached ({said}): {UNREACHABLE}")
+        return ServerError(STANDBY)
+    return ServerError(f"the server cannot be reached ({said}): {UNREACHABLE}")
 
 
-def wrong_option(said: str) -> Trouble:
+def wrong_option(said: str) -> ServerError:
     """Return the error for a connection parameter that libpq or the server rejects with the message `said`."""
-    return Trouble(
+    return ServerError(
         f"a parameter is wrong ({said}): correct the URL, or the variable that begins with PG", InvalidArgument
     )
 
 
-def of_statement(state: str, text: str, *, is_rolled_back: bool) -> Trouble:
+def of_statement(state: str, text: str, *, is_rolled_back: bool) -> ServerError:
     """Return the error for a statement that failed with the SQLSTATE `state` and the message `text`.
 
     A pooler's errors have the class 08, and leave the statement's outcome unknown.
     """
     said, known = one_line(text), state if is_rolled_back and not state.startswith("08") else None
     if state == "53100":
-        return Trouble(f"the server's disk is full ({said}): make room there", DiskFull, known)
+        return ServerError(f"the server's disk is full ({said}): make room there", DiskFull, known)
     if state == "42501":
-        return Trouble(f"a permission is missing ({said}): {GRANT}", Unauthorized, known)
+        return ServerError(f"a permission is missing ({said}): {GRANT}", Unauthorized, known)
     if state == READ_ONLY:
-        return Trouble(f"the database is read-only ({said}): make it writable", Refused, known)
+        return ServerError(f"the database is read-only ({said}): make it writable", Refused, known)
     if state == BUSY:
         text = "another instance's write takes long to commit, or the tables are locked"
-        return Trouble(f"{text}: check the server's disk, its standbys and pg_locks", None, known)
+        return ServerError(f"{text}: check the server's disk, its standbys and pg_locks", None, known)
     if state == CANCELLED:
         return Silence(f"a statement took too long ({said}): check the server's load and pg_locks", None, known)
     if state == "42P10":  # no unique index fits an ON CONFLICT clause
-        return Trouble(NO_KEY, None, known)
+        return ServerError(NO_KEY, None, known)
     if state in MISSING:
         remedy = "restore it, or restart this process for an empty store"
-        return Trouble(f"the store's schema has disappeared ({said}): {remedy}", None, known)
+        return ServerError(f"the store's schema has disappeared ({said}): {remedy}", None, known)
     # A pooler logs in with the first statement.
     if NO_DATABASE.search(text) or REFUSED_LOGIN.search(text) or state.startswith(("28", "3D")):
         return of_connecting(text, state)
-    return Trouble(f"the server has failed a statement ({said}): see its log", None, known)
+    return ServerError(f"the server has failed a statement ({said}): see its log", None, known)
