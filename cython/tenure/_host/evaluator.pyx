@@ -6,7 +6,7 @@ changed is applied here, and a fence that began after their arrival has succeede
     it changed something:   its entry is applied
     it changed nothing:     applied >= seen, and then the lease is valid, or a ReadIndex is answered
 
-When leadership ends, the machine forgets what it evaluated. A batch whose entry is in the log shares that entry's fate.
+When leadership ends, the machine forgets what it evaluated. A batch whose entry is in the log shares that entry's outcome.
 So does a batch that changed nothing and precedes such an entry: the commit proves that this member led when it evaluated
 both. If the next leader evaluated it again, it could see later commands of its own connection. All other requests are
 refused with "not leader", and the forwarder takes them to the next leader.
@@ -133,7 +133,7 @@ cdef void batch_deposed(Batch* b) noexcept nogil:
         batch_answer(b, OUTCOME_UNKNOWN, 0)
 
 
-cdef void note_fate(Evaluator* e, const Batch* b, int32_t code) noexcept nogil:
+cdef void note_outcome(Evaluator* e, const Batch* b, int32_t code) noexcept nogil:
     """Record an entry's outcome, before any of its callers is answered."""
     cdef Vec[Batch*] followed = e.followed
     cdef size_t i
@@ -159,7 +159,7 @@ cdef void batch_logged(
     if b.seen != 0:                 # the log took it
         if b.term == b.evaluator.term:
             b.evaluator.under_way -= b.evaluated.size
-        note_fate(b.evaluator, b, code)
+        note_outcome(b.evaluator, b, code)
     batch_answer(b, code, index)
 
 

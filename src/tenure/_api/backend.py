@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from tenure.errors import TenureError
 
 __all__ = [
-    "ANY_FATE",
+    "ANY_OUTCOME",
     "DIAGNOSIS_KEPT_S",
     "DIAGNOSIS_S",
     "Backend",
@@ -33,7 +33,7 @@ __all__ = [
     "backend_of",
 ]
 
-ANY_FATE = "it may take effect now, later or never"  # ends the message of an `OutcomeUnknown`
+ANY_OUTCOME = "it may take effect now, later or never"  # ends the message of an `OutcomeUnknown`
 DIAGNOSIS_S = 0.1  # the longest that an error waits for its diagnosis
 DIAGNOSIS_KEPT_S = 1.0  # calls that time out together share one
 POLL_S = 0.025  # between two questions for changes, where the leader cannot wait for them

@@ -68,14 +68,14 @@ class Author:
 
     def hear(self, offer: Offer | None, reply: Reply, took_s: float) -> None:
         """Record a statement's reply: the other instances' posts, and whether to back off from appending."""
-        is_yielding = reply.fate == b"outnumbered"
+        is_yielding = reply.offer_outcome == b"outnumbered"
         self._yields_until = now_s() + min(took_s * chance.uniform(1, 2), MAX_YIELD_S) if is_yielding else None
         self._posts = reply.posts() if reply.posted else []
         if offer is None or is_yielding:
             self._looked_at = frozenset()
         else:
             self._looked_at = frozenset({NO_LOCK} if reply.has_won else {NO_LOCK, *offer.topics})
-        self._is_crowded = reply.fate == b"crowded"
+        self._is_crowded = reply.offer_outcome == b"crowded"
         self._heard_at = now_s()
 
     def epoch(self, server: Server, pause_ms: int) -> Offer:

@@ -11,7 +11,7 @@ import math
 import os
 from typing import TYPE_CHECKING
 
-from tenure._api.backend import ANY_FATE
+from tenure._api.backend import ANY_OUTCOME
 from tenure._postgresql.requests import lock_request
 from tenure._postgresql.rows import Status
 from tenure._process.clock import now_s
@@ -48,7 +48,7 @@ def too_large(size: int) -> TooLarge:
 def late_error(diagnosis: str, *, is_sent: bool) -> TenureError:
     """Return the error for a call that timed out: `OutcomeUnknown` if it was sent, else `Timeout`."""
     if is_sent:
-        return OutcomeUnknown(f"no outcome before the deadline: {ANY_FATE}{diagnosis}")
+        return OutcomeUnknown(f"no outcome before the deadline: {ANY_OUTCOME}{diagnosis}")
     return Timeout(f"the deadline passed, and the call had no effect{diagnosis}")
 
 
@@ -70,8 +70,8 @@ class Call:
     """
 
     __slots__ = (
-        "_fate", "_wake", "arrived_ms", "began", "due_at", "forsaken_at", "has_lost", "id", "is_fenced", "is_in_doubt",
-        "is_read", "leases", "lock", "lock_deadline", "outcome", "posted_at", "request", "waits_since",
+        "_decision", "_wake", "arrived_ms", "began", "due_at", "forsaken_at", "has_lost", "id", "is_fenced",
+        "is_in_doubt", "is_read", "leases", "lock", "lock_deadline", "outcome", "posted_at", "request", "waits_since",
     )  # fmt: skip
 
     def __init__(self, request: bytes, wake: Callable[[], object], *, is_read: bool, leases: int = 0) -> None:
@@ -87,7 +87,7 @@ class Call:
         self.forsaken_at = self.waits_since = math.inf
         self.posted_at = -math.inf
         self.arrived_ms = 1 << 62
-        self._fate: dict[None, str] = {}  # SENT or WITHDRAWN; one atomic `setdefault` decides the race
+        self._decision: dict[None, str] = {}  # SENT or WITHDRAWN; one atomic `setdefault` decides the race
 
     def is_over(self) -> bool:
         """Whether the call has an outcome."""
@@ -95,20 +95,20 @@ class Call:
 
     def withdraw(self) -> bool:
         """Prevent the request from being sent. Returns False if it may already have reached the database."""
-        return self._fate.setdefault(None, WITHDRAWN) is WITHDRAWN
+        return self._decision.setdefault(None, WITHDRAWN) is WITHDRAWN
 
     def mark_sent(self) -> bool:
         """Record that the request is about to be sent. Returns False if the caller has withdrawn it."""
-        return self._fate.setdefault(None, SENT) is SENT
+        return self._decision.setdefault(None, SENT) is SENT
 
     def mark_unsent(self) -> None:
         """Undo `mark_sent`, because the only statement that carried the request stored nothing of it."""
-        self._fate.clear()
+        self._decision.clear()
 
     @property
     def is_sent(self) -> bool:
         """Whether the request may have reached the database, so that only a row can answer it (rule 6)."""
-        return self._fate.get(None) is SENT
+        return self._decision.get(None) is SENT
 
     @property
     def is_forsaken(self) -> bool:
@@ -127,7 +127,7 @@ class Call:
     def error_for(self, status: int) -> TenureError:
         """Return the error for an answer whose `Status` is not DONE."""
         if self.is_in_doubt:
-            return OutcomeUnknown(f"the rows that may have answered the request are gone: {ANY_FATE}")
+            return OutcomeUnknown(f"the rows that may have answered the request are gone: {ANY_OUTCOME}")
         if status == Status.TOO_LARGE:
             return too_large(len(self.request))
         if status == Status.MALFORMED:

@@ -15,7 +15,7 @@ import math
 from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._api import problems
-from tenure._api.backend import ANY_FATE
+from tenure._api.backend import ANY_OUTCOME
 from tenure._postgresql import clock
 from tenure._postgresql.author import Author, chance
 from tenure._postgresql.calls import Calls, new_id
@@ -168,7 +168,7 @@ class Instance:
         self.copy.doubt()
         self.upkeep.give_up()
         for call in [*self.calls.reads, *self.calls.writes.values()]:
-            self.calls.end(call, OutcomeUnknown(f"{error()}: {ANY_FATE}") if call.is_sent else error())
+            self.calls.end(call, OutcomeUnknown(f"{error()}: {ANY_OUTCOME}") if call.is_sent else error())
 
     # -------------------------------------------------------------------------------------------------------- the task
 
@@ -356,7 +356,7 @@ class Instance:
         arrived = clock.now()
         took_s = (arrived.lease_ns - sent.lease_ns) / 1e9
         if offer is not None:
-            self._note_fate(offer, reply, first, took_s)
+            self._note_outcome(offer, reply, first, took_s)
         self.author.hear(offer, reply, took_s)
         if not await self._follow(offer, reply):
             return
@@ -385,7 +385,7 @@ class Instance:
             if failure.error is not None:
                 self.calls.end(call, failure.error(f"{self.terms.address}: {failure}"))
 
-    def _note_fate(self, offer: Offer, reply: Reply, first: list[Call], took_s: float) -> None:
+    def _note_outcome(self, offer: Offer, reply: Reply, first: list[Call], took_s: float) -> None:
         has_lost, is_heard = reply.has_lost, reply.outcome in {b"end", b"more"}
         posted = {post.id for topic, post in offer.posts if is_heard and (topic or has_lost)}
         for request in offer.requests():
@@ -399,7 +399,7 @@ class Instance:
             self.upkeep.note_posts(len(posted), reply.clock_ms)
         if offer.body:
             self.counts["appends" if reply.has_won else "conflicts"] += 1
-            if reply.has_won or reply.fate == b"mistimed":
+            if reply.has_won or reply.offer_outcome == b"mistimed":
                 self._time.note_append(took_s, was_in_time=reply.has_won)
             if reply.has_won:
                 self.installer.is_writable, self._duty_at = True, 0.0
@@ -481,7 +481,7 @@ class Instance:
                 call.is_in_doubt = True
             elif call.is_sent:
                 self.calls.end(
-                    call, OutcomeUnknown(f"the rows that may have answered the request are gone: {ANY_FATE}")
+                    call, OutcomeUnknown(f"the rows that may have answered the request are gone: {ANY_OUTCOME}")
                 )
         if is_lost:
             raise ServerError("its log lacks this copy's last row, and is loaded again; if that repeats, restore it")

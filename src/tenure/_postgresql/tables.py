@@ -111,14 +111,15 @@ class Reply(NamedTuple):
     """The parsed result of `tail_1` or `exchange_1`.
 
     Attributes:
-        fate: what became of the offered row: none (not tried), won, crowded (won, but some posts did not fit into the
+        offer_outcome: what became of the offered row: none (not tried), won, crowded (won, but some posts did not fit
+            into the
             reply), beaten (another row came first), mistimed (its time was out of range), held (it overlooks waiting
             posts), or outnumbered (it lost, and the instance should leave the next row to others).
         outcome: the state of the log: end (no further rows), more (further rows remain), cut (the instance's last row
             was trimmed away), lost (that row is missing or differs), or standby (the server is no primary).
     """
 
-    fate: bytes
+    offer_outcome: bytes
     posted: bytes
     outcome: bytes
     clock_ms: int
@@ -128,12 +129,12 @@ class Reply(NamedTuple):
     @property
     def has_won(self) -> bool:
         """Whether the offered row is committed."""
-        return self.fate in {b"won", b"crowded"}
+        return self.offer_outcome in {b"won", b"crowded"}
 
     @property
     def has_lost(self) -> bool:
         """Whether the offered row was refused. The offer's posts were all stored then."""
-        return self.fate != b"none" and not self.has_won
+        return self.offer_outcome != b"none" and not self.has_won
 
     def bodies(self) -> Iterator[bytes]:
         """Yield the encoded rows that follow the instance's last row."""
@@ -219,8 +220,8 @@ class Tables:
         # The function catches its own errors, which is faster. But it may be outdated, or have been dropped.
         is_trusted = not self._is_outdated and now_s() < self._answered_at + RECENT_S
         (text,) = await self._row(WRITING + (b"SELECT " + call if is_trusted else unlogged(b"reply := " + call)))
-        fate, posted, outcome, clock_ms, identity, tail = text.split(b" ")
-        return Reply(fate, posted, outcome, int(clock_ms), identity, tail)
+        offer_outcome, posted, outcome, clock_ms, identity, tail = text.split(b" ")
+        return Reply(offer_outcome, posted, outcome, int(clock_ms), identity, tail)
 
     # ------------------------------------------------------------------------------------------------------ the server
 

@@ -12,7 +12,7 @@ import ssl
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Any
 
-from tenure._api.backend import ANY_FATE
+from tenure._api.backend import ANY_OUTCOME
 from tenure._api.codec import ReplyError, locks
 from tenure._api.codec_python import split_lock
 from tenure._api.commands import refusal
@@ -129,7 +129,7 @@ class Attempts:
 
     def _refuse(self, refused: Exception, cause: BaseException) -> None:
         if self.is_unknown:
-            raise OutcomeUnknown(f"no member knows the outcome: {ANY_FATE}") from refused
+            raise OutcomeUnknown(f"no member knows the outcome: {ANY_OUTCOME}") from refused
         raise refused from cause
 
     def check_closed(self) -> None:
@@ -137,14 +137,14 @@ class Attempts:
         if self.kind is Kind.GIVE_BACK:
             return
         if self.is_unknown:
-            raise OutcomeUnknown(f"the connection was closed before an answer came: {ANY_FATE}")
+            raise OutcomeUnknown(f"the connection was closed before an answer came: {ANY_OUTCOME}")
         raise Closed(CLOSED)
 
     def overdue(self, diagnosis: str) -> Exception:
         """Return the error for a call whose deadline has passed. `diagnosis` is appended to the message."""
         error: Exception
         if self.is_unknown:
-            error = OutcomeUnknown(f"no outcome before the deadline: {ANY_FATE}{diagnosis}")
+            error = OutcomeUnknown(f"no outcome before the deadline: {ANY_OUTCOME}{diagnosis}")
         elif self._distrust is not None and not self._has_reached_one:
             error = not_trusted(self._distrust)
         else:

@@ -13,7 +13,7 @@ import logging
 import time
 from typing import TYPE_CHECKING, Any, Protocol
 
-from tenure._api.backend import ANY_FATE, DIAGNOSIS_KEPT_S, DIAGNOSIS_S, Backend, Traits
+from tenure._api.backend import ANY_OUTCOME, DIAGNOSIS_KEPT_S, DIAGNOSIS_S, Backend, Traits
 from tenure._api.codec import encode, locks
 from tenure._api.commands import outcome
 from tenure._api.monitor import Monitor, Overview
@@ -192,7 +192,7 @@ class SocketBackend(Backend):
                 reason = str(error).encode() if attempts.link.attachment else b""
             except OSError as error:
                 if not repeatable:
-                    raise OutcomeUnknown(f"the holder of the member did not answer: {ANY_FATE}") from error
+                    raise OutcomeUnknown(f"the holder of the member did not answer: {ANY_OUTCOME}") from error
                 reason = b""
             time.sleep(attempts.failed(Code.CLOSED, reason))
 
@@ -324,7 +324,7 @@ class Attempts:
             self.link.tend()
             return min(POLL_S + (now - self._begun) / 20, 10 * POLL_S, self.deadline - now)
         if self._in_doubt and not isinstance(error, OutcomeUnknown):
-            raise OutcomeUnknown(f"the answer to an earlier attempt was lost: {ANY_FATE}") from error
+            raise OutcomeUnknown(f"the answer to an earlier attempt was lost: {ANY_OUTCOME}") from error
         raise error
 
     def _diagnosis(self, reason: bytes) -> str:

@@ -153,7 +153,7 @@ HAZARDS |= {
         "the simulator's clients have one request under way at a time",
         (
             f"{_LOST}test_a_read_between_writes_does_not_show_those_behind_it_when_the_leader_was_lost",
-            f"{_LOST}test_a_read_at_a_leader_has_the_fate_of_the_write_behind_it",
+            f"{_LOST}test_a_read_at_a_leader_has_the_outcome_of_the_write_behind_it",
         ),
     ),
     "S17": Elsewhere(

@@ -137,7 +137,7 @@ def test_a_read_between_writes_does_not_show_those_behind_it_when_the_leader_was
         assert wire.call("LRANGE", "q", 0, -1) == []
 
 
-def test_a_read_at_a_leader_has_the_fate_of_the_write_behind_it(held_apart: Members) -> None:
+def test_a_read_at_a_leader_has_the_outcome_of_the_write_behind_it(held_apart: Members) -> None:
     """The next leader commits both writes, so the read between them saw a real state."""
     network = held_apart.network
     assert network is not None
@@ -161,7 +161,7 @@ def test_a_read_at_a_leader_has_the_fate_of_the_write_behind_it(held_apart: Memb
 
 
 def test_a_read_that_a_leader_gives_back_at_its_end_may_be_asked_again(tmp_path: Path, network: Network) -> None:
-    """It says that nothing was done, and for a read between two writes whose fate is open that does not suffice."""
+    """It says that nothing was done, and for a read between two writes whose outcome is open that does not suffice."""
     with cluster(tmp_path, 4, SHORT_PROMISES, network=network) as made:
         leader, follower = made.leader(), made.follower()
         others = [m for m in made.members.values() if m not in (leader, follower)]
