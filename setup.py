@@ -2,7 +2,7 @@
 
 Every `cython/tenure/**/X.pyx` becomes the extension module of the same dotted name. The pure Raft sources are built a
 second time under `tenure._dev.proof.raft`, and the host's evaluator as `tenure._dev.proof.evaluator`, with the guard
-switches compiled in (TENURE_PROOF): these copies are what the simulator judges, and no production module links them.
+switches compiled in (TENURE_PROOF): these copies are what the simulator checks, and no production module links them.
 
 Cython runs when `build_ext` does, so that metadata and source distributions cost nothing.
 
@@ -197,7 +197,7 @@ def copy_source(source: Path, target: Path, names: dict[str, str]) -> None:
 
 
 def generate_proof_sources() -> None:
-    """Copy what the simulator judges, sources and stubs, under its second name: `_raft`, and the host's evaluator."""
+    """Copy what the simulator checks, sources and stubs, under its second name: `_raft`, and the host's evaluator."""
     for source_root, target_root, suffixes in (
         (SOURCES, PROOF_SOURCES, {".pyx", ".pxd", ".hpp"}),
         (PACKAGES, PACKAGES, {".pyi"}),

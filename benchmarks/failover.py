@@ -219,7 +219,7 @@ def measure(
     return found
 
 
-def judge(found: dict[str, list[dict[str, Any]]]) -> list[dict[str, Any]]:
+def check_goals(found: dict[str, list[dict[str, Any]]]) -> list[dict[str, Any]]:
     """One row for each quantity, with its goals and whether they are met."""
     rows = []
     for kind, turns in found.items():
@@ -255,14 +255,14 @@ def main() -> int:
         directory.mkdir(parents=True, exist_ok=True)
         found = measure(turns, seed=arguments.seed, directory=directory, reads=arguments.reads)
         found |= worker_pauses.measure(arguments.workers, directory / "workers")
-    rows = judge(found)
+    rows = check_goals(found)
     print(f"{'':24} {'milliseconds':18} {'turns':>5} {'p50':>8} {'p99':>8} {'max':>8}  goals")
     for row in rows:
         goals = ", ".join(f"{point} <= {goal:g}" for point, goal in row["goals"].items())
-        verdict = "" if not goals else f"{goals}: {'met' if row['met'] else 'MISSED'}"
+        goal_text = "" if not goals else f"{goals}: {'met' if row['met'] else 'MISSED'}"
         print(
             f"{row['kind']:24} {row['what'][:-3]:18} {row['count']:>5} {row['p50']:>8.1f} {row['p99']:>8.1f} "
-            f"{row['max']:>8.1f}  {verdict}"
+            f"{row['max']:>8.1f}  {goal_text}"
         )
     if arguments.json is not None:
         arguments.json.write_text(json.dumps({"turns": found, "rows": rows}, indent=1), encoding="utf-8")

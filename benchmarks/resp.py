@@ -133,8 +133,8 @@ def main() -> None:
                 ratio = statistics.median(a / b for a, b in pairs)
                 ours, his = (statistics.median(column) for column in zip(*pairs, strict=True))
                 goal = CASES[name][2]
-                verdict = "" if goal is None else f"  goal {goal}: {'met' if ratio >= goal else 'MISSED'}"
-                print(f"{name:18} {ours:10.0f}/s  redis-server {his:10.0f}/s  ratio {ratio:.2f}{verdict}")
+                goal_text = "" if goal is None else f"  goal {goal}: {'met' if ratio >= goal else 'MISSED'}"
+                print(f"{name:18} {ours:10.0f}/s  redis-server {his:10.0f}/s  ratio {ratio:.2f}{goal_text}")
             counts = leaders[0].ask()
             print(f"lease hits {counts['lease_hits']}, misses {counts['lease_misses']}, writes {counts['writes']}")
         finally:

@@ -85,8 +85,8 @@ def opened(way: str) -> Iterator[Any]:
 
 def report(way: str, name: str, value_ns: float, reference_ns: float, goal: float | None = GOAL) -> None:
     ratio = value_ns / reference_ns
-    verdict = "" if goal is None else f"  goal {goal}  {'met' if ratio <= goal else 'MISSED'}"
-    print(f"{way:9} {name:36} {ratio:6.2f}  {value_ns / 1e3:7.1f} against {reference_ns / 1e3:7.1f} us{verdict}")
+    goal_text = "" if goal is None else f"  goal {goal}  {'met' if ratio <= goal else 'MISSED'}"
+    print(f"{way:9} {name:36} {ratio:6.2f}  {value_ns / 1e3:7.1f} against {reference_ns / 1e3:7.1f} us{goal_text}")
 
 
 # ---------------------------------------------------------------------------------------------------------------- delay

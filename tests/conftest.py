@@ -26,7 +26,7 @@ from tests.harness.file_lock import one_at_a_time
 from tests.harness.scheduling import needs_the_wheel, shared_folder
 
 pytest.register_assert_rewrite(
-    "tests.integration.hosts.judge", "tests.integration.hosts.servers", "tests.integration.migration.data"
+    "tests.integration.hosts.checker", "tests.integration.hosts.servers", "tests.integration.migration.data"
 )
 
 REBUILD = "Build first: `make build` (or `python setup.py build_ext --inplace`), with the same interpreter."
@@ -62,7 +62,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def configure_hypothesis(config: pytest.Config) -> None:
-    """The same examples in every run, unless `--hypothesis-seed` chooses others. Their time is not judged."""
+    """The same examples in every run, unless `--hypothesis-seed` chooses others. Their time is not checked."""
     hypothesis.settings.register_profile(
         "tenure",
         derandomize=config.getoption("--hypothesis-seed", None) is None,

@@ -96,7 +96,7 @@ def wheel_for(kind: str, source: Path, place: Environment) -> Path:
     return wheel
 
 
-def judge(python: str, source: Path, home: Path) -> Path:
+def check_wheel(python: str, source: Path, home: Path) -> Path:
     """Build and test the wheel for one interpreter."""
     kind = subprocess.check_output([python, "-c", KIND], text=True).strip()
     place = Environment(python, home, TENURE_ABI3=str(int(kind == "abi3")))
@@ -110,7 +110,7 @@ def judge(python: str, source: Path, home: Path) -> Path:
     return wheel
 
 
-def judge_client(source: Path, home: Path) -> Path:
+def check_client(source: Path, home: Path) -> Path:
     """Build the wheel without compiled modules, and use it beside a member of this checkout."""
     place = Environment(sys.executable, home, TENURE_CLIENT_ONLY="1")
     wheel = wheel_for("client", source, place)
@@ -136,7 +136,7 @@ def main() -> None:
             home = Path(name)
             source = source_distribution(home)
             program = python if python == "client" else Path(shutil.which(python) or python).absolute()
-            wheel = judge_client(source, home) if python == "client" else judge(str(program), source, home)
+            wheel = check_client(source, home) if python == "client" else check_wheel(str(program), source, home)
         shutil.copy(wheel, ROOT / "dist")
         print(f"{python}: {wheel.name}, {wheel.stat().st_size / 1e6:.1f} MB: good", flush=True)
 

@@ -32,7 +32,7 @@ class Environment(Protocol):
 @dataclass(frozen=True)
 class Outcome:
     path: Path
-    verdict: str  # PASS or FAIL
+    result: str  # PASS or FAIL
     reason: str = ""
 
 
@@ -101,9 +101,9 @@ def main(arguments: list[str] | None = None) -> int:
         outcome = rewrite_file(path) if options.rewrite else run_file(path, guards_off=off)
         outcomes.append(outcome)
         reason = f" ({outcome.reason})" if outcome.reason else ""
-        print(f"{outcome.verdict} {path.parent.name}/{path.name}{reason}", flush=True)
-    passed = sum(outcome.verdict == "PASS" for outcome in outcomes)
-    failed = sum(outcome.verdict == "FAIL" for outcome in outcomes)
+        print(f"{outcome.result} {path.parent.name}/{path.name}{reason}", flush=True)
+    passed = sum(outcome.result == "PASS" for outcome in outcomes)
+    failed = sum(outcome.result == "FAIL" for outcome in outcomes)
     print(f"{passed} passed, {failed} failed")
     return 0 if passed and not failed else 1
 

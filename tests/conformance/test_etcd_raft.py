@@ -61,7 +61,7 @@ def test_every_file_is_accounted_for(folder: Path) -> None:
 @pytest.mark.parametrize("name", sorted(PASSING))
 def test_passes(folder: Path, name: str) -> None:
     outcome = run_file(folder / name)
-    assert (outcome.verdict, outcome.reason) == ("PASS", "")
+    assert (outcome.result, outcome.reason) == ("PASS", "")
 
 
 def test_the_command_line_prints_a_line_a_file_and_the_totals(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -38,8 +38,8 @@ GUARDS = [
 @pytest.mark.parametrize(("guard", "scenario"), GUARDS, ids=[scenario for _, scenario in GUARDS])
 def test_the_scenario_fails_without_its_guard(guard: int, scenario: str) -> None:
     path = SCENARIOS / f"{scenario}.txt"
-    assert run_file(path, Cluster(RawNode)).verdict == "PASS"  # type: ignore[arg-type]  # the same class, built twice
-    assert run_file(path, Cluster(RawNode, 1 << guard)).verdict == "FAIL"  # type: ignore[arg-type]
+    assert run_file(path, Cluster(RawNode)).result == "PASS"  # type: ignore[arg-type]  # the same class, built twice
+    assert run_file(path, Cluster(RawNode, 1 << guard)).result == "FAIL"  # type: ignore[arg-type]
 
 
 def last_word(scenario: str, command: str, guards_off: int = 0) -> str:

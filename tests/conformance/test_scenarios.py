@@ -17,4 +17,4 @@ def test_there_are_scenarios() -> None:
 @pytest.mark.parametrize("path", SCENARIOS, ids=lambda path: path.stem)
 def test_scenario(path: Path) -> None:
     outcome = run_file(path)
-    assert (outcome.verdict, outcome.reason) == ("PASS", "")
+    assert (outcome.result, outcome.reason) == ("PASS", "")

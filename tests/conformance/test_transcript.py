@@ -60,19 +60,19 @@ def test_comparison_drops_log_lines_and_nothing_else(expected: str, printed: str
 
 
 @pytest.mark.parametrize(
-    ("expected", "verdict"), [(STATE, "PASS"), (STATE.replace("Candidate", "Leader"), "FAIL"), ("ok\n", "FAIL")]
+    ("expected", "result"), [(STATE, "PASS"), (STATE.replace("Candidate", "Leader"), "FAIL"), ("ok\n", "FAIL")]
 )
-def test_a_file_passes_only_if_the_cluster_does_what_it_says(tmp_path: Path, expected: str, verdict: str) -> None:
+def test_a_file_passes_only_if_the_cluster_does_what_it_says(tmp_path: Path, expected: str, result: str) -> None:
     path = tmp_path / "file.txt"
     path.write_text(CLUSTER + expected)
-    assert run_file(path).verdict == verdict
-    assert main([str(tmp_path)]) == (0 if verdict == "PASS" else 1)
+    assert run_file(path).result == result
+    assert main([str(tmp_path)]) == (0 if result == "PASS" else 1)
 
 
 def test_rewrite_makes_a_file_pass(tmp_path: Path) -> None:
     path = tmp_path / "file.txt"
     path.write_text(CLUSTER + "ok\n")
-    assert rewrite_file(path).verdict == "PASS"
+    assert rewrite_file(path).result == "PASS"
     assert path.read_text() == CLUSTER + STATE
 
 
@@ -80,4 +80,4 @@ def test_rewrite_makes_a_file_pass(tmp_path: Path) -> None:
 def test_an_empty_or_unknown_file_fails(tmp_path: Path, text: str) -> None:
     path = tmp_path / "file.txt"
     path.write_text(text)
-    assert run_file(path).verdict == "FAIL"
+    assert run_file(path).result == "FAIL"

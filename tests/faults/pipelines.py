@@ -2,7 +2,7 @@
 
 `RPUSH q job`, `LRANGE q 0 -1`, `DEL q`: a program that does this deletes what it has seen, and nothing else. So the
 commands of a connection take effect in its order, under any leader, and a read never shows what a later command
-of its own connection did. `judge_pipelines` looks for one order of all commands that gives all the answers and keeps
+of its own connection did. `check_pipelines` looks for one order of all commands that gives all the answers and keeps
 the order of each connection.
 
 A connection is used until a command stays without an answer. What was sent then is unknown. Refused commands are left
@@ -205,7 +205,7 @@ def told(connection: int, turn: int, words: list[str], answer: Any, call_ns: int
     )
 
 
-def judge_pipelines(history: list[Asked]) -> str | None:
+def check_pipelines(history: list[Asked]) -> str | None:
     """Describe what is wrong with the answers, or return None."""
     stuck = explain_history(history, OneKey())
     if stuck is None:

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.faults.judging import wrong_with
+from tests.faults.checks import wrong_with
 from tests.harness.ports import free_addresses
 from tests.harness.processes import Process
 from tests.harness.waiting import HANG_S, wait_until

@@ -15,8 +15,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from tests.faults.checks import check_cluster
 from tests.faults.clients import Book
-from tests.faults.judging import judge
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.speed import fast_enough, took_less
 from tests.harness.timing import STABLE
@@ -141,7 +141,7 @@ def test_a_held_gil_costs_the_leader_nothing(tmp_path: Path, book: Book) -> None
         fast_enough(lapses(cluster, leader) == before, "the lease lapsed")
         probe.check(least=round(0.7 * HOLD_S / PROBE_EVERY_S), control=control)
         stormy.check(least=round(0.5 * GARBAGE_S / PROBE_EVERY_S), control=stormy_control)
-        judge(cluster, book)
+        check_cluster(cluster, book)
 
 
 @NEEDS_GIL
@@ -156,4 +156,4 @@ def test_a_held_gil_does_not_delay_a_followers_acknowledgements(tmp_path: Path, 
                 assert book.run(connection, "writer", "incr", "counter", 1)["status"] == "ok"
         cluster.resume(frozen)
         assert cluster.leaders() == leaders
-        judge(cluster, book)
+        check_cluster(cluster, book)

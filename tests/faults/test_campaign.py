@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from tests.harness.speed import fast_enough
 from tests.soak.campaign.campaign import EveryFault
-from tests.soak.campaign.judges import ExpiringKey, Holding, judge_expiries, judge_holdings, longest_idle_s
+from tests.soak.campaign.checks import ExpiringKey, Holding, check_expiries, check_holdings, longest_idle_s
 from tests.soak.guests.campaign import Guests
 from tests.soak.hosts.campaign import FaultsOfHosts
 from tests.soak.queues.campaign import Queues
@@ -33,25 +33,25 @@ def holding(took: int, held: int, token: int) -> Holding:
     return Holding(took, held, token, "a", f"holder of {token}")
 
 
-def test_the_judge_finds_two_holders() -> None:
-    assert judge_holdings([holding(1, 5, 1), holding(6, 9, 2)]) is None
-    assert "two holders" in str(judge_holdings([holding(1, 5, 1), holding(4, 9, 2)]))
-    assert "two holders" in str(judge_holdings([holding(1, 5, 1), holding(2, 3, 2)]))
-    assert "did not rise" in str(judge_holdings([holding(1, 5, 2), holding(6, 9, 2)]))
+def test_the_checker_finds_two_holders() -> None:
+    assert check_holdings([holding(1, 5, 1), holding(6, 9, 2)]) is None
+    assert "two holders" in str(check_holdings([holding(1, 5, 1), holding(4, 9, 2)]))
+    assert "two holders" in str(check_holdings([holding(1, 5, 1), holding(2, 3, 2)]))
+    assert "did not rise" in str(check_holdings([holding(1, 5, 2), holding(6, 9, 2)]))
     second_ns = 1_000_000_000
     held = [holding(0, second_ns, 1), holding(4 * second_ns, 5 * second_ns, 2)]
     assert longest_idle_s(held, "a", 0, 6 * second_ns) == 3.0
     assert longest_idle_s(held, "a", 0, 9 * second_ns) == 4.0
 
 
-def test_the_judge_finds_keys_that_expire_early_or_late() -> None:
+def test_the_checker_finds_keys_that_expire_early_or_late() -> None:
     def expiring(*reads: tuple[float, bool]) -> ExpiringKey:
         return ExpiringKey("k", 2.0, 0, 1, [(int(at * 1e9), int(at * 1e9) + 1, there) for at, there in reads])
 
-    assert judge_expiries([expiring((1.0, True), (1.9, True), (2.1, False), (4.0, False))]) is None
-    assert "gone after 1.00" in str(judge_expiries([expiring((1.0, False))]))
-    assert "still there" in str(judge_expiries([expiring((4.0, True))]))
-    assert "there again" in str(judge_expiries([expiring((2.1, False), (2.2, True))]))
+    assert check_expiries([expiring((1.0, True), (1.9, True), (2.1, False), (4.0, False))]) is None
+    assert "gone after 1.00" in str(check_expiries([expiring((1.0, False))]))
+    assert "still there" in str(check_expiries([expiring((4.0, True))]))
+    assert "there again" in str(check_expiries([expiring((2.1, False), (2.2, True))]))
 
 
 def test_members_come_back_from_the_faults_of_their_hosts(tmp_path: Path, seed: int, long: bool) -> None:

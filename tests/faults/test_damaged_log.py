@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 from tests.faults import damage
+from tests.faults.checks import check_cluster
 from tests.faults.clients import Book, Load
-from tests.faults.judging import judge
 from tests.faults.timing import SHORT_PROMISE
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.processes import tail
@@ -59,7 +59,7 @@ def test_a_member_with_a_damaged_record_is_replaced(tmp_path: Path, book: Book, 
             assert sorted(group["voters"]) == sorted(cluster.members)
             load.wait_for_writes(50)
         print(found[0])
-        judge(cluster, book)
+        check_cluster(cluster, book)
 
 
 def test_a_torn_tail_is_cut_with_a_warning(tmp_path: Path, book: Book, seed: int) -> None:
@@ -75,4 +75,4 @@ def test_a_torn_tail_is_cut_with_a_warning(tmp_path: Path, book: Book, seed: int
         warnings = [line for line in tail(cluster.log(victim), 1000).splitlines() if "WARNING" in line]
         assert any(str(torn) in line for line in warnings), f"cut at {torn} without a warning: {warnings}"
         print(warnings)
-        judge(cluster, book)
+        check_cluster(cluster, book)

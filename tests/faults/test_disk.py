@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.faults.checks import check_cluster
 from tests.faults.clients import Book, Load
-from tests.faults.judging import judge
 from tests.harness.member_connection import NoAnswerError
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.timing import FAILOVER
@@ -75,7 +75,7 @@ def test_a_full_disk_stops_its_member_alone(tmp_path: Path, small_disk: Path, bo
         print(load.codes())
         subprocess.run(["mount", "-o", f"remount,size={DISK_BYTES * 50}", str(small_disk)], check=True)
         replace_member(cluster, full)
-        judge(cluster, book)
+        check_cluster(cluster, book)
 
 
 def test_a_sync_that_fails_stops_the_leader_alone(tmp_path: Path, book: Book, seed: int) -> None:
@@ -92,7 +92,7 @@ def test_a_sync_that_fails_stops_the_leader_alone(tmp_path: Path, book: Book, se
         assert set(load.codes()) <= FAILED, load.codes()
         print(load.codes())
         replace_member(cluster, leader)
-        judge(cluster, book)
+        check_cluster(cluster, book)
 
 
 def test_a_sync_that_stalls_costs_the_leader_its_leadership(tmp_path: Path, book: Book, seed: int) -> None:
@@ -115,7 +115,7 @@ def test_a_sync_that_stalls_costs_the_leader_its_leadership(tmp_path: Path, book
             cluster.ask(leader, op="fault", what="let_syncs_go")
         assert set(load.codes()) <= FAILED, load.codes()
         print(f"succeeded after {took_s:.2f} s; {load.codes()}")
-        judge(cluster, book)
+        check_cluster(cluster, book)
 
 
 def test_a_leader_whose_disk_alone_is_slow_hands_over(tmp_path: Path, book: Book, seed: int) -> None:
@@ -137,4 +137,4 @@ def test_a_leader_whose_disk_alone_is_slow_hands_over(tmp_path: Path, book: Book
             assert status["state"] == "follower", status
             cluster.ask(leader, op="fault", what="clear", arguments=[])
         assert set(load.codes()) <= FAILED, load.codes()
-        judge(cluster, book)
+        check_cluster(cluster, book)

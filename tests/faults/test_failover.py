@@ -35,7 +35,7 @@ def test_a_successor_serves_soon_after_a_kill_and_at_once_after_a_hand_over(tmp_
     for turn in (*found["stop"], *found["transfer"]):
         assert turn["new"] != turn["old"]
         took_less(max(turn["lease_read_ms"], turn["write_ms"], turn["slowest_client_ms"]) / 1000, SHORTEST_MS / 1000)
-    assert {row["kind"] for row in failover.judge(found)} == {"kill", "stop", "transfer"}
+    assert {row["kind"] for row in failover.check_goals(found)} == {"kill", "stop", "transfer"}
 
 
 def test_no_successor_is_elected_while_promises_hold(tmp_path: Path) -> None:

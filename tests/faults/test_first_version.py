@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.faults.checks import check_cluster
 from tests.faults.clients import Load
 from tests.faults.conftest import LONG
-from tests.faults.judging import judge
 from tests.faults.previous import full_name, previous_packages, releases
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.processes import PACKAGES
@@ -129,7 +129,7 @@ def test_members_of_the_first_version_are_upgraded_one_after_the_other(
             cluster.upgrade(leader)
             load.wait_for_writes(200)
         told = len(load.acknowledged())
-        judge(cluster, book)
+        check_cluster(cluster, book)
         print(
             f"round {number}: none of {told} acknowledged writes is lost; writes paused for {pause:.2f} s, of which "
             f"{(started_ns - stopped_ns) / 1e9:.2f} s for the start of the second converted member"

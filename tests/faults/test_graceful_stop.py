@@ -8,8 +8,8 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
+from tests.faults.checks import check_cluster
 from tests.faults.clients import Book, Load
-from tests.faults.judging import judge
 from tests.faults.timing import NO_TIMEOUTS
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.speed import took_less
@@ -41,6 +41,6 @@ def test_a_graceful_stop_hands_over(tmp_path: Path, book: Book, seed: int, long:
         print(
             f"gaps {[f'{gap:.3f}' for gap in sorted(gaps)]} s, slowest call {slowest_s:.3f} s, refusals {load.codes()}"
         )
-        judge(cluster, book)
+        check_cluster(cluster, book)
     took_less(sorted(gaps)[math.ceil(len(gaps) * 0.99) - 1], 0.5)
     took_less(slowest_s, 1.0)

@@ -9,7 +9,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
-from tests.faults.judging import wrong_with
+from tests.faults.checks import wrong_with
 from tests.faults.timing import SHORT_PROMISE
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.resp_proxy import RespProxy

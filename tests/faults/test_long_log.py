@@ -7,8 +7,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from tests.faults.checks import check_cluster
 from tests.faults.clients import Book, Load
-from tests.faults.judging import judge
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
@@ -72,4 +72,4 @@ def test_a_member_whose_entries_are_gone_catches_up_while_writes_go_on(tmp_path:
         assert counters["snapshot_received_bytes"] > keys * len(value)
         assert set(load.codes()) <= {"no_answer"}, "only the clients' own timeouts may end a request"
         assert cluster.leaders() == leaders
-        judge(cluster, book)
+        check_cluster(cluster, book)

@@ -9,8 +9,8 @@ import random
 import time
 from pathlib import Path
 
+from tests.faults.checks import check_cluster
 from tests.faults.clients import Book, Load
-from tests.faults.judging import judge
 from tests.faults.probe import LeaseProbe
 from tests.faults.timing import SHORT_PROMISE
 from tests.harness.process_cluster import POWER_LOSS, ProcessCluster
@@ -99,5 +99,5 @@ def test_the_group_changes_under_load(tmp_path: Path, book: Book, seed: int, lon
                 fresh += 2
                 print(f"removed the leader {gone}, replaced {follower}; the group is {cluster.members}")
         print(f"{len(load.acknowledged())} acknowledged writes, refusals {load.codes()}")
-        judge(cluster, book)
+        check_cluster(cluster, book)
         check_group(cluster)

@@ -17,9 +17,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.faults.checks import check_cluster
 from tests.faults.clients import Book, Load
 from tests.faults.conftest import LONG
-from tests.faults.judging import judge
 from tests.faults.previous import previous_commit, previous_packages
 from tests.faults.probe import LeaseProbe
 from tests.harness.member_connection import Connection
@@ -171,7 +171,7 @@ def test_a_rolling_change_of_build_under_load(tmp_path: Path, book: Book, seed: 
             f"{first} first: {len(load.acknowledged())} acknowledged writes in {time.monotonic() - began:.0f} s, "
             f"refusals {load.codes()}"
         )
-        judge(cluster, book)
+        check_cluster(cluster, book)
 
 
 @pytest.mark.uninstrumented

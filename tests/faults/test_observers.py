@@ -18,7 +18,7 @@ from typing import Any
 from tests.harness.ports import free_addresses
 from tests.harness.processes import Process
 from tests.harness.waiting import wait_until
-from tests.integration.coordinator.serializability import Transaction, judge
+from tests.integration.coordinator.serializability import Transaction, check_serializable
 
 MEMBERS = (1, 2, 3)
 WORK = {"done": 10, "took": 2, "change": 30}  # the events of each service between two faults
@@ -68,7 +68,7 @@ class Services:
         return [json.loads(line) for line in text[: text.rfind("\n") + 1].splitlines()]
 
 
-def judge_watching(diaries: dict[int, list[dict[str, Any]]]) -> str | None:
+def check_watching(diaries: dict[int, list[dict[str, Any]]]) -> str | None:
     """The fault in what the watchers saw, or None.
 
     A watcher that was away for too long has read a new snapshot, and continues after it.
@@ -101,7 +101,7 @@ def judge_watching(diaries: dict[int, list[dict[str, Any]]]) -> str | None:
     return None
 
 
-def judge_locks(diaries: dict[int, list[dict[str, Any]]], pauses: list[tuple[int, int, int]]) -> str | None:
+def check_locks(diaries: dict[int, list[dict[str, Any]]], pauses: list[tuple[int, int, int]]) -> str | None:
     """The fault in the history of the lock's holders, or None."""
     gave = {event["gave"]: event["at_ns"] for diary in diaries.values() for event in diary if "gave" in event}
     held = sorted(
@@ -126,7 +126,7 @@ def judge_locks(diaries: dict[int, list[dict[str, Any]]], pauses: list[tuple[int
     return None
 
 
-def judge_transactions(diaries: dict[int, list[dict[str, Any]]]) -> str | None:
+def check_transactions(diaries: dict[int, list[dict[str, Any]]]) -> str | None:
     """Describe what is wrong with the history of transactions, or return None."""
     history: dict[int, Transaction] = {}
     refused: set[int] = set()
@@ -143,7 +143,7 @@ def judge_transactions(diaries: dict[int, list[dict[str, Any]]]) -> str | None:
             refused.add(event["refused"])
         final = event.get("final", final)
     known = [one for number, one in history.items() if number not in refused]
-    return judge(known, {key: tuple(numbers) for key, numbers in final.items()})
+    return check_serializable(known, {key: tuple(numbers) for key, numbers in final.items()})
 
 
 def test_every_change_is_seen_once_and_the_lock_has_one_holder(tmp_path: Path, seed: int, long: bool) -> None:
@@ -174,30 +174,30 @@ def test_every_change_is_seen_once_and_the_lock_has_one_holder(tmp_path: Path, s
         for id in services.processes:
             services.kill(id)
     diaries = {id: services.diary(id) for id in MEMBERS}
-    assert judge_watching(diaries) is None
-    assert judge_locks(diaries, services.pauses) is None
-    assert judge_transactions(diaries) is None
+    assert check_watching(diaries) is None
+    assert check_locks(diaries, services.pauses) is None
+    assert check_transactions(diaries) is None
 
 
-def test_the_judges_find_what_was_planted() -> None:
+def test_the_checkers_find_what_was_planted() -> None:
     def changes(*numbers: int) -> list[dict[str, Any]]:
         return [{"change": [[number, 1], f"n/{number}", ""]} for number in numbers]
 
-    assert judge_watching({1: changes(1, 2), 2: changes(1, 2)}) is None
-    assert "twice" in str(judge_watching({1: changes(1, 2, 2), 2: changes(1, 2)}))
-    assert "behind a gap" in str(judge_watching({1: changes(1, 2, 3), 2: changes(1, 3)}))
-    assert "the end" in str(judge_watching({1: changes(1, 2, 3), 2: changes(1, 2)}))
+    assert check_watching({1: changes(1, 2), 2: changes(1, 2)}) is None
+    assert "twice" in str(check_watching({1: changes(1, 2, 2), 2: changes(1, 2)}))
+    assert "behind a gap" in str(check_watching({1: changes(1, 2, 3), 2: changes(1, 3)}))
+    assert "the end" in str(check_watching({1: changes(1, 2, 3), 2: changes(1, 2)}))
     anew = [*changes(1), {"anew": [3, ["n/1", "n/2", "n/3"]]}, *changes(4)]
-    assert judge_watching({1: changes(1, 2, 3, 4), 2: anew}) is None
+    assert check_watching({1: changes(1, 2, 3, 4), 2: anew}) is None
     anew[1] = {"anew": [3, ["n/1", "n/3"]]}
-    assert "without ['n/2']" in str(judge_watching({1: changes(1, 2, 3, 4), 2: anew}))
-    assert "never told" in str(judge_watching({1: [*changes(1), {"wrote": "n/2"}]}))
+    assert "without ['n/2']" in str(check_watching({1: changes(1, 2, 3, 4), 2: anew}))
+    assert "never told" in str(check_watching({1: [*changes(1), {"wrote": "n/2"}]}))
 
     def held(token: int, wanted: int, at: int, until: int) -> list[dict[str, Any]]:
         return [{"took": token, "wanted_ns": wanted, "at_ns": at}, {"gave": token, "at_ns": until}]
 
-    assert judge_locks({1: held(5, 1, 2, 4), 2: held(6, 3, 5, 6)}, []) is None
-    assert "twice" in str(judge_locks({1: held(5, 1, 2, 4), 2: held(5, 3, 5, 6)}, []))
-    assert "came after" in str(judge_locks({1: held(5, 1, 2, 4), 2: held(4, 3, 5, 6)}, []))
-    assert "while" in str(judge_locks({1: held(5, 1, 2, 9), 2: held(6, 3, 5, 6)}, []))
-    assert judge_locks({1: held(5, 1, 2, 9), 2: held(6, 3, 5, 6)}, [(1, 3, 8)]) is None
+    assert check_locks({1: held(5, 1, 2, 4), 2: held(6, 3, 5, 6)}, []) is None
+    assert "twice" in str(check_locks({1: held(5, 1, 2, 4), 2: held(5, 3, 5, 6)}, []))
+    assert "came after" in str(check_locks({1: held(5, 1, 2, 4), 2: held(4, 3, 5, 6)}, []))
+    assert "while" in str(check_locks({1: held(5, 1, 2, 9), 2: held(6, 3, 5, 6)}, []))
+    assert check_locks({1: held(5, 1, 2, 9), 2: held(6, 3, 5, 6)}, [(1, 3, 8)]) is None

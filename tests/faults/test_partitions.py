@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.faults.checks import check_cluster
 from tests.faults.clients import Book, Load
-from tests.faults.judging import judge
 from tests.faults.probe import LeaseProbe
 from tests.faults.timing import SHORT_PROMISE
 from tests.harness import netns
@@ -117,7 +117,7 @@ def test_a_leader_is_cut_off_in_the_minority(tmp_path: Path, book: Book, seed: i
                 print(f"{network}, {cut}: {seen}")
         load.finish()
         print(f"{len(load.acknowledged())} acknowledged writes, refusals {load.codes()}")
-        judge(cluster, book)
+        check_cluster(cluster, book)
 
 
 @pytest.mark.parametrize("cut", ["deaf_for_the_leader", "it_is_not_heard", "it_hears_nothing"])
@@ -145,7 +145,7 @@ def test_a_follower_behind_a_one_way_cut_does_not_depose_the_leader(
             load.wait_for_writes(20)
             cluster.catch_up(follower)
             assert cluster.leaders() == {leader: term}, "the leader was deposed when the follower came back"
-        judge(cluster, book)
+        check_cluster(cluster, book)
 
 
 @pytest.mark.speed
@@ -175,7 +175,7 @@ def test_every_member_is_cut_off_from_every_other(
                 load.wait_for_writes(50)
                 print(f"{network}: cut for {cut_s} s, a leader {led_s:.2f} s after the healing")
                 took_less(led_s, HEALING_S)
-        judge(cluster, book)
+        check_cluster(cluster, book)
 
 
 def test_links_that_flap(tmp_path: Path, book: Book, seed: int, long: bool, network: str) -> None:
@@ -213,7 +213,7 @@ def test_links_that_flap(tmp_path: Path, book: Book, seed: int, long: bool, netw
             f"{flaps} flaps, {during} writes meanwhile, {recovered_s:.2f} s to 50 writes afterwards; reads by leases "
             f"{[sum(one.served for one in probe.reads) for probe in probes]}; refusals {load.codes()}"
         )
-        judge(cluster, book)
+        check_cluster(cluster, book)
 
 
 @pytest.mark.speed
@@ -251,4 +251,4 @@ def test_a_slow_link_to_a_follower(tmp_path: Path, book: Book, seed: int, long: 
         )
         fast_enough(all(one.served for one in reads), "the lease lapsed")
         fast_enough(during[len(during) // 2] < 2 * DELAY_S * 1e9, "writes were as slow as the slow follower")
-        judge(cluster, book)
+        check_cluster(cluster, book)

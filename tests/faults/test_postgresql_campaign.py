@@ -1,4 +1,4 @@
-"""A short form of `python -m tests.soak.postgresql`, and that its judge finds what it looks for."""
+"""A short form of `python -m tests.soak.postgresql`, and that its checker finds what it looks for."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 from tests.soak.postgresql.campaign import FaultsOfPostgresql
-from tests.soak.postgresql.judge import judge
+from tests.soak.postgresql.checker import check_diaries
 
 
 @pytest.mark.uninstrumented
@@ -25,13 +25,13 @@ def test_every_answer_is_explained_after_each_kind_of_fault(tmp_path):
     assert report.operations["statements of the application"]
 
 
-def test_the_judge_finds_a_write_that_was_done_twice_and_a_second_holder(tmp_path):
+def test_the_checker_finds_a_write_that_was_done_twice_and_a_second_holder(tmp_path):
     notes = [
         {"id": "a", "op": "incr", "key": "count", "value": 1, "call_ns": 1},
         {"id": "a", "out": 2, "status": "ok", "ret_ns": 2},
         *({"token": token, "at_ns": at, "holder": token} for at, token in enumerate((5, 6, 5))),
     ]
     (tmp_path / "one.diary").write_text("".join(json.dumps(note) + "\n" for note in notes))
-    twice, holders = judge(tmp_path, Counter())
+    twice, holders = check_diaries(tmp_path, Counter())
     assert "count" in twice
     assert "two holders" in holders

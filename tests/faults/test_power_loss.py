@@ -11,8 +11,8 @@ import random
 from pathlib import Path
 
 import pytest
+from tests.faults.checks import check_cluster, read_all
 from tests.faults.clients import Book, Load
-from tests.faults.judging import judge, read_all
 from tests.harness.process_cluster import POWER_LOSS, ProcessCluster
 from tests.harness.timing import FAILOVER, without_sync
 
@@ -80,7 +80,7 @@ def test_nothing_acknowledged_is_lost_when_leaders_lose_power(
     """Fails when an acknowledgement leaves before the bytes behind it are synced, or a vote before it is."""
     with ProcessCluster(tmp_path, environment=POWER_LOSS, config=FAILOVER) as cluster:
         kill_leaders(cluster, book, seed, 40 if long else 4)
-        judge(cluster, book)
+        check_cluster(cluster, book)
 
 
 def test_nothing_acknowledged_is_lost_when_all_members_lose_power_at_once(
@@ -89,7 +89,7 @@ def test_nothing_acknowledged_is_lost_when_all_members_lose_power_at_once(
     """Fails when anything acknowledged was only in memory, or recovery cuts off what was synced."""
     with ProcessCluster(tmp_path, environment=POWER_LOSS, config=FAILOVER) as cluster:
         kill_all(cluster, book, seed, 20 if long else 2)
-        judge(cluster, book)
+        check_cluster(cluster, book)
 
 
 @pytest.mark.parametrize("everybody", [False, True])

@@ -1,7 +1,7 @@
 """What clients are told while their leader is lost: a refused write never happens, a connection keeps its order.
 
 The clients are connected to followers, and give up or are refused before an election can end. The hand-written
-histories at the end hold one fault each, which the judges must find.
+histories at the end hold one fault each, which the checkers must find.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from tests.faults.checks import check_cluster, wrong_with
 from tests.faults.clients import Book, Load
-from tests.faults.judging import judge, wrong_with
-from tests.faults.pipelines import Pipelines, judge_pipelines, told
+from tests.faults.pipelines import Pipelines, check_pipelines, told
 from tests.faults.timing import SLOW_FAILOVER
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.waiting import HANG_S, wait_until
@@ -39,7 +39,7 @@ def test_a_refused_write_never_happens(tmp_path: Path, book: Book, seed: int, lo
                 load.wait_for_writes(50)
             print(f"refusals {load.codes()}")
             cluster.start(leader)
-        judge(cluster, book)
+        check_cluster(cluster, book)
 
 
 def test_a_pipeline_keeps_its_order(tmp_path: Path, seed: int, long: bool) -> None:
@@ -57,7 +57,7 @@ def test_a_pipeline_keeps_its_order(tmp_path: Path, seed: int, long: bool) -> No
             cluster.resume(leader)
         clients.wait_for_answers(100)
         clients.finish()
-    wrong = judge_pipelines(clients.history)
+    wrong = check_pipelines(clients.history)
     assert wrong is None, wrong
 
 
@@ -88,11 +88,11 @@ def test_a_refused_command_of_a_redis_client_never_happens(tmp_path: Path, seed:
             assert not clients.too_slow, clients.too_slow
             history += clients.history
             cluster.start(leader)
-    wrong = judge_pipelines(history)
+    wrong = check_pipelines(history)
     assert wrong is None, wrong
 
 
-# ---- what the judges must find
+# ---- what the checkers must find
 
 
 def written(op: str, value: Any, out: Any, at: int, status: Any = "ok") -> Operation:
@@ -110,14 +110,14 @@ def written(op: str, value: Any, out: Any, at: int, status: Any = "ok") -> Opera
         [written("set", "new", None, 1, "fail"), written("get", None, "old", 2), written("cas", ("new", "x"), True, 3)],
     ],
 )
-def test_the_judge_finds_a_refused_write_that_took_effect(refused_and_then: list[Operation]) -> None:
+def test_the_checker_finds_a_refused_write_that_took_effect(refused_and_then: list[Operation]) -> None:
     before = written("set", "old", "OK", 0) if refused_and_then[0].op != "incr" else written("get", None, None, 0)
     assert check([before, *refused_and_then]).verdict is Verdict.VIOLATION
     unknown = [written(one.op, one.value, None, 1, "unknown") for one in refused_and_then[:1]]
     assert check([before, *unknown, *refused_and_then[1:]]).verdict is Verdict.LINEARIZABLE
 
 
-def test_the_judge_says_which_write_was_refused() -> None:
+def test_the_checker_says_which_write_was_refused() -> None:
     refused = written("incr", 2, None, 1, "fail")
     other = written("incr", 5, None, 1, "fail")
     assert wrong_with([refused, other, written("get", None, None, 2)]) is None
@@ -135,24 +135,24 @@ def pipeline(connection: int, *pairs: tuple[str, Any], at: int = 0) -> list[Aske
     ]
 
 
-def test_the_judge_finds_a_read_that_shows_a_later_command_of_its_connection() -> None:
+def test_the_checker_finds_a_read_that_shows_a_later_command_of_its_connection() -> None:
     seen = pipeline(1, ("RPUSH q job", 1), ("LRANGE q 0 -1", ["job"]), ("DEL q", 1))
-    assert judge_pipelines(seen) is None
+    assert check_pipelines(seen) is None
     # As one set of requests without an order these answers make sense: the read may come first.
     unseen = pipeline(1, ("RPUSH q job", 1), ("LRANGE q 0 -1", []), ("DEL q", 1))
-    assert 'LRANGE", "q"' in str(judge_pipelines(unseen))
-    assert judge_pipelines([told(at, 0, json.loads(one.data), json.loads(one.answer or b""), 0, 5)
+    assert 'LRANGE", "q"' in str(check_pipelines(unseen))
+    assert check_pipelines([told(at, 0, json.loads(one.data), json.loads(one.answer or b""), 0, 5)
                             for at, one in enumerate(unseen)]) is None  # fmt: skip
-    assert judge_pipelines(pipeline(1, ("GET k", "new"), ("SET k new", "OK"))) is not None
+    assert check_pipelines(pipeline(1, ("GET k", "new"), ("SET k new", "OK"))) is not None
 
 
-def test_the_judge_of_pipelines_knows_other_connections_and_lost_answers() -> None:
+def test_the_checker_of_pipelines_knows_other_connections_and_lost_answers() -> None:
     first = pipeline(1, ("RPUSH q a", 1), ("LRANGE q 0 -1", ["a", "b"]), ("DEL q", 1))
-    assert judge_pipelines([*first, *pipeline(2, ("RPUSH q b", 2))]) is None
-    assert judge_pipelines([*first, *pipeline(2, ("RPUSH q b", 2), at=1)]) is not None  # it came after all that
+    assert check_pipelines([*first, *pipeline(2, ("RPUSH q b", 2))]) is None
+    assert check_pipelines([*first, *pipeline(2, ("RPUSH q b", 2), at=1)]) is not None  # it came after all that
     # A command without an answer may take effect at any time, or never.
     lost = pipeline(1, ("RPUSH q a", "unknown"), ("LLEN q", 0))
-    assert judge_pipelines([*lost, *pipeline(2, ("LRANGE q 0 -1", ["a"]), at=1)]) is None
-    assert judge_pipelines([*lost, *pipeline(2, ("LRANGE q 0 -1", []), at=1)]) is None
+    assert check_pipelines([*lost, *pipeline(2, ("LRANGE q 0 -1", ["a"]), at=1)]) is None
+    assert check_pipelines([*lost, *pipeline(2, ("LRANGE q 0 -1", []), at=1)]) is None
     # ... but not before a read that was sent before it.
-    assert judge_pipelines(pipeline(1, ("LLEN q", 1), ("RPUSH q a", "unknown"))) is not None
+    assert check_pipelines(pipeline(1, ("LLEN q", 1), ("RPUSH q a", "unknown"))) is not None

@@ -13,8 +13,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from tests.faults.checks import check_cluster
 from tests.faults.clients import Book
-from tests.faults.judging import judge
 from tests.harness.process_cluster import POWER_LOSS, ProcessCluster
 from tests.harness.speed import took_less
 from tests.harness.timing import STABLE
@@ -36,7 +36,7 @@ def test_a_voter_restarted_inside_the_lease_does_not_vote_early(tmp_path: Path, 
             wait_until(
                 lambda: restarted_voter_round(cluster, book), "the voter is back inside the lease", timeout_s=3 * HANG_S
             )
-        judge(cluster, book)
+        check_cluster(cluster, book)
 
 
 def restarted_voter_round(cluster: ProcessCluster, book: Book) -> bool:

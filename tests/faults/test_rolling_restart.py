@@ -9,8 +9,8 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
+from tests.faults.checks import check_cluster
 from tests.faults.clients import Book, Load
-from tests.faults.judging import judge
 from tests.faults.timing import NO_TIMEOUTS, SLOW_FAILOVER
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.speed import took_less
@@ -47,6 +47,6 @@ def test_a_rolling_restart_under_load(tmp_path: Path, book: Book, seed: int, lon
             for name, instants in (("reads", reads), ("writes", writes))
         }
         print(f"{how}: longest gap between answers {gaps}, {len(writes)} writes, refusals {load.codes()}")
-        judge(cluster, book)
+        check_cluster(cluster, book)
     limit = TIMEOUT_S / 2 if how == "graceful" else ELECTION_S + 1.5  # a client gives a dead member up after 1.5 s
     took_less(max(gaps.values()), limit)

@@ -14,7 +14,7 @@ from collections import Counter
 from dataclasses import replace
 
 import pytest
-from tests.faults.judging import judge
+from tests.faults.checks import check_cluster
 from tests.faults.test_stopped_leader import redis_client, redis_reads, replies, request
 from tests.faults.unguarded import unguarded_packages
 from tests.harness.process_cluster import ProcessCluster
@@ -70,7 +70,7 @@ def test_a_holder_that_was_paused_serves_no_stale_read(tmp_path, book, long):
             print(f"the write took {took_s:.3f} s")
             took_less(took_s, PAUSE_S)
         assert said == {("python", "refused"): rounds * READERS, ("redis", "after"): rounds}
-        judge(cluster, book)
+        check_cluster(cluster, book)
 
 
 @pytest.mark.uninstrumented

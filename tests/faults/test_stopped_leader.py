@@ -24,8 +24,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.faults.checks import check_by_command, check_cluster
 from tests.faults.clients import Book
-from tests.faults.judging import check_by_command, judge
 from tests.faults.timing import SHORT_PROMISE
 from tests.faults.unguarded import unguarded_packages
 from tests.harness.member_connection import Connection
@@ -203,7 +203,7 @@ def test_a_leader_that_was_paused_serves_no_stale_read(tmp_path: Path, book: Boo
         assert tally.redis_fresh >= rounds * REDIS_READERS
         assert tally.reads == rounds * READERS
         assert tally.as_leader >= rounds // 2 * READERS // 2, f"the old leader was told too early: {tally}"
-        judge(cluster, book)
+        check_cluster(cluster, book)
 
 
 @pytest.mark.uninstrumented

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from tests.faults.checks import check_cluster
 from tests.faults.clients import Book, Load
-from tests.faults.judging import judge
 from tests.faults.probe import LeaseProbe
 from tests.faults.timing import SLOW_FAILOVER
 from tests.harness.member_connection import Connection
@@ -187,4 +187,4 @@ def test_transfers_around_a_partition_of_the_target(
                     race(cluster, load, source)
                 repeat_until_as_expected(hand_over, cluster, load)
         print(f"{len(load.acknowledged())} acknowledged writes, refusals {load.codes()}")
-        judge(cluster, book)
+        check_cluster(cluster, book)

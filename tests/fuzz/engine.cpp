@@ -53,9 +53,9 @@ int run(const uint8_t* data, size_t size) {
     uint64_t accepted = 0;
     held_bytes = most_bytes = 0;
     counting = true;
-    const char* verdict = target(reinterpret_cast<const char*>(data), size, &accepted);
+    const char* result = target(reinterpret_cast<const char*>(data), size, &accepted);
     counting = false;
-    if (verdict != nullptr) fail(verdict, -1, size);
+    if (result != nullptr) fail(result, -1, size);
     if (held_bytes != 0) fail("memory was not given back", held_bytes > 0 ? held_bytes : -held_bytes, size);
     if (static_cast<uint64_t>(most_bytes) > bytes_per_byte * size + base_bytes) fail("too much memory was held", most_bytes, size);
     return 0;

@@ -1,4 +1,4 @@
-"""The runner of all campaigns: a workload runs while faults come one after the other, and a checker judges its history.
+"""The runner of all campaigns: a workload runs while faults come one after the other, and a checker checks its history.
 
 The first round has each fault in the given order, so a short run has all kinds. Later rounds are shuffled. A seed
 decides the faults and the clients' choices, but not how they interleave.
@@ -95,7 +95,7 @@ class Campaign(abc.ABC):
 
     @abc.abstractmethod
     def check(self) -> Iterable[str | None]:
-        """Judge the histories, and count their operations in the report. Each text is an error."""
+        """Check the histories, and count their operations in the report. Each text is an error."""
 
     def in_background(self, work: Callable[..., object], *arguments: object) -> None:
         """Run `work` in a thread. It must return once `over` is set. An exception ends the run."""

@@ -1,11 +1,11 @@
-"""Bounds on time, rate and memory. Only `make bench` judges them, since they need a quiet machine.
+"""Bounds on time, rate and memory. Only `make bench` checks them, since they need a quiet machine.
 
 A test that states such a bound has one of two marks:
 
 - `speed`: it also checks results. `make test-system` runs it for those, and ignores its bounds.
 - `figures`: it only measures. No other command runs it.
 
-`--speed` runs the tests with these marks, and judges their bounds.
+`--speed` runs the tests with these marks, and checks their bounds.
 
 This is a pytest plugin; `conftest.py` registers it.
 """

@@ -249,7 +249,7 @@ def test_cas_from_absence(script: Script) -> None:
     assert verdict_of(script) is Verdict.LINEARIZABLE
 
 
-def test_keys_are_judged_apart(script: Script) -> None:
+def test_keys_are_checked_apart(script: Script) -> None:
     script.set("1", (0, 10), key="x")
     script.get(None, (20, 30), key="y")
     assert verdict_of(script) is Verdict.LINEARIZABLE

@@ -90,10 +90,10 @@ def test_a_scenario_may_name_a_workload(tmp_path: Path) -> None:
     assert failure is not None
     path = tmp_path / "batched.txt"
     path.write_text(failure.scenario(workload="tests.simulation.queue_machine:BATCHED"))
-    assert run_file(path).verdict == "FAIL"
+    assert run_file(path).result == "FAIL"
     path.write_text(failure.scenario(workload="tests.simulation.queue_machine:GOOD"))
     outcome = run_file(path)
-    assert (outcome.verdict, outcome.reason) == ("PASS", "")
+    assert (outcome.result, outcome.reason) == ("PASS", "")
 
 
 def test_a_refusal_that_the_model_does_not_explain_is_found() -> None:

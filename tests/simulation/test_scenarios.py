@@ -48,16 +48,16 @@ def test_a_failing_seed_is_printed_as_a_scenario_that_fails_without_the_guard(na
     path = tmp_path / f"{name}.txt"
     path.write_text(render(small, about=[SCENARIOS[name].hazard], expected=found))
     played = run_file(path)
-    assert (played.verdict, played.reason) == ("PASS", ""), "with the guard nothing is found, without it what was found"
+    assert (played.result, played.reason) == ("PASS", ""), "with the guard nothing is found, without it what was found"
     unguarded = run_file(path, guards_off=(name,))
-    assert unguarded.verdict == "FAIL"
+    assert unguarded.result == "FAIL"
     assert f"+{found}" in unguarded.reason
 
 
 @pytest.mark.parametrize("path", KEPT, ids=lambda path: path.stem)
 def test_a_kept_scenario(path: Path) -> None:
     played = run_file(path)
-    assert (played.verdict, played.reason) == ("PASS", "")
+    assert (played.result, played.reason) == ("PASS", "")
     assert "run without=(" in path.read_text(), "it shows what it is about"
 
 
@@ -118,8 +118,8 @@ def test_a_person_can_write_one(tmp_path: Path) -> None:
         "world members=3 until=9000\n9.5 client 0 set 7 key 0 at 1 until=8000\n5 crash 2 until=400\n----\n"
         "2 decisions\n\nrun\n----\n?\n"
     )
-    assert run_file(path).verdict == "FAIL"
-    assert rewrite_file(path).verdict == "PASS"
+    assert run_file(path).result == "FAIL"
+    assert rewrite_file(path).result == "PASS"
     assert path.read_text().endswith("run\n----\nnothing found\n")
     path.write_text("world until=9000\n5 crash 9 until=400\n----\n1 decisions\n\nrun\n----\nnothing found\n")
     assert "no such member" in run_file(path).reason
@@ -148,9 +148,9 @@ def test_the_command_takes_a_workload(tmp_path: Path, capsys) -> None:
     printed = capsys.readouterr().out
     path = tmp_path / "printed.txt"
     path.write_text("# seed" + printed.partition("# seed")[2].partition("\nprofile swarm")[0])
-    assert run_file(path).verdict == "FAIL"
+    assert run_file(path).result == "FAIL"
     path.write_text(path.read_text().replace(":BATCHED", ":GOOD"))
-    assert run_file(path).verdict == "PASS"
+    assert run_file(path).result == "PASS"
 
 
 def test_with_its_guard_a_shrunk_run_passes() -> None:

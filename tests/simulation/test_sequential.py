@@ -77,7 +77,7 @@ def test_it_names_what_cannot_be_explained() -> None:
     assert (stuck.operation.call_ns, stuck.expected, stuck.explained, stuck.gave_up) == (4, b"1", 2, False)
 
 
-def test_parts_are_judged_one_by_one() -> None:
+def test_parts_are_checked_one_by_one() -> None:
     apart = [asked(b"a=1", None, 0, 1), asked(b"b", None, 2, 3), asked(b"a", b"1", 4, 5)]
     assert explain_history(apart, ValuesModel()) is None
 

@@ -149,7 +149,7 @@ def measure(member: Member, folder: Path) -> dict[str, int]:
     }
 
 
-def verdicts(samples: list[dict[str, Any]]) -> list[str]:
+def complaints_about(samples: list[dict[str, Any]]) -> list[str]:
     """Describe each figure that grew."""
     third = len(samples) // 3
     if third < 3:
@@ -227,7 +227,11 @@ def run(minutes: float, rate: float, report: Path, seed: int) -> int:
                 agree = states_agree(cluster) if not load.errors else False
         finally:
             cluster.stop()
-    problems = [*load.errors[:10], *verdicts(samples), *([] if agree else ["the members' states were not seen equal"])]
+    problems = [
+        *load.errors[:10],
+        *complaints_about(samples),
+        *([] if agree else ["the members' states were not seen equal"]),
+    ]
     last = samples[-1]
     print(f"{load.requests} requests, {load.connections} short connections in {last['seconds']} s; at the end:")
     for id, figures in last["members"].items():

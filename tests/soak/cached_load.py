@@ -1,4 +1,4 @@
-"""The campaigns' load on `store.cached`, and its judge. All processes call and invalidate the same few keys.
+"""The campaigns' load on `store.cached`, and its checker. All processes call and invalidate the same few keys.
 
 A result is the instant at which its computation began. The processes share one monotonic clock.
 """
@@ -72,7 +72,7 @@ def running(store, folder, name):
         thread.join()
 
 
-def judge(folder, counts, restores=()):
+def check_cached(folder, counts, restores=()):
     """Return what is wrong, and add the operations to `counts`. Invalidations during `restores` were undone."""
     notes = [json.loads(line) for path in folder.glob("cached-*.jsonl") for line in path.read_bytes().split(b"\n")[:-1]]
     complaints = sorted({f"a cached function has raised {note['error']}" for note in notes if "error" in note})

@@ -1,4 +1,4 @@
-"""A campaign's load on a semaphore and a lock whose holders are revoked, and its judge.
+"""A campaign's load on a semaphore and a lock whose holders are revoked, and its checker.
 
 A holder notes each instant at which it was sure to hold, so a kill loses nothing. `lost` never clears, so it was sure
 between its first note and its last.
@@ -52,7 +52,7 @@ def use_permits(store, folder, name, is_over, revoked_share=0.15):
             time.sleep(PAUSE_S)
 
 
-def judge_permits(folder, counts, restores=()):
+def check_permits(folder, counts, restores=()):
     """Return what is wrong, and add to `counts`. A restore in the intervals `restores` may undo a revocation."""
     instants, revoked = defaultdict(list), {}
     for diary in folder.glob("*.permits"):

@@ -169,13 +169,13 @@ cdef bint fill(Member* m, ApplyBatch* batch, uint64_t last) noexcept nogil:
     """Batch the entries after `handed`, up to `last`, a size limit or an undecided command. False without memory."""
     cdef size_t bytes = 0
     cdef Entry entry
-    cdef int verdict
+    cdef int result
     while m.python.handed < last and batch.entries.size < BATCH_MAX_ENTRIES and bytes < BATCH_MAX_BYTES:
-        verdict = skip_decision(m, m.python.handed + 1)
-        if verdict == DECISION_PENDING:
+        result = skip_decision(m, m.python.handed + 1)
+        if result == DECISION_PENDING:
             break
         entry = m.raft.log.entries.data[m.python.handed - m.raft.log.offset]
-        if verdict == DECISION_SKIP and entry.kind == ENTRY_NORMAL:
+        if result == DECISION_SKIP and entry.kind == ENTRY_NORMAL:
             entry.data = NULL
         if not entries_push(&batch.entries, &entry):
             return False

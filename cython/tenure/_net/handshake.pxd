@@ -83,6 +83,6 @@ cdef bint hello_decode(const char* data, size_t size, Hello* into) noexcept nogi
 cdef uint32_t refused_encode(const Refused* refused, char* into) noexcept nogil
 cdef bint refused_decode(const char* data, size_t size, Refused* into) noexcept nogil
 # Checks the other side's version, cluster, target and groups against this host (`mine.from_`). Its identity is checked later.
-cdef Refusal hello_judge(const Hello* mine, const Hello* theirs) noexcept nogil
+cdef Refusal hello_check(const Hello* mine, const Hello* theirs) noexcept nogil
 # Checks a host's start against its `known` incarnation.
-cdef Refusal incarnation_judge(const Incarnation* known, uint64_t start_counter, uint64_t nonce) noexcept nogil
+cdef Refusal incarnation_check(const Incarnation* known, uint64_t start_counter, uint64_t nonce) noexcept nogil

@@ -87,7 +87,7 @@ cdef bint refused_decode(const char* data, size_t size, Refused* into) noexcept 
     return True
 
 
-cdef Refusal hello_judge(const Hello* mine, const Hello* theirs) noexcept nogil:
+cdef Refusal hello_check(const Hello* mine, const Hello* theirs) noexcept nogil:
     if theirs.version_min > mine.version_max or theirs.version_max < mine.version_min:
         return REFUSAL_VERSION
     if memcmp(theirs.cluster_id, mine.cluster_id, 16) != 0:
@@ -99,7 +99,7 @@ cdef Refusal hello_judge(const Hello* mine, const Hello* theirs) noexcept nogil:
     return REFUSAL_NONE
 
 
-cdef Refusal incarnation_judge(const Incarnation* known, uint64_t start_counter, uint64_t nonce) noexcept nogil:
+cdef Refusal incarnation_check(const Incarnation* known, uint64_t start_counter, uint64_t nonce) noexcept nogil:
     if not known.known or start_counter > known.start_counter:
         return REFUSAL_NONE
     if start_counter < known.start_counter:

@@ -14,8 +14,8 @@ from tenure._net.connections cimport connection_close, find_peer, redial_soon, w
 from tenure._net.frame cimport FRAME_HEADER_BYTES, FRAME_HELLO, FRAME_REFUSED, FRAME_WELCOME, Frame, frame_seal
 from tenure._net.handshake cimport (
     GROUPS_BYTES, HELLO_BYTES, REFUSAL_CLUSTER, REFUSAL_CREDENTIALS, REFUSAL_GROUPS, REFUSAL_MEMBER, REFUSAL_NEWER,
-    REFUSAL_NONE, REFUSAL_OLDER, REFUSAL_VERSION, Hello, Refusal, Refused,
-    hello_decode, hello_encode, hello_judge, incarnation_judge, refused_decode, refused_encode,
+    REFUSAL_NONE, REFUSAL_OLDER, REFUSAL_VERSION, Hello, Refusal, Refused, hello_check, hello_decode, hello_encode,
+    incarnation_check, refused_decode, refused_encode,
 )
 from tenure._net.route cimport dial_error_of_errno, route_failed, route_reached
 from tenure._net.socket cimport SHUT_WR, SOL_SOCKET, SO_ERROR, getsockopt, recv, shutdown, socklen_t
@@ -194,12 +194,12 @@ cdef void introduce_self(Transport* t, Connection* c) noexcept nogil:
     send_handshake(t, c, FRAME_HELLO, &hello, NULL)
 
 
-cdef Refusal judge(Transport* t, const Hello* theirs, Peer* peer) noexcept nogil:
-    cdef Refusal refusal = hello_judge(&t.identity, theirs)
+cdef Refusal check_peer(Transport* t, const Hello* theirs, Peer* peer) noexcept nogil:
+    cdef Refusal refusal = hello_check(&t.identity, theirs)
     if refusal == REFUSAL_NONE and (peer == NULL or peer.id != theirs.from_):
         return REFUSAL_MEMBER
     if refusal == REFUSAL_NONE:
-        refusal = incarnation_judge(&peer.incarnation, theirs.start_counter, theirs.nonce)
+        refusal = incarnation_check(&peer.incarnation, theirs.start_counter, theirs.nonce)
     return refusal
 
 
@@ -232,7 +232,7 @@ cdef void on_hello(Transport* t, Connection* c, const Frame* frame) noexcept nog
         connection_close(t, c, CLOSE_BAD_MESSAGE)
         return
     peer = find_peer(t, theirs.from_)
-    refusal = judge(t, &theirs, peer)
+    refusal = check_peer(t, &theirs, peer)
     stranger = refusal == REFUSAL_MEMBER and may_meet(t, &theirs)
     if refusal != REFUSAL_NONE and not stranger:
         refuse(t, c, peer, &theirs, refusal)
@@ -270,7 +270,7 @@ cdef void on_welcome(Transport* t, Connection* c, const Frame* frame) noexcept n
     if not hello_decode(frame.payload, frame.payload_bytes, &theirs):
         connection_close(t, c, CLOSE_BAD_MESSAGE)
         return
-    refusal = judge(t, &theirs, peer)
+    refusal = check_peer(t, &theirs, peer)
     peer.has_other_groups = refusal == REFUSAL_GROUPS
     if refusal != REFUSAL_NONE:
         refuse(t, c, peer, &theirs, refusal)

@@ -248,7 +248,7 @@ cdef bint hears_tls(Tls* tls) noexcept nogil:
     return True
 
 
-cdef ssize_t judge(Tls* tls, int result) noexcept nogil:
+cdef ssize_t translate_error(Tls* tls, int result) noexcept nogil:
     """Translate a failed OpenSSL call into the conventions of recv() and send()."""
     cdef int error = openssl().SSL_get_error(tls.ssl, result)
     cdef unsigned long reason
@@ -275,7 +275,7 @@ cdef void tls_shake(Tls* tls) noexcept nogil:
     openssl().ERR_clear_error()
     result = openssl().SSL_do_handshake(tls.ssl)
     if result != 1:
-        judge(tls, result)
+        translate_error(tls, result)
     elif tls.context.secrets_count and not openssl().SSL_session_reused(tls.ssl):
         tls.state = TLS_REFUSED                           # the handshake succeeded without using the secret
     else:
@@ -300,7 +300,7 @@ cdef ssize_t tls_receive(Tls* tls, void* into, size_t room) noexcept nogil:
         return 0 if tls.state == TLS_ENDED else fail_with(EPROTO)
     openssl().ERR_clear_error()
     count = openssl().SSL_read(tls.ssl, into, <int>min(room, <size_t>MAX_BYTES))
-    return count if count > 0 else judge(tls, count)
+    return count if count > 0 else translate_error(tls, count)
 
 
 cdef ssize_t tls_send(Tls* tls, const void* bytes, size_t count) noexcept nogil:
@@ -310,7 +310,7 @@ cdef ssize_t tls_send(Tls* tls, const void* bytes, size_t count) noexcept nogil:
         return fail_with(EAGAIN if tls.state < TLS_SECURE else EPROTO)
     openssl().ERR_clear_error()
     sent = openssl().SSL_write(tls.ssl, bytes, <int>min(count, <size_t>MAX_BYTES))
-    return sent if sent > 0 else judge(tls, sent)
+    return sent if sent > 0 else translate_error(tls, sent)
 
 
 cdef bint tls_holds_bytes(const Tls* tls) noexcept nogil:

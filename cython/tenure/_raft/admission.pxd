@@ -10,4 +10,4 @@ from tenure._raft.types cimport Message
 cdef int raft_note_acknowledged(Raft* r, uint64_t term, uint64_t index, int64_t now_ns) noexcept nogil
 
 # OK: continue with Raft's rules, unless `done` is set. ERR_OTHER_GROUP: ignore the message.
-cdef int admission_judge(Raft* r, const Message* m, bint* done) noexcept nogil
+cdef int admission_check(Raft* r, const Message* m, bint* done) noexcept nogil

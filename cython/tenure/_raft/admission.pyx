@@ -137,7 +137,7 @@ cdef inline bint is_reply(const Message* m) noexcept nogil:
     )
 
 
-cdef int admission_judge(Raft* r, const Message* m, bint* done) noexcept nogil:
+cdef int admission_check(Raft* r, const Message* m, bint* done) noexcept nogil:
     cdef bint is_vote = m.type == MSG_VOTE or m.type == MSG_PRE_VOTE
     cdef bint is_vote_reply = m.type == MSG_VOTE_RESP or m.type == MSG_PRE_VOTE_RESP
     cdef Progress* p

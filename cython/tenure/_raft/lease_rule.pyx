@@ -139,7 +139,7 @@ cdef void fail(Raft* r, int code) noexcept nogil:
         r.failed = code
 
 
-cdef void judge_rate(Raft* r, Progress* p, const Message* m) noexcept nogil:
+cdef void check_rate(Raft* r, Progress* p, const Message* m) noexcept nogil:
     """Compare the peer's clock with ours over windows of 5 s (H10).
 
     The peer read its clock between our sending of the stamp and our receipt of the reply, so its elapsed time lies between
@@ -176,7 +176,7 @@ cdef void lease_on_reply(Raft* r, Progress* p, const Message* m) noexcept nogil:
     cdef int64_t stamp = m.stamp_ns, promised = m.promised_ns, until
     if r.config.promise_ns == 0 or stamp <= 0 or stamp > r.now_ns:
         return
-    judge_rate(r, p, m)
+    check_rate(r, p, m)
     if p.rate_refused and guard_on(r.config.guards_off, GUARD_RATE):
         p.lease_until_ns = 0
         return

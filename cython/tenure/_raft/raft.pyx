@@ -11,7 +11,7 @@ from libc.string cimport memcmp, memcpy, memset
 from tenure._core.blob cimport Blob
 from tenure._core.lease cimport LeaseWord, lease_invalidate, lease_release, lease_retain
 from tenure._core.vec cimport Vec
-from tenure._raft.admission cimport admission_judge
+from tenure._raft.admission cimport admission_check
 from tenure._raft.changer cimport configuration_is_sane
 from tenure._raft.election cimport (
     become_follower,
@@ -307,7 +307,7 @@ cdef int raft_step(Raft* r, const Message* m, int64_t now_ns) noexcept nogil:
     if not counts_are_possible(m):
         return OK
     if r.config.found_by_all:
-        code = admission_judge(r, m, &done)
+        code = admission_check(r, m, &done)
         if code != OK or done:
             return code
     if m.term < r.term:

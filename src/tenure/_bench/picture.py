@@ -247,7 +247,7 @@ def write_html(shapes: Sequence[Shape], findings: Sequence[Finding], path: Path,
 
 
 def table_row(finding: Finding, goals: bool) -> str:
-    verdict = {None: "", True: '<span class="yes">met</span>', False: '<span class="no">missed</span>'}[finding.met]
+    goal_text = {None: "", True: '<span class="yes">met</span>', False: '<span class="no">missed</span>'}[finding.met]
     against = number(finding.reference) + (
         f" <small>{finding.reference_name}</small>" if finding.reference_name else ""
     )
@@ -257,7 +257,7 @@ def table_row(finding: Finding, goals: bool) -> str:
         html.escape(finding.unit),
         against,
         "" if finding.ratio is None else f"{finding.ratio:.2f}",
-        *((html.escape(str(finding.goal or "")), verdict) if goals else ()),
+        *((html.escape(str(finding.goal or "")), goal_text) if goals else ()),
     )
     return "<tr>" + "".join(f"<td>{cell}</td>" for cell in cells) + "</tr>"
 

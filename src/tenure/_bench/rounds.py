@@ -42,7 +42,7 @@ class Series:
     where: Placement
     suffix: str
     points: tuple[tuple[str, float, float, float | None], ...]
-    judged: bool = True
+    has_goal: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +66,7 @@ def all_series(cores: Sequence[int]) -> list[Series]:
         series[2:2] = [
             Series("ReadIndex", "reads", one_core, ", one core", (P50,)),
             Series("ReadIndex", "compiled_reads", one_core, ", one core, compiled", (P50,)),
-            Series("ReadIndex", "reads", anywhere, ", unpinned", (P50,), judged=False),
+            Series("ReadIndex", "reads", anywhere, ", unpinned", (P50,), has_goal=False),
         ]
     return series
 
@@ -113,7 +113,7 @@ def measure_rounds(
     for processes in (live.processes, bare.processes):
         placement.anywhere(cores, 3).apply(processes)
     together = zip(series, ours, theirs, strict=True)
-    findings = [finding for one, own, other in together for finding in judged(one, own, other)]
+    findings = [finding for one, own, other in together for finding in findings_of(one, own, other)]
     shapes = [
         Shape(one.name, list(own.all()), list(other.all()))
         for one, own, other in zip(series, ours, theirs, strict=True)
@@ -122,7 +122,7 @@ def measure_rounds(
     return Compared(findings, shapes)
 
 
-def judged(series: Series, ours: Rounds, theirs: Rounds) -> Iterator[Finding]:
+def findings_of(series: Series, ours: Rounds, theirs: Rounds) -> Iterator[Finding]:
     """The lines of the report."""
     caller = "in compiled code" if series.method.startswith("compiled") else "in Python"
     for label, fraction, goal, floor in series.points:
@@ -132,8 +132,8 @@ def judged(series: Series, ours: Rounds, theirs: Rounds) -> Iterator[Finding]:
             "us",
             reference=theirs.percentile(fraction) / 1e3,
             reference_name="skeleton",
-            goal=ratio_at_most(goal) if series.judged else None,
-            floor=ratio_at_most(floor) if series.judged and floor is not None else None,
+            goal=ratio_at_most(goal) if series.has_goal else None,
+            floor=ratio_at_most(floor) if series.has_goal and floor is not None else None,
             samples=summarize(ours.all()),
             reference_samples=summarize(theirs.all()),
             note=f"{len(ours)} rounds; both callers {caller}; cores: {series.where.name}",

@@ -312,7 +312,7 @@ class Instance:
             self._time.forget()
             self._lost_row = None
 
-    def _judge_server(self) -> None:
+    def _check_server(self) -> None:
         """After a reload, refuse the server if it is a former primary, or else log any lost rows (rules 20, 21)."""
         if self.copy.left is not None and self.copy.ledger is not None:
             try:
@@ -360,7 +360,7 @@ class Instance:
         self.author.hear(offer, reply, took_s)
         if not await self._follow(offer, reply):
             return
-        self._judge_server()
+        self._check_server()
         self._time.learn(reply.clock_ms, sent, arrived, ledger.last)
         self._has_reached_end = True
         if not self._needs_epoch():

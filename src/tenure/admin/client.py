@@ -195,7 +195,7 @@ class AdminClient:
                 last_error = ConnectionError(f"cannot reach {address}: {error}")
                 continue
             try:
-                return judged(address, status, answer)
+                return checked_answer(address, status, answer)
             except NotLeader as error:
                 leader = error.details.get("admin")
                 if request is not None and "target" in error.details:  # keeps leaders away from the member asked
@@ -203,7 +203,7 @@ class AdminClient:
                 if not isinstance(leader, str):
                     last_error = error
                     continue
-            return judged(leader, *self._exchange(leader, method, path, request, timeout))
+            return checked_answer(leader, *self._exchange(leader, method, path, request, timeout))
         raise last_error
 
     def _exchange(
@@ -212,7 +212,7 @@ class AdminClient:
         return exchange(address, method, path, request, timeout=timeout, token=self._token, tls=self._tls)
 
 
-def judged(address: str, status: int, answer: dict[str, Any]) -> dict[str, Any]:
+def checked_answer(address: str, status: int, answer: dict[str, Any]) -> dict[str, Any]:
     """Return a member's answer, or raise the error that it contains."""
     if status == 200:
         return answer

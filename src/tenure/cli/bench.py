@@ -156,7 +156,7 @@ def show(console: Console, report: Report, *, goals: bool) -> None:
             finding.unit,
             "" if finding.reference is None else f"{number(finding.reference)} [dim]{finding.reference_name}[/]",
             "" if finding.ratio is None else f"{finding.ratio:.2f}",
-            *((str(finding.goal or ""), verdict(finding)) if goals else ()),
+            *((str(finding.goal or ""), goal_text(finding)) if goals else ()),
         )
     console.print(table, "")
     for term, meaning in explanations(report.findings).items():
@@ -166,7 +166,7 @@ def show(console: Console, report: Report, *, goals: bool) -> None:
     console.print(f"[dim]Measured in {report.seconds:.0f} s. Other work on this machine makes the values worse.[/]")
 
 
-def verdict(finding: Finding) -> str:
+def goal_text(finding: Finding) -> str:
     """Met, or which bound was missed."""
     if finding.met is None:
         return ""

@@ -48,10 +48,10 @@ def check_history(file: str, max_steps: int, max_bytes: int) -> None:
     """
     try:
         if file == "-":
-            report = judge(sys.stdin.buffer, max_steps, max_bytes)
+            report = check_stream(sys.stdin.buffer, max_steps, max_bytes)
         else:
             with Path(file).open("rb") as stream:
-                report = judge(stream, max_steps, max_bytes)
+                report = check_stream(stream, max_steps, max_bytes)
     except HistoryError as error:
         place = "" if error.path is not None else f"{file}: "
         leave(f"tenure: {place}{error}", EXIT_BAD_INPUT)
@@ -70,7 +70,7 @@ def check_history(file: str, max_steps: int, max_bytes: int) -> None:
     sys.exit(EXIT_CODES[report.verdict])
 
 
-def judge(stream: IO[bytes], max_steps: int, max_bytes: int) -> Report:
+def check_stream(stream: IO[bytes], max_steps: int, max_bytes: int) -> Report:
     return check(read_history(stream), max_steps=max_steps, max_bytes=max_bytes)
 
 

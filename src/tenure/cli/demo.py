@@ -106,13 +106,13 @@ def demo(
             directory.mkdir(parents=True, exist_ok=True)
             cluster = stack.enter_context(DemoCluster(directory, rate=rate, config={"reads": "everywhere"}))
             show = Demo(cluster, seconds, how if fail_leader else None, plain)
-            verdict = show.run()
+            result = show.run()
         except DemoFailure as failure:
             click.echo(f"tenure demo: {failure}", err=True)
-            verdict = EXIT_FAILED
+            result = EXIT_FAILED
         except KeyboardInterrupt:
-            verdict = EXIT_INTERRUPTED
-    sys.exit(verdict)
+            result = EXIT_INTERRUPTED
+    sys.exit(result)
 
 
 class Demo:
@@ -156,7 +156,7 @@ class Demo:
             settled = self._settle(draw)
         scene = self.scene()
         codes = self.cluster.stop()
-        exit_code = self._judge(scene, settled, codes, interrupted)
+        exit_code = self._check(scene, settled, codes, interrupted)
         if self.plain and (table := read_table(scene.latencies)):
             click.echo("\n".join(["", *table]), err=True)  # programs parse every line of the standard output
         return exit_code
@@ -352,7 +352,7 @@ class Demo:
 
     # --------------------------------------------------------------------------------------------------- the verdict
 
-    def _judge(self, scene: Scene, settled: bool, codes: dict[int, int | None], interrupted: bool) -> int:
+    def _check(self, scene: Scene, settled: bool, codes: dict[int, int | None], interrupted: bool) -> int:
         total = scene.totals
         redis = total.redis
         checks = [
@@ -370,7 +370,7 @@ class Demo:
             (settled, "all members hold the same state" if settled else "the members do not hold the same state"),
         ]
         if self.how is not None:
-            checks += self._judge_failover(self.failover)
+            checks += self._check_failover(self.failover)
         clean = all(code == 0 for code in codes.values()) and len(codes) == len(self.cluster.members)
         checks.append((clean, "all members stopped cleanly" if clean else f"exit codes of the members: {codes}"))
         for passed, sentence in checks:
@@ -383,7 +383,7 @@ class Demo:
         return 0 if all(passed for passed, _ in checks) else EXIT_FAILED
 
     @staticmethod
-    def _judge_failover(failover: Failover | None) -> list[tuple[bool, str]]:
+    def _check_failover(failover: Failover | None) -> list[tuple[bool, str]]:
         if failover is None:
             return [(False, "there was no leader with a lease to stop")]
         if not failover.seen:

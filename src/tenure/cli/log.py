@@ -45,7 +45,7 @@ class Exit(IntEnum):
     WHOLE = 0
     TORN = 1
     DAMAGED = 3
-    NO_VERDICT = 4
+    NO_RESULT = 4
     INTERNAL = 70
     INTERRUPTED = 130
 
@@ -64,7 +64,7 @@ class Finding:
 
 
 @dataclass
-class Verdict:
+class CheckResult:
     """What `verify` found."""
 
     directory: str
@@ -98,13 +98,13 @@ def log() -> None:
 def verify(directory: str, as_json: bool) -> None:
     """Check whether a member could start from DIRECTORY. Changes nothing."""
     with other_errors_exit_undecided(directory):
-        verdict = judge(directory)
+        result = check_directory(directory)
         if as_json:
-            say(json.dumps({"verdict": verdict.code.name.lower(), **asdict(verdict)}))
+            say(json.dumps({"verdict": result.code.name.lower(), **asdict(result)}))
         else:
-            for line in lines_of(verdict):
+            for line in lines_of(result):
                 say(line)
-        sys.exit(verdict.code)
+        sys.exit(result.code)
 
 
 @log.command("dump")
@@ -142,44 +142,44 @@ def dump(directory: str, as_json: bool, group: int | None, first: int, last: int
         sys.exit(code)
 
 
-# ------------------------------------------------------------------------------------------------------------- verdict
+# -------------------------------------------------------------------------------------------------------------- result
 
 
-def judge(directory: str) -> Verdict:
+def check_directory(directory: str) -> CheckResult:
     """Check the whole directory. Raises if it cannot be checked."""
     from tenure._storage.inspection import LogReader
     from tenure.errors import CorruptLog, NewerFormat, StorageError
 
-    verdict = Verdict(directory)
+    result = CheckResult(directory)
     with LogReader(directory) as reader:
-        verdict.cluster_id = reader.cluster_id.hex()
-        verdict.host_id = reader.host_id
-        verdict.starts = reader.start_counter
+        result.cluster_id = reader.cluster_id.hex()
+        result.host_id = reader.host_id
+        result.starts = reader.start_counter
         groups: dict[int, RecoveredGroup] = {}
         try:
             groups, torn = reader.recover()
-            verdict.segments = [summary(reader, sequence) for sequence in reader.segments]
+            result.segments = [summary(reader, sequence) for sequence in reader.segments]
             if torn:
-                name = verdict.segments[-1]["name"]
-                verdict.torn = Finding(name, torn, "a torn tail; the next start cuts it off")
+                name = result.segments[-1]["name"]
+                result.torn = Finding(name, torn, "a torn tail; the next start cuts it off")
         except CorruptLog as error:
-            verdict.damage.append(Finding(Path(str(error.path)).name, error.offset, "damaged"))
+            result.damage.append(Finding(Path(str(error.path)).name, error.offset, "damaged"))
         except NewerFormat:
             raise
         except StorageError as error:
             if error.errno is not None:
                 raise
-            verdict.damage.append(Finding(directory, None, str(error)))
-        judge_snapshots(verdict, reader.cluster_id, groups)
+            result.damage.append(Finding(directory, None, str(error)))
+        check_snapshots(result, reader.cluster_id, groups)
     for group, found in groups.items():
-        verdict.groups[group] = {
+        result.groups[group] = {
             **found.hard._asdict(),
             "snapshot": None if found.snapshot is None else found.snapshot._asdict(),
             "first_index": found.entries[0].index if found.entries else None,
             "last_index": found.entries[-1].index if found.entries else None,
         }
-    verdict.unfinished = sorted(path.name for path in Path(directory).glob("snapnew-*"))
-    return verdict
+    result.unfinished = sorted(path.name for path in Path(directory).glob("snapnew-*"))
+    return result
 
 
 def summary(reader: LogReader, sequence: int) -> dict[str, Any]:
@@ -189,14 +189,14 @@ def summary(reader: LogReader, sequence: int) -> dict[str, Any]:
     return reader.segment._asdict()
 
 
-def judge_snapshots(verdict: Verdict, cluster_id: bytes, groups: dict[int, RecoveredGroup]) -> None:
+def check_snapshots(result: CheckResult, cluster_id: bytes, groups: dict[int, RecoveredGroup]) -> None:
     """Verify every snapshot, and check that each compacted log has a snapshot to start from."""
     from tenure._storage.snapshot_file import SnapshotFolder
     from tenure.errors import CorruptLog, ForeignCluster
 
-    folder = SnapshotFolder(verdict.directory, cluster_id)
+    folder = SnapshotFolder(result.directory, cluster_id)
     joined = set()
-    for path in sorted(Path(verdict.directory).glob("snap-*")):
+    for path in sorted(Path(result.directory).glob("snap-*")):
         if (match := SNAPSHOT.fullmatch(path.name)) is None:
             continue
         group, index, term = (int(number, 16) for number in match.groups())
@@ -208,16 +208,16 @@ def judge_snapshots(verdict: Verdict, cluster_id: bytes, groups: dict[int, Recov
                 joined.add(group)
         except CorruptLog as error:
             found |= {"sound": False}
-            verdict.damage.append(Finding(path.name, error.offset, "damaged"))
+            result.damage.append(Finding(path.name, error.offset, "damaged"))
         except ForeignCluster:
             found |= {"sound": False}
-            verdict.damage.append(Finding(path.name, None, "of another cluster"))
-        verdict.snapshots.append(found)
+            result.damage.append(Finding(path.name, None, "of another cluster"))
+        result.snapshots.append(found)
     for group, log_of in groups.items():
         if log_of.snapshot is not None and group not in joined:
             behind = f"which begins after index {log_of.snapshot.index}"
             what = f"no intact snapshot connects to the log of group {group}, {behind}"
-            verdict.damage.append(Finding(verdict.directory, None, what))
+            result.damage.append(Finding(result.directory, None, what))
 
 
 def joins(found: RecoveredGroup | None, index: int, term: int) -> bool:
@@ -230,25 +230,25 @@ def joins(found: RecoveredGroup | None, index: int, term: int) -> bool:
     return base < index <= base + len(found.entries) and found.entries[index - base - 1].term == term
 
 
-def lines_of(verdict: Verdict) -> Iterator[str]:
-    yield f"{verdict.directory}: host {verdict.host_id} of cluster {verdict.cluster_id}, started {verdict.starts} times"
-    for segment in verdict.segments:
+def lines_of(result: CheckResult) -> Iterator[str]:
+    yield f"{result.directory}: host {result.host_id} of cluster {result.cluster_id}, started {result.starts} times"
+    for segment in result.segments:
         state = "closed" if segment["closed"] else "open"
         yield f"{segment['name']}: {state}, {segment['batches']} batches, {segment['end']} of {segment['size']} bytes"
-    for snapshot in verdict.snapshots:
+    for snapshot in result.snapshots:
         if snapshot["sound"]:
             use = "" if snapshot["joins"] else ", does not connect to the log"
             yield f"{snapshot['name']}: index {snapshot['index']}, {snapshot['size']} bytes{use}"
-    for group, found in verdict.groups.items():
+    for group, found in result.groups.items():
         behind = "" if found["snapshot"] is None else f" after snapshot {found['snapshot']['index']}"
         first, last = found["first_index"], found["last_index"]
         entries = "no entries" if last is None else f"entries {first}-{last}"
         yield f"group {group}: {entries}{behind}, term {found['term']}, vote {found['vote']}, commit {found['commit']}"
-    yield from (f"{name}: unfinished" for name in verdict.unfinished)
-    if verdict.torn is not None:
-        yield str(verdict.torn)
-    yield from map(str, verdict.damage)
-    yield {Exit.WHOLE: "whole", Exit.TORN: "whole, but for the torn tail", Exit.DAMAGED: "damaged"}[verdict.code]
+    yield from (f"{name}: unfinished" for name in result.unfinished)
+    if result.torn is not None:
+        yield str(result.torn)
+    yield from map(str, result.damage)
+    yield {Exit.WHOLE: "whole", Exit.TORN: "whole, but for the torn tail", Exit.DAMAGED: "damaged"}[result.code]
 
 
 # ---------------------------------------------------------------------------------------------------------------- dump
@@ -305,14 +305,14 @@ def other_errors_exit_undecided(directory: str) -> Iterator[None]:
         yield
     except BrokenPipeError:
         sys.stdout = io.StringIO()  # the reader is gone
-        sys.exit(Exit.NO_VERDICT)
+        sys.exit(Exit.NO_RESULT)
     except (TenureError, OSError) as error:
         warn(f"{directory}: {error}")
-        sys.exit(Exit.NO_VERDICT)
+        sys.exit(Exit.NO_RESULT)
     except KeyboardInterrupt:
         warn("interrupted")
         sys.exit(Exit.INTERRUPTED)
-    except Exception:  # noqa: BLE001 - whatever it is, it is no verdict
+    except Exception:  # noqa: BLE001 - whatever it is, it is no result
         warn(f"{traceback.format_exc()}internal error, no verdict")
         sys.exit(Exit.INTERNAL)
 

@@ -266,7 +266,7 @@ class Follower:
             if attempt == 1:
                 self._progress.note("clients still write to the source; the switch waits until they have stopped")
             self._progress.begin("waiting for the writers to stop")
-            replay.judges_deletions, replay.fields_expire = True, self._source.may_expire_fields()
+            replay.checks_deletions, replay.fields_expire = True, self._source.may_expire_fields()
             writes, pings = replay.client_writes, replay.pings
             self._follow_for(QUIET_S, replica, replay)
             self._catch_up(replica, replay)

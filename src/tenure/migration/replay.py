@@ -74,7 +74,7 @@ class Replay:
         exact: whether every write is known to have succeeded in the target.
         skipped: why the target has refused a write, by the name of its command.
         client_writes: how many writes have arrived that cannot be expiries.
-        judges_deletions: whether the deletion of a key that was not about to expire counts, too. That costs a read.
+        checks_deletions: whether the deletion of a key that was not about to expire counts, too. That costs a read.
         fields_expire: whether HDEL may be an expiry.
         pings: how many PINGs have arrived. Only a primary sends them; a replica passes on those of its primary.
     """
@@ -84,7 +84,7 @@ class Replay:
         self.exact = exact
         self.skipped: dict[str, str] = {}
         self.client_writes = self.pings = 0
-        self.judges_deletions = self.fields_expire = False
+        self.checks_deletions = self.fields_expire = False
         self._target = target
         self._progress = progress
         self._has_database = functools.cache(target.has_database)
@@ -136,7 +136,7 @@ class Replay:
                     self._writes.append(Write(holding(for_clients(command), self._skew_ms), position))
             if not self._in_transaction:
                 reached, count = Checkpoint(self._replication_id, offset, self._database), len(self._writes)
-        if self.judges_deletions:
+        if self.checks_deletions:
             self.client_writes += self._count_lasting(deleted - losing_fields)
         if reached is not None:
             self._store(self._writes[:count], reached)

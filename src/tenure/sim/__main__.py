@@ -224,10 +224,12 @@ def main(arguments: list[str] | None = None) -> int:
     many.add_argument("--seeds", type=seeds, default=range(1, 2), metavar="A", help="the first seed")
     many.add_argument("--max-seconds", type=float, default=24 * 3600.0, help="give up after this long")
     add_world(many, RANDOM, 5_000)
-    judged = commands.add_parser("guards", help="print, for every hazard, what its guard prevents")
-    judged.add_argument("--only", default="", metavar="H01,...", help="these hazards")
-    judged.add_argument("--seeds", type=int, default=WITH_GUARD_SEEDS, help="runs with the guard, for each hazard")
-    judged.add_argument("--json", metavar="FILE", help="write the table")
+    guards_parser = commands.add_parser("guards", help="print, for every hazard, what its guard prevents")
+    guards_parser.add_argument("--only", default="", metavar="H01,...", help="these hazards")
+    guards_parser.add_argument(
+        "--seeds", type=int, default=WITH_GUARD_SEEDS, help="runs with the guard, for each hazard"
+    )
+    guards_parser.add_argument("--json", metavar="FILE", help="write the table")
     if not given or (given[0] not in commands.choices and given[0] not in ("-h", "--help")):
         given.insert(0, "run")
     chosen = parser.parse_args(given)

@@ -219,7 +219,7 @@ def judge(name: str, *, seeds: int = WITH_GUARD_SEEDS) -> Row:
         elsewhere = HAZARDS[name]
         return Row(id=name, hazard=elsewhere.hazard, reason=elsewhere.reason, tests=elsewhere.tests)
     if name in BEYOND_GUARDS:
-        return _judge_frozen_clock(name, begun)
+        return _check_frozen_clock(name, begun)
     scenario = SCENARIOS[name]
     found_with, lease_reads = "", 0
     for seed in range(1, seeds + 1):
@@ -244,7 +244,7 @@ def judge(name: str, *, seeds: int = WITH_GUARD_SEEDS) -> Row:
     )
 
 
-def _judge_frozen_clock(name: str, begun: float) -> Row:
+def _check_frozen_clock(name: str, begun: float) -> Row:
     whose, profile = BEYOND_GUARDS[name]
 
     def report_of(invariants: bool) -> tuple[int, str]:
@@ -319,10 +319,10 @@ def render_row(row: Row) -> str:
 
 def summary(rows: Sequence[Row]) -> str:
     """The last line."""
-    judged = sum(bool(row.runs_with) for row in rows)
+    played = sum(bool(row.runs_with) for row in rows)
     wrong = [row.id for row in rows if not row.as_expected]
-    verdict = f"not as expected: {', '.join(wrong)}" if wrong else "all as expected"
-    return f"{len(rows)} hazards, {judged} of them played, {sum(row.seconds for row in rows):.1f} s: {verdict}"
+    summary = f"not as expected: {', '.join(wrong)}" if wrong else "all as expected"
+    return f"{len(rows)} hazards, {played} of them played, {sum(row.seconds for row in rows):.1f} s: {summary}"
 
 
 def render(rows: Sequence[Row]) -> str:

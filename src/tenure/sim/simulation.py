@@ -292,7 +292,7 @@ class Simulation:
         simulator = self._simulator
         simulator.run(FOR_EVER_NS if operations is None else operations, FOR_EVER_NS if until_ns is None else until_ns)
         violations: list[Finding] = [InvariantViolation(*found) for found in simulator.violations()]
-        undecided = self._judge_history(violations) if self._bridge is None else self._judge_machines(violations)
+        undecided = self._check_history(violations) if self._bridge is None else self._check_machines(violations)
         return SimulationReport(
             seed=self.seed,
             violations=tuple(violations),
@@ -305,7 +305,7 @@ class Simulation:
             _simulator=simulator,
         )
 
-    def _judge_history(self, violations: list[Finding]) -> list[int]:
+    def _check_history(self, violations: list[Finding]) -> list[int]:
         verdict, key, operation, _, undecided = self._simulator.check()
         if verdict == 1:
             violations.append(StaleHistory(key, _operation(self._simulator.history()[operation])))
@@ -313,7 +313,7 @@ class Simulation:
             raise RuntimeError(f"the checker refused the history: {verdict}, operation {operation}")
         return undecided
 
-    def _judge_machines(self, violations: list[Finding]) -> list[int]:
+    def _check_machines(self, violations: list[Finding]) -> list[int]:
         assert self._bridge is not None
         violations.extend(self._bridge.judge(self._simulator.history(), self._simulator.now_ns))
         return []

@@ -83,8 +83,8 @@ def test_every_finding_has_the_promised_shape(findings):
             )
 
 
-def test_ratio_and_verdict_follow_from_the_numbers(findings):
-    judged = 0
+def test_ratio_and_result_follow_from_the_numbers(findings):
+    checked = 0
     for finding in findings:
         if finding["reference"] is None:
             assert finding["ratio"] is None
@@ -98,8 +98,8 @@ def test_ratio_and_verdict_follow_from_the_numbers(findings):
                 continue
             of, sign, bound = SENTENCE.fullmatch(goal).groups()
             assert met == (finding[of] <= float(bound) if sign == "<=" else finding[of] >= float(bound))
-            judged += 1
-    assert judged >= 10
+            checked += 1
+    assert checked >= 10
 
 
 def test_what_is_measured(findings):

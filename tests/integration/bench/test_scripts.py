@@ -1,4 +1,4 @@
-"""Everything in `benchmarks/` still runs. Speed is not judged."""
+"""Everything in `benchmarks/` still runs. Speed is not checked."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ class Transaction:
     appends: set[Key] = field(default_factory=set)
 
 
-def judge(history: list[Transaction], final: dict[Key, tuple[int, ...]]) -> str | None:
+def check_serializable(history: list[Transaction], final: dict[Key, tuple[int, ...]]) -> str | None:
     """Describe what is wrong with a history, given the final lists. Returns None if nothing is."""
     found = {one.number: one for one in history}
     for key, numbers in final.items():

@@ -16,7 +16,7 @@ from tests.harness.waiting import HANG_S, wait_until
 import tenure
 from tenure.errors import Refused, TenureError
 
-from .serializability import Transaction, judge
+from .serializability import Transaction, check_serializable
 
 
 def done(number, began, ended, reads=None, appends=""):
@@ -24,7 +24,7 @@ def done(number, began, ended, reads=None, appends=""):
 
 
 @pytest.mark.parametrize(
-    ("history", "final", "verdict"),
+    ("history", "final", "result"),
     [
         ([done(1, 0, 1, {"a": ()}, "a"), done(2, 2, 3, {"a": (1,)}, "a")], {"a": (1, 2)}, None),
         ([done(1, 0, 5, {"a": ()}, "a"), done(2, 1, 4, {"a": ()}, "a")], {"a": (1, 2)}, "->"),  # a lost update
@@ -38,9 +38,9 @@ def done(number, began, ended, reads=None, appends=""):
         ([done(1, 0, 1, {}, "a"), done(2, 0, 1, {"a": (3,)})], {"a": (1,)}, "saw"),
     ],
 )
-def test_the_judge_finds_what_was_planted(history, final, verdict):
-    found = judge(history, final)
-    assert found is None if verdict is None else verdict in found
+def test_the_checker_finds_what_was_planted(history, final, result):
+    found = check_serializable(history, final)
+    assert found is None if result is None else result in found
 
 
 def listed(value: bytes | None) -> tuple[int, ...]:
@@ -109,4 +109,4 @@ def test_the_history_is_strictly_serializable():
                 one.result()
         final = {key.decode(): listed(value) for key, value in cluster.leader.items()}
     assert sum(len(order) for order in final.values()) >= 500
-    assert judge(history, final) is None
+    assert check_serializable(history, final) is None

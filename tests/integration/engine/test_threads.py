@@ -55,7 +55,7 @@ class Crowd:
                     return
                 except EXPECTED:
                     pass
-                except Exception as error:  # noqa: BLE001 - judged in `join`, on the test's own thread
+                except Exception as error:  # noqa: BLE001 - checked in `join`, on the test's own thread
                     self.unexpected.append(error)
                     return
                 if not again:

@@ -9,7 +9,7 @@ import pytest
 from tests.harness.postgresql_server import new_store
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
-from tests.integration.hosts.judge import Judge
+from tests.integration.hosts.checker import Checker
 from tests.integration.hosts.table import HOSTS, gunicorn
 
 import tenure
@@ -55,10 +55,10 @@ def test_the_application_is_a_good_guest(tmp_path, name, kind):
         pytest.skip(f"{host.needs} is not installed")
     with STORES[kind](tmp_path / "data") as opening, host.server(host, tmp_path) as server:
         server.callback(lambda: print(server.log.read_text(errors="replace")[-20_000:]))
-        judge = Judge(server, opening)
-        judge.run()
+        checker = Checker(server, opening)
+        checker.run()
         with getattr(tenure, opening["call"])(*opening["arguments"], **opening["options"]) as store:
-            judge.check_what_is_left(store)
+            checker.check_what_is_left(store)
 
 
 SLOW_BOOT = """
@@ -76,11 +76,11 @@ def test_a_slow_worker_is_left_alone_until_gevent_has_patched_it(tmp_path):
     host = gunicorn("-k gevent --preload -w 1 -c slow_boot.py")
     (tmp_path / "slow_boot.py").write_text(SLOW_BOOT)
     with shared(tmp_path / "data") as opening, host.server(host, tmp_path) as server:
-        judge = Judge(server, opening)
+        checker = Checker(server, opening)
         server.start()
-        judge.schedule_goes_on()
+        checker.schedule_goes_on()
         assert "tenure" not in wait_until(
             lambda: (tmp_path / "threads").exists() and (tmp_path / "threads").read_text()
         )
-        judge.visit("first")
+        checker.visit("first")
         server.stop()

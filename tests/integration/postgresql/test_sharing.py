@@ -36,7 +36,7 @@ def test_the_keeper_may_come_first(place):
 
 def test_workers_share_one_copy_and_count_each_write_once_while_holders_die(place):
     url = f"{url_of(place.server.port, f'guarded:{PASSWORD}')}&application_name={place.name}"
-    judge = place.open()
+    observer = place.open()
     first, *workers = (place.worker(url, arguments="shared=True") for _ in range(4))
     assert {worker.do("store.get('count'), store.holder_pid") for worker in workers} == {(None, first.pid)}
     assert connections(place) == 1
@@ -44,7 +44,7 @@ def test_workers_share_one_copy_and_count_each_write_once_while_holders_die(plac
     folder = Path(first.do("str(store._backend._link.directory.path)"))
     for worker in workers:
         worker.order(COUNT)
-    wait_until(lambda: judge.get("count"))
+    wait_until(lambda: observer.get("count"))
     first.kill()
     (keeper,) = wait_until(lambda: keepers(folder))
     wait_until(
@@ -52,10 +52,10 @@ def test_workers_share_one_copy_and_count_each_write_once_while_holders_die(plac
             b"keeper" in (command := Path(f"/proc/{keeper}/cmdline").read_bytes()) and PASSWORD.encode() not in command
         )
     )
-    before = judge["count"]
-    wait_until(lambda: judge["count"] != before or before == b"1200")
+    before = observer["count"]
+    wait_until(lambda: observer["count"] != before or before == b"1200")
     os.kill(keeper, signal.SIGKILL)
-    assert max(worker.answer() for worker in workers) == 1200 == int(judge["count"])
+    assert max(worker.answer() for worker in workers) == 1200 == int(observer["count"])
     assert [worker.finish() for worker in workers] == [0, 0, 0]
     wait_until(lambda: not keepers(folder) and connections(place) == 0)
 

@@ -287,7 +287,7 @@ def test_a_blocked_or_subscribed_client_is_closed_when_it_loses_its_rights(users
 
 
 @pytest.mark.parametrize("at", ["leader", "follower"])
-def test_a_transaction_is_judged_when_it_is_carried_out(users: Members, at: str) -> None:
+def test_a_transaction_is_checked_when_it_is_carried_out(users: Members, at: str) -> None:
     change(users, "alice", "+get")
     with entered(getattr(users, at)().port) as wire:
         assert wire.call("MULTI") == Status(b"OK")

@@ -46,7 +46,7 @@ class Database:
         return Reply(rows, self.world.random.choice(self.log), posts, self.identity, clock, mistimed, is_read_only)
 
     def _append(self, row: Row) -> None:
-        self.world.judge.committed(row, self.log[-1])
+        self.world.checker.committed(row, self.log[-1])
         self.log.append(row)
         answered = dict(row.answers)
         self._posts = [(until, post) for until, post in self._posts if post.id not in answered]
@@ -66,4 +66,4 @@ class Database:
     def restore(self, lost: int, *, is_seen: bool) -> None:
         self.identity = self.identity._replace(timeline=self.identity.timeline + is_seen)
         for _ in range(min(lost, len(self.log) - 1)):
-            self.world.judge.lost(self.log.pop())
+            self.world.checker.lost(self.log.pop())

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
 from . import evaluation
+from .checker import Call
 from .clocks import Clocks, GroupTime, Instant
-from .judge import Call
 from .rows import Answer, Kind, Post, Prefix, Reply, Row, Statement
 from .rules import DRIFT, LEASE, MAX_SLACK, POST, SLACK, STEP, TIMEOUT, TTL
 
@@ -61,7 +61,7 @@ class Instance:
         is_leased = self._last.prefix is Prefix.LEASED or not self.on("only_if_leased")
         is_leased = is_leased and self._last.epoch == self._identity
         if is_leased and self._fresh is not None and self.clocks.age(self._fresh) < LEASE * (1 - DRIFT):
-            self.world.judge.read(self.world.now, self._last.value, "reads from memory")
+            self.world.checker.read(self.world.now, self._last.value, "reads from memory")
         else:
             self._reads.append(self.world.now)
             self.send()
@@ -69,7 +69,7 @@ class Instance:
     def request(self, kind: Kind, holder: int = 0) -> None:
         if len(self._requests) < 2:
             id = self.world.new_id()
-            self.world.judge.calls[id] = Call(kind, self.world.now)
+            self.world.checker.calls[id] = Call(kind, self.world.now)
             self._requests[id] = Request(kind, self.clocks.now(), holder)
             self.send()
 
@@ -83,7 +83,7 @@ class Instance:
         if self.clocks.age(since) >= TTL * (1 - DRIFT):
             self._held = None
             return
-        self.world.judge.uses_lock(id)
+        self.world.checker.uses_lock(id)
         if self.world.random.random() < 0.1:
             self._held = None
             self.request(Kind.UNLOCK, id)
@@ -91,7 +91,7 @@ class Instance:
     def _tell(self, id: int, answer: Answer) -> None:
         if (request := self._requests.pop(id, None)) is None:
             return
-        self.world.judge.told(id, answer)
+        self.world.checker.told(id, answer)
         if request.kind is Kind.LOCK and answer is Answer.DONE:
             before = max(request.began, self._fresh or request.began)
             self._held = (id, before if self.on("hold_from_before") else self.clocks.now())
@@ -134,7 +134,7 @@ class Instance:
         is_first_try = all(id in own and not own[id].may_be_posted for id in answers)
         for id, request in own.items():
             request.may_be_posted = True
-            self.world.judge.calls[id].last_sent = self.world.now
+            self.world.checker.calls[id].last_sent = self.world.now
         is_unchanged = row._replace(answers=()) == start and Answer.TIMEOUT not in answers.values()
         if is_unchanged and (is_first_try or not self.on("refusal_by_row")):
             return None, posts, tuple(answers)
@@ -163,7 +163,7 @@ class Instance:
         needed = LEASE * (1 + DRIFT if self.on("wait_for_drift") else 1)
         margin = STEP + row.slack if self.on("witness_margin") else -LEASE * DRIFT
         if row.seen_closing is not None and row.time >= row.seen_closing + needed + margin:
-            self.world.judge.seen["waits that a witness has ended"] += 1
+            self.world.checker.seen["waits that a witness has ended"] += 1
             return True
         return self.clocks.waited(self._closing_seen) >= needed or not self.on("wait")
 
@@ -221,16 +221,16 @@ class Instance:
 
     def _answer_reads(self, flight: Flight, source: str) -> None:
         if self._last.epoch != self._identity:
-            self.world.judge.shows(self._last.version, self._shown_version)
+            self.world.checker.shows(self._last.version, self._shown_version)
         self._shown_version = self._last.version
         count = flight.reads if self.on("own_statement") else len(self._reads)
         for began in self._reads[:count]:
-            self.world.judge.read(began, self._last.value, source)
+            self.world.checker.read(began, self._last.value, source)
         del self._reads[:count]
 
     def _apply(self, row: Row) -> None:
         last, now = self._last, self.clocks.now()
-        self.world.judge.applied(row, last)
+        self.world.checker.applied(row, last)
         if row.closed_by != last.closed_by and (self.on("wait_for_latest") or not last.closed_by):
             since_made = 0.0 if self.on("wait_from_seeing") else now.wall - row.closed_at
             self._closing_seen = now._replace(lease=now.lease - since_made)
@@ -243,7 +243,7 @@ class Instance:
 
     def _load(self, snapshot: Row) -> None:
         """Requests that may have been posted end with an unknown outcome."""
-        self.world.judge.seen["loads"] += 1
+        self.world.checker.seen["loads"] += 1
         self._last, self._loaded_at, self._fresh = snapshot, snapshot.n, None
         self._highest_version = max(self._highest_version, snapshot.version)
         self._answered = set()

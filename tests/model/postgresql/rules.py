@@ -15,7 +15,7 @@ TIMEOUT = 3.0  # of a request
 
 
 class Rule(NamedTuple):
-    """A rule, and the fault that the judge must find without it."""
+    """A rule, and the fault that the checker must find without it."""
 
     says: str
     fault: str

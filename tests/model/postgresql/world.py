@@ -8,9 +8,9 @@ import random
 from functools import partial
 from typing import TYPE_CHECKING
 
+from .checker import Checker, Fault
 from .database import Database
 from .instance import Instance
-from .judge import Fault, Judge
 from .rows import Kind, Statement
 from .rules import MAX_SLACK, TTL
 
@@ -28,7 +28,7 @@ class World:
     def __init__(self, seed: int, off: str | None = None) -> None:
         self.random = random.Random(seed)
         self.now = 0.0
-        self.judge = Judge()
+        self.checker = Checker()
         self.new_id = partial(next, itertools.count(1))
         self._off = off
         self._events: list[tuple[float, int, Instance | None, Callable[[], None]]] = []
@@ -58,16 +58,16 @@ class World:
     def on(self, rule: str) -> bool:
         return rule != self._off
 
-    def run(self) -> Judge:
+    def run(self) -> Checker:
         """Raises `Fault`."""
         while self.now < LENGTH:
             self.now, _, instance, event = heapq.heappop(self._events)
-            self.judge.now = self.now
+            self.checker.now = self.now
             if instance is not None and instance.frozen_until > self.now:
                 self.later(instance.frozen_until - self.now + 1e-6, instance, event)
             elif instance is None or instance in self.instances:
                 event()
-        return self.judge
+        return self.checker
 
     def later(self, delay: float, instance: Instance | None, event: Callable[[], None]) -> None:
         """An instance's event waits while it is frozen, and is dropped once it has died."""
@@ -134,7 +134,7 @@ class World:
         if self.now - self._stepped_at >= BETWEEN_STEPS:
             self._stepped_at = self.now
             step = self.random.choice(STEPS) * self.random.choice((-1, 1))
-            self.judge.seen["steps back" if step < 0 else "steps forward"] += 1
+            self.checker.seen["steps back" if step < 0 else "steps forward"] += 1
             self.database.clock_offset += step
 
 

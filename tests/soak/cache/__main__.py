@@ -67,7 +67,7 @@ def run(sites: list[Site], members: list[redis.Redis], entries: int, options: ar
     return memory
 
 
-def judge_memory(memory: list[list[int]], options: argparse.Namespace) -> Iterator[str]:
+def check_memory(memory: list[list[int]], options: argparse.Namespace) -> Iterator[str]:
     size = len(memory) // 4
     peaks = [max(resident for resident, _ in memory[n * size : (n + 1) * size]) >> 20 for n in range(4)]
     usual = sorted(used for _, used in memory)[len(memory) // 2]
@@ -101,7 +101,7 @@ def failures(directory: Path, options: argparse.Namespace) -> Iterator[str]:
             print(
                 f"{site.name}: {site.hit_percent:.2f} % hits, {site.held()} of {entries} kept, {site.refused} refused"
             )
-        yield from judge_memory(memory, options)
+        yield from check_memory(memory, options)
         if sites[0].refused:
             yield "writes were refused"
         if sites[0].hit_percent < sites[1].hit_percent - POINTS:

@@ -25,9 +25,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from tests.faults.checks import read_all, wrong_with
 from tests.faults.clients import Book, Load
-from tests.faults.judging import read_all, wrong_with
-from tests.faults.pipelines import Pipelines, judge_pipelines
+from tests.faults.pipelines import Pipelines, check_pipelines
 from tests.faults.timing import SLOW_FAILOVER
 from tests.harness.campaign import Campaign
 from tests.harness.member_connection import NoAnswerError
@@ -36,13 +36,13 @@ from tests.harness.processes import PACKAGES, Process
 from tests.harness.tree import ROOT
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Wire
-from tests.soak.campaign.judges import (
+from tests.soak.campaign.checks import (
     LATE_S,
     MOST,
     ExpiringKey,
     Holding,
-    judge_expiries,
-    judge_holdings,
+    check_expiries,
+    check_holdings,
     longest_idle_s,
 )
 from tests.soak.campaign.workers import HOLD_S, LONG, SHORT, TTL_S
@@ -191,7 +191,7 @@ class EveryFault(Campaign):
     # ---- the whole
 
     def workers_have_started(self) -> bool:
-        """Whether the children and their parent have opened their files. If the parent has died, a judge says why."""
+        """Whether the children and their parent have opened their files. If the parent has died, a checker says why."""
         return len(list(self.folder.glob("holdings-*.jsonl"))) > WORKERS or self.workers.poll() is not None
 
     def short_holdings(self) -> int:
@@ -218,15 +218,15 @@ class EveryFault(Campaign):
         for path in self.folder.glob("holdings-*.jsonl"):
             self.holdings += [Holding(*json.loads(line)) for line in path.read_text().splitlines()]
         operations["holdings of locks"] = len(self.holdings)
-        yield self.judge_workers()
-        yield self.judge_values()
-        yield judge_pipelines(self.pipelines.history)
-        yield judge_holdings(self.holdings)
-        yield judge_expiries(self.expiring_keys)
+        yield self.check_workers()
+        yield self.check_values()
+        yield check_pipelines(self.pipelines.history)
+        yield check_holdings(self.holdings)
+        yield check_expiries(self.expiring_keys)
         if (idle_s := longest_idle_s(self.holdings, SHORT, *self.calm_ns)) > TTL_S / 2:
             self.report.slow.append(f"the lock {SHORT} was free for {idle_s:.1f} s without a fault, though many waited")
 
-    def judge_workers(self) -> str | None:
+    def check_workers(self) -> str | None:
         """They end when they are told to, and have had no answer that makes no sense. Faults may cost them locks."""
         lines = (self.folder / "workers.log").read_text().splitlines()
         lines = [line for line in lines if "was lost while its block ran" not in line]
@@ -236,7 +236,7 @@ class EveryFault(Campaign):
             [f"the forked workers ended with {self.workers.returncode}, and said:", *lines[:5], *lines[-10:]]
         )
 
-    def judge_values(self) -> str | None:
+    def check_values(self) -> str | None:
         """Values, counters and keys that only one may have."""
         read_all(self.cluster, self.book)
         self.cluster.converge()

@@ -15,16 +15,16 @@ import json
 import time
 from typing import TYPE_CHECKING
 
-from tests.faults.judging import wrong_with
+from tests.faults.checks import wrong_with
 from tests.harness.campaign import Campaign
 from tests.harness.ports import free_ports
 from tests.harness.process_cluster import LIFETIME_S
 from tests.harness.resp_proxy import RespProxy
 from tests.harness.waiting import HANG_S, wait_until
 from tests.soak import cached_load
-from tests.soak.campaign.judges import Holding, judge_holdings
+from tests.soak.campaign.checks import Holding, check_holdings
 from tests.soak.hosts.machine import Machine, finish, launch
-from tests.soak.permits import judge_permits
+from tests.soak.permits import check_permits
 
 import tenure
 from tenure.engine._membership.replacement import MAX_A_DAY
@@ -156,8 +156,8 @@ class FaultsOfHosts(Campaign):
         )
         self.report.operations["holdings of locks"] = len(holdings)
         logs = "".join(path.read_text() for path in self.folder.glob("*.log"))
-        yield from cached_load.judge(self.folder, self.report.operations)
+        yield from cached_load.check_cached(self.folder, self.report.operations)
         yield wrong_with(history)
-        yield judge_holdings(holdings)
-        yield from judge_permits(self.folder, self.report.operations)
+        yield check_holdings(holdings)
+        yield from check_permits(self.folder, self.report.operations)
         yield logs[logs.index("Traceback") :][:3000] if "Traceback" in logs else None

@@ -16,7 +16,7 @@ from tests.harness.tree import ROOT
 from tests.harness.waiting import HANG_S, wait_until
 from tests.soak import cached_load
 from tests.soak.postgresql.application import CONNECTIONS, Application
-from tests.soak.postgresql.judge import judge
+from tests.soak.postgresql.checker import check_diaries
 
 import tenure
 
@@ -181,5 +181,5 @@ class FaultsOfPostgresql(Campaign):
 
     def check(self):
         self.report.operations["statements of the application"] = self.application.statements
-        yield from cached_load.judge(self.folder, self.report.operations, self.undone)
-        yield from [*judge(self.folder, self.report.operations, self.undone), *self.application.errors]
+        yield from cached_load.check_cached(self.folder, self.report.operations, self.undone)
+        yield from [*check_diaries(self.folder, self.report.operations, self.undone), *self.application.errors]

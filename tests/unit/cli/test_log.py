@@ -125,7 +125,7 @@ def test_a_lost_segment(folder):
     assert "not a complete tenure data directory" in report["damage"][0]["what"]
 
 
-def test_a_damaged_snapshot_is_named_and_the_log_judged_by_the_other(folder):
+def test_a_damaged_snapshot_is_named_and_the_log_checked_by_the_other(folder):
     newest = max(folder.glob("snap-*"))
     newest.write_bytes(newest.read_bytes()[:-1])
     code, report = verify(folder)

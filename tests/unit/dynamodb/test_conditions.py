@@ -266,7 +266,7 @@ def test_substitutions_must_make_sense(table, members, message):
     ],
 )
 @pytest.mark.speed
-def test_hostile_conditions_are_judged_in_milliseconds(table, text):
+def test_hostile_conditions_are_checked_in_milliseconds(table, text):
     import time
 
     began = time.process_time()
@@ -278,7 +278,7 @@ def test_hostile_conditions_are_judged_in_milliseconds(table, text):
     took_less(time.process_time() - began, 0.25)
 
 
-def test_the_deepest_condition_that_is_allowed_is_judged(item):
+def test_the_deepest_condition_that_is_allowed_is_checked(item):
     assert holds(item, "NOT (" * 298 + "n = :v" + ")" * 298, v=5)
 
 

@@ -35,7 +35,7 @@ def test_another_request_with_the_same_id_is_another_request(table):
     assert table.get(p="count")["n"] == {"N": "2"}
 
 
-def test_a_refusal_is_judged_anew(table):
+def test_a_refusal_is_checked_anew(table):
     members = {"TableName": "things", "Key": {"p": {"S": "k"}}, "ConditionExpression": "attribute_exists(p)"}
     with refused("ConditionalCheckFailedException"):
         table("DeleteItem", b"id-1", **members)

@@ -11,7 +11,7 @@ from tests.harness.generated_cpp import function_body, generated_file, python_ca
     [
         ("buffer", ["buffer_reserve", "buffer_release"]),
         ("frame", ["frame_parse", "frame_seal"]),
-        ("handshake", ["hello_encode", "hello_decode", "hello_judge", "incarnation_judge"]),
+        ("handshake", ["hello_encode", "hello_decode", "hello_check", "incarnation_check"]),
         ("message_codec", ["message_bytes", "message_encode", "message_decode", "get_entries", "get_snapshot"]),
         ("resolver", ["look_up", "resolver_body", "resolver_ask", "resolver_take", "resolver_stop"]),
         ("route", ["route_set", "route_next", "route_answer", "route_failed", "route_reached"]),
@@ -23,7 +23,7 @@ from tests.harness.generated_cpp import function_body, generated_file, python_ca
                 "tls_shake",
                 "tls_receive",
                 "tls_send",
-                "judge",
+                "translate_error",
                 "hears_tls",
                 "show_secret",
                 "find_secret",

@@ -215,7 +215,7 @@ def test_what_a_later_build_says_in_a_handshake_is_understood_as_far_as_it_is_kn
         ({"from_": 3}, "member"),
     ],
 )
-def test_a_welcome_is_judged_like_a_hello(changes: dict, code: str) -> None:
+def test_a_welcome_is_checked_like_a_hello(changes: dict, code: str) -> None:
     one, raw = endpoint(1), RawHost()
     one.add_peer(2, "127.0.0.1", raw.port)
     peer, _ = raw.accept_hello(one)

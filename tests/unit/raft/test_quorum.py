@@ -36,7 +36,7 @@ def test_committed_index_is_the_greatest_that_a_majority_of_both_halves_reached(
         )
 
 
-def verdict(members: frozenset[int], votes: dict[int, bool]) -> str:
+def expected_result(members: frozenset[int], votes: dict[int, bool]) -> str:
     if not members or any(all(votes.get(id, False) for id in quorum) for quorum in majorities(members)):
         return "VoteWon"
     if any(all(votes.get(id, True) for id in quorum) for quorum in majorities(members)):
@@ -48,6 +48,6 @@ def verdict(members: frozenset[int], votes: dict[int, bool]) -> str:
 def test_a_vote_is_won_lost_or_pending_in_both_halves(
     voters: frozenset[int], outgoing: frozenset[int], votes: dict[int, bool]
 ) -> None:
-    halves = {verdict(voters, votes), verdict(outgoing, votes)}
+    halves = {expected_result(voters, votes), expected_result(outgoing, votes)}
     expected = "VoteLost" if "VoteLost" in halves else "VotePending" if "VotePending" in halves else "VoteWon"
     assert vote_result(votes, voters, outgoing) == expected

@@ -54,7 +54,7 @@ def test_a_copy_that_comes_after_its_outcome_was_learnt_does_nothing(group):
     assert group.machine.get(b"n") == b"4"
 
 
-def test_a_copy_is_not_judged_anew_after_a_later_request_of_its_line_took_effect(group):
+def test_a_copy_is_not_checked_anew_after_a_later_request_of_its_line_took_effect(group):
     """A request that changed nothing leaves no record. Run again, it would see later requests of its connection."""
     push, look, drop = (command(words.split()) for words in (b"RPUSH q a", b"LRANGE q 0 9", b"DEL q"))
     first = in_line(1, 0)

@@ -23,7 +23,7 @@ def filled():
     return machine, before + 60_000
 
 
-def test_keys_are_judged_at_an_instant_that_the_reader_names():
+def test_keys_are_checked_at_an_instant_that_the_reader_names():
     machine, end_ms = filled()
     for now_ms, value in ((0, b"v"), (end_ms - 1000, b"v"), (end_ms + 5000, None)):
         assert machine.get(b"session", now_ms=now_ms) == value

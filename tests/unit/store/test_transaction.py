@@ -25,7 +25,7 @@ class Group:
     def write(self, *words: bytes, wall_ms: int = FIRST_MS) -> None:
         self.host.propose(command(words), wall_ms)
 
-    def judge(self, then, keys=(), ranges=(), writes=None, *, wall_ms=FIRST_MS) -> tuple[int, int]:
+    def try_commit(self, then, keys=(), ranges=(), writes=None, *, wall_ms=FIRST_MS) -> tuple[int, int]:
         """The answer to a transaction that has read `keys` and `ranges` in the state `then`."""
         seen = {key: then.get(key) is not None for key in keys}
         counted = [(first, end, then.count_live(first, end)) for first, end in ranges]
@@ -40,7 +40,7 @@ def group():
 def test_what_was_read_and_has_not_changed_lets_everything_be_written(group):
     group.write(b"MSET", b"a", b"1", b"b", b"2")
     then = group.machine.hold()
-    said, version = group.judge(then, keys=[b"a", b"none"], writes={b"b": None, b"c": (b"3", 0)})
+    said, version = group.try_commit(then, keys=[b"a", b"none"], writes={b"b": None, b"c": (b"3", 0)})
     assert (said, version) == (DONE, group.machine.version)
     assert group.machine.get_many([b"a", b"b", b"c"]) == [b"1", None, b"3"]
     assert (then.get(b"b"), then.get(b"c")) == (b"2", None)
@@ -61,7 +61,7 @@ def test_a_key_that_was_read_and_has_changed_is_a_conflict(group, change, confli
     group.write(b"MSET", b"a", b"1", b"b", b"2")
     then = group.machine.hold()
     group.write(*change)
-    said, which = group.judge(then, keys=[b"b", b"none"], writes={b"written": (b"", 0)})
+    said, which = group.try_commit(then, keys=[b"b", b"none"], writes={b"written": (b"", 0)})
     assert said == (CHANGED if conflicts else DONE)
     if conflicts:
         assert which == (1 if change[1] == b"none" else 0)
@@ -94,7 +94,7 @@ def test_a_range_has_changed_if_a_key_of_it_has_and_not_else(group, seed):
         def part(state, low=low, high=high):
             return {key: one for key, one in state.items() if low <= key and (high is None or key < high)}
 
-        said, _ = group.judge(then, ranges=[(low, high)])
+        said, _ = group.try_commit(then, ranges=[(low, high)])
         assert said == (DONE if part(before) == part(after) else CHANGED), (turn, low, high)
         outcomes.add(said)
     assert outcomes == {DONE, CHANGED}
@@ -103,15 +103,15 @@ def test_a_range_has_changed_if_a_key_of_it_has_and_not_else(group, seed):
 def test_an_expired_key_is_in_no_range(group):
     group.write(b"SET", b"short", b"1", b"PX", b"1000")
     then = group.machine.hold()
-    assert group.judge(then, ranges=[(b"", None)], wall_ms=FIRST_MS + 999)[0] == DONE
-    assert group.judge(then, keys=[b"short"], wall_ms=FIRST_MS + 999)[0] == DONE
-    assert group.judge(then, ranges=[(b"", None)], wall_ms=FIRST_MS + 1000)[0] == CHANGED
+    assert group.try_commit(then, ranges=[(b"", None)], wall_ms=FIRST_MS + 999)[0] == DONE
+    assert group.try_commit(then, keys=[b"short"], wall_ms=FIRST_MS + 999)[0] == DONE
+    assert group.try_commit(then, ranges=[(b"", None)], wall_ms=FIRST_MS + 1000)[0] == CHANGED
     assert group.machine.get(b"short") is None
-    assert group.judge(group.machine.hold(), ranges=[(b"", None)], wall_ms=FIRST_MS + 1000)[0] == DONE
+    assert group.try_commit(group.machine.hold(), ranges=[(b"", None)], wall_ms=FIRST_MS + 1000)[0] == DONE
 
 
 def test_a_ttl_begins_when_it_is_written(group):
-    assert group.judge(group.machine.hold(), writes={b"k": (b"v", 500)})[0] == DONE
+    assert group.try_commit(group.machine.hold(), writes={b"k": (b"v", 500)})[0] == DONE
     group.write(b"SET", b"other", b"", wall_ms=FIRST_MS + 499)
     assert group.machine.hold().get(b"k") == b"v"
     group.write(b"EXISTS", b"k", wall_ms=FIRST_MS + 500)
@@ -137,7 +137,7 @@ def test_a_state_from_before_the_one_that_was_loaded_proves_nothing(group):
 
 def test_without_room_nothing_of_it_is_written():
     group = Group(StoreByHand(limit=1).machine())
-    said, _ = group.judge(group.machine.hold(), writes={b"a": (b"1", 0), b"b": (b"2", 0)})
+    said, _ = group.try_commit(group.machine.hold(), writes={b"a": (b"1", 0), b"b": (b"2", 0)})
     assert said == FULL
     assert group.machine.version == 0
 

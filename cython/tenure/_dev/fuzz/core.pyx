@@ -168,7 +168,7 @@ cdef bint fill_message(const Member* m, Message* message, Cursor* cursor) noexce
     return message.type != MSG_APP or fill_entries(message, cursor)
 
 
-cdef const char* judge_sent(const Vec[Message]* messages) noexcept nogil:
+cdef const char* check_sent(const Vec[Message]* messages) noexcept nogil:
     """Every message is meant for another member, and decodes to what was encoded."""
     cdef size_t i, size
     cdef char* encoded
@@ -232,9 +232,9 @@ cdef const char* take_ready(Member* m, uint64_t* accepted) noexcept nogil:
         violation = b"more is committed than was ever written"
     accepted[0] += ready.committed.size
     if violation == NULL:
-        violation = judge_sent(&ready.messages)
+        violation = check_sent(&ready.messages)
     if violation == NULL:
-        violation = judge_sent(&ready.after_append)
+        violation = check_sent(&ready.after_append)
     ready_release(&ready)
     return violation
 
@@ -274,7 +274,7 @@ cdef void ask(Member* m, uint8_t what, Cursor* cursor) noexcept nogil:
         m.now_ns = instant(m.now_ns, take8(cursor))
 
 
-cdef const char* judge_state(Member* m, uint64_t term_before) noexcept nogil:
+cdef const char* check_state(Member* m, uint64_t term_before) noexcept nogil:
     cdef const Raft* r = m.raft
     cdef uint64_t last = raft_last_index(r)
     if r.failed != OK:
@@ -378,7 +378,7 @@ cdef const char* run(Member* m, Cursor* cursor, uint64_t* accepted) noexcept nog
         else:
             ask(m, (step >> 4) % 11, cursor)
         if violation == NULL:
-            violation = judge_state(m, term)
+            violation = check_state(m, term)
     if violation != NULL and violation[0] == 0:
         return NULL             # the member has failed, which is allowed
     return violation

@@ -21,7 +21,7 @@ from tenure._dev.fuzz.memory_files cimport (
     memory_leave, memory_nth, memory_put, memory_release,
 )
 from tenure._dev.fuzz.recovered cimport (
-    SEGMENT_BYTES, digest_group, digest_recovered, directory_in_memory, judge_going_on, judge_refusal,
+    SEGMENT_BYTES, check_going_on, check_refusal, digest_group, digest_recovered, directory_in_memory,
 )
 from tenure._raft.types cimport Entry, HardState, Snapshot, entries_push, entries_release
 from tenure._storage.directory cimport Directory
@@ -83,13 +83,13 @@ cdef const char* fuzz_log(const char* data, size_t size, uint64_t* accepted) noe
         memory_enter(&folder)
         wal = wal_open(&directory, SEGMENT_BYTES, True, &error)
         if wal == NULL:
-            violation = judge_refusal(&folder, 0, &error)
+            violation = check_refusal(&folder, 0, &error)
         else:
             for i in range(wal.recovered.size):
                 accepted[0] += 1 + wal.recovered.data[i].entries.size
             digest = digest_recovered(wal)
             wal_close(wal)
-            violation = judge_going_on(&folder, &directory, digest)
+            violation = check_going_on(&folder, &directory, digest)
         memory_leave()
     memory_release(&folder)
     return violation
@@ -420,7 +420,7 @@ cdef void damage(History* h, Cursor* cursor, bint* torn_only) noexcept nogil:
             memmove(other.bytes.data + scaled(value, content_bytes(other)), file.bytes.data + at, size)
 
 
-cdef const char* judge_history(History* h, Directory* directory, bint untouched, bint torn_only) noexcept nogil:
+cdef const char* check_history(History* h, Directory* directory, bint untouched, bint torn_only) noexcept nogil:
     cdef StorageError error
     cdef uint64_t changes = h.folder.changes, digest
     cdef size_t i, last = h.states.size - 1
@@ -431,7 +431,7 @@ cdef const char* judge_history(History* h, Directory* directory, bint untouched,
             return NULL
         if torn_only:
             return b"a torn tail, or nothing at all, was taken for damage"
-        return judge_refusal(&h.folder, changes, &error)
+        return check_refusal(&h.folder, changes, &error)
     digest = digest_recovered(wal)
     wal_close(wal)
     if untouched:
@@ -443,7 +443,7 @@ cdef const char* judge_history(History* h, Directory* directory, bint untouched,
             known = known or digest == h.states.data[i]
     if not known:
         return b"recovery found a state that was never made durable"
-    return judge_going_on(&h.folder, directory, digest)
+    return check_going_on(&h.folder, directory, digest)
 
 
 cdef void release(History* h) noexcept nogil:
@@ -483,7 +483,7 @@ cdef const char* fuzz_history(const char* data, size_t size, uint64_t* accepted)
         for _i in range(count):
             damage(&h, &damages, &torn_only)
         if h.enough:
-            violation = judge_history(&h, &directory, count == 0, torn_only)
+            violation = check_history(&h, &directory, count == 0, torn_only)
     memory_leave()
     release(&h)
     return violation

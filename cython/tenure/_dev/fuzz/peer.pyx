@@ -19,9 +19,8 @@ from tenure._net.frame cimport (
 )
 from tenure._net.handshake cimport (
     GROUPS_BYTES, HELLO_BYTES, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, REFUSAL_CLUSTER, REFUSAL_CODES, REFUSAL_NONE,
-    REFUSAL_VERSION,
-    REFUSED_BYTES, Hello, Incarnation, Refusal, Refused, hello_decode, hello_encode, hello_judge, incarnation_judge,
-    refused_decode, refused_encode,
+    REFUSAL_VERSION, REFUSED_BYTES, Hello, Incarnation, Refusal, Refused, hello_check, hello_decode, hello_encode,
+    incarnation_check, refused_decode, refused_encode,
 )
 from tenure._net.message_codec cimport (
     CODEC_NO_MEMORY, CODEC_OK, CodecResult, message_bytes, message_decode, message_encode,
@@ -49,7 +48,7 @@ cdef bint sorted_ids(const uint64_t* ids, int count) noexcept nogil:
     return True
 
 
-cdef const char* judge_message(const Message* message, const char* data, size_t size, uint16_t version) noexcept nogil:
+cdef const char* check_message(const Message* message, const char* data, size_t size, uint16_t version) noexcept nogil:
     cdef const Configuration* c
     cdef char* encoded
     cdef size_t i
@@ -103,7 +102,7 @@ cdef const char* fuzz_version(const char* data, size_t size, uint16_t version, u
     result = message_decode(copy, size, version, &message)
     if result == CODEC_OK:
         accepted[0] += 1
-        violation = judge_message(&message, copy, size, version)
+        violation = check_message(&message, copy, size, version)
         message_release(&message)
     elif result == CODEC_NO_MEMORY:
         violation = b"decoding a small message asked for too much memory"
@@ -115,7 +114,7 @@ cdef const char* fuzz_version(const char* data, size_t size, uint16_t version, u
 
 # ---- handshake
 
-cdef const char* judge_hello(const char* payload, size_t size, Hello* hello, bint* good) noexcept nogil:
+cdef const char* check_hello(const char* payload, size_t size, Hello* hello, bint* good) noexcept nogil:
     cdef char encoded[HELLO_BYTES + GROUPS_BYTES]
     good[0] = hello_decode(payload, size, hello)
     if not good[0]:
@@ -126,7 +125,7 @@ cdef const char* judge_hello(const char* payload, size_t size, Hello* hello, bin
     return NULL
 
 
-cdef const char* judge_refused(const char* payload, size_t size) noexcept nogil:
+cdef const char* check_refused(const char* payload, size_t size) noexcept nogil:
     cdef char encoded[REFUSED_BYTES + GROUPS_BYTES]
     cdef Refused refused
     if not refused_decode(payload, size, &refused):
@@ -140,8 +139,8 @@ cdef const char* judge_refused(const char* payload, size_t size) noexcept nogil:
     return NULL
 
 
-cdef const char* judge_pair(const Hello* one, const Hello* other) noexcept nogil:
-    cdef Refusal there = hello_judge(one, other), back = hello_judge(other, one)
+cdef const char* check_pair(const Hello* one, const Hello* other) noexcept nogil:
+    cdef Refusal there = hello_check(one, other), back = hello_check(other, one)
     cdef bint overlap = one.version_min <= other.version_max and other.version_min <= one.version_max
     cdef Incarnation known
     cdef Refusal first, second
@@ -154,10 +153,10 @@ cdef const char* judge_pair(const Hello* one, const Hello* other) noexcept nogil
     known.known = True
     known.start_counter = one.start_counter
     known.nonce = one.nonce
-    first = incarnation_judge(&known, other.start_counter, other.nonce)
+    first = incarnation_check(&known, other.start_counter, other.nonce)
     known.start_counter = other.start_counter
     known.nonce = other.nonce
-    second = incarnation_judge(&known, one.start_counter, one.nonce)
+    second = incarnation_check(&known, one.start_counter, one.nonce)
     if first == REFUSAL_NONE and second == REFUSAL_NONE and (
             one.start_counter != other.start_counter or one.nonce != other.nonce):
         return b"two processes with one identity are both let in, in either order"
@@ -181,37 +180,37 @@ cdef const char* fuzz_handshake(const char* data, size_t size, uint64_t* accepte
     copy = exact_copy(cursor.at, count)
     if copy == NULL:
         return NULL
-    violation = judge_hello(copy, count, &one, &first)
+    violation = check_hello(copy, count, &one, &first)
     free(copy)
     cursor.at += count
     count = min(left(&cursor), <size_t> HELLO_BYTES)
     if violation == NULL:
-        violation = judge_hello(cursor.at, count, &other, &second)
+        violation = check_hello(cursor.at, count, &other, &second)
     cursor.at += count
     if violation == NULL and first and second:
         accepted[0] += 1
-        violation = judge_pair(&one, &other)
+        violation = check_pair(&one, &other)
     if violation == NULL:
-        violation = judge_refused(cursor.at, left(&cursor))
+        violation = check_refused(cursor.at, left(&cursor))
     return violation
 
 
 # ---- frames
 
-cdef const char* judge_payload(const Frame* frame, uint64_t* accepted) noexcept nogil:
+cdef const char* check_payload(const Frame* frame, uint64_t* accepted) noexcept nogil:
     cdef Hello hello
     cdef bint good = False
     cdef const char* violation = NULL
     if frame.type == FRAME_MESSAGE:
         return fuzz_message(frame.payload, frame.payload_bytes, accepted)
     if frame.type == FRAME_HELLO or frame.type == FRAME_WELCOME:
-        violation = judge_hello(frame.payload, frame.payload_bytes, &hello, &good)
+        violation = check_hello(frame.payload, frame.payload_bytes, &hello, &good)
     elif frame.type == FRAME_REFUSED:
-        violation = judge_refused(frame.payload, frame.payload_bytes)
+        violation = check_refused(frame.payload, frame.payload_bytes)
     return violation
 
 
-cdef const char* judge_prefix(const char* data, size_t size, FrameResult whole, uint64_t bytes) noexcept nogil:
+cdef const char* check_prefix(const char* data, size_t size, FrameResult whole, uint64_t bytes) noexcept nogil:
     """The result for a prefix of the stream must not contradict `whole`, the result for all of it."""
     cdef char* copy = exact_copy(data, size)
     cdef Frame frame
@@ -233,7 +232,7 @@ cdef const char* judge_prefix(const char* data, size_t size, FrameResult whole, 
     return NULL
 
 
-cdef const char* judge_frame(const char* data, size_t size, const Frame* frame) noexcept nogil:
+cdef const char* check_frame(const char* data, size_t size, const Frame* frame) noexcept nogil:
     cdef char* copy
     cdef bint same
     if frame.bytes != <uint64_t> frame.payload_bytes + FRAME_HEADER_BYTES or frame.bytes > min(size, <size_t> MAX_FRAME_BYTES):
@@ -262,17 +261,17 @@ cdef const char* fuzz_frame(const char* data, size_t size, uint64_t* accepted) n
         result = frame_parse(copy + at, size - at, MAX_FRAME_BYTES, &frame)
         for k in range(min(size - at, <size_t> PREFIXES) + 1):
             if violation == NULL:
-                violation = judge_prefix(copy + at, k, result, frame.bytes)
+                violation = check_prefix(copy + at, k, result, frame.bytes)
         if violation == NULL and frame.bytes != 0 and frame.bytes <= size - at:
-            violation = judge_prefix(copy + at, frame.bytes - 1, result, frame.bytes)
+            violation = check_prefix(copy + at, frame.bytes - 1, result, frame.bytes)
             if violation == NULL:
-                violation = judge_prefix(copy + at, frame.bytes, result, frame.bytes)
+                violation = check_prefix(copy + at, frame.bytes, result, frame.bytes)
         if result != FRAME_WHOLE or violation != NULL:
             break
-        violation = judge_frame(copy + at, size - at, &frame)
+        violation = check_frame(copy + at, size - at, &frame)
         if violation == NULL:
             accepted[0] += 1
-            violation = judge_payload(&frame, accepted)
+            violation = check_payload(&frame, accepted)
         at += frame.bytes
     free(copy)
     return violation

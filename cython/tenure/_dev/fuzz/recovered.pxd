@@ -20,6 +20,6 @@ cdef uint64_t digest_group(
 ) noexcept nogil
 cdef uint64_t digest_configuration(uint64_t digest, const Configuration* c) noexcept nogil
 # What must hold of a recovery that was refused: nothing was changed, and the error says what and where.
-cdef const char* judge_refusal(MemoryFolder* folder, uint64_t changes_before, const StorageError* error) noexcept nogil
+cdef const char* check_refusal(MemoryFolder* folder, uint64_t changes_before, const StorageError* error) noexcept nogil
 # What must hold after one that was not: a second one finds the same, and the log goes on from there.
-cdef const char* judge_going_on(MemoryFolder* folder, Directory* directory, uint64_t digest) noexcept nogil
+cdef const char* check_going_on(MemoryFolder* folder, Directory* directory, uint64_t digest) noexcept nogil

@@ -89,7 +89,7 @@ cdef uint64_t digest_recovered(Wal* wal) noexcept nogil:
     return digest
 
 
-cdef const char* judge_refusal(MemoryFolder* folder, uint64_t changes_before, const StorageError* error) noexcept nogil:
+cdef const char* check_refusal(MemoryFolder* folder, uint64_t changes_before, const StorageError* error) noexcept nogil:
     cdef size_t length = strlen(memory_path())
     cdef MemoryFile* file
     if folder.failed:
@@ -139,7 +139,7 @@ cdef const char* append_one(Wal* wal, uint32_t* group, uint64_t* index) noexcept
     return NULL
 
 
-cdef const char* judge_appended(Wal* wal, uint32_t group, uint64_t index) noexcept nogil:
+cdef const char* check_appended(Wal* wal, uint32_t group, uint64_t index) noexcept nogil:
     cdef RecoveredGroup* found
     cdef size_t i
     for i in range(wal.recovered.size):
@@ -154,7 +154,7 @@ cdef const char* judge_appended(Wal* wal, uint32_t group, uint64_t index) noexce
     return b"a group that was written after a recovery is lost"
 
 
-cdef const char* judge_going_on(MemoryFolder* folder, Directory* directory, uint64_t digest) noexcept nogil:
+cdef const char* check_going_on(MemoryFolder* folder, Directory* directory, uint64_t digest) noexcept nogil:
     cdef StorageError error
     cdef Wal* wal
     cdef const char* violation = NULL
@@ -185,7 +185,7 @@ cdef const char* judge_going_on(MemoryFolder* folder, Directory* directory, uint
         if folder.failed:
             return NULL
         return b"a log that was recovered and written to cannot be opened again"
-    violation = judge_appended(wal, group, index)
+    violation = check_appended(wal, group, index)
     wal_close(wal)
     if violation == NULL and folder.open_handles != 0:
         violation = b"a log that was closed has left a file open"

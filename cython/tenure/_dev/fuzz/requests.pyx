@@ -37,7 +37,7 @@ cdef void set_limits(RespLimits* limits, uint8_t choice) noexcept nogil:
     limits.request_bytes = 200 if choice & 4 else 1073741824
 
 
-cdef const char* judge_number(const char* text, size_t size) noexcept nogil:
+cdef const char* check_number(const char* text, size_t size) noexcept nogil:
     cdef int64_t one = 0, other = 0
     cdef char written[DIGITS]
     cdef char again[32]
@@ -73,7 +73,7 @@ cdef const char* take_request(RespParser* p, const char* data, size_t size, Outc
         if again != NULL:
             emit_bulk(again, data + argument.offset, argument.size)
             if violation == NULL:
-                violation = judge_number(data + argument.offset, argument.size)
+                violation = check_number(data + argument.offset, argument.size)
     return violation
 
 
@@ -143,7 +143,7 @@ cdef bint same(const Outcome* one, const Outcome* other) noexcept nogil:
     )
 
 
-cdef const char* judge_again(const Vec[char]* again, uint64_t requests) noexcept nogil:
+cdef const char* check_again(const Vec[char]* again, uint64_t requests) noexcept nogil:
     """Send the parsed requests again as arrays, without limits."""
     cdef RespLimits limits
     cdef Outcome once, twice
@@ -191,7 +191,7 @@ cdef const char* fuzz_resp(const char* data, size_t size, uint64_t* accepted) no
     if violation == NULL and whole.state == RESP_MEMORY:
         violation = b"a small input asked for too much memory"
     if violation == NULL and again.size:
-        violation = judge_again(&again, whole.requests)
+        violation = check_again(&again, whole.requests)
     accepted[0] += whole.requests
     again.release()
     return violation

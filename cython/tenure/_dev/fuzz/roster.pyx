@@ -33,7 +33,7 @@ cdef bint differ_at_one_index(const Roster* one, const Roster* other) noexcept n
     return False
 
 
-cdef const char* judge_book(const Roster* roster) noexcept nogil:
+cdef const char* check_book(const Roster* roster) noexcept nogil:
     cdef char host[ROSTER_ADDRESS_BYTES]
     cdef uint16_t port
     cdef uint64_t before = 0
@@ -52,7 +52,7 @@ cdef const char* judge_book(const Roster* roster) noexcept nogil:
     return NULL
 
 
-cdef const char* judge_alone(Roster* roster, const char* data, uint32_t size, RosterCode code) noexcept nogil:
+cdef const char* check_alone(Roster* roster, const char* data, uint32_t size, RosterCode code) noexcept nogil:
     """One roster, merged into an empty one."""
     cdef Vec[char] out
     cdef const char* violation = NULL
@@ -62,7 +62,7 @@ cdef const char* judge_alone(Roster* roster, const char* data, uint32_t size, Ro
         if roster.entries.size != 0 or roster.revision != 0:
             return b"what was refused, or said nothing, changed something"
         return NULL
-    violation = judge_book(roster)
+    violation = check_book(roster)
     if violation != NULL:
         return violation
     memset(&out, 0, sizeof(out))
@@ -74,16 +74,16 @@ cdef const char* judge_alone(Roster* roster, const char* data, uint32_t size, Ro
     return violation
 
 
-cdef const char* judge_both(
+cdef const char* check_both(
         Roster* one, Roster* other, const char* first, uint32_t first_size, const char* second, uint32_t second_size
 ) noexcept nogil:
     cdef bint conflict = differ_at_one_index(one, other)
     cdef const char* violation
     if roster_merge(one, second, second_size) == ROSTER_FULL or roster_merge(other, first, first_size) == ROSTER_FULL:
         return NULL
-    violation = judge_book(one)
+    violation = check_book(one)
     if violation == NULL:
-        violation = judge_book(other)
+        violation = check_book(other)
     if violation == NULL and not conflict and not same_book(one, other):
         violation = b"two hosts that exchanged rosters disagree"
     return violation
@@ -109,11 +109,11 @@ cdef const char* fuzz_roster(const char* data, size_t size, uint64_t* accepted) 
         code_one = roster_merge(&one, first, first_size)
         code_other = roster_merge(&other, second, second_size)
         accepted[0] += (code_one == ROSTER_CHANGED) + (code_other == ROSTER_CHANGED)
-        violation = judge_alone(&one, first, first_size, code_one)
+        violation = check_alone(&one, first, first_size, code_one)
         if violation == NULL:
-            violation = judge_alone(&other, second, second_size, code_other)
+            violation = check_alone(&other, second, second_size, code_other)
         if violation == NULL and code_one == ROSTER_CHANGED and code_other == ROSTER_CHANGED:
-            violation = judge_both(&one, &other, first, first_size, second, second_size)
+            violation = check_both(&one, &other, first, first_size, second, second_size)
     roster_release(&one)
     roster_release(&other)
     free(first)

@@ -1,6 +1,6 @@
 """Target `snapshot`: the bytes are a snapshot file.
 
-Reading refuses it, says what and where and changes nothing; or hands out all of it. A copy that came in pieces is judged like
+Reading refuses it, says what and where and changes nothing; or hands out all of it. A copy that came in pieces is checked like
 the original. What was handed out, written again in the same pieces, is handed out again. And the bytes, taken for a state
 machine's dump, survive a file.
 """
@@ -76,7 +76,7 @@ cdef void read_file(Directory* directory, const SnapshotName* name, Reading* rea
     snapshot_source_close(source)
 
 
-cdef const char* judge_refusal(MemoryFolder* folder, const Reading* reading, uint64_t size) noexcept nogil:
+cdef const char* check_refusal(MemoryFolder* folder, const Reading* reading, uint64_t size) noexcept nogil:
     cdef size_t length = strlen(memory_path())
     if reading.code not in (STORAGE_CORRUPT, STORAGE_NEWER_FORMAT, STORAGE_FOREIGN):
         return b"a damaged snapshot is not reported as damaged"
@@ -90,7 +90,7 @@ cdef const char* judge_refusal(MemoryFolder* folder, const Reading* reading, uin
     return NULL
 
 
-cdef const char* judge_transfer(
+cdef const char* check_transfer(
         MemoryFolder* folder, Directory* directory, const SnapshotName* name, const Reading* original, uint64_t size
 ) noexcept nogil:
     """Copy the file as one that comes from a peer: raw pieces, a check, and only then its name."""
@@ -143,7 +143,7 @@ cdef const char* judge_transfer(
     return violation
 
 
-cdef const char* judge_rewriting(
+cdef const char* check_rewriting(
         MemoryFolder* folder, Directory* directory, const Reading* original, const Vec[char]* chunks) noexcept nogil:
     cdef SnapshotName name
     cdef SnapshotSink* sink
@@ -178,7 +178,7 @@ cdef const char* judge_rewriting(
     return NULL
 
 
-cdef const char* judge_payload(MemoryFolder* folder, Directory* directory, const char* data, size_t size) noexcept nogil:
+cdef const char* check_payload(MemoryFolder* folder, Directory* directory, const char* data, size_t size) noexcept nogil:
     """Treat the bytes as a state machine's dump."""
     cdef Snapshot snapshot
     cdef SnapshotName name
@@ -204,7 +204,7 @@ cdef const char* judge_payload(MemoryFolder* folder, Directory* directory, const
     return NULL
 
 
-cdef const char* judge(
+cdef const char* check_file(
         MemoryFolder* folder, Directory* directory, const SnapshotName* name, const char* data, size_t size,
         uint64_t* accepted) noexcept nogil:
     cdef Reading reading
@@ -217,15 +217,15 @@ cdef const char* judge(
     elif folder.open_handles != 0:
         violation = b"reading a snapshot has left a file open"
     elif reading.code != STORAGE_OK:
-        violation = judge_refusal(folder, &reading, size)
+        violation = check_refusal(folder, &reading, size)
     else:
         accepted[0] += 1 + reading.chunks
     if violation == NULL:
-        violation = judge_transfer(folder, directory, name, &reading, size)
+        violation = check_transfer(folder, directory, name, &reading, size)
     if violation == NULL and reading.code == STORAGE_OK:
-        violation = judge_rewriting(folder, directory, &reading, &chunks)
+        violation = check_rewriting(folder, directory, &reading, &chunks)
     if violation == NULL:
-        violation = judge_payload(folder, directory, data, size)
+        violation = check_payload(folder, directory, data, size)
     if violation == NULL and folder.open_handles != 0:
         violation = b"writing a snapshot has left a file open"
     chunks.release()
@@ -261,7 +261,7 @@ cdef const char* fuzz_snapshot(const char* data, size_t size, uint64_t* accepted
         file = memory_put(&folder, text, data, size, 0)
         folder.changes = 0
         if file != NULL:
-            violation = judge(&folder, &directory, &name, data, size, accepted)
+            violation = check_file(&folder, &directory, &name, data, size, accepted)
     else:
         snapshot_sink_close(sink)
         if not folder.failed:

@@ -254,7 +254,7 @@ cdef const char* check_loaded(Store* loaded) noexcept nogil:
     return violation
 
 
-cdef const char* judge_dump(Store* target, const char* data, size_t size, uint64_t* digest, uint64_t* accepted) noexcept nogil:
+cdef const char* check_dump(Store* target, const char* data, size_t size, uint64_t* digest, uint64_t* accepted) noexcept nogil:
     """`digest`: that of what was loaded, whatever the dump says of it."""
     cdef Load* whole = NULL
     cdef Load* cut = NULL
@@ -286,11 +286,11 @@ cdef const char* fuzz_dump(const char* data, size_t size, uint64_t* accepted) no
     cdef const char* violation = NULL
     memset(&dump, 0, sizeof(dump))
     if target != NULL and expand(&dump, data, size):
-        violation = judge_dump(target, dump.data, dump.size, &digest, accepted)
+        violation = check_dump(target, dump.data, dump.size, &digest, accepted)
         if violation == NULL and accepted[0] == before and dump.size > DIGEST_BYTES:
             dump.size -= DIGEST_BYTES
             dump.put(&digest, DIGEST_BYTES)
-            violation = judge_dump(target, dump.data, dump.size, &digest, accepted)
+            violation = check_dump(target, dump.data, dump.size, &digest, accepted)
     dump.release()
     store_release(target)
     return violation

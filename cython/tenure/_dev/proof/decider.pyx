@@ -19,7 +19,7 @@ from tenure._dev.proof.raft.types cimport ENTRY_NORMAL, OK
 from tenure._dev.proof.stage cimport (
     OUTCOME_OK, OUTCOME_UNKNOWN, Member as Stage, stage_answer, stage_forget, stage_heard, stage_set, stage_settle,
 )
-from tenure._dev.proof.wall_clocks cimport judge_time
+from tenure._dev.proof.wall_clocks cimport check_time
 from tenure._dev.proof.world cimport (
     OP_DEL, OP_GET, OP_INCR, STATUS_FAIL, STATUS_OK, STATUS_UNKNOWN, VIOLATION_PARTIAL_WRITE, VIOLATION_STATE_MACHINE, Row,
     absent, random_below,
@@ -318,7 +318,7 @@ cdef void decider_tick(World* w, Member* m, int64_t now_ns) noexcept nogil:
     stage_set(&of(m).stage, 0)
     evaluator_tick(of(m).evaluator, now_ns, w.now_ns)
     if of(m).evaluator.term != 0:
-        judge_time(w, m, now_ns)
+        check_time(w, m, now_ns)
 
 
 cdef bint decider_heard(World* w, Member* m, const ReadState* state) noexcept nogil:

@@ -1,7 +1,7 @@
 """Decides whether a history of client operations is linearizable: is there one order of them, agreeing with real time,
 in which a plain map would have answered what the clients saw?
 
-Each key is judged alone (a history is linearizable exactly when its part on every key is). The search is Wing and
+Each key is checked alone (a history is linearizable exactly when its part on every key is). The search is Wing and
 Gong's in Lowe's just-in-time form: it walks over the key's calls and returns in time order and places an operation only
 when some return can no longer be passed without it. What has been decided is a configuration: the event at which it
 waits, the key's value, and one bit per live operation that is already placed; a configuration seen twice is not entered
@@ -578,7 +578,7 @@ cdef int walk(Checker* c, bint stop_at_furthest) noexcept nogil:
     return LINEARIZABLE
 
 
-cdef int judge_key(Checker* c, const Operation* ops, const uint32_t* order, size_t count) noexcept nogil:
+cdef int check_key(Checker* c, const Operation* ops, const uint32_t* order, size_t count) noexcept nogil:
     cdef int verdict
     cdef size_t i
     if load_key(c, ops, order, count) != 0:
@@ -627,7 +627,7 @@ cdef void checker_release(Checker* checker) noexcept nogil:
 
 
 cdef int checker_run(Checker* checker, const Operation* ops, size_t count) noexcept nogil:
-    """Judges a whole history: VIOLATION of the first key (by number) that has one, else UNDECIDED when any is."""
+    """Checks a whole history: VIOLATION of the first key (by number) that has one, else UNDECIDED when any is."""
     cdef size_t i, start
     cdef int verdict
     memset(<void*> &checker.result, 0, sizeof(Result))
@@ -655,7 +655,7 @@ cdef int checker_run(Checker* checker, const Operation* ops, size_t count) noexc
         if not integers_in_range(ops, checker.order.data + start, i - start):
             checker.result.operation = checker.order.data[start]
             return BAD_INPUT
-        verdict = judge_key(checker, ops, checker.order.data + start, i - start)
+        verdict = check_key(checker, ops, checker.order.data + start, i - start)
         if verdict == VIOLATION or verdict == NO_MEMORY:
             return verdict
         if verdict == UNDECIDED and not checker.undecided.push(checker.result.key):
@@ -673,7 +673,7 @@ INTEGER_BOUND = INTEGER_LIMIT
 
 
 def check(records, long long max_steps, long long max_bytes):
-    """Judge a buffer of int64, eight per operation: key, kind, arg1, arg2, out, call, ret, status.
+    """Check a buffer of int64, eight per operation: key, kind, arg1, arg2, out, call, ret, status.
 
     Returns (verdict, keys, steps, key, operation, state, prefix, undecided). Raises ValueError for a malformed history.
     The GIL is released meanwhile; the caller must not change the buffer.

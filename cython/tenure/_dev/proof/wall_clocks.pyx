@@ -28,7 +28,7 @@ cdef int64_t wall_clock(World* w, Member* m) noexcept nogil:
     return w.profile.began_ns + w.now_ns + SKEW_NS * m.at + m.wall_step_ns
 
 
-cdef void judge_time(World* w, const Member* m, int64_t now_ns) noexcept nogil:
+cdef void check_time(World* w, const Member* m, int64_t now_ns) noexcept nogil:
     cdef int64_t time_ns = raft_time_ns(m.raft, now_ns), true_ns, passed_ns, off_ns
     if time_ns == 0 or w.profile.wall_step_every_ns == 0:
         return

@@ -157,7 +157,7 @@ cdef bint acl_getuser(ClientSide* s, Client* c, const Key* arguments, uint32_t c
     return enough
 
 
-cdef bint reply_judged(
+cdef bint reply_dry_run(
         Client* c, const User* u, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
     cdef char text[256]
     cdef uint32_t at
@@ -191,7 +191,7 @@ cdef bint acl_dryrun(ClientSide* s, Client* c, const Key* arguments, uint32_t co
     elif not arity_fits(command, count - 3):
         enough = refuse_name(&c.output, b"ERR wrong number of arguments for '%.*s' command", key_from(command.name))
     else:
-        enough = reply_judged(c, &u, command, arguments + 3, count - 3)
+        enough = reply_dry_run(c, &u, command, arguments + 3, count - 3)
     user_release(&u)
     return enough
 

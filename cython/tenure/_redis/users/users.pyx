@@ -146,7 +146,7 @@ cdef void user_release(User* u) noexcept nogil:
     u.line.release()
 
 
-# ------------------------------------------------------------------------------------------------------------- judging
+# ------------------------------------------------------------------------------------------------------------ checking
 
 cdef bint user_has_password(const User* u, Key password) noexcept nogil:
     cdef char letters[PASSWORD_LETTERS]

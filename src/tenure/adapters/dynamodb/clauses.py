@@ -14,7 +14,7 @@ from tenure.adapters.dynamodb.expressions.updates import Update
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from tenure.adapters.dynamodb.expressions.conditions import Judge
+    from tenure.adapters.dynamodb.expressions.conditions import Predicate
     from tenure.adapters.dynamodb.expressions.path_tree import Branch
     from tenure.adapters.dynamodb.shapes import Conditional, GetItem, KeysAndAttributes, SingleWrite, UpdateItem
 
@@ -52,7 +52,7 @@ def substitutions(
     return Substitutions(names, values)
 
 
-def condition(request: Conditional, given: Substitutions) -> Judge | None:
+def condition(request: Conditional, given: Substitutions) -> Predicate | None:
     """Bind the request's ConditionExpression."""
     text = request.condition_expression
     if text is None:
@@ -61,7 +61,7 @@ def condition(request: Conditional, given: Substitutions) -> Judge | None:
     return conditions.bind(which, parser.condition(which, text), given)
 
 
-def expected(request: SingleWrite) -> Judge | None:
+def expected(request: SingleWrite) -> Predicate | None:
     """Bind the legacy parameter Expected."""
     if request.expected is None:
         if request.conditional_operator is not None:
@@ -74,7 +74,7 @@ def expected(request: SingleWrite) -> Judge | None:
     return None if tree is None else conditions.bind("Expected", tree, values)
 
 
-def single_condition(request: SingleWrite) -> Judge | None:
+def single_condition(request: SingleWrite) -> Predicate | None:
     """Return the condition of PutItem or DeleteItem, in either syntax."""
     if (
         request.condition_expression is None
@@ -93,9 +93,9 @@ def single_condition(request: SingleWrite) -> Judge | None:
         request.expression_attribute_values,
         {"ConditionExpression": request.condition_expression},
     )
-    judge = condition(request, given)
+    predicate = condition(request, given)
     given.finish()
-    return judge or expected(request)
+    return predicate or expected(request)
 
 
 def update(text: str, given: Substitutions) -> Update:
@@ -104,7 +104,7 @@ def update(text: str, given: Substitutions) -> Update:
     return updates.bind(which, parser.update(which, text), given)
 
 
-def update_and_condition(request: UpdateItem) -> tuple[Update, Judge | None]:
+def update_and_condition(request: UpdateItem) -> tuple[Update, Predicate | None]:
     """Return the update and the condition of an UpdateItem request."""
     only_one_kind(
         {
@@ -125,9 +125,9 @@ def update_and_condition(request: UpdateItem) -> tuple[Update, Judge | None]:
         changes = old_parameters.update(request.attribute_updates)
     else:
         changes = Update("UpdateExpression", [])
-    judge = condition(request, given)
+    predicate = condition(request, given)
     given.finish()
-    return changes, judge or expected(request)
+    return changes, predicate or expected(request)
 
 
 def wanted(request: GetItem | KeysAndAttributes) -> Branch[bool] | None:

@@ -22,7 +22,7 @@ from tenure.adapters.dynamodb.values import item_size, settle_item
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from tenure.adapters.dynamodb.expressions.conditions import Judge
+    from tenure.adapters.dynamodb.expressions.conditions import Predicate
     from tenure.adapters.dynamodb.expressions.path_tree import Branch
     from tenure.adapters.dynamodb.operation import Circumstances
     from tenure.adapters.dynamodb.schema import Index, Table
@@ -141,7 +141,7 @@ class Asked:
             },
         )
         self.wanted = clauses.projection(request.projection_expression, request.attributes_to_get, self.given)
-        self.judge: Judge | None = None
+        self.predicate: Predicate | None = None
         self.check_select()
 
     def check_select(self) -> None:
@@ -167,13 +167,13 @@ class Asked:
         which = "FilterExpression"
         if text is not None:
             tree = parser.condition(which, text)
-            self.judge = conditions.bind(which, tree, self.given)
+            self.predicate = conditions.bind(which, tree, self.given)
             return conditions.names(which, tree, self.given)
         if old:
             values = old_parameters.Values()
             tree_of_old = old_parameters.condition(old, self.request.conditional_operator, values)
             assert tree_of_old is not None
-            self.judge = conditions.bind("Filter", tree_of_old, values)
+            self.predicate = conditions.bind("Filter", tree_of_old, values)
             return set(old)
         return set()
 
@@ -203,7 +203,7 @@ class Asked:
                     raise invalid(f"{START_KEY}: {outside}")
                 first, end = (first, here) if backwards else (here + b"\x00", end)
             view = View(table, index, self.request.select, self.wanted)
-            page = Page(self.request.limit, view, self.judge, count_only=self.request.select == "COUNT")
+            page = Page(self.request.limit, view, self.predicate, count_only=self.request.select == "COUNT")
             page.fill(found(reader, table, index, Range(first, end), backwards=backwards))
             answer = page.answer()
             bill = Bill(self.request.return_consumed_capacity)
@@ -274,10 +274,10 @@ class View:
 class Page:
     """A page of results that is being filled."""
 
-    def __init__(self, limit: int | None, view: View, judge: Judge | None, *, count_only: bool) -> None:
+    def __init__(self, limit: int | None, view: View, predicate: Predicate | None, *, count_only: bool) -> None:
         self.limit = limit
         self.view = view
-        self.judge = judge
+        self.predicate = predicate
         self.count_only = count_only
         self.items: list[Any] = []
         self.count = 0
@@ -287,8 +287,8 @@ class Page:
 
     def fill(self, records: Iterator[bytes]) -> None:
         """Read until the page or the range ends."""
-        whole, judge, wanted = self.view.whole, self.judge, self.view.wanted
-        decoded = judge is not None or not whole or (wanted is not None and not self.count_only)
+        whole, predicate, wanted = self.view.whole, self.predicate, self.view.wanted
+        decoded = predicate is not None or not whole or (wanted is not None and not self.count_only)
         for record in records:
             self.scanned += 1
             item: Item = {}
@@ -298,7 +298,7 @@ class Page:
                     assert self.view.index is not None
                     item = projected(self.view.table, self.view.index, item)
             self.size += values.recorded_size(record) if whole else item_size(item)
-            if judge is None or judge(item):
+            if predicate is None or predicate(item):
                 self.count += 1
                 if not self.count_only:
                     if wanted is not None:

@@ -13,7 +13,7 @@ from tenure.adapters.dynamodb.stored_items import Changed, replace
 from tenure.adapters.dynamodb.values import MAX_ITEM_BYTES, item_size
 
 if TYPE_CHECKING:
-    from tenure.adapters.dynamodb.expressions.conditions import Judge
+    from tenure.adapters.dynamodb.expressions.conditions import Predicate
     from tenure.adapters.dynamodb.expressions.updates import Update
     from tenure.adapters.dynamodb.schema import Table
     from tenure.adapters.dynamodb.values import Item
@@ -35,7 +35,7 @@ class ItemWrite:
 
     table: str
     key: Item
-    condition: Judge | None = None
+    condition: Predicate | None = None
     tell_on_failure: bool = False
 
     def check(self, table: Table) -> None:

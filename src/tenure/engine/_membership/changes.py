@@ -265,7 +265,7 @@ class GroupMembership:
         adding = [one for one in changes if one.change in (Change.ADD_LEARNER, Change.ADD_VOTER)]
         adding = [one for one in adding if (one.id, one.address) not in known]  # learners were already checked
         if adding:
-            self._judge(adding, found)
+            self._check(adding, found)
         return adding
 
     def newcomers(self, changes: Sequence[MemberChange], deadline_ns: int) -> list[MemberChange]:
@@ -296,7 +296,7 @@ class GroupMembership:
         give_up_ns = time.monotonic_ns() + self._settle_ns
         while True:
             found = self._ask(deadline_ns)
-            voters = self._judge(changes, found)
+            voters = self._check(changes, found)
             unreachable = self._unreachable(changes, voters, found)
             if unreachable is None:
                 break
@@ -334,7 +334,7 @@ class GroupMembership:
             return InvalidArgument("the group would have too many voters or learners", field="id")
         return None
 
-    def _judge(self, changes: Sequence[MemberChange], found: dict[str, Any]) -> set[int]:
+    def _check(self, changes: Sequence[MemberChange], found: dict[str, Any]) -> set[int]:
         """Validate the changes and return the resulting voters."""
         if not changes:
             raise InvalidArgument("no change was given", field="changes")
@@ -343,7 +343,7 @@ class GroupMembership:
         voters, learners = set(found["voters"]), {*found["learners"], *found["learners_next"]}
         known = voters | learners | set(found["outgoing"])
         for one in changes:
-            self._judge_one(one, voters, known, found)
+            self._check_one(one, voters, known, found)
             if one.change in (Change.ADD_VOTER, Change.PROMOTE):
                 voters.add(one.id)
             else:
@@ -373,7 +373,7 @@ class GroupMembership:
     def _shrinks(changes: Sequence[MemberChange]) -> bool:
         return any(one.change in (Change.REMOVE, Change.DEMOTE) for one in changes)
 
-    def _judge_one(self, one: MemberChange, voters: set[int], known: set[int], found: dict[str, Any]) -> None:
+    def _check_one(self, one: MemberChange, voters: set[int], known: set[int], found: dict[str, Any]) -> None:
         adds = one.change in (Change.ADD_LEARNER, Change.ADD_VOTER)
         if adds != (one.address is not None):
             raise InvalidArgument(

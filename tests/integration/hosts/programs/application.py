@@ -127,7 +127,7 @@ def claim():
 def answer(call, *arguments):
     try:
         return globals()[call](*arguments) | {"pid": os.getpid()}
-    except Exception:  # noqa: BLE001 - the judge shows it
+    except Exception:  # noqa: BLE001 - the checker shows it
         return {"error": traceback.format_exc()}
 
 

@@ -22,9 +22,9 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.expressions.substitutions import Substitutions
     from tenure.adapters.dynamodb.expressions.syntax import Condition, Operand, Test
 
-__all__ = ["Judge", "bind", "kind_of", "names", "ordered", "written"]
+__all__ = ["Predicate", "bind", "kind_of", "names", "ordered", "written"]
 
-Judge: TypeAlias = Callable[[Item], bool]
+Predicate: TypeAlias = Callable[[Item], bool]
 Source: TypeAlias = Callable[[Item], Value | None]
 
 ORDERED = frozenset({"S", "N", "B"})
@@ -60,21 +60,21 @@ def shortened(binary: Value, other: Value) -> Value:
     return {"B": binary["B"][: len(other["B"]) + 4]}
 
 
-def bind(which: str, tree: Condition, substitutions: Substitutions) -> Judge:
+def bind(which: str, tree: Condition, substitutions: Substitutions) -> Predicate:
     """Return the predicate for `tree`. `which` names the request parameter, for errors."""
     if isinstance(tree, syntax.Test):
-        return TestBinder(which, tree, substitutions).judge()
+        return TestBinder(which, tree, substitutions).predicate()
     if isinstance(tree, syntax.Not):
-        judge = bind(which, tree.condition, substitutions)
-        return lambda item: not judge(item)
-    judges: list[Judge] = []
+        predicate = bind(which, tree.condition, substitutions)
+        return lambda item: not predicate(item)
+    predicates: list[Predicate] = []
     for condition in tree.conditions:
-        judges.append(bind(which, condition, substitutions))  # noqa: PERF401 - one frame less for each level
+        predicates.append(bind(which, condition, substitutions))  # noqa: PERF401 - one frame less for each level
     wanted = isinstance(tree, syntax.Any)
 
     def joined(item: Item) -> bool:
-        for judge in judges:
-            if judge(item) is wanted:
+        for predicate in predicates:
+            if predicate(item) is wanted:
                 return wanted
         return not wanted
 
@@ -155,7 +155,7 @@ class TestBinder:
             if constant is not None and kind_of(constant) not in kinds:
                 raise wrong_operand(self.which, self.operator, constant)
 
-    def judge(self) -> Judge:
+    def predicate(self) -> Predicate:
         """Return the predicate for this test."""
         name = self.operator
         if name in ORDERS:
@@ -182,13 +182,13 @@ class TestBinder:
             return lambda item: contains(first(item), second(item))
         return self.type_test()
 
-    def comparison(self) -> Judge:
+    def comparison(self) -> Predicate:
         """<, <=, > and >=."""
         self.allow(ORDERED)
         left, right = self.sources
         holds = ORDERS[self.operator]
 
-        def judge(item: Item) -> bool:
+        def predicate(item: Item) -> bool:
             one, other = left(item), right(item)
             if one is None or other is None or one.keys() != other.keys():
                 return False
@@ -197,9 +197,9 @@ class TestBinder:
             low, high = ordered(one), ordered(other)
             return low is not None and high is not None and holds(low[1], high[1])
 
-        return judge
+        return predicate
 
-    def between(self) -> Judge:
+    def between(self) -> Predicate:
         """BETWEEN, whose bounds must make sense if both come from the request."""
         self.allow(ORDERED)
         _, low, high = self.constants
@@ -220,7 +220,7 @@ class TestBinder:
                 )
         middle, first, last = self.sources
 
-        def judge(item: Item) -> bool:
+        def predicate(item: Item) -> bool:
             value, lowest, highest = middle(item), first(item), last(item)
             if value is None or lowest is None or highest is None:
                 return False
@@ -231,9 +231,9 @@ class TestBinder:
             here, low, high = ordered(value), ordered(lowest), ordered(highest)
             return here is not None and low is not None and high is not None and low[1] <= here[1] <= high[1]
 
-        return judge
+        return predicate
 
-    def type_test(self) -> Judge:
+    def type_test(self) -> Predicate:
         """attribute_type, whose second operand is the name of a type."""
         self.allow(frozenset({"S"}), 1)
         first, _ = self.sources

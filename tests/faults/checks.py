@@ -39,7 +39,7 @@ def read_all(cluster: ProcessCluster, book: Book) -> None:
                     book.insist(cluster, "judge", "get", key)
 
 
-def judge(cluster: ProcessCluster, book: Book) -> int:
+def check_cluster(cluster: ProcessCluster, book: Book) -> int:
     """Check that no acknowledged write is lost, the history is linearizable and the members are equal.
 
     Returns the length of the history.

@@ -34,7 +34,7 @@ class Write:
     is_lost: bool = False
 
 
-class Judge:
+class Checker:
     """A failover may lose commits. The store may lose the same ones, and no others."""
 
     def __init__(self) -> None:

@@ -1,4 +1,4 @@
-"""The campaigns' load and judge find a `cached` that breaks its promise."""
+"""The campaigns' load and checker find a `cached` that breaks its promise."""
 
 from __future__ import annotations
 
@@ -23,6 +23,6 @@ def test_publishing_without_the_claim_is_found(tmp_path, monkeypatch):
     with contextlib.ExitStack() as stack:
         for name in "abcdef":
             stack.enter_context(cached_load.running(store, tmp_path, name))
-        complaints = wait_until(lambda: cached_load.judge(tmp_path, Counter()))
+        complaints = wait_until(lambda: cached_load.check_cached(tmp_path, Counter()))
     assert "older than the invalidation" in complaints[0]
-    assert cached_load.judge(tmp_path, Counter(), restores=[(0, 2**63)]) == []
+    assert cached_load.check_cached(tmp_path, Counter(), restores=[(0, 2**63)]) == []

@@ -1,4 +1,4 @@
-"""Judges the diaries of a campaign."""
+"""Checks the diaries of a campaign."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import dataclasses
 import itertools
 import json
 
-from tests.soak.permits import judge_permits
+from tests.soak.permits import check_permits
 
 from tenure.sim import linearizability
 from tenure.sim.history import Operation
@@ -15,7 +15,7 @@ from tenure.sim.history import Operation
 NOTICED_NS = 30 * 10**9  # after a restore, by when each instance has noticed it
 
 
-def judge(folder, counts: collections.Counter, restores=()) -> list[str]:
+def check_diaries(folder, counts: collections.Counter, restores=()) -> list[str]:
     """Return what is wrong, and add the operations to `counts`. Writes in the intervals `restores` were undone."""
     complaints, calls, holds, losses = [], {}, [], []
     for diary in folder.glob("*.diary"):
@@ -48,7 +48,7 @@ def judge(folder, counts: collections.Counter, restores=()) -> list[str]:
     for before, after in itertools.pairwise(sorted(holds)):
         if after[1] < before[1] or (after[1] == before[1] and after[2] != before[2]):
             complaints.append(f"the lock had two holders: {before} and {after}")
-    complaints += judge_permits(folder, counts, restores)
+    complaints += check_permits(folder, counts, restores)
     for log in folder.glob("*.log"):
         text = log.read_text()
         complaints += [f"{log.name}: {text[-2000:]}"] * ("Traceback" in text)
@@ -59,7 +59,7 @@ def judge(folder, counts: collections.Counter, restores=()) -> list[str]:
 
 
 def without_undone_keys(history, began_ns, ended_ns):
-    """A key that may have been written in the interval is judged only up to its beginning."""
+    """A key that may have been written in the interval is checked only up to its beginning."""
     undone = {
         one.key
         for one in history

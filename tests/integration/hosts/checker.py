@@ -1,4 +1,4 @@
-"""The one judge: it takes a server through a start, a recycled worker, a reload and a stop, and checks all answers."""
+"""The one checker takes a server through a start, a recycled worker, a reload and a stop, and checks all answers."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ LONG_TTL_S = 24  # for hosts that may skip the release; at least two thirds of i
 FREED_S = 8  # so only a release frees the role in time
 
 
-class Judge:
+class Checker:
     """`opening` has the function of `tenure` that gives the application its store, its arguments and its options."""
 
     def __init__(self, server, opening):

@@ -35,7 +35,7 @@ class ExpiringKey:
     reads: list[tuple[int, int, bool]] = field(default_factory=list)
 
 
-def judge_holdings(holdings: list[Holding]) -> str | None:
+def check_holdings(holdings: list[Holding]) -> str | None:
     """The fault in the history of the locks' holders, or None."""
     for lock in sorted({one.lock for one in holdings}):
         longest: Holding | None = None
@@ -56,7 +56,7 @@ def longest_idle_s(holdings: list[Holding], lock: str, begin_ns: int, end_ns: in
     return max(later[0] - earlier[1] for earlier, later in pairwise(edges)) / 1e9
 
 
-def judge_expiries(expiring_keys: list[ExpiringKey]) -> str | None:
+def check_expiries(expiring_keys: list[ExpiringKey]) -> str | None:
     """Describe keys that expired too early or too late, or return None."""
     for expiring in expiring_keys:
         surely_there_ns = expiring.call_ns + int(expiring.ttl_s * LEAST * 1e9)

@@ -1,4 +1,4 @@
-"""The campaigns' load and judge for semaphores and revocations find faults that are planted in the product."""
+"""The campaigns' load and checker for semaphores and revocations find faults that are planted in the product."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.harness.waiting import wait_until
-from tests.soak.permits import judge_permits, use_permits
+from tests.soak.permits import check_permits, use_permits
 
 from tenure._api.codec import locks
 from tenure._api.locks import admission, revocation
@@ -49,7 +49,7 @@ def test_a_planted_fault_is_found(tmp_path, monkeypatch, plant, revoked_share, c
     with ThreadPoolExecutor(6) as pool:
         loads = [pool.submit(use_permits, store, tmp_path, f"w{n}", over.is_set, revoked_share) for n in range(6)]
         try:
-            wait_until(lambda: any(complaint in one for one in judge_permits(tmp_path, Counter())), complaint)
+            wait_until(lambda: any(complaint in one for one in check_permits(tmp_path, Counter())), complaint)
         finally:
             over.set()
     for load in loads:
