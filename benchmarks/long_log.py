@@ -76,8 +76,8 @@ class Plan:
 def measure(member: Member, folder: Path) -> dict[str, int]:
     """Sample one member: its resources, measured from outside, and its log statistics."""
     assert member.process is not None
-    place = Path(f"/proc/{member.process.pid}")
-    fields = dict(line.split(":", 1) for line in (place / "status").read_text().splitlines())
+    path = Path(f"/proc/{member.process.pid}")
+    fields = dict(line.split(":", 1) for line in (path / "status").read_text().splitlines())
     report = ask_status(member.admin)
     disk = segments = snapshots = 0
     for file in folder.rglob("*"):
@@ -87,7 +87,7 @@ def measure(member: Member, folder: Path) -> dict[str, int]:
             snapshots += file.name.startswith("snap")
     return {
         "rss_kib": int(fields["VmRSS"].split()[0]),
-        "descriptors": sum(1 for _ in (place / "fd").iterdir()),
+        "descriptors": sum(1 for _ in (path / "fd").iterdir()),
         "threads": int(fields["Threads"]),
         "disk_kib": disk,
         "segments": segments,

@@ -229,8 +229,8 @@ def contention(server: Server, url: str) -> None:
 def prefixes(server: Server, url: str) -> None:
     def first_write_s(readers: int) -> float:
         with (
-            processes(Instances, place := named(server.url), *[readers // 3] * 3) as three,
-            tenure.open(place) as store,
+            processes(Instances, store_url := named(server.url), *[readers // 3] * 3) as three,
+            tenure.open(store_url) as store,
         ):
             together(three, "keep_reading")
             times = []
@@ -266,8 +266,8 @@ def locks(server: Server, url: str) -> None:
 
     waits = iter(range(10**6))
     with contextlib.ExitStack() as stack:
-        pool, place = stack.enter_context(ThreadPoolExecutor(1)), named(url)
-        ours = [stack.enter_context(tenure.open(place)).lock("door") for _ in range(2)]
+        pool, store_url = stack.enter_context(ThreadPoolExecutor(1)), named(url)
+        ours = [stack.enter_context(tenure.open(store_url)).lock("door") for _ in range(2)]
         theirs = [stack.enter_context(psycopg.connect(url, autocommit=True)) for _ in range(2)]
         advisory = [
             [lambda one=one, call=call: one.execute(f"SELECT pg_advisory_{call}(1)") for one in theirs]
@@ -285,21 +285,21 @@ def locks(server: Server, url: str) -> None:
 
 
 def opening(server: Server, url: str) -> None:
-    def open_s(place: str) -> float:
+    def open_s(store_url: str) -> float:
         began = time.perf_counter()
-        with tenure.open(place) as store:
+        with tenure.open(store_url) as store:
             assert store.get("key:000000001")
             return time.perf_counter() - began
 
-    places = {count: named(url) for count in ((1000, 10_000) if QUICK else (100_000, 1_000_000))}
-    for count, place in places.items():
-        with tenure.open(place.replace(url, server.url)) as store:
+    store_urls = {count: named(url) for count in ((1000, 10_000) if QUICK else (100_000, 1_000_000))}
+    for count, store_url in store_urls.items():
+        with tenure.open(store_url.replace(url, server.url)) as store:
             for first in range(0, count, 1000):
                 store.set_many({f"key:{number:09}": b"a value of 20 bytes." for number in range(first, first + 1000)})
     few, many = interleaved(
-        {str(count): lambda place=place: open_s(place) for count, place in places.items()}, 3
+        {str(count): lambda store_url=store_url: open_s(store_url) for count, store_url in store_urls.items()}, 3
     ).values()
-    report(f"open with {max(places):,} keys, a tenth", many / few, "times", 10, f"{many:.2f} s against {few:.2f} s")
+    report(f"open with {max(store_urls):,} keys, a tenth", many / few, "times", 10, f"{many:.2f} s against {few:.2f} s")
 
 
 def processor_s(first: int) -> float:
@@ -336,13 +336,13 @@ def crowd(server: Server, url: str) -> None:
 def growth(server: Server, url: str) -> None:
     """At the rate for which the store is meant, so that autovacuum has its turns."""
     writes, sizes = 300 if QUICK else 100_000, []
-    with tenure.open(place := named(server.url)) as store, tenure.open(place) as other:
+    with tenure.open(store_url := named(server.url)) as store, tenure.open(store_url) as other:
         began = time.monotonic()
         for number in range(1, writes + 1):
             (store if number % 10 else other).set(f"key:{number % 1000}", b"%100d" % number)
             time.sleep(max(0, began + number / 300 - time.monotonic()))
             if number % (writes // 10) == 0:
-                sizes.append(int(server.sql(TABLES_BYTES, f"tenure_{place.rpartition('=')[2]}")[0][0]) / 1e6)
+                sizes.append(int(server.sql(TABLES_BYTES, f"tenure_{store_url.rpartition('=')[2]}")[0][0]) / 1e6)
     print(f"megabytes during {writes:,} writes:", " ".join(f"{one:.1f}" for one in sizes))
 
 

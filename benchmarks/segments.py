@@ -77,11 +77,11 @@ def main() -> None:
     arguments = options.parse(parser, rounds=5)
     print(f"{'batch':8} {'log us':>8} {'preallocated us':>16} {'written us':>11} {'log/preallocated':>17} {'means':>6}")
     for name, size in SIZES.items():
-        with tempfile.TemporaryDirectory(dir=arguments.directory) as place:
+        with tempfile.TemporaryDirectory(dir=arguments.directory) as folder:
             candidates: dict[str, Candidate] = {
-                "log": Log(Path(place) / "host", size),
-                "preallocated": Bare(Path(place) / "preallocated", size, written=False),
-                "written": Bare(Path(place) / "written", size, written=True),
+                "log": Log(Path(folder) / "host", size),
+                "preallocated": Bare(Path(folder) / "preallocated", size, written=False),
+                "written": Bare(Path(folder) / "written", size, written=True),
             }
             times: dict[str, list[int]] = {which: [] for which in candidates}
             for _ in range(arguments.rounds):

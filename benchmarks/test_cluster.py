@@ -34,12 +34,12 @@ def read(label: str):
 
 
 @contextlib.contextmanager
-def three_members(place, **options):
+def three_members(folder, **options):
     """Member 1, and the processes of the others. `options` are for member 1."""
     cluster_id = os.urandom(16)
     with reserved_ports(3) as ports:
         addresses = {id: f"127.0.0.1:{port}" for id, port in enumerate(ports, 1)}
-        arguments = {id: (str(place / str(id)), cluster_id, id, addresses, PAYLOAD) for id in addresses}
+        arguments = {id: (str(folder / str(id)), cluster_id, id, addresses, PAYLOAD) for id in addresses}
         others = [Remote(f"member-{id}", LiveMember, *arguments[id]) for id in (2, 3)]
         try:
             local = LiveMember(*arguments[1], **options)
@@ -96,11 +96,11 @@ def holder(tmp_path):
 
 @pytest.fixture(scope="module")
 def bare(tmp_path_factory):
-    place = tmp_path_factory.mktemp("bare")
+    folder = tmp_path_factory.mktemp("bare")
     for name in ("leader", "1", "2"):
-        (place / name).mkdir()
-    local = BareMember(str(place / "leader"), PAYLOAD)
-    remotes = [Remote(f"bare-{name}", BareMember, str(place / name), PAYLOAD) for name in ("1", "2")]
+        (folder / name).mkdir()
+    local = BareMember(str(folder / "leader"), PAYLOAD)
+    remotes = [Remote(f"bare-{name}", BareMember, str(folder / name), PAYLOAD) for name in ("1", "2")]
     try:
         local.dial([remote.call("port") for remote in remotes])
         for remote in remotes:

@@ -62,11 +62,11 @@ class Bare:
 
 
 def measure(directory, count, size, *, sync, rounds):
-    with tempfile.TemporaryDirectory(dir=directory) as place:
-        log = Candidate(Path(place) / "host", count, size, sync=sync)
+    with tempfile.TemporaryDirectory(dir=directory) as folder:
+        log = Candidate(Path(folder) / "host", count, size, sync=sync)
         before = log.bytes_written
         log.flush()
-        bare = Bare(Path(place) / "bare", log.bytes_written - before, sync=sync)
+        bare = Bare(Path(folder) / "bare", log.bytes_written - before, sync=sync)
         times = {"log": [], "bare": []}
         for _ in range(rounds):
             times["log"].append(log.flush())

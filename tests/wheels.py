@@ -85,13 +85,15 @@ def digest_of(source: Path) -> str:
     return digest.hexdigest()[:16]
 
 
-def wheel_for(kind: str, source: Path, place: Environment) -> Path:
+def wheel_for(kind: str, source: Path, environment: Environment) -> Path:
     """Build the wheel with the environment's pip, unless these sources have one of this kind."""
     folder = BUILT / f"{kind}-{digest_of(source)}"
     with one_at_a_time(BUILT / f"{kind}.lock"):
         if not list(folder.glob("*.whl")):
-            copy = shutil.copytree(source, place.home / "building")  # the tests must find nothing that a build leaves
-            place.run("python", "-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", folder, copy)
+            copy = shutil.copytree(
+                source, environment.home / "building"
+            )  # the tests must find nothing that a build leaves
+            environment.run("python", "-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", folder, copy)
     (wheel,) = folder.glob("*.whl")
     return wheel
 
@@ -99,26 +101,28 @@ def wheel_for(kind: str, source: Path, place: Environment) -> Path:
 def check_wheel(python: str, source: Path, home: Path) -> Path:
     """Build and test the wheel for one interpreter."""
     kind = subprocess.check_output([python, "-c", KIND], text=True).strip()
-    place = Environment(python, home, TENURE_ABI3=str(int(kind == "abi3")))
-    wheel, said = wheel_for(kind, source, place), settings()
-    place.run("sh", "-c", said["CIBW_BEFORE_TEST"].replace("{package}", str(source)))
-    place.install(f"{wheel}[{said['CIBW_TEST_EXTRAS']}]", *said["CIBW_TEST_REQUIRES"].split())
-    place.run("sh", "-c", said["CIBW_TEST_COMMAND"].replace("{package}", str(source)))
-    place.install(f"{wheel}[bench]")
-    place.run("python", "-m", "pytest", source / "benchmarks" / "test_cluster.py", "-q", "--benchmark-json=reads.json")
-    place.run("python", "-m", "pytest", source / "tests" / "integration" / "capi", "-q", "-k", "not wheel")
+    environment = Environment(python, home, TENURE_ABI3=str(int(kind == "abi3")))
+    wheel, said = wheel_for(kind, source, environment), settings()
+    environment.run("sh", "-c", said["CIBW_BEFORE_TEST"].replace("{package}", str(source)))
+    environment.install(f"{wheel}[{said['CIBW_TEST_EXTRAS']}]", *said["CIBW_TEST_REQUIRES"].split())
+    environment.run("sh", "-c", said["CIBW_TEST_COMMAND"].replace("{package}", str(source)))
+    environment.install(f"{wheel}[bench]")
+    environment.run(
+        "python", "-m", "pytest", source / "benchmarks" / "test_cluster.py", "-q", "--benchmark-json=reads.json"
+    )
+    environment.run("python", "-m", "pytest", source / "tests" / "integration" / "capi", "-q", "-k", "not wheel")
     return wheel
 
 
 def check_client(source: Path, home: Path) -> Path:
     """Build the wheel without compiled modules, and use it beside a member of this checkout."""
-    place = Environment(sys.executable, home, TENURE_CLIENT_ONLY="1")
-    wheel = wheel_for("client", source, place)
+    environment = Environment(sys.executable, home, TENURE_CLIENT_ONLY="1")
+    wheel = wheel_for("client", source, environment)
     assert wheel.name.endswith("-py3-none-any.whl"), wheel
-    place.install(wheel)
+    environment.install(wheel)
     with tenure.open(home / "data", redis="127.0.0.1:0") as member:
         member["greeting"] = b"hello"
-        place.run("python", "-W", "error", "-c", CLIENT, member.engine.redis_address)
+        environment.run("python", "-W", "error", "-c", CLIENT, member.engine.redis_address)
         assert member["copy"] == b"hello"
     tests = ("tests/package/test_client_wheel.py", "tests/integration/coordinator/test_without_core.py")
     subprocess.run([sys.executable, "-m", "pytest", "-q", *tests], cwd=ROOT, check=True)

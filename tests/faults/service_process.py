@@ -46,13 +46,13 @@ class Service:
         text = Path(self.diary.name).read_bytes()
         lines = text[: text.rfind(b"\n") + 1].splitlines()
         self.diary.truncate(text.rfind(b"\n") + 1)  # the last line of a killed process may be incomplete
-        self.place: Any = 0
+        self.cursor: Any = 0
         self.ended: set[str] = set()
         for event in map(json.loads, lines):
             if "change" in event:
-                self.place = tuple(event["change"][0])
+                self.cursor = tuple(event["change"][0])
             elif "anew" in event:
-                self.place = event["anew"][0]
+                self.cursor = event["anew"][0]
         self.incarnation = len(lines)
         self.over = threading.Event()
         self.store = tenure.open(
@@ -72,17 +72,17 @@ class Service:
     def watch(self) -> None:
         while True:
             try:
-                for change in self.store.watch("n/", after=self.place):
+                for change in self.store.watch("n/", after=self.cursor):
                     key = change.key.decode()
-                    self.place = change.place
+                    self.cursor = change.place
                     self.note(change=[change.place, key])
                     if key.startswith("n/end-"):
                         self.ended.add(key)
             except Compacted:
                 with self.store.snapshot() as then:
                     keys = [key.decode() for key, _ in then.items("n/")]
-                    self.place = then.version
-                self.note(anew=[self.place, keys])
+                    self.cursor = then.version
+                self.note(anew=[self.cursor, keys])
                 self.ended |= {key for key in keys if key.startswith("n/end-")}
 
     def write(self) -> None:

@@ -10,7 +10,7 @@ from tests.faults.previous import full_name, previous_packages
 from tests.harness import postgresql_operations as operations
 from tests.harness.postgresql_server import Server
 from tests.harness.waiting import HANG_S
-from tests.integration.postgresql.places import ENDLESS_S, Place, await_lease, is_free, token_of
+from tests.integration.postgresql.sites import ENDLESS_S, Site, await_lease, is_free, token_of
 from tests.integration.sharing.workers import Worker
 
 from tenure._postgresql.rows import Row
@@ -21,14 +21,14 @@ pytestmark = pytest.mark.skipif(
 TOKEN = f"with store.lock('gate', timeout={HANG_S}) as gate: pass\ngate.token"
 
 
-def epochs(place):
-    return sum(Row.decode(body).epoch is not None for (body,) in place.sql("SELECT body FROM @.log WHERE n > 0"))
+def epochs(site):
+    return sum(Row.decode(body).epoch is not None for (body,) in site.sql("SELECT body FROM @.log WHERE n > 0"))
 
 
-def former_instance(place):
+def former_instance(site):
     packages = previous_packages(full_name("01a181e4"))
-    worker = place.stack.enter_context(Worker(place.url(), ["env", f"PYTHONPATH={packages}"]))
-    place.stack.callback(worker.kill)
+    worker = site.stack.enter_context(Worker(site.url(), ["env", f"PYTHONPATH={packages}"]))
+    site.stack.callback(worker.kill)
     assert worker.do("tenure.__file__").startswith(str(packages))
     config = f"tenure.Config(call_timeout_s={HANG_S})"
     worker.do(f"store = tenure.open(directory, config={config}, read_mostly=['flags/'], failover_pause_s=1)")
@@ -38,30 +38,30 @@ def former_instance(place):
 @pytest.mark.timeout(900)
 def test_the_upgrade_and_every_restore_beside_the_former_release():
     with contextlib.ExitStack() as stack:
-        place = Place(stack.enter_context(Server(fsync="off")), stack)
-        old = former_instance(place)
+        site = Site(stack.enter_context(Server(fsync="off")), stack)
+        old = former_instance(site)
         old.do(f"held = store.lock('door', ttl={ENDLESS_S}).acquire()")
         old.order("[store.increment('count') for _ in range(300)][-1]")
-        new = place.open(read_mostly=["flags/"], failover_pause_s=1)
+        new = site.open(read_mostly=["flags/"], failover_pause_s=1)
         last = [new.increment("count") for _ in range(300)][-1]
         assert max(last, old.answer()) == 600
-        assert epochs(place) == 2, "the releases begin no epochs in turn"
+        assert epochs(site) == 2, "the releases begin no epochs in turn"
         assert not is_free(new, "door")
         assert old.do("held.lost.is_set()") is False
 
-        place.server.crash()
-        place.server.start()
+        site.server.crash()
+        site.server.start()
         await_lease(new, "flags/a")
         new["flags/a"] = b"1"  # these rows have both of the optional records
-        assert old.do("store['flags/a']") == former_instance(place).do("store['flags/a']") == b"1"
+        assert old.do("store['flags/a']") == former_instance(site).do("store['flags/a']") == b"1"
 
         tokens = []
         for restore in operations.RESTORES:
-            with restore(place.server, place.schema), place.open() as passing:
+            with restore(site.server, site.schema), site.open() as passing:
                 tokens.append(token_of(passing, "gate"))
             tokens += [old.do(TOKEN), token_of(new, "gate")]
         assert tokens == sorted(set(tokens))
-        assert epochs(place) == 3 + len(operations.RESTORES)
+        assert epochs(site) == 3 + len(operations.RESTORES)
 
-        place.sql("ALTER TABLE @.log DROP CONSTRAINT log_pkey")
+        site.sql("ALTER TABLE @.log DROP CONSTRAINT log_pkey")
         assert isinstance(old.do("store.increment('count', timeout=1)"), str)

@@ -77,7 +77,7 @@ def check_watching(diaries: dict[int, list[dict[str, Any]]]) -> str | None:
     for change in (event["change"] for diary in diaries.values() for event in diary if "change" in event):
         if together.setdefault(tuple(change[0]), change[1]) != change[1]:
             return f"at {change[0]} one was told of {change[1]}, and another of {together[tuple(change[0])]}"
-    order = {place: at for at, place in enumerate(sorted(together))}
+    order = {cursor: at for at, cursor in enumerate(sorted(together))}
     read: set[str] = set()
     for id, diary in diaries.items():
         last = -1
@@ -85,8 +85,8 @@ def check_watching(diaries: dict[int, list[dict[str, Any]]]) -> str | None:
             if "anew" in event:
                 version, keys = event["anew"]
                 read |= set(keys)
-                last = max((at for place, at in order.items() if place[0] <= version), default=-1)
-                if lacking := {key for place, key in together.items() if place[0] <= version} - set(keys):
+                last = max((at for cursor, at in order.items() if cursor[0] <= version), default=-1)
+                if lacking := {key for cursor, key in together.items() if cursor[0] <= version} - set(keys):
                     return f"member {id} read anew, without {sorted(lacking)[:5]}"
             elif "change" in event:
                 at = order[tuple(event["change"][0])]

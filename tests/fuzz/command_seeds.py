@@ -20,7 +20,7 @@ LIST = "RPUSH l b ... a"
 SET = "SADD s b ... a; SADD t a 1"
 SORTED_SET = "ZADD z 2 c ... 1 a; ZADD y 0 a 0 c"
 STREAM = "XADD x 1-1 ... f v; ... XADD x * f v; XGROUP CREATE x g 0; XREADGROUP GROUP g c STREAMS x >"
-PLACES = "GEOADD w 15 37 b ... 13.3 38.1 a"
+POINTS = "GEOADD w 15 37 b ... 13.3 38.1 a"
 LIBRARY = r'''FUNCTION LOAD REPLACE "#!lua name=lib\nredis.register_function{function_name='fn',
     callback=function(k,a) return a end,flags={'no-writes'},description='text'}"'''
 SHA = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db"  # of `return 1`
@@ -75,7 +75,7 @@ SESSIONS = {
     "groups": f"""{STREAM}; ... XGROUP CREATECONSUMER x g d; XINFO STREAM x FULL; XINFO STREAM x; XINFO GROUPS x;
         XINFO CONSUMERS x g; DUMP x; XGROUP SETID x g $ ENTRIESREAD 1; XGROUP DELCONSUMER x g c; XGROUP DESTROY x g""",
     "sketches": "PFADD p ... a; PFADD q b; PFMERGE r p q; PFCOUNT p q; SETRANGE r 8 1; PFCOUNT r",
-    "places": f"""{PLACES}; GEODIST w a b km; GEOHASH w a; GEOPOS w a; GEORADIUS w 15 37 300 km STOREDIST d;
+    "places": f"""{POINTS}; GEODIST w a b km; GEOHASH w a; GEOPOS w a; GEORADIUS w 15 37 300 km STOREDIST d;
         GEORADIUS_RO w 15 37 9 mi; GEORADIUSBYMEMBER w a 9 m COUNT 1 ANY; GEORADIUSBYMEMBER_RO w a 9 ft WITHHASH;
         GEOSEARCH w FROMLONLAT 15 37 BYRADIUS 300 km ASC WITHCOORD; GEOSEARCHSTORE d w FROMMEMBER a BYBOX 9 9 km""",
     "events": f"TENURE.NOTICES KEA; {HASH}; RENAME h i; PEXPIRE i 1; PUBLISH c m; SPUBLISH c m; + 9 COLLECT",

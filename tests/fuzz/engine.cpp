@@ -72,9 +72,9 @@ __attribute__((visibility("default"))) size_t LLVMFuzzerCustomMutator(uint8_t* d
     if (reseal == nullptr) return LLVMFuzzerMutate(data, size, limit);
     if (seed % 2 == 0 && size > WINDOW_BYTES) {
         uint8_t window[WINDOW_BYTES];
-        uint8_t* place = data + (seed / 2) % (size - WINDOW_BYTES);
-        std::memcpy(window, place, WINDOW_BYTES);
-        std::memcpy(place, window, LLVMFuzzerMutate(window, WINDOW_BYTES, WINDOW_BYTES));
+        uint8_t* start = data + (seed / 2) % (size - WINDOW_BYTES);
+        std::memcpy(window, start, WINDOW_BYTES);
+        std::memcpy(start, window, LLVMFuzzerMutate(window, WINDOW_BYTES, WINDOW_BYTES));
     } else {
         size = LLVMFuzzerMutate(data, size, limit);
     }

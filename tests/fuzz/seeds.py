@@ -141,10 +141,10 @@ REQUESTS_OF_HOST = {
 
 def said(type: str, sender: int, odd: tuple[int, bytes] = (0, b""), rest: bytes = b"") -> bytes:
     """A step of the target `core`: a message of a peer."""
-    place = MESSAGE_TYPES[type] - 1
-    if place >= 12:  # a message of grants
-        place, odd = place - 2, (odd[0] | 32768, odd[1])
-    kind = next(kind for kind in range(256) if kind % 12 == place and (kind >> 4) % 4 == sender - 2)
+    position = MESSAGE_TYPES[type] - 1
+    if position >= 12:  # a message of grants
+        position, odd = position - 2, (odd[0] | 32768, odd[1])
+    kind = next(kind for kind in range(256) if kind % 12 == position and (kind >> 4) % 4 == sender - 2)
     return bytes([0, kind]) + struct.pack("<H", odd[0]) + odd[1] + rest
 
 

@@ -150,14 +150,14 @@ class Namespaces:
 
     def slow(self, id: int, *, delay_s: float, bytes_per_s: int) -> None:
         """Add latency and limit the bandwidth on this member's links, in both directions."""
-        for place, device in ((self.name(id), "eth0"), (self.hub, f"p{id}")):
+        for namespace, device in ((self.name(id), "eth0"), (self.hub, f"p{id}")):
             settings = ["delay", f"{round(delay_s * 1e6)}us", "rate", f"{bytes_per_s * 8}bit", "limit", "100000"]
-            run("tc", "-n", place, "qdisc", "replace", "dev", device, "root", "netem", *settings)
+            run("tc", "-n", namespace, "qdisc", "replace", "dev", device, "root", "netem", *settings)
 
     def hurry(self, id: int) -> None:
         """Undo `slow`."""
-        for place, device in ((self.name(id), "eth0"), (self.hub, f"p{id}")):
-            run("tc", "-n", place, "qdisc", "delete", "dev", device, "root")
+        for namespace, device in ((self.name(id), "eth0"), (self.hub, f"p{id}")):
+            run("tc", "-n", namespace, "qdisc", "delete", "dev", device, "root")
 
     def close(self) -> None:
         while self.made:

@@ -139,11 +139,11 @@ def passing_clients(ports: list[int], load: Load) -> None:
 
 def measure(member: Member, folder: Path) -> dict[str, int]:
     assert member.process is not None
-    place = Path(f"/proc/{member.process.pid}")
-    fields = dict(line.split(":", 1) for line in (place / "status").read_text().splitlines())
+    path = Path(f"/proc/{member.process.pid}")
+    fields = dict(line.split(":", 1) for line in (path / "status").read_text().splitlines())
     return {
         "rss_kib": int(fields["VmRSS"].split()[0]),
-        "descriptors": sum(1 for _ in (place / "fd").iterdir()),
+        "descriptors": sum(1 for _ in (path / "fd").iterdir()),
         "threads": int(fields["Threads"]),
         "disk_kib": sum(f.stat().st_blocks // 2 for f in folder.rglob("*") if f.is_file()),
     }
@@ -189,8 +189,8 @@ def states_agree(cluster: DemoCluster, limit_s: float = 20.0) -> bool:
 def run(minutes: float, rate: float, report: Path, seed: int) -> int:
     load = Load()
     samples: list[dict[str, Any]] = []
-    with tempfile.TemporaryDirectory(prefix="tenure-soak-") as place:
-        cluster = DemoCluster(Path(place), rate=50)
+    with tempfile.TemporaryDirectory(prefix="tenure-soak-") as folder:
+        cluster = DemoCluster(Path(folder), rate=50)
         try:
             cluster.start()
             ports = [int(member.redis.rpartition(":")[2]) for member in cluster.members.values()]
@@ -212,7 +212,7 @@ def run(minutes: float, rate: float, report: Path, seed: int) -> int:
                                 "seconds": round(spent),
                                 "requests": load.requests,
                                 "members": {
-                                    id: measure(member, Path(place) / f"member-{id}")
+                                    id: measure(member, Path(folder) / f"member-{id}")
                                     for id, member in cluster.members.items()
                                 },
                             }

@@ -76,7 +76,7 @@ def settings_of_files() -> dict[str, str]:
     words = sorted({word for source in sources for word in re.findall(r"\b[a-z_]+\b", Path(source).read_text())})
     member = {"id": 1, "cluster": "c", "directory": "d"}
     tables = {"": lambda word: {word: "x"}, "members.1.": lambda word: {**member, "members": {"1": {word: "x"}}}}
-    return {place + word: "known" for place, table in tables.items() for word in words if is_known(table(word))}
+    return {prefix + word: "known" for prefix, table in tables.items() for word in words if is_known(table(word))}
 
 
 def commands() -> dict[str, dict[str, Any]]:
@@ -87,7 +87,7 @@ def commands() -> dict[str, dict[str, Any]]:
 
     def describe(command: click.Command, name: str) -> None:
         found[name.strip()] = {}
-        for place, one in enumerate(command.params):
+        for position, one in enumerate(command.params):
             if getattr(one, "hidden", False):
                 continue
             kind = one.type.to_info_dict()
@@ -98,7 +98,7 @@ def commands() -> dict[str, dict[str, Any]]:
                 facts |= {"flag": one.is_flag, "variable": one.envvar}
                 names = [*one.opts, *one.secondary_opts]
             else:
-                names = [f"argument {place + 1}"]
+                names = [f"argument {position + 1}"]
             for written in names:
                 found[f"{name} {written}".strip()] = {
                     fact: value for fact, value in facts.items() if value is not None and value is not False
@@ -147,7 +147,9 @@ def c_interface(root: Path) -> dict[str, str]:
     found = dict(re.findall(r"^#define (\w+) (.+)$", header, re.MULTILINE))
     found |= {name: f"{result.strip()}({arguments})" for result, name, arguments in C_FUNCTION.findall(header)}
     for struct, members in C_STRUCT.findall(header):
-        found |= {f"{struct}[{place}]": " ".join(one.split()) for place, one in enumerate(members.split(";")[:-1])}
+        found |= {
+            f"{struct}[{position}]": " ".join(one.split()) for position, one in enumerate(members.split(";")[:-1])
+        }
     declared = re.sub(r"\s*#.*", "", (root / "cython/tenure/capi.pxd").read_text())
     functions = CYTHON_FUNCTION.findall(declared)
     return found | {f"cimport {name}": f"{result.strip()}{rest}" for result, name, rest in functions}

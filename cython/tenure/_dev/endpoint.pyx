@@ -116,18 +116,18 @@ cdef void pump_once(Inbox* inbox, int epoll_fd, int timeout_ms, int* result) noe
     result[0] = count
 
 
-cdef int fill_destination(Destination* place, str host, uint16_t port) except -1:
+cdef int fill_destination(Destination* destination, str host, uint16_t port) except -1:
     cdef bytes encoded = host.encode()
     if len(encoded) >= NAME_BYTES:
         raise ValueError("no host has so long a name")
-    memset(place, 0, sizeof(Destination))
-    memcpy(place.host, <const char*>encoded, len(encoded))
-    place.port = port
+    memset(destination, 0, sizeof(Destination))
+    memcpy(destination.host, <const char*>encoded, len(encoded))
+    destination.port = port
     return 0
 
 
-cdef tuple written_destination(const Destination* place):
-    return (<bytes><const char*>place.host).decode(), place.port
+cdef tuple written_destination(const Destination* destination):
+    return (<bytes><const char*>destination.host).decode(), destination.port
 
 
 @cython.final
@@ -203,10 +203,10 @@ cdef class Endpoint:
 
     def add_peer(self, uint64_t id, str address not None, uint16_t port) -> None:
         """A member to dial, and to accept."""
-        cdef Destination place
+        cdef Destination destination
         cdef int error
-        fill_destination(&place, address, port)
-        error = transport_add_peer(self.opened(), id, &place, 1)
+        fill_destination(&destination, address, port)
+        error = transport_add_peer(self.opened(), id, &destination, 1)
         if error:
             raise OSError(error, os.strerror(error))
 

@@ -234,7 +234,7 @@ cdef class PointReads:
         """Answer a request that fills `data`, or return None to leave it to the general path."""
         cdef Request r
         cdef Layout layout
-        cdef bytes place, body
+        cdef bytes store_key, body
         cdef Text said
         r.at = PyBytes_AsString(data)
         r.end = r.at + len(data)
@@ -257,10 +257,10 @@ cdef class PointReads:
             layout = self.layout_of(reader.get(self.tables + r.table.at[:r.table.size]))
             if layout is None:
                 return None
-            place = self.place_of(layout, &r)
-            if place is None:
+            store_key = self.store_key_of(layout, &r)
+            if store_key is None:
                 return None
-            record = reader.get(place)
+            record = reader.get(store_key)
         except TenureError:
             return None
         if r.consistent == 1 and self.count_read is not None:
@@ -278,9 +278,9 @@ cdef class PointReads:
             found = self.layouts[record] = self.layout(record)
         return found
 
-    cdef bytes place_of(self, Layout layout, Request* r):
+    cdef bytes store_key_of(self, Layout layout, Request* r):
         """None: the key is not this table's."""
-        cdef bytes place = b"", part
+        cdef bytes store_key = b"", part
         cdef Attribute* one
         cdef Text name
         cdef int at, i
@@ -304,9 +304,9 @@ cdef class PointReads:
                 if part is None:
                     return None
             if at == 0:
-                place = layout.prefix + (<uint32_t>crc32(part)).to_bytes(4, "big")
-            place += part
-        return place
+                store_key = layout.prefix + (<uint32_t>crc32(part)).to_bytes(4, "big")
+            store_key += part
+        return store_key
 
     cdef bytes date_now(self):
         """This machine's date as HTTP writes it."""

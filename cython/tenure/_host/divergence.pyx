@@ -40,11 +40,11 @@ cdef inline StateHash* kept_at(Member* m, uint64_t number) noexcept nogil:
 
 
 cdef void divergence_add(Member* m, uint64_t index, uint64_t hash) noexcept nogil:
-    cdef StateHash* place
+    cdef StateHash* slot
     if m.hashes.count == 0 or kept_at(m, m.hashes.count - 1).index < index:
-        place = kept_at(m, m.hashes.count)
-        place.index = index
-        place.hash = hash
+        slot = kept_at(m, m.hashes.count)
+        slot.index = index
+        slot.hash = hash
         m.hashes.count += 1
 
 

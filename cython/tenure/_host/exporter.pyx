@@ -30,7 +30,7 @@ from tenure._core.applied_index cimport applied_load
 from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
 from tenure._core.lease cimport lease_close, lease_expiry_ns, lease_extend, lease_generation, lease_invalidate
 from tenure._core.vec cimport Vec
-from tenure._host.front_end cimport FrontCalls, FrontEnd, HostPlace
+from tenure._host.front_end cimport FrontCalls, FrontEnd, HostContext
 from tenure._host.member cimport Member
 from tenure._raft.holding cimport raft_add_grant_word
 from tenure._raft.lease_rule cimport lease_add_dependent
@@ -45,7 +45,7 @@ from tenure._store.prefix_filter cimport filter_wake
 from tenure._store.read_log cimport ReadLog, read_log_add, read_log_drain, read_log_follow
 from tenure._store.reading cimport View, is_ours, view_check
 from tenure._store.slab cimport SLAB_BYTES
-from tenure._store.space cimport Space, space_at, space_disown, space_place, space_ready, space_room, space_take
+from tenure._store.space cimport Space, space_at, space_disown, space_offset, space_ready, space_room, space_take
 from tenure._store.store cimport Store, store_release, store_retain
 from tenure._store.versions cimport (
     NO_VERSION, READERS, REVOKED, Hold, Versions, fence_all, hold_end, slots_oldest, versions_hold,
@@ -86,9 +86,9 @@ cdef struct Export:
     Words* words
     const Journal* journal
     uint64_t layout             # this and the next three go into each slot page
-    uint32_t shared_place
-    uint32_t words_place
-    uint32_t journal_place
+    uint32_t shared_offset
+    uint32_t words_offset
+    uint32_t journal_offset
     atomic[AttachmentPointer] arrivals      # admitted by any thread, and not yet seen by the loop
     atomic[uint64_t] attached
     atomic[uint64_t] revoked
@@ -366,7 +366,7 @@ cdef int open_page(const Export* x, Attachment* a) noexcept nogil:
     a.page.layout = x.layout
     a.page.clock_ns = clock_now_ns()
     a.page.clock_offset_ns = clock_offset_ns()
-    a.page.shared_place, a.page.words_place, a.page.journal_place = x.shared_place, x.words_place, x.journal_place
+    a.page.shared_offset, a.page.words_offset, a.page.journal_offset = x.shared_offset, x.words_offset, x.journal_offset
     return 0
 
 
@@ -459,24 +459,24 @@ cdef class Exporter(FrontEnd):
         self.x.words = words
         self.x.journal = self.view.journal
         self.x.layout = LAYOUT
-        self.x.shared_place = space_place(self.view.base, self.view.shared)
-        self.x.words_place = space_place(self.view.base, words)
-        self.x.journal_place = space_place(self.view.base, self.view.journal)
+        self.x.shared_offset = space_offset(self.view.base, self.view.shared)
+        self.x.words_offset = space_offset(self.view.base, words)
+        self.x.journal_offset = space_offset(self.view.base, self.view.journal)
 
     def __dealloc__(self):
         if self.x != NULL and is_ours(self.view):
             export_release(self.x)
 
-    cdef int open(self, const HostPlace* place, FrontCalls* calls) except -1:
+    cdef int open(self, const HostContext* context, FrontCalls* calls) except -1:
         cdef Export* x = self.x
-        if place.member.machine.self != <void*>x.store or x.is_open:
+        if context.member.machine.self != <void*>x.store or x.is_open:
             raise ValueError("an exporter is opened once, by the host of its machine")
-        if not lease_add_dependent(place.member.raft, &x.words.lease):
+        if not lease_add_dependent(context.member.raft, &x.words.lease):
             raise MemoryError("no memory to share the lease")
-        x.member = place.member
+        x.member = context.member
         export_begin(x)
         x.holders.fetch_add(1, memory_order_relaxed)            # relaxed: this object holds it already
-        FrontEnd.open(self, place, calls)
+        FrontEnd.open(self, context, calls)
         calls.self = x
         calls.serve = export_serve
         calls.flush = export_flush

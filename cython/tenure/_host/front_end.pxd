@@ -22,7 +22,7 @@ cdef enum:
     MAX_FRONT_ENDS = 8
     FIRST_FRONT_DATA = 0x100    # front end n owns the 16 data frame kinds from this + 16 n
 
-cdef struct HostPlace:
+cdef struct HostContext:
     # What a front end is given when it opens. All of it lives as long as the front end.
     uint32_t number
     uint32_t groups             # how many the host has; the front end serves the first
@@ -52,11 +52,11 @@ cdef struct FrontCalls:
     void (*let_go)(void* self) noexcept nogil               # a forked child closes what would keep the port taken
 
 
-cdef inline uint32_t front_data_kind(const HostPlace* place, uint32_t kind) noexcept nogil:
+cdef inline uint32_t front_data_kind(const HostContext* context, uint32_t kind) noexcept nogil:
     """Convert a front end's frame kind to the one on the wire."""
-    return FIRST_FRONT_DATA + 16 * place.number + kind
+    return FIRST_FRONT_DATA + 16 * context.number + kind
 
 
 cdef class FrontEnd:
     # Fills in `calls` and starts listening, or raises an error. Called once.
-    cdef int open(self, const HostPlace* place, FrontCalls* calls) except -1
+    cdef int open(self, const HostContext* context, FrontCalls* calls) except -1

@@ -46,7 +46,7 @@ cdef void do_nothing(void* self) noexcept nogil:
 cdef class FrontEnd:
     """A protocol server on a host's loop. Compiled subclasses implement `open`."""
 
-    cdef int open(self, const HostPlace* place, FrontCalls* calls) except -1:
+    cdef int open(self, const HostContext* context, FrontCalls* calls) except -1:
         """Fills in hooks that do nothing. A subclass replaces those that it needs."""
         calls.start = start_nothing
         calls.on_event = ignore_event

@@ -27,7 +27,7 @@ from tenure._core.posix cimport (
 from tenure._core.reserve cimport RANK_EXTRA, RANK_VITAL, takes_reserve
 from tenure._core.vec cimport Vec
 from tenure._host.forwarder cimport AWAIT_APPLY, REPEATABLE, forwarder_submit, forwarder_tick
-from tenure._host.front_end cimport FIRST_FRONT_TAG, FrontCalls, FrontEnd, HostPlace
+from tenure._host.front_end cimport FIRST_FRONT_TAG, FrontCalls, FrontEnd, HostContext
 from tenure._host.member cimport OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_UNKNOWN, member_read
 from tenure._host.waiter cimport CLAIM_GIVEN_UP, CLAIM_OPEN, Caller, Completion
 from tenure._net.buffer cimport (
@@ -113,7 +113,7 @@ cdef struct Client:
     Client* next_due
 
 cdef struct Local:
-    HostPlace place
+    HostContext context
     int door
     Vec[Client*] clients        # by descriptor
     Client* due
@@ -124,8 +124,8 @@ cdef struct Local:
 cdef bint watch(Local* local, int operation, int fd, uint32_t events) noexcept nogil:
     cdef epoll_event event
     event.events = events
-    event.data.u64 = <uint64_t>(FIRST_FRONT_TAG + local.place.number) << 56 | <uint64_t>fd
-    return epoll_ctl(local.place.epoll_fd, operation, fd, &event) == 0
+    event.data.u64 = <uint64_t>(FIRST_FRONT_TAG + local.context.number) << 56 | <uint64_t>fd
+    return epoll_ctl(local.context.epoll_fd, operation, fd, &event) == 0
 
 
 cdef void make_due(Client* c) noexcept nogil:
@@ -177,16 +177,16 @@ cdef void give_up(Request* r) noexcept nogil:
 cdef void submit(Local* local, Request* r, const RequestHead* head, const char* body) noexcept nogil:
     cdef Caller caller = Caller(NULL, &r.completion)
     cdef Blob* command
-    if local.stopping or local.place.member.raft.failed != OK:
+    if local.stopping or local.context.member.raft.failed != OK:
         done(&r.completion, OUTCOME_CLOSED if local.stopping else OUTCOME_FAILED, 0, 0, 0, NULL)
     elif head.kind == KIND_FENCE:
-        member_read(local.place.member, &caller, clock_now_ns())
+        member_read(local.context.member, &caller, clock_now_ns())
     else:
         command = blob_new(body, head.size)
         if command == NULL:
             done(&r.completion, ERR_MEMORY, 0, 0, 0, NULL)
         else:
-            forwarder_submit(local.place.forwarder, command, &caller, AWAIT_APPLY | REPEATABLE)
+            forwarder_submit(local.context.forwarder, command, &caller, AWAIT_APPLY | REPEATABLE)
 
 
 cdef bint take_request(Client* c, const RequestHead* head, const char* body) noexcept nogil:
@@ -331,7 +331,7 @@ cdef void serve(void* self, int64_t monotonic_ns) noexcept nogil:
     cdef Local* local = <Local*>self
     if local.gave_up:
         local.gave_up = False
-        forwarder_tick(local.place.forwarder, monotonic_ns)     # tells a leader elsewhere at once
+        forwarder_tick(local.context.forwarder, monotonic_ns)   # tells a leader elsewhere at once
 
 
 cdef bint flush(void* self) noexcept nogil:
@@ -372,18 +372,18 @@ cdef class LocalFrontEnd(FrontEnd):
     def __cinit__(self, int door):
         self.door = door
 
-    cdef int open(self, const HostPlace* place, FrontCalls* calls) except -1:
+    cdef int open(self, const HostContext* context, FrontCalls* calls) except -1:
         cdef Local* local = <Local*>calloc(1, sizeof(Local))
         cdef int failure
         if local == NULL:
             raise MemoryError("no memory for a front end")
-        local.place = place[0]
+        local.context = context[0]
         local.door = self.door
         if not watch(local, EPOLL_CTL_ADD, self.door, EPOLLIN):
             failure = errno
             free(local)
             raise OSError(failure, "the host cannot watch the socket for attached processes")
-        FrontEnd.open(self, place, calls)
+        FrontEnd.open(self, context, calls)
         calls.self = local
         calls.on_event = on_event
         calls.serve = serve

@@ -33,7 +33,7 @@ cdef struct Destination:
     char host[NAME_BYTES]
     uint16_t port
 
-cdef struct Place:
+cdef struct DestinationState:
     Destination at
     bint numeric
     uint64_t lookup             # the number of the one that is under way; 0: none
@@ -43,7 +43,7 @@ cdef struct Place:
     SocketAddress addresses[NAME_ADDRESSES]
 
 cdef struct Route:
-    Place destinations[ROUTE_DESTINATIONS]
+    DestinationState destinations[ROUTE_DESTINATIONS]
     uint32_t count
     uint32_t first              # where a round begins
     uint32_t tried              # the destinations that this round has finished

@@ -46,7 +46,7 @@ cdef bint route_has(const Route* route, const Destination* destinations, uint32_
 
 
 cdef bint route_set(Route* route, const Destination* destinations, uint32_t count) noexcept nogil:
-    cdef Place* place
+    cdef DestinationState* destination
     cdef uint32_t i
     if count == 0 or count > ROUTE_DESTINATIONS:
         return False
@@ -58,11 +58,11 @@ cdef bint route_set(Route* route, const Destination* destinations, uint32_t coun
     route.first = 0
     rewind(route)
     for i in range(count):
-        place = &route.destinations[i]
-        place.at = destinations[i]
-        place.numeric = tcp_resolve(
-            place.at.host, place.at.port, &place.addresses[0].storage, &place.addresses[0].bytes)
-        place.count = place.numeric
+        destination = &route.destinations[i]
+        destination.at = destinations[i]
+        destination.numeric = tcp_resolve(
+            destination.at.host, destination.at.port, &destination.addresses[0].storage, &destination.addresses[0].bytes)
+        destination.count = destination.numeric
     return True
 
 
@@ -74,41 +74,42 @@ cdef bint route_needs_names(const Route* route) noexcept nogil:
     return False
 
 
-cdef inline Place* present(Route* route) noexcept nogil:
+cdef inline DestinationState* present(Route* route) noexcept nogil:
     return &route.destinations[(route.first + route.tried) % route.count]
 
 
-cdef bint is_ready(Route* route, Place* place, Resolver* resolver, uint64_t peer, int64_t monotonic_ns) noexcept nogil:
+cdef bint is_ready(
+        Route* route, DestinationState* destination, Resolver* resolver, uint64_t peer, int64_t monotonic_ns) noexcept nogil:
     """Whether the destination's addresses may be tried now. Requests a lookup first."""
-    if place.numeric or place.answered:
+    if destination.numeric or destination.answered:
         return True
-    if place.lookup == 0 and resolver != NULL:
-        place.lookup = resolver_ask(resolver, peer, place.at.host)
-    if place.lookup == 0:
-        place.last_error = DIAL_ERROR_NAMES
+    if destination.lookup == 0 and resolver != NULL:
+        destination.lookup = resolver_ask(resolver, peer, destination.at.host)
+    if destination.lookup == 0:
+        destination.last_error = DIAL_ERROR_NAMES
         return True
     if route.patience_ns == 0:
         route.patience_ns = monotonic_ns + PATIENCE_NS
     if monotonic_ns < route.patience_ns:
         return False
-    place.last_error = DIAL_ERROR_NAMES
+    destination.last_error = DIAL_ERROR_NAMES
     return True
 
 
 cdef RouteStep route_next(
         Route* route, Resolver* resolver, uint64_t peer, int64_t monotonic_ns, const SocketAddress** address
 ) noexcept nogil:
-    cdef Place* place
+    cdef DestinationState* destination
     while route.tried < route.count:
-        place = present(route)
+        destination = present(route)
         if not route.opened:
-            if not is_ready(route, place, resolver, peer, monotonic_ns):
+            if not is_ready(route, destination, resolver, peer, monotonic_ns):
                 return ROUTE_WAIT
             route.opened = True
             route.next_address = 0
-            place.answered = False
-        if route.next_address < place.count:
-            route.dialled = place.addresses[route.next_address]
+            destination.answered = False
+        if route.next_address < destination.count:
+            route.dialled = destination.addresses[route.next_address]
             route.next_address += 1
             address[0] = &route.dialled
             return ROUTE_ADDRESS
@@ -124,35 +125,35 @@ cdef inline bint is_of_names(int32_t last_error) noexcept nogil:
 
 
 cdef bint route_answer(Route* route, const Lookup* lookup) noexcept nogil:
-    cdef Place* place = NULL
+    cdef DestinationState* destination = NULL
     cdef SocketAddress other
     cdef bint silent
     cdef uint32_t i
     for i in range(route.count):
         if route.destinations[i].lookup == lookup.number:
-            place = &route.destinations[i]
-    if place == NULL:
+            destination = &route.destinations[i]
+    if destination == NULL:
         return False
-    place.lookup = 0
-    place.answered = True
+    destination.lookup = 0
+    destination.answered = True
     if lookup.code != 0:
         silent = lookup.code == EAI_AGAIN or lookup.code == EAI_FAIL or lookup.code == EAI_MEMORY or lookup.code == EAI_SYSTEM
-        place.last_error = DIAL_ERROR_NAMES if silent else DIAL_ERROR_NAME
+        destination.last_error = DIAL_ERROR_NAMES if silent else DIAL_ERROR_NAME
         return True
-    if is_of_names(place.last_error):
-        place.last_error = DIAL_ERROR_NONE
-    place.count = 0
+    if is_of_names(destination.last_error):
+        destination.last_error = DIAL_ERROR_NONE
+    destination.count = 0
     for i in range(lookup.count):
         other = lookup.found[i]
-        if not tcp_set_port(&other.storage, place.at.port):
+        if not tcp_set_port(&other.storage, destination.at.port):
             continue
-        place.addresses[place.count] = other
+        destination.addresses[destination.count] = other
         # try the last working address first: one that drops all packets costs a timeout
-        if place.count and other.bytes == route.met_address.bytes and memcmp(
+        if destination.count and other.bytes == route.met_address.bytes and memcmp(
                 &other.storage, &route.met_address.storage, other.bytes) == 0:
-            place.addresses[place.count] = place.addresses[0]
-            place.addresses[0] = other
-        place.count += 1
+            destination.addresses[destination.count] = destination.addresses[0]
+            destination.addresses[0] = other
+        destination.count += 1
     return True
 
 
@@ -163,11 +164,11 @@ cdef void route_failed(Route* route, DialError error) noexcept nogil:
 
 
 cdef void route_reached(Route* route) noexcept nogil:
-    cdef Place* place
+    cdef DestinationState* destination
     if route.tried < route.count and route.next_address > 0:
-        place = present(route)
-        place.last_error = DIAL_ERROR_NONE
-        route.met = place.at
+        destination = present(route)
+        destination.last_error = DIAL_ERROR_NONE
+        route.met = destination.at
         route.met_address = route.dialled
         route.first = (route.first + route.tried) % route.count
     rewind(route)

@@ -50,12 +50,12 @@ def encode(arguments, uint32_t database=0, int32_t protocol=3) -> bytes:
             free(keys)
 
 
-cdef struct Place:
+cdef struct Cursor:
     const char* at
     const char* end
 
 
-cdef bytes take_line(Place* p):
+cdef bytes take_line(Cursor* p):
     cdef const char* begin = p.at
     while p.at + 1 < p.end:
         if p.at[0] == c"\r" and p.at[1] == c"\n":
@@ -65,7 +65,7 @@ cdef bytes take_line(Place* p):
     raise ValueError("not a whole reply")
 
 
-cdef object take(Place* p, int depth):
+cdef object take(Cursor* p, int depth):
     cdef char kind
     cdef Py_ssize_t size
     cdef const char* begin
@@ -108,7 +108,7 @@ cdef object take(Place* p, int depth):
 
 def decode(bytes reply not None) -> object:
     """Decode a reply to a number, bytes, None, a list or a dict. An error inside an array becomes an element."""
-    cdef Place p
+    cdef Cursor p
     p.at = reply
     p.end = p.at + len(reply)
     said = take(&p, 0)

@@ -5,7 +5,7 @@ from libc.stdint cimport uint32_t
 from tenure._redis.call cimport Command
 from tenure._store.node cimport Key
 
-cdef struct KeyPlaces:
+cdef struct KeyPositions:
     # `first`, `first + step`, ... below `end`, and one more.
     uint32_t first
     uint32_t end
@@ -13,4 +13,4 @@ cdef struct KeyPlaces:
     uint32_t besides            # 0: none
 
 # Finds the keys of a request with a valid argument count. A request that the command would refuse has none.
-cdef KeyPlaces keys_of(const Command* command, const Key* arguments, uint32_t count) noexcept nogil
+cdef KeyPositions keys_of(const Command* command, const Key* arguments, uint32_t count) noexcept nogil

@@ -54,8 +54,8 @@ cdef uint32_t migrated_at(const Key* arguments, uint32_t count) noexcept nogil:
     return i + 1 if i < count else 0
 
 
-cdef KeyPlaces keys_of(const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
-    cdef KeyPlaces k
+cdef KeyPositions keys_of(const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+    cdef KeyPositions k
     cdef uint32_t at
     cdef int64_t number = 0
     k.first = k.end = k.besides = 0

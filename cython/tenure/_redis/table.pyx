@@ -54,7 +54,7 @@ cdef void index_row(uint32_t at) noexcept nogil:
     slots[slot_of(table.data[at].name)] = <uint16_t>(at + 1)
 
 
-cdef uint32_t place_of(const char* name) noexcept nogil:
+cdef uint32_t position_of(const char* name) noexcept nogil:
     """The position of the first command whose name is not less than this one."""
     cdef uint32_t low = 0, high = <uint32_t>table.size, middle
     while low < high:
@@ -70,7 +70,7 @@ cdef int declare(
         const char* name, void (*run)(Call* call) noexcept nogil, int32_t arity, uint32_t flags, int32_t first_key,
         int32_t last_key, int32_t key_step, CommandGroup group, const char* since, const char* summary) except -1:
     cdef Command row
-    cdef uint32_t at = place_of(name)
+    cdef uint32_t at = position_of(name)
     memset(&row, 0, sizeof(row))
     if strlen(name) >= NAME_BYTES or (at < table.size and strcmp(table.data[at].name, name) == 0):
         raise ValueError(f"{(<bytes>name).decode()} is declared twice, or too long")
@@ -94,7 +94,7 @@ cdef int declare_session(
         const char* name, int32_t session, int32_t arity, uint32_t flags, CommandGroup group, const char* since,
         const char* summary) except -1:
     declare(name, NULL, arity, flags | FLAG_SESSION, 0, 0, 0, group, since, summary)
-    table.data[place_of(name)].session = session
+    table.data[position_of(name)].session = session
     return 0
 
 

@@ -48,7 +48,7 @@ cdef bint head_now(NoteHead* head) noexcept nogil:
     return got == BOOT_ID_BYTES
 
 
-cdef inline uint64_t place_of(uint32_t group) noexcept nogil:
+cdef inline uint64_t offset_of(uint32_t group) noexcept nogil:
     return sizeof(NoteHead) + group * <uint64_t>sizeof(Note)
 
 
@@ -67,7 +67,7 @@ cdef bint time_note_read(const char* directory, uint32_t group, int64_t now_ns, 
     path_join(path, directory, b"time")
     if not head_now(&now) or file_open(path, OPEN_READ_ONLY, &fd) != 0:
         return False
-    if not is_of_this_boot(fd, &now) or file_read(fd, &note, sizeof(note), place_of(group), &got) != 0:
+    if not is_of_this_boot(fd, &now) or file_read(fd, &note, sizeof(note), offset_of(group), &got) != 0:
         got = 0
     file_close(fd)
     if got != sizeof(note) or not 0 < note.taken_ns <= now_ns:
@@ -94,7 +94,7 @@ cdef void time_note_write(const char* directory, uint32_t group, int64_t now_ns,
             return
     note.ahead_ns = ahead_ns
     note.taken_ns = now_ns
-    file_write(fd, &note, sizeof(note), place_of(group))
+    file_write(fd, &note, sizeof(note), offset_of(group))
     file_close(fd)
 
 

@@ -105,9 +105,9 @@ cdef class Reader(View):
         self.base = store_map(store_fd, min(<size_t>os.fstat(store_fd).st_size, READABLE_BYTES))
         if self.base == NULL:
             PyErr_SetFromErrno(OSError)
-        self.shared = <const Shared*>space_at(self.base, self.page.shared_place)
-        self.words = <const Words*>space_at(self.base, self.page.words_place)
-        self.journal = <Journal*>space_at(self.base, self.page.journal_place)
+        self.shared = <const Shared*>space_at(self.base, self.page.shared_offset)
+        self.words = <const Words*>space_at(self.base, self.page.words_offset)
+        self.journal = <Journal*>space_at(self.base, self.page.journal_offset)
         self.slots = &self.page.slots
         self.reads = &self.page.reads
         self.prefix_filter = &self.page.prefix_filter

@@ -26,7 +26,7 @@ cdef bint precedes(WaitedKey a, WaitedKey b) noexcept nogil:
     return a.digest < b.digest or (a.digest == b.digest and a.ticket < b.ticket)
 
 
-cdef size_t place_of_ticket(const BlockedRequests* w, uint64_t ticket) noexcept nogil:
+cdef size_t position_of_ticket(const BlockedRequests* w, uint64_t ticket) noexcept nogil:
     """The position of the first waiter whose ticket is at least `ticket`."""
     cdef size_t low = 0, high = w.waiters.size, middle
     while low < high:
@@ -38,7 +38,7 @@ cdef size_t place_of_ticket(const BlockedRequests* w, uint64_t ticket) noexcept 
     return low
 
 
-cdef size_t place_of_key(const BlockedRequests* w, uint64_t digest, uint64_t ticket) noexcept nogil:
+cdef size_t position_of_key(const BlockedRequests* w, uint64_t digest, uint64_t ticket) noexcept nogil:
     """The position of the first entry that is at least (digest, ticket)."""
     cdef size_t low = 0, high = w.keys.size, middle
     cdef const WaitedKey* one
@@ -101,18 +101,18 @@ cdef bint blocked_add(
     for i in range(count):
         one.digest = digest_bytes(keys[i].bytes, keys[i].size, database)
         one.which = i
-        w.keys.insert(place_of_key(w, one.digest, ticket) if count <= FEW_KEYS else w.keys.size, one)
+        w.keys.insert(position_of_key(w, one.digest, ticket) if count <= FEW_KEYS else w.keys.size, one)
     if count > FEW_KEYS:
         sort(w.keys.data + earlier, w.keys.data + w.keys.size, precedes)
         inplace_merge(w.keys.data, w.keys.data + earlier, w.keys.data + w.keys.size, precedes)
-    w.waiters.insert(place_of_ticket(w, ticket), waiter)
+    w.waiters.insert(position_of_ticket(w, ticket), waiter)
     w.earliest_ms = min(w.earliest_ms, until_ms) if w.waiters.size > 1 else until_ms
     w.even_gone += even_gone
     return True
 
 
 cdef bint blocked_identify(BlockedRequests* w, uint64_t ticket, uint64_t id) noexcept nogil:
-    cdef size_t at = place_of_ticket(w, ticket)
+    cdef size_t at = position_of_ticket(w, ticket)
     cdef WaitedKey one
     if at == w.waiters.size or w.waiters.data[at].ticket != ticket:
         return True
@@ -120,7 +120,7 @@ cdef bint blocked_identify(BlockedRequests* w, uint64_t ticket, uint64_t id) noe
     one.ticket = ticket
     one.waiter = w.waiters.data[at]
     one.which = BY_ID
-    if not w.keys.insert(place_of_key(w, id, ticket), one):
+    if not w.keys.insert(position_of_key(w, id, ticket), one):
         return False
     one.waiter.id = id
     return True
@@ -131,9 +131,9 @@ cdef void remove_keys_singly(BlockedRequests* w, const Waiter* waiter) noexcept 
     cdef uint32_t i
     for i in range(waiter.count):
         digest = digest_bytes(waiter.keys[i].bytes, waiter.keys[i].size, waiter.database)
-        w.keys.remove(place_of_key(w, digest, waiter.ticket))
+        w.keys.remove(position_of_key(w, digest, waiter.ticket))
     if waiter.id:
-        w.keys.remove(place_of_key(w, waiter.id, waiter.ticket))
+        w.keys.remove(position_of_key(w, waiter.id, waiter.ticket))
 
 
 cdef void remove_keys_in_one_pass(BlockedRequests* w, const Waiter* waiter) noexcept nogil:
@@ -158,14 +158,14 @@ cdef Waiter* take_out(BlockedRequests* w, size_t at) noexcept nogil:
 
 
 cdef void blocked_forget(BlockedRequests* w, uint64_t ticket) noexcept nogil:
-    cdef size_t at = place_of_ticket(w, ticket)
+    cdef size_t at = position_of_ticket(w, ticket)
     if at < w.waiters.size and w.waiters.data[at].ticket == ticket:
         free(take_out(w, at))
 
 
 cdef void blocked_withdraw(BlockedRequests* w, uint32_t database, Key key, Key note) noexcept nogil:
     cdef uint64_t digest = digest_bytes(key.bytes, key.size, database)
-    cdef size_t i = place_of_key(w, digest, 0)
+    cdef size_t i = position_of_key(w, digest, 0)
     cdef Waiter* waiter
     while i < w.keys.size and w.keys.data[i].digest == digest:
         waiter = w.keys.data[i].waiter
@@ -202,7 +202,7 @@ cdef Signal* first_signal(BlockedRequests* w) noexcept nogil:
 
 cdef void blocked_signal(BlockedRequests* w, uint64_t digest) noexcept nogil:
     cdef Signal fresh
-    cdef size_t i = place_of_key(w, digest, 0)
+    cdef size_t i = position_of_key(w, digest, 0)
     if i == w.keys.size or w.keys.data[i].digest != digest:
         return
     for i in range(w.signals.size - min(w.signals.size, <size_t>RECENT_SIGNALS), w.signals.size):
@@ -230,7 +230,7 @@ cdef const WaitedKey* blocked_signalled(BlockedRequests* w) noexcept nogil:
     cdef size_t at
     while w.signals.size:
         first = first_signal(w)
-        at = place_of_key(w, first.digest, first.named + 1)
+        at = position_of_key(w, first.digest, first.named + 1)
         if at < w.keys.size and w.keys.data[at].digest == first.digest:
             return &w.keys.data[at]
         blocked_drop(w)
@@ -246,7 +246,7 @@ cdef uint64_t name(BlockedRequests* w, size_t at, bint over) noexcept nogil:
 
 cdef uint64_t blocked_name(BlockedRequests* w, const WaitedKey* key) noexcept nogil:
     first_signal(w).named = key.ticket
-    return name(w, place_of_ticket(w, key.ticket), False)
+    return name(w, position_of_ticket(w, key.ticket), False)
 
 
 cdef void blocked_pass(BlockedRequests* w, const WaitedKey* key) noexcept nogil:

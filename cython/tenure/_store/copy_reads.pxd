@@ -32,7 +32,7 @@ cdef class CopyReader:
 cdef class CopyCell:
     cdef CopyReader current
     cdef readonly CopyUse use
-    cdef public uint32_t freshness_place
+    cdef public uint32_t freshness_offset
     cdef ReadSource source      # shows `current` to the C interface
     cdef object __weakref__
 

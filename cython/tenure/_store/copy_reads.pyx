@@ -58,9 +58,9 @@ cdef class CopyUse:
 cdef class CopyReader:
     """A view, and what is known about its age."""
 
-    def __cinit__(self, View view not None, uint32_t freshness_place, CopyUse owner not None):
+    def __cinit__(self, View view not None, uint32_t freshness_offset, CopyUse owner not None):
         self.view, self.owner, self.use = view, owner, &owner.use
-        self.freshness = <const Freshness*>space_at(view.base, freshness_place)
+        self.freshness = <const Freshness*>space_at(view.base, freshness_offset)
 
 
 cdef int64_t get(
@@ -84,13 +84,14 @@ cdef class CopyCell:
 
     @property
     def reader(self):
-        """The view, or None. Set `freshness_place` to that of its `Driver` first."""
+        """The view, or None. Set `freshness_offset` to that of its `Driver` first."""
         cdef CopyReader reader = current_of(self)
         return None if reader is None else reader.view
 
     @reader.setter
     def reader(self, View view):
-        cdef CopyReader reader = None if view is None or not is_ours(view) else CopyReader(view, self.freshness_place, self.use)
+        cdef CopyReader reader = (
+            None if view is None or not is_ours(view) else CopyReader(view, self.freshness_offset, self.use))
         cdef ReadTarget target = self.source.own_target()
         target.get = get
         target.view = <void*>reader

@@ -32,7 +32,7 @@ from tenure._store.machine cimport KeyValueMachine, journal_of
 from tenure._store.node cimport BY_KEY, Item, Key, field_ends_of, item_key
 from tenure._store.pieces cimport Loading, Pieces, loading_into, pieces_of
 from tenure._store.reading cimport View, is_ours, key_of
-from tenure._store.space cimport space_place, space_ready, space_take
+from tenure._store.space cimport space_offset, space_ready, space_take
 from tenure._store.store cimport Store, store_atomic_write, store_entry_bytes, store_follow, store_lead, store_set_clock
 from tenure._store.tree cimport Cursor, cursor_item, cursor_next, cursor_seek
 from tenure._store.versions cimport versions_commit, versions_ready, versions_seal
@@ -114,7 +114,7 @@ cdef class Driver:
     cdef Store* store
     cdef View view
     cdef Freshness* freshness
-    cdef readonly uint32_t freshness_place      # for `CopyCell`
+    cdef readonly uint32_t freshness_offset     # for `CopyCell`
 
     def __cinit__(self, KeyValueMachine machine not None, uint64_t max_value_bytes):
         self.view = machine.view
@@ -127,7 +127,7 @@ cdef class Driver:
             raise MemoryError("no memory for a store")
         self.freshness = <Freshness*>space_take(self.store.space, sizeof(Freshness))
         memset(<void*>self.freshness, 0, sizeof(Freshness))
-        self.freshness_place = space_place(self.view.base, self.freshness)
+        self.freshness_offset = space_offset(self.view.base, self.freshness)
 
     def __dealloc__(self):
         if self.machine.self != NULL and is_ours(self.view):

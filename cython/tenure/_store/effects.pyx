@@ -23,10 +23,10 @@ from tenure._store.node cimport (
     Weights, field_ends_of, item_content, item_key, item_value, key_class,
 )
 from tenure._store.packed cimport (
-    PACKED_BYTES, PACKED_HEAD, PACKED_MOST, Place, packed_change, packed_count, packed_digest, packed_find,
+    PACKED_BYTES, PACKED_HEAD, PACKED_MOST, ElementSpan, packed_change, packed_count, packed_digest, packed_find,
 )
 from tenure._store.read_log cimport use_hash
-from tenure._store.space cimport space_place, space_take, swapped64
+from tenure._store.space cimport space_offset, space_take, swapped64
 from tenure._store.tree cimport keys_equal, tree_find, tree_put, tree_remove
 from tenure._store.uses cimport uses_forget, uses_prefetch, uses_written
 from tenure._store.versions cimport blob_of_item, is_fresh, retire_item, retire_tree, versions_ready
@@ -193,14 +193,14 @@ cdef Item* item_new(
 cdef Item* valued_new(Versions* v, const char* front, Key key, uint32_t type, Key value) noexcept nogil:
     """Create an item with a string value. A long value goes into a separate blob."""
     cdef Blob* blob
-    cdef uint32_t place
+    cdef uint32_t offset
     if value.size <= PLAIN_BYTES:
         return item_new(v, front, key, type, FORM_PLAIN, value.bytes, value.size)
     blob = blob_new(v, value.size)
     memcpy(blob + 1, value.bytes, value.size)
     blob.digest = digest_bytes(value.bytes, value.size, 0)
-    place = space_place(v.base, blob)
-    return item_new(v, front, key, type, FORM_BLOB, <char*>&place, sizeof(place))
+    offset = space_offset(v.base, blob)
+    return item_new(v, front, key, type, FORM_BLOB, <char*>&offset, sizeof(offset))
 
 
 cdef void put_item(Head* h, uint32_t database, Item* item, bint inside) noexcept nogil:
@@ -301,7 +301,7 @@ cdef bint splice_string(Head* h, uint32_t database, Key key, uint64_t at, uint64
     cdef Versions* v = h.versions
     cdef Key before = NOTHING
     cdef uint64_t front = 0, size, kept
-    cdef uint32_t place
+    cdef uint32_t offset
     cdef Blob* blob
     cdef Item* fresh
     cdef char* into
@@ -324,8 +324,8 @@ cdef bint splice_string(Head* h, uint32_t database, Key key, uint64_t at, uint64
         blob = NULL
     else:
         blob = blob_new(v, size)
-        place = space_place(v.base, blob)
-        fresh = item_new(v, <char*>&front, key, TYPE_STRING, FORM_BLOB, <char*>&place, sizeof(place))
+        offset = space_offset(v.base, blob)
+        fresh = item_new(v, <char*>&front, key, TYPE_STRING, FORM_BLOB, <char*>&offset, sizeof(offset))
         into = <char*>(blob + 1)
     memcpy(into, before.bytes, min(at, <uint64_t>before.size))
     if at > before.size:
@@ -452,7 +452,7 @@ cdef bint put_element(Head* h, uint32_t database, Key key, uint32_t type, Key el
     cdef Versions* v = h.versions
     cdef Trees trees
     cdef Element old
-    cdef Place place
+    cdef ElementSpan span
     cdef const char* packed = item_value(item) if item != NULL else NULL
     cdef uint64_t digest = 0
     cdef bint there = False
@@ -466,7 +466,7 @@ cdef bint put_element(Head* h, uint32_t database, Key key, uint32_t type, Key el
     if item == NULL or is_packed(item):
         if item != NULL:
             digest = packed_digest(packed)
-            there = packed_find(packed, without_front(element, type), front_bytes(type), &place)
+            there = packed_find(packed, without_front(element, type), front_bytes(type), &span)
             if there:
                 element_find(v.base, item, without_front(element, type), &old)
                 digest -= digest_of_pair(old.key, old.value)
@@ -475,7 +475,7 @@ cdef bint put_element(Head* h, uint32_t database, Key key, uint32_t type, Key el
             and (item == NULL or packed_count(packed) - there < PACKED_MOST)
         ):
             packed_change(
-                &h.packed, packed, 0 if item == NULL else item.value_size, &place if there else NULL, &element, value.bytes,
+                &h.packed, packed, 0 if item == NULL else item.value_size, &span if there else NULL, &element, value.bytes,
                 value.size, digest + digest_of_pair(element, value))
             put_collection(h, database, key, item, type, h.packed.data, <uint32_t>h.packed.size, FORM_PLAIN)
             return True
@@ -495,7 +495,7 @@ cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcep
     cdef Versions* v = h.versions
     cdef Trees trees
     cdef Element old
-    cdef Place place
+    cdef ElementSpan span
     cdef Item* gone
     cdef uint64_t digest, before
     if item == NULL or item.type <= TYPE_STRING or not element_find(v.base, item, element, &old):
@@ -512,9 +512,9 @@ cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcep
         return False
     digest = digest_of_pair(old.key, old.value)
     if is_packed(item):
-        packed_find(item_value(item), element, front_bytes(item.type), &place)
+        packed_find(item_value(item), element, front_bytes(item.type), &span)
         packed_change(
-            &h.packed, item_value(item), item.value_size, &place, NULL, NULL, 0, packed_digest(item_value(item)) -
+            &h.packed, item_value(item), item.value_size, &span, NULL, NULL, 0, packed_digest(item_value(item)) -
             digest)
         put_collection(h, database, key, item, item.type, h.packed.data, <uint32_t>h.packed.size, FORM_PLAIN)
         return True

@@ -49,11 +49,11 @@ cdef uint64_t elements_digest(const Item* item) noexcept nogil:
     return packed_digest(item_value(item)) if is_packed(item) else trees_of(item).digest
 
 
-cdef inline void element_at(const char* bytes, const Place* place, Element* element) noexcept nogil:
-    element.key.bytes = bytes + place.key_at
-    element.key.size = place.key_size
-    element.value.bytes = element.key.bytes + place.key_size
-    element.value.size = place.value_size
+cdef inline void element_at(const char* bytes, const ElementSpan* span, Element* element) noexcept nogil:
+    element.key.bytes = bytes + span.key_at
+    element.key.size = span.key_size
+    element.value.bytes = element.key.bytes + span.key_size
+    element.value.size = span.value_size
 
 
 cdef inline void element_of(const char* base, const Item* item, Element* element) noexcept nogil:
@@ -62,12 +62,12 @@ cdef inline void element_of(const char* base, const Item* item, Element* element
 
 
 cdef bint element_find(const char* base, const Item* item, Key key, Element* element) noexcept nogil:
-    cdef Place place
+    cdef ElementSpan span
     cdef Item* found
     if is_packed(item):
-        if not packed_find(item_value(item), key, front_bytes(item.type), &place):
+        if not packed_find(item_value(item), key, front_bytes(item.type), &span):
             return False
-        element_at(item_value(item), &place, element)
+        element_at(item_value(item), &span, element)
         return True
     found = tree_find(base, trees_of(item).root, key)
     if found == NULL:
@@ -97,8 +97,8 @@ cdef bint gather(Walk* w, const char* base, const Item* item) noexcept nogil:
     w.packed = item_value(item)
     w.count = packed_count(w.packed)
     for i in range(w.count):
-        w.places[i] = packed_at(w.packed, at)
-        at = packed_next(&w.places[i])
+        w.spans[i] = packed_at(w.packed, at)
+        at = packed_next(&w.spans[i])
     return True
 
 
@@ -138,7 +138,7 @@ cdef bint walk_element(const Walk* w, Element* element) noexcept nogil:
     if w.packed != NULL:
         if w.at < 0 or w.at >= w.count:
             return False
-        element_at(w.packed, &w.places[w.at], element)
+        element_at(w.packed, &w.spans[w.at], element)
         return True
     item = cursor_item(&w.cursor)
     if item == NULL:

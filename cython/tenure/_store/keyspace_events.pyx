@@ -13,9 +13,9 @@ from tenure._store.tree cimport keys_equal
 
 cdef const char* LETTERS = b"KEg$lshzxetdmn"
 cdef const char* ALL = b"g$lshztxe"                       # A
-cdef Key PLACE
-PLACE.bytes = b"notices"
-PLACE.size = 7
+cdef Key SETTING_KEY
+SETTING_KEY.bytes = b"notices"
+SETTING_KEY.size = 7
 
 
 cdef uint32_t bits_of(const char* letters) noexcept nogil:
@@ -44,7 +44,7 @@ cdef bint event_flags_read(Key letters, uint32_t* event_flags) noexcept nogil:
 
 
 cdef Key event_flags_letters(const char* base, const Root* root) noexcept nogil:
-    cdef const Item* item = key_find(base, root, OWN_DATABASE, PLACE)
+    cdef const Item* item = key_find(base, root, OWN_DATABASE, SETTING_KEY)
     cdef Key none
     none.bytes = b""
     none.size = 0
@@ -60,7 +60,7 @@ cdef uint32_t event_flags_in(const char* base, const Root* root) noexcept nogil:
 
 
 cdef bint event_flags_set(Head* h, Key letters) noexcept nogil:
-    if not put_string(h, OWN_DATABASE, PLACE, 0, letters):
+    if not put_string(h, OWN_DATABASE, SETTING_KEY, 0, letters):
         return False
     h.event_flags = event_flags_in(h.versions.base, &h.versions.head)
     return True

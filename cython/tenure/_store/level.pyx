@@ -14,13 +14,13 @@ from tenure._store.store cimport Level, Store, store_atomic_write
 cdef enum:
     LONGEST_UNRECORDED_MS = 60000
 
-cdef Key PLACE
-PLACE.bytes, PLACE.size = b"\0level", 6
+cdef Key LEVEL_KEY
+LEVEL_KEY.bytes, LEVEL_KEY.size = b"\0level", 6
 
 
 cdef Level recorded(const Store* s) noexcept nogil:
     """All zeros without a record."""
-    cdef const Item* item = key_find(s.versions.base, &s.versions.head, OWN_DATABASE, PLACE)
+    cdef const Item* item = key_find(s.versions.base, &s.versions.head, OWN_DATABASE, LEVEL_KEY)
     cdef Level level
     cdef Reader r
     cdef Key value
@@ -47,7 +47,7 @@ cdef void write(Store* s) noexcept nogil:
     value.bytes = bytes
     value.size = <uint32_t>out.size
     if not out.failed:
-        put_string(&s.head, OWN_DATABASE, PLACE, NEVER, value)
+        put_string(&s.head, OWN_DATABASE, LEVEL_KEY, NEVER, value)
     s.level_differs = False
 
 

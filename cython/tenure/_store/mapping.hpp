@@ -14,7 +14,7 @@
 namespace tenure {
 
 constexpr uint32_t HOLD_CELLS = 1 << 16;
-// A6: freed memory may name any place (64 GiB) and any size after it (4 GiB), so all of that must be readable.
+// A6: freed memory may name any offset (64 GiB) and any size after it (4 GiB), so all of that must be readable.
 constexpr size_t READABLE_BYTES = size_t{72} << 30;
 
 // In the store's memory. The member's loop writes it, attached processes read it.
@@ -35,7 +35,7 @@ struct SlotPage {
     uint64_t layout;                            // stays first in every build
     int64_t clock_ns;                           // the member's lease clock at the admission
     int64_t clock_offset_ns;
-    uint32_t shared_place, words_place, journal_place;
+    uint32_t shared_offset, words_offset, journal_offset;
     alignas(64) std::atomic<uint32_t> sleepers;  // threads that wait on `Words::round`
     std::atomic<uint32_t> cells_used;           // cells from here on are free
     std::atomic<uint64_t> cells_changes;

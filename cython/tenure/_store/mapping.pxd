@@ -23,9 +23,9 @@ cdef extern from "tenure/_store/mapping.hpp" namespace "tenure" nogil:
         uint64_t layout
         int64_t clock_ns
         int64_t clock_offset_ns
-        uint32_t shared_place
-        uint32_t words_place
-        uint32_t journal_place
+        uint32_t shared_offset
+        uint32_t words_offset
+        uint32_t journal_offset
         atomic[uint32_t] sleepers
         atomic[uint32_t] cells_used
         atomic[uint64_t] cells_changes

@@ -44,7 +44,7 @@ cdef enum:
 cdef enum Form:
     # How an item keeps its value.
     FORM_PLAIN = 0              # the bytes
-    FORM_BLOB = 1               # the place of a Blob, which others may refer to as well
+    FORM_BLOB = 1               # the offset of a Blob, which others may refer to as well
     FORM_TREES = 2              # a Trees: a collection
     FORM_SEPARATOR = 3          # of an inner node: no value
 
@@ -109,12 +109,12 @@ cdef inline uint32_t field_ends_of(uint32_t database) noexcept nogil:
     return DATABASES + database
 
 
-cdef inline Node* node_at(const char* base, uint32_t place) noexcept nogil:
-    return <Node*>space_at(base, place)
+cdef inline Node* node_at(const char* base, uint32_t offset) noexcept nogil:
+    return <Node*>space_at(base, offset)
 
 
-cdef inline Item* item_at(const char* base, uint32_t place) noexcept nogil:
-    return <Item*>space_at(base, place)
+cdef inline Item* item_at(const char* base, uint32_t offset) noexcept nogil:
+    return <Item*>space_at(base, offset)
 
 
 cdef inline uint32_t prefix_room(uint32_t skip) noexcept nogil:

@@ -62,26 +62,26 @@ cdef void mark(Store* s) noexcept nogil:
 
 cdef bint sweep_answers(Store* s) noexcept nogil:
     cdef const Item* item
-    cdef Key place, found
+    cdef Key session_key, found
     cdef Cursor c
     if s.sweep.marked_ms == 0:
         mark(s)
     if not is_due(s):
         return False
-    place.bytes, place.size = s.sweep.session, sizeof(s.sweep.session)
+    session_key.bytes, session_key.size = s.sweep.session, sizeof(s.sweep.session)
     for _ in range(SWEPT):
-        cursor_seek(&c, s.versions.base, s.versions.head.databases[<uint32_t>OWN_DATABASE].keys, place)
+        cursor_seek(&c, s.versions.base, s.versions.head.databases[<uint32_t>OWN_DATABASE].keys, session_key)
         item = cursor_item(&c)
-        if s.sweep.has_begun and item != NULL and keys_equal(item_key(item, BY_KEY), place):
+        if s.sweep.has_begun and item != NULL and keys_equal(item_key(item, BY_KEY), session_key):
             cursor_next(&c)
             item = cursor_item(&c)
         if item != NULL:
             found = item_key(item, BY_KEY)
-        if item == NULL or found.size != place.size or memcmp(found.bytes, PREFIX, PREFIX_BYTES) != 0:
+        if item == NULL or found.size != session_key.size or memcmp(found.bytes, PREFIX, PREFIX_BYTES) != 0:
             mark(s)
             return False
         memcpy(s.sweep.session, found.bytes, found.size)
         s.sweep.has_begun = True
         if item.birth <= s.sweep.version:
-            drop_answers(s, place)
+            drop_answers(s, session_key)
     return True

@@ -20,7 +20,7 @@ cdef struct Packed:
     const char* bytes
     uint32_t size
 
-cdef struct Place:
+cdef struct ElementSpan:
     # One element.
     uint32_t at                 # where it begins
     uint32_t key_at
@@ -30,13 +30,13 @@ cdef struct Place:
 cdef uint16_t packed_count(const char* bytes) noexcept nogil
 cdef uint64_t packed_digest(const char* bytes) noexcept nogil
 # The element that begins at `at`; the next one begins at `packed_next`.
-cdef Place packed_at(const char* bytes, uint32_t at) noexcept nogil
-cdef inline uint32_t packed_next(const Place* place) noexcept nogil:
-    return place.key_at + place.key_size + place.value_size
+cdef ElementSpan packed_at(const char* bytes, uint32_t at) noexcept nogil
+cdef inline uint32_t packed_next(const ElementSpan* span) noexcept nogil:
+    return span.key_at + span.key_size + span.value_size
 # Finds the element whose key, without its first `cut` bytes, is `key`. False if there is none.
-cdef bint packed_find(const char* bytes, Key key, uint32_t cut, Place* place) noexcept nogil
+cdef bint packed_find(const char* bytes, Key key, uint32_t cut, ElementSpan* span) noexcept nogil
 # Writes a packed value into `out` (cleared): `source` (may be empty: size 0) without the element at `without` (null: all
 # of them), and with a new one in its place in the order (null: none). `digest` is the new sum. False: without memory.
 cdef bint packed_change(
-    Vec[char]* out, const char* source, uint32_t source_size, const Place* without, const Key* key, const char* value,
+    Vec[char]* out, const char* source, uint32_t source_size, const ElementSpan* without, const Key* key, const char* value,
     uint32_t value_size, uint64_t digest) noexcept nogil

@@ -39,23 +39,23 @@ cdef uint64_t packed_digest(const char* bytes) noexcept nogil:
     return digest
 
 
-cdef Place packed_at(const char* bytes, uint32_t at) noexcept nogil:
-    cdef Place place
-    place.at = at
-    place.key_size = size_at(bytes, &at)
-    place.value_size = size_at(bytes, &at)
-    place.key_at = at
-    return place
+cdef ElementSpan packed_at(const char* bytes, uint32_t at) noexcept nogil:
+    cdef ElementSpan span
+    span.at = at
+    span.key_size = size_at(bytes, &at)
+    span.value_size = size_at(bytes, &at)
+    span.key_at = at
+    return span
 
 
-cdef bint packed_find(const char* bytes, Key key, uint32_t cut, Place* place) noexcept nogil:
+cdef bint packed_find(const char* bytes, Key key, uint32_t cut, ElementSpan* span) noexcept nogil:
     cdef uint32_t at = PACKED_HEAD
     cdef uint16_t _i
     for _i in range(packed_count(bytes)):
-        place[0] = packed_at(bytes, at)
-        if place.key_size == key.size + cut and memcmp(bytes + place.key_at + cut, key.bytes, key.size) == 0:
+        span[0] = packed_at(bytes, at)
+        if span.key_size == key.size + cut and memcmp(bytes + span.key_at + cut, key.bytes, key.size) == 0:
             return True
-        at = packed_next(place)
+        at = packed_next(span)
     return False
 
 
@@ -67,12 +67,12 @@ cdef inline void put_element(Vec[char]* out, const Key* key, const char* value, 
 
 
 cdef bint packed_change(
-        Vec[char]* out, const char* source, uint32_t source_size, const Place* without, const Key* key, const char* value,
+        Vec[char]* out, const char* source, uint32_t source_size, const ElementSpan* without, const Key* key, const char* value,
         uint32_t value_size, uint64_t digest) noexcept nogil:
     cdef uint16_t count = (packed_count(source) if source_size else 0) + (key != NULL) - (without != NULL)
     cdef uint32_t at = PACKED_HEAD, copied = PACKED_HEAD
     cdef uint64_t room = max(source_size, <uint32_t>PACKED_HEAD)
-    cdef Place place
+    cdef ElementSpan span
     if key != NULL:
         room += 6 + <uint64_t>key.size + value_size
     out.clear()
@@ -81,14 +81,14 @@ cdef bint packed_change(
     out.put(&digest, 8)
     out.put(&count, 2)
     while at < source_size:
-        place = packed_at(source, at)
-        at = packed_next(&place)
-        if without != NULL and place.at == without.at:
-            out.put(source + copied, place.at - copied)
+        span = packed_at(source, at)
+        at = packed_next(&span)
+        if without != NULL and span.at == without.at:
+            out.put(source + copied, span.at - copied)
             copied = at
-        elif key != NULL and key_compare(key[0], Key(source + place.key_at, place.key_size)) < 0:
-            out.put(source + copied, place.at - copied)
-            copied = place.at
+        elif key != NULL and key_compare(key[0], Key(source + span.key_at, span.key_size)) < 0:
+            out.put(source + copied, span.at - copied)
+            copied = span.at
             put_element(out, key, value, value_size)
             key = NULL
     if copied < source_size:

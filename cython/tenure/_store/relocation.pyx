@@ -8,7 +8,7 @@ from tenure._store.node cimport (
     BY_FRONT, BY_KEY, FORM_BLOB, FORM_TREES, KEYSPACES, MAX_LEVELS, Blob, Database, Item, Key, Node, Trees, item_at, item_bytes,
     item_key, item_value, node_bytes, node_children, node_items,
 )
-from tenure._store.space cimport LARGEST_SHARED, space_is_draining, space_place, space_take
+from tenure._store.space cimport LARGEST_SHARED, space_is_draining, space_offset, space_take
 from tenure._store.tree cimport Cursor, cursor_item, cursor_next, cursor_seek, keys_equal
 from tenure._store.versions cimport blob_of_item, is_fresh, retire_item, retire_node, versions_note_copy, versions_ready
 
@@ -35,11 +35,11 @@ cdef inline bint has_blob_to_move(const Versions* v, const Item* item) noexcept 
 cdef Item* copy_item(Relocation* r, Versions* v, const Item* item) noexcept nogil:
     cdef Item* copy = <Item*>copy_block(r, v, item, item_bytes(item))
     cdef const Blob* blob
-    cdef uint32_t place
+    cdef uint32_t offset
     if has_blob_to_move(v, item):
         blob = blob_of_item(v.base, item)
-        place = space_place(v.base, copy_block(r, v, blob, sizeof(Blob) + <uint64_t>blob.size))
-        memcpy(item_value(copy), &place, sizeof(place))
+        offset = space_offset(v.base, copy_block(r, v, blob, sizeof(Blob) + <uint64_t>blob.size))
+        memcpy(item_value(copy), &offset, sizeof(offset))
     elif item.form == FORM_BLOB:
         blob_of_item(v.base, item).references += 1
     versions_note_copy(v, copy)
@@ -60,7 +60,7 @@ cdef void renew_path(Relocation* r, Versions* v, uint32_t* link, Cursor* c) noex
             node = <Node*>copy_block(r, v, node, node_bytes(node.level, node.room, node.skip))
             retire_node(v, <Node*>c.nodes[depth])
             c.nodes[depth] = node
-            link[0] = space_place(v.base, node)
+            link[0] = space_offset(v.base, node)
         node.birth = v.head.version
         if node.level:
             link = &node_children(node)[c.at[depth]]
@@ -68,7 +68,7 @@ cdef void renew_path(Relocation* r, Versions* v, uint32_t* link, Cursor* c) noex
 
 cdef void relink(Relocation* r, Versions* v, uint32_t* root, Cursor* c, int32_t depth, const Item* copy) noexcept nogil:
     renew_path(r, v, root, c)
-    item_link(c, depth)[0] = space_place(v.base, copy)
+    item_link(c, depth)[0] = space_offset(v.base, copy)
 
 
 cdef void move_path(Relocation* r, Versions* v, uint32_t* root, Cursor* c) noexcept nogil:

@@ -13,7 +13,7 @@ cdef enum:
     PAGE_BYTES = 4096               # the unit of holes and of large blocks; the system's pages may be larger
 
 cdef struct Slab:
-    uint32_t free                   # place of a free block, which names the next; 0 = none
+    uint32_t free                   # offset of a free block, which names the next; 0 = none
     uint32_t cut                    # bytes of the slab that were ever handed out
     uint32_t used                   # blocks in use; of slabs that one block takes, how many
     uint32_t next                   # in its list; 0 = none

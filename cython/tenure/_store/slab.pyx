@@ -11,8 +11,8 @@ cdef extern from "tenure/_store/space.hpp" namespace "tenure" nogil:
 
 
 cdef enum:
-    PLACE_BYTES = 16
-    PLACES = 1 << 16                # of a slab
+    OFFSET_UNIT_BYTES = 16
+    OFFSETS = 1 << 16               # of a slab
 
 cdef uint32_t system_page_bytes = <uint32_t>sysconf(_SC_PAGESIZE)
 
@@ -35,18 +35,18 @@ cdef inline bint overlaps(const uint64_t* pages, uint32_t offset, uint32_t bytes
 
 cdef inline void push_free(Slab* slab, char* base, uint32_t number, uint32_t offset) noexcept nogil:
     cdef char* block = base + <uint64_t>number * SLAB_BYTES + offset
-    block_taken(block, PLACE_BYTES)
+    block_taken(block, OFFSET_UNIT_BYTES)
     (<uint32_t*>block)[0] = slab.free
-    block_given(block, PLACE_BYTES)
-    slab.free = number * PLACES + offset // PLACE_BYTES
+    block_given(block, OFFSET_UNIT_BYTES)
+    slab.free = number * OFFSETS + offset // OFFSET_UNIT_BYTES
 
 
-cdef inline uint32_t next_free(char* base, uint32_t place) noexcept nogil:
-    cdef char* block = base + <uint64_t>place * PLACE_BYTES
-    block_taken(block, PLACE_BYTES)
-    place = (<uint32_t*>block)[0]
-    block_given(block, PLACE_BYTES)
-    return place
+cdef inline uint32_t next_free(char* base, uint32_t offset) noexcept nogil:
+    cdef char* block = base + <uint64_t>offset * OFFSET_UNIT_BYTES
+    block_taken(block, OFFSET_UNIT_BYTES)
+    offset = (<uint32_t*>block)[0]
+    block_given(block, OFFSET_UNIT_BYTES)
+    return offset
 
 
 cdef void return_range(char* base, uint32_t number, uint32_t begin, uint32_t end, bint shared) noexcept nogil:
@@ -77,16 +77,16 @@ cdef void add_holes(Slab* slab, char* base, uint32_t number, const uint64_t* nee
 
 
 cdef void slab_make_holes(Slab* slab, char* base, uint32_t number, uint32_t block_bytes, bint shared) noexcept nogil:
-    cdef uint64_t listed[PLACES >> 6]
+    cdef uint64_t listed[OFFSETS >> 6]
     cdef uint64_t needed[4]
-    cdef uint32_t place = slab.free, offset = 0, page
+    cdef uint32_t free_offset = slab.free, offset = 0, page
     memset(listed, 0, sizeof(listed))
     memset(needed, 0, sizeof(needed))
-    while place:
-        set_bit(listed, place % PLACES)
-        place = next_free(base, place)
+    while free_offset:
+        set_bit(listed, free_offset % OFFSETS)
+        free_offset = next_free(base, free_offset)
     while offset < slab.cut:
-        if not has_bit(listed, offset // PLACE_BYTES) and not overlaps(slab.holes, offset, block_bytes):
+        if not has_bit(listed, offset // OFFSET_UNIT_BYTES) and not overlaps(slab.holes, offset, block_bytes):
             for page in range(offset // PAGE_BYTES, (offset + block_bytes - 1) // PAGE_BYTES + 1):
                 set_bit(needed, page)
         offset += block_bytes
@@ -95,7 +95,7 @@ cdef void slab_make_holes(Slab* slab, char* base, uint32_t number, uint32_t bloc
     slab.free = 0
     while offset:
         offset -= block_bytes
-        if has_bit(listed, offset // PLACE_BYTES) and not overlaps(slab.holes, offset, block_bytes):
+        if has_bit(listed, offset // OFFSET_UNIT_BYTES) and not overlaps(slab.holes, offset, block_bytes):
             push_free(slab, base, number, offset)
 
 

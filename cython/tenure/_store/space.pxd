@@ -1,9 +1,9 @@
 """The space: the memory region that holds all of a store's data, and its allocator.
 
-It is one reserved address range. References into it are *places*, never pointers: 32-bit offsets in multiples of 16
-bytes. They take half the room, and are valid in every process that maps the space. Place 0 is null.
+It is one reserved address range. References into it are *offsets*, never pointers: 32 bits, in multiples of 16
+bytes. They take half the room, and are valid in every process that maps the space. Offset 0 is null.
 
-    address of a place p = base + 16 p
+    address of an offset p = base + 16 p
 
 Blocks come from slabs of 1 MiB, each for one block size; a larger block takes whole slabs, and counts by its pages.
 `space_tidy` returns empty slabs to the system, at about 0.2 ms each. Freeing a block requires its size.
@@ -60,11 +60,11 @@ cdef struct Space:
     uint64_t unusable               # addresses at the ends of its slabs, where no block fits
 
 
-cdef inline void* space_at(const char* base, uint32_t place) noexcept nogil:
-    return <void*>(base + (<uint64_t>place << 4))
+cdef inline void* space_at(const char* base, uint32_t offset) noexcept nogil:
+    return <void*>(base + (<uint64_t>offset << 4))
 
 
-cdef inline uint32_t space_place(const char* base, const void* at) noexcept nogil:
+cdef inline uint32_t space_offset(const char* base, const void* at) noexcept nogil:
     return <uint32_t>((<const char*>at - base) >> 4)
 
 

@@ -55,7 +55,7 @@ cdef extern from * nogil:
 cdef enum:
     STEP = 1 << 16                  # of memory
     POPULATE_WRITE = 23             # MADV_POPULATE_WRITE, which older headers lack; before Linux 5.14 each page is a fault
-    MAX_SLABS = 1 << 16            # 64 GiB: as far as places reach
+    MAX_SLABS = 1 << 16            # 64 GiB: as far as offsets reach
     FEWEST_SLABS = 1 << 8
     EVEN_SIZES = 64
     HEADER_BYTES = 16
@@ -348,7 +348,7 @@ cdef void space_give(Space* s, void* block, uint64_t bytes) noexcept nogil:
         end_slab(s, number)
         return
     (<uint32_t*>block)[0] = slab.free
-    slab.free = space_place(s.base, block)
+    slab.free = space_offset(s.base, block)
     block_given(block, room)
 
 
@@ -399,7 +399,7 @@ cdef Region* region_new(bint shared) noexcept nogil:
     if r.base != NULL:
         madvise(r.base, <uint64_t>r.slabs_count * SLAB_BYTES, MADV_DONTDUMP)    # a core dump would fill every hole with memory
         r.slabs = <Slab*>calloc(r.slabs_count, sizeof(Slab))
-    r.slabs_cut = r.search_from = 1         # slab 0 stays empty, because place 0 is null
+    r.slabs_cut = r.search_from = 1         # slab 0 stays empty, because offset 0 is null
     if r.slabs != NULL:
         return r
     region_free(r)

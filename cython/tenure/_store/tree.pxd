@@ -1,6 +1,6 @@
 """An ordered map of byte strings whose older versions stay: a copy-on-write B+tree.
 
-A tree is the place of its root node; 0 is the empty tree. Reading needs the space's first address and a root that is held
+A tree is the offset of its root node; 0 is the empty tree. Reading needs the space's first address and a root that is held
 (`versions.pxd`), on any thread. Changing makes new nodes for the path from the root to the key, or changes those in place
 that no other version shares; only the writer does it, and never fails after `versions_ready`.
 

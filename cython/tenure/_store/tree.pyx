@@ -12,7 +12,7 @@ from tenure._store.node cimport (
     ENTRIES, FORM_SEPARATOR, FRONT_BYTES, SHORT, SKIP_MOST, STEP, inner_heads, item_at, item_content, item_key, leaf_heads,
     node_at, node_bytes, node_children, node_counts, node_items, node_prefix,
 )
-from tenure._store.space cimport fetch, space_place, space_take, swapped64
+from tenure._store.space cimport fetch, space_offset, space_take, swapped64
 from tenure._store.versions cimport is_fresh, retire_item, retire_node, versions_ready
 
 cdef enum:
@@ -212,7 +212,7 @@ cdef uint64_t tree_count(const char* base, uint32_t root) noexcept nogil:
     return total(node_at(base, root)) if root else 0
 
 
-cdef inline int32_t place_in_leaf(const char* base, const Node* n, Key k) noexcept nogil:
+cdef inline int32_t position_in_leaf(const char* base, const Node* n, Key k) noexcept nogil:
     cdef int side = against_prefix(n, k)
     if side:
         return 0 if side < 0 else n.count
@@ -230,7 +230,7 @@ cdef uint64_t tree_rank(const char* base, uint32_t root, Key key) noexcept nogil
         for j in range(i):
             sum += node_counts(n)[j]
         n = step_down(base, n, i)
-    return sum + place_in_leaf(base, n, key)
+    return sum + position_in_leaf(base, n, key)
 
 
 cdef Item* tree_select(const char* base, uint32_t root, uint64_t rank) noexcept nogil:
@@ -280,7 +280,7 @@ cdef void cursor_seek(Cursor* c, const char* base, uint32_t root, Key key) noexc
         c.depth += 1
         n = step_down(base, n, c.at[c.depth - 1])
     c.nodes[c.depth] = n
-    c.at[c.depth] = place_in_leaf(base, n, key)
+    c.at[c.depth] = position_in_leaf(base, n, key)
     c.depth += 1
     if c.at[c.depth - 1] == n.count:
         c.at[c.depth - 1] -= 1
@@ -401,7 +401,7 @@ cdef Node* own(Versions* v, uint32_t* link, int32_t more) noexcept nogil:
         room = min(fitting(n.count + more), max(<int32_t>ENTRIES, <int32_t>n.count))
     mine = copy_part(v, n, 0, n.count, room)
     retire_node(v, n)
-    link[0] = space_place(v.base, mine)
+    link[0] = space_offset(v.base, mine)
     return mine
 
 
@@ -457,7 +457,7 @@ cdef uint32_t separator_new(Versions* v, uint32_t shape, Key left, Key right) no
     item.type = 0
     memset(item_content(item), 0, cut)
     memcpy(item_content(item) + cut, right.bytes, size)
-    return space_place(v.base, item)
+    return space_offset(v.base, item)
 
 
 cdef void insert_at(Node* n, int32_t at, uint64_t head, uint32_t item, uint32_t child, uint32_t count) noexcept nogil:
@@ -497,7 +497,8 @@ cdef void fetch_to_copy(const char* base, const Node* n, int32_t i) noexcept nog
 
 
 cdef void split(
-        Versions* v, Node* wide, bint at_end, uint32_t* left_place, uint32_t* right_place, uint32_t* separator) noexcept nogil:
+        Versions* v, Node* wide, bint at_end, uint32_t* left_offset, uint32_t* right_offset,
+        uint32_t* separator) noexcept nogil:
     """Split a node in two. An insertion at the end is likely to be followed by more."""
     cdef int32_t all = wide.count, middle = all - 1 if at_end else all // 2
     cdef Node* left = copy_part(v, wide, 0, middle, fitting(middle))
@@ -509,8 +510,8 @@ cdef void split(
         node_items(right)[0] = 0
         set_head(right, 0, 0)
     retire_node(v, wide)
-    left_place[0] = space_place(v.base, tighten(v, left))
-    right_place[0] = space_place(v.base, tighten(v, right))
+    left_offset[0] = space_offset(v.base, tighten(v, left))
+    right_offset[0] = space_offset(v.base, tighten(v, right))
 
 
 cdef void grow_root(Versions* v, uint32_t* root, uint32_t left, uint32_t right, uint32_t separator) noexcept nogil:
@@ -519,7 +520,7 @@ cdef void grow_root(Versions* v, uint32_t* root, uint32_t left, uint32_t right, 
     insert_at(top, 0, 0, 0, left, <uint32_t>total(below))
     insert_at(top, 1, head_in(top, item_key(item_at(v.base, separator), top.shape)), separator, right,
               <uint32_t>total(node_at(v.base, right)))
-    root[0] = space_place(v.base, top)
+    root[0] = space_offset(v.base, top)
 
 
 cdef void add(Versions* v, uint32_t* link, Turn* way, int32_t depth, int32_t at, uint64_t head, uint32_t item) noexcept nogil:
@@ -533,12 +534,12 @@ cdef void add(Versions* v, uint32_t* link, Turn* way, int32_t depth, int32_t at,
         if n.count < n.room:
             insert_at(n, at, head, item, child, child_count)
             if depth == 0 and n.level:      # only a split tightens the other nodes, and a root may never split again
-                link[0] = space_place(v.base, tighten(v, n))
+                link[0] = space_offset(v.base, tighten(v, n))
             return
         wide = copy_part(v, n, 0, n.count, fitting(n.count + 1))
         retire_node(v, n)
         insert_at(wide, at, head, item, child, child_count)
-        link[0] = space_place(v.base, wide)
+        link[0] = space_offset(v.base, wide)
         if wide.count <= ENTRIES:
             return
         split(v, wide, at == wide.count - 1, &left, &right, &separator)
@@ -553,7 +554,7 @@ cdef void add(Versions* v, uint32_t* link, Turn* way, int32_t depth, int32_t at,
         k = item_key(item_at(v.base, separator), n.shape)
         if against_prefix(n, k):
             n = reskip(v, n, common_with_prefix(n, k))
-            link[0] = space_place(v.base, n)
+            link[0] = space_offset(v.base, n)
         at = way[depth].at + 1
         head = head_in(n, k)
         item = separator
@@ -578,8 +579,8 @@ cdef Item* tree_put(Versions* v, uint32_t* root, uint32_t shape, Item* item) noe
     cdef Item* old
     if root[0] == 0:
         n = node_new(v, 0, STEP, 0, shape)
-        insert_at(n, 0, head_in(n, k), space_place(v.base, item), 0, 0)
-        root[0] = space_place(v.base, n)
+        insert_at(n, 0, head_in(n, k), space_offset(v.base, item), 0, 0)
+        root[0] = space_offset(v.base, n)
         return NULL
     while node_at(v.base, link[0]).level:
         n = own(v, link, 0)
@@ -592,18 +593,18 @@ cdef Item* tree_put(Versions* v, uint32_t* root, uint32_t shape, Item* item) noe
     n = node_at(v.base, link[0])
     if against_prefix(n, k):
         n = reskip(v, n, common_with_prefix(n, k))
-        link[0] = space_place(v.base, n)
+        link[0] = space_offset(v.base, n)
     head = head_in(n, k)
     at = below_in_leaf(v.base, n, k, head)
     if at < n.count and leaf_heads(n)[at] == head and keys_equal(key_at(v.base, n, at), k):
         n = own(v, link, 0)
         old = item_at(v.base, node_items(n)[at])
-        node_items(n)[at] = space_place(v.base, item)
+        node_items(n)[at] = space_offset(v.base, item)
         return old
     own(v, link, 1)
     for i in range(depth):
         node_counts(node_at(v.base, way[i].link[0]))[way[i].at] += 1
-    add(v, link, way, depth, at, head, space_place(v.base, item))
+    add(v, link, way, depth, at, head, space_offset(v.base, item))
     return NULL
 
 
@@ -624,7 +625,7 @@ cdef void join(Versions* v, Node* parent, int32_t at) noexcept nogil:
     n = reskip(v, n, shared_bytes(v.base, n))
     retire_node(v, a)
     retire_node(v, b)
-    node_children(parent)[at] = space_place(v.base, n)
+    node_children(parent)[at] = space_offset(v.base, n)
     node_counts(parent)[at] += node_counts(parent)[at + 1]
     node_items(parent)[at + 1] = 0
     remove_at(parent, at + 1)

@@ -26,7 +26,7 @@ struct Slots {
 };
 
 struct alignas(64) Shared {
-    std::atomic<uint32_t> published{0};  // place of the newest Root that readers may see
+    std::atomic<uint32_t> published{0};  // offset of the newest Root that readers may see
     std::atomic<uint64_t> newest{0};     // its version
     std::atomic<int64_t> ahead_ns{0};    // the group's time minus the lease clock
     std::atomic<int64_t> fresh_ns{0};    // the published state was complete at this reading of the lease clock; 0 = unknown

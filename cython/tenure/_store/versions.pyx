@@ -19,7 +19,7 @@ from tenure._store.node cimport (
     node_children, node_items,
 )
 from tenure._store.space cimport (
-    block_room, fetch_to_write, space_at, space_give, space_place, space_ready, space_take, space_tidy,
+    block_room, fetch_to_write, space_at, space_give, space_offset, space_ready, space_take, space_tidy,
 )
 
 
@@ -35,7 +35,7 @@ cdef extern from "tenure/_store/versions.hpp" namespace "tenure" nogil:
 
 
 cdef enum Kind:
-    # What a buried number means, above the 32 bits of its place.
+    # What a buried number means, above the 32 bits of its offset.
     NODE = 0
     ITEM = 1
     ITEM_INSIDE = 2             # and the trees in it
@@ -50,15 +50,15 @@ cdef enum:
 
 
 cdef inline uint64_t buried_of(const Versions* v, const void* at, uint64_t kind) noexcept nogil:
-    return space_place(v.base, at) | kind << 32
+    return space_offset(v.base, at) | kind << 32
 
 
 # ----------------------------------------------------------------------------------------------------------- freeing
 
 cdef Blob* blob_of_item(const char* base, const Item* item) noexcept nogil:
-    cdef uint32_t place
-    memcpy(&place, item_value(item), 4)
-    return <Blob*>space_at(base, place)
+    cdef uint32_t offset
+    memcpy(&offset, item_value(item), 4)
+    return <Blob*>space_at(base, offset)
 
 
 cdef void free_node(Versions* v, Node* n) noexcept nogil:
@@ -422,8 +422,8 @@ cdef bint versions_commit(Versions* v, uint64_t index) noexcept nogil:
     if record == NULL:
         return False
     v.committed = record.version
-    # release: a thread that reads the place, or the version, sees the whole state
-    v.shared.published.store(space_place(v.base, record), memory_order_release)
+    # release: a thread that reads the offset, or the version, sees the whole state
+    v.shared.published.store(space_offset(v.base, record), memory_order_release)
     v.shared.newest.store(record.version, memory_order_release)
     fence_all()                 # a reader that the slots do not show yet will find this root, or a later one
     replaced.record = before
@@ -530,7 +530,7 @@ cdef Versions* versions_new(Space* space) noexcept nogil:
     v.shared = shared_begin(space_take(space, sizeof(Shared)))
     record = <Root*>space_take(space, sizeof(Root))
     memset(record, 0, sizeof(Root))
-    v.shared.published.store(space_place(v.base, record), memory_order_release)     # release: as in versions_commit
+    v.shared.published.store(space_offset(v.base, record), memory_order_release)    # release: as in versions_commit
     v.floor = 1
     return v
 

@@ -34,7 +34,7 @@ cdef bint follows(const Watch* w, uint64_t before) noexcept nogil:
     return before < w.version or (before == w.version and w.number == WHOLE)
 
 
-cdef bint find_place(Watch* w) noexcept nogil:
+cdef bint find_position(Watch* w) noexcept nogil:
     """Finds the first record with something new, or the end. False: the journal does not reach back far enough."""
     cdef const Journal* j = w.journal
     cdef JournalCode code
@@ -125,7 +125,7 @@ cdef JournalCode watch_next(Watch* w) noexcept nogil:
     cdef uint64_t reached = 0, recorded = 0
     w.found.clear()
     while code == JOURNAL_GONE:         # no loss if the member is still catching up with the watcher's cursor
-        if not find_place(w):
+        if not find_position(w):
             return JOURNAL_GONE
         reached = w.journal.version.load(memory_order_seq_cst)      # seq_cst: its records, and see prefix_filter.hpp
         recorded = w.journal.recorded.load(memory_order_acquire)
@@ -251,14 +251,14 @@ cdef class Watcher:
         return 0
 
     @property
-    def place(self) -> tuple:
+    def position(self) -> tuple:
         """The cursor after all that was taken or passed over."""
         return self.watch.version, self.watch.number
 
     def take(self, uint32_t most=1000) -> list:
         """[(version, number, key, value or None where it is gone), ...]: what has changed since, `most` or a few more.
 
-        Forgotten: something that may have changed after `place` is not known here any more.
+        Forgotten: something that may have changed after `position` is not known here any more.
         """
         cdef JournalCode code
         cdef size_t i

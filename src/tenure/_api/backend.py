@@ -17,7 +17,7 @@ from tenure.errors import Closed
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from tenure._api.changes import ChangePage, Place
+    from tenure._api.changes import ChangePage, Position
     from tenure._api.monitor import Monitor
     from tenure._store.copy_reads import CopyCell
     from tenure._store.reading import View
@@ -128,14 +128,14 @@ class Backend(ABC):
     async def query_async(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
         """See `query`."""
 
-    async def changes_async(self, prefixes: Collection[bytes], after: Place, wait_s: float) -> ChangePage:
+    async def changes_async(self, prefixes: Collection[bytes], after: Position, wait_s: float) -> ChangePage:
         """Ask the leader for the next changes of keys with these prefixes. The page may have other keys, too.
 
         If there are none, it waits for the first, for at most `wait_s` seconds. It may return an empty page earlier.
         Only the background thread calls this, and often cancels it.
 
         Raises:
-            Compacted: the changes after this place are no longer kept.
+            Compacted: the changes after this position are no longer kept.
             Timeout: no leader has answered.
         """
         first, end = range_around(prefixes)

@@ -1,6 +1,6 @@
 """What a watcher reports: every change of a key, once and in order.
 
-A *cursor* (`Place`) is a position in the sequence of changes. It means the same on all members, so a watcher can
+A *cursor* (`Position`) is a position in the sequence of changes. It means the same on all members, so a watcher can
 continue on another member, or after a restart. A cursor beyond the store's version comes from other data, as before a
 restore, and is refused.
 """
@@ -15,10 +15,10 @@ from tenure._compat.pickles import pickled_as_part_of
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-__all__ = ["Change", "ChangePage", "Cursor", "Place", "page_of", "range_around"]
+__all__ = ["Change", "ChangePage", "Cursor", "Position", "page_of", "range_around"]
 
 Cursor: TypeAlias = "int | tuple[int, int]"
-Place: TypeAlias = "tuple[int, int]"  # a version, and a position among the changes of that version
+Position: TypeAlias = "tuple[int, int]"  # a version, and a position among the changes of that version
 
 
 @pickled_as_part_of("tenure.coordinator")
@@ -53,12 +53,12 @@ class ChangePage(NamedTuple):
 
     Attributes:
         changes: the changes, oldest first.
-        place: the cursor for the next page. It also advances over changes that were not asked for.
+        position: the cursor for the next page. It also advances over changes that were not asked for.
         more: whether later changes may be there already.
     """
 
     changes: list[Change]
-    place: Place
+    position: Position
     more: bool
 
 

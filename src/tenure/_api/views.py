@@ -107,7 +107,7 @@ class WriteBuffer(ReadView):
         low, high = self._without_emptied(first, end, backwards=backwards)
         own = self._written_keys(low, high, backwards=backwards)
         stored = super().items(low, high, backwards=backwards)
-        place = len(self._ranges)
+        position = len(self._ranges)
         self._ranges.append((first, first))
         last, only_deleted = None, True
         for key, value in merge(stored, ((key, b"") for key in own), key=lambda pair: pair[0], reverse=backwards):
@@ -115,13 +115,13 @@ class WriteBuffer(ReadView):
                 continue
             last = key
             # Only the keys that were yielded count as read, so changes beyond them cause no conflict.
-            self._ranges[place] = (key, end) if backwards else (first, key + b"\0")
+            self._ranges[position] = (key, end) if backwards else (first, key + b"\0")
             if (written := self._writes.get(key, (value, 0))) is not None:
                 only_deleted = False
                 yield key, written[0]
             elif only_deleted:
-                self._emptied = self._ranges[place]
-        self._ranges[place] = (first, end)
+                self._emptied = self._ranges[position]
+        self._ranges[position] = (first, end)
 
     def _without_emptied(self, first: bytes, end: bytes | None, *, backwards: bool) -> tuple[bytes, bytes | None]:
         """Narrow a range so that its listing skips the leading keys that this transaction has deleted.

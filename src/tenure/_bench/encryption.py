@@ -37,11 +37,11 @@ def compare(
         callers: how many callers write at once.
         seconds: of writes in each turn.
     """
-    place = placement.together(placement.own_cores(), 3)
+    pinning = placement.together(placement.own_cores(), 3)
     secure = LiveCluster(directory, payload_bytes, secret=True)
 
     def one_turn(cluster: LiveCluster) -> tuple[float, float]:
-        place.apply(cluster.processes)
+        pinning.apply(cluster.processes)
         latency_us = median(cluster.on_leader("compiled_reads", reads)) / 1e3
         placement.anywhere(placement.own_cores(), 3).apply(cluster.processes)
         outcome = cluster.on_leader("saturate", callers, seconds)

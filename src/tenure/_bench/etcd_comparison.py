@@ -150,12 +150,12 @@ def run(directory: Path | None, tell: Callable[[str, float], None]) -> Report:
     began = time.monotonic()
     if gone := etcd.missing():
         raise RuntimeError(gone)
-    with TemporaryDirectory(prefix="tenure-bench-", dir=directory) as place:
+    with TemporaryDirectory(prefix="tenure-bench-", dir=directory) as folder:
         tell("starting three members of each", 0.0)
-        live = LiveCluster(Path(place), PAYLOAD_BYTES)
+        live = LiveCluster(Path(folder), PAYLOAD_BYTES)
         try:
-            with three_members(Path(place)) as members:
-                report = measure(live, Clients(members, Path(place), PAYLOAD_BYTES), Effort(), tell)
+            with three_members(Path(folder)) as members:
+                report = measure(live, Clients(members, Path(folder), PAYLOAD_BYTES), Effort(), tell)
         finally:
             live.close()
     report.seconds = time.monotonic() - began

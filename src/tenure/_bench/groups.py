@@ -37,9 +37,9 @@ def run(directory: Path | None, tell: Callable[[str, float], None]) -> Report:
     report = Report()
     idle, rates, memory = {}, {}, {}
     for turn, count in enumerate(COUNTS):
-        with TemporaryDirectory(prefix="tenure-bench-", dir=directory) as place:
+        with TemporaryDirectory(prefix="tenure-bench-", dir=directory) as folder:
             tell(f"{count} groups", turn / len(COUNTS))
-            live = LiveCluster(Path(place), PAYLOAD_BYTES, groups=count)
+            live = LiveCluster(Path(folder), PAYLOAD_BYTES, groups=count)
             try:
                 idle[count] = idle_share(live)
                 memory[count] = live.on_leader("resident_bytes")

@@ -245,8 +245,8 @@ class LiveCluster:
         addresses = {id: f"127.0.0.1:{port}" for id, port in enumerate(ports, 1)}
         try:
             for id in addresses:
-                place = str(directory / f"member-{id}")
-                self.members[id] = Remote(f"member-{id}", LiveMember, place, cluster_id, id, addresses, *options)
+                folder = str(directory / f"member-{id}")
+                self.members[id] = Remote(f"member-{id}", LiveMember, folder, cluster_id, id, addresses, *options)
             self.leader_id = self._await_leader()
         except BaseException:
             self.close()

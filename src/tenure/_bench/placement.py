@@ -43,8 +43,8 @@ def own_cores() -> list[int]:
 def apart(cores: Sequence[int], members: int) -> Placement:
     """The leader has a core to itself, the others share what is left: as near as one machine comes to several."""
     others = cores[1:] or cores
-    places = [cores[0], *(others[i % len(others)] for i in range(members - 1))]
-    return Placement("apart", tuple(frozenset({core}) for core in places))
+    chosen_cores = [cores[0], *(others[i % len(others)] for i in range(members - 1))]
+    return Placement("apart", tuple(frozenset({core}) for core in chosen_cores))
 
 
 def together(cores: Sequence[int], members: int) -> Placement:

@@ -173,12 +173,12 @@ def run(directory: Path | None, tell: Callable[[str, float], None]) -> Report:
     if gone := redis.missing():
         raise RuntimeError(gone)
     report = Report()
-    with TemporaryDirectory(prefix="tenure-bench-", dir=directory) as place:
+    with TemporaryDirectory(prefix="tenure-bench-", dir=directory) as folder:
         tell("starting three members", 0.0)
-        live = LiveCluster(Path(place), PAYLOAD_BYTES)
+        live = LiveCluster(Path(folder), PAYLOAD_BYTES)
         try:
             port: int = live.on_leader("redis_port")
-            with redis.stand_alone(Path(place)) as peer:
+            with redis.stand_alone(Path(folder)) as peer:
                 tell("reads and scripts", 0.1)
                 report.findings.extend(compare_reads(port, peer))
                 tell("writes", 0.4)

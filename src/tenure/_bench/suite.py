@@ -402,18 +402,18 @@ def run(
     report = Report()
     tell("fence", 0.0)
     report.findings.extend(measure_fences(effort))
-    with TemporaryDirectory(prefix="tenure-bench-", dir=directory) as place:
+    with TemporaryDirectory(prefix="tenure-bench-", dir=directory) as folder:
         tell("starting three members and the skeleton", 0.06)
-        live = LiveCluster(Path(place), PAYLOAD_BYTES, busy_poll_s=busy_poll_s)
+        live = LiveCluster(Path(folder), PAYLOAD_BYTES, busy_poll_s=busy_poll_s)
         try:
             tell("idle members", 0.12)
             idle = measure_idle(live, effort)
             tell("lease reads", 0.28)
             measure_lease(live, effort, report)
-            measure_lmdb(live, Path(place) / "lmdb", effort, report)
+            measure_lmdb(live, Path(folder) / "lmdb", effort, report)
             report.findings.extend(measure_follower(live, effort))
-            report.findings.append(measure_holder(Path(place) / "grants", effort))
-            bare = BareCluster(Path(place), PAYLOAD_BYTES)
+            report.findings.append(measure_holder(Path(folder) / "grants", effort))
+            bare = BareCluster(Path(folder), PAYLOAD_BYTES)
             try:
                 done = iter(0.32 + 0.38 * (turn + 1) / effort.rounds for turn in range(effort.rounds))
                 tell("quorum rounds and durable writes", 0.32)
@@ -438,7 +438,7 @@ def run(
             report.findings.extend(
                 encryption.compare(
                     live,
-                    Path(place) / "secure",
+                    Path(folder) / "secure",
                     payload_bytes=PAYLOAD_BYTES,
                     rounds=effort.encryption_rounds,
                     reads=effort.reads,
@@ -447,9 +447,9 @@ def run(
                 )
             )
             tell("Redis", 0.8)
-            measure_redis(live, Path(place), effort, report, began)
+            measure_redis(live, Path(folder), effort, report, began)
             tell("etcd", 0.88)
-            measure_etcd(live, Path(place), effort, report, began)
+            measure_etcd(live, Path(folder), effort, report, began)
         finally:
             live.close()
     tell("apply loop", 0.92)

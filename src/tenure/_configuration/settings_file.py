@@ -251,7 +251,7 @@ def parse_settings(
         "dynamodb_listen": dynamodb_listen,
         "admin_listen": admin_listen,
     }
-    own |= {place: value for place, value in said.items() if value is not None}
+    own |= {setting: value for setting, value in said.items() if value is not None}
     named[own_id] = own
     name: Any = table.get("cluster") if cluster is None else cluster
     if not isinstance(name, str) or not name:
@@ -356,13 +356,13 @@ def addresses(id: int, table: dict[str, Any]) -> MemberAddresses:
         try:
             split_address(table[name])
         except (ValueError, AttributeError):
-            place = f"members.{id}.{name}"
-            raise InvalidArgument(f"{place}: {table[name]!r} is not host:port", field=place) from None
+            setting = f"members.{id}.{name}"
+            raise InvalidArgument(f"{setting}: {table[name]!r} is not host:port", field=setting) from None
     for name, other in itertools.combinations(("peer", *FOR_CLIENTS), 2):
         if name in table and table[name] == table.get(other):
-            place = f"members.{id}.{other}"
+            setting = f"members.{id}.{other}"
             raise InvalidArgument(
-                f"{place}: {table[name]} is also used for {name}: each needs a port of its own", field=place
+                f"{setting}: {table[name]} is also used for {name}: each needs a port of its own", field=setting
             )
     host, _ = split_address(table["peer"])
     for name in FOR_CLIENTS:  # with only a listen address, clients use the member's host

@@ -26,7 +26,7 @@ from tenure.errors import Closed, Timeout
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Sequence
 
-    from tenure._api.changes import ChangePage, Place
+    from tenure._api.changes import ChangePage, Position
 
 __all__ = ["GroupBackend", "MemoryBackend", "PlainBackend", "PlainGroup"]
 
@@ -136,7 +136,7 @@ class PlainBackend(GroupBackend[PlainMachine], PinningBackend):
         """See `PinningBackend`."""
         return self._reached().look(lambda machine: Pinned(machine.state, database))
 
-    async def changes_async(self, prefixes: Collection[bytes], after: Place, wait_s: float) -> ChangePage:
+    async def changes_async(self, prefixes: Collection[bytes], after: Position, wait_s: float) -> ChangePage:
         """See `Backend`. A write wakes it, since the writer may be waiting for a settings object to follow."""
         group, changed = self.group(), asyncio.Event()
         first, end = range_around(prefixes)
@@ -144,7 +144,7 @@ class PlainBackend(GroupBackend[PlainMachine], PinningBackend):
         group.look(lambda _: group.watchers.add(wake))
         try:
             page = page_of(self.query([b"TENURE.CHANGES", b"%d" % after[0], b"%d" % after[1], first, end or b""], None))
-            if page.place == after:
+            if page.position == after:
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(min(wait_s, EXPIRIES_S)):
                         await changed.wait()

@@ -13,7 +13,7 @@ from tenure._api.databases import DATABASES
 from tenure._api.watching.watchers import WHOLE, bytes_of
 
 if TYPE_CHECKING:
-    from tenure._api.changes import Place
+    from tenure._api.changes import Position
 
 __all__ = ["LOCKS", "NEVER", "Item", "Pinned", "State", "keys_between"]
 
@@ -48,7 +48,7 @@ class State:
         self.databases: list[dict[bytes, Item]] = [{} for _ in range(LOCKS + 1)]
         self.version = self.now_ms = 0
         self.journal: deque[tuple[Change, bool]] = deque()
-        self.forgotten: Place = (0, WHOLE)
+        self.forgotten: Position = (0, WHOLE)
         self._changes = 0  # of the current write
         self._written_ms = 0  # the time of the last write that changed something
         self._journal_bytes = 0

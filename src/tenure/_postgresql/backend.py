@@ -85,7 +85,7 @@ class InstanceBackend(Backend):
         self.check()
         local = self._locals.get()
         if self._cell.reader is not local.view:
-            self._cell.freshness_place = local.instance.copy.shown.freshness_place
+            self._cell.freshness_offset = local.instance.copy.shown.freshness_offset
             self._cell.reader = local.view
             if self._is_closed:  # by another thread, meanwhile
                 self._cell.reader = None

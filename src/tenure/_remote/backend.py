@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable, Collection, Coroutine, Sequence
 
-    from tenure._api.changes import ChangePage, Place
+    from tenure._api.changes import ChangePage, Position
     from tenure._remote.member import Member
 
 __all__ = ["Remote", "has_gone"]
@@ -162,7 +162,7 @@ class Remote(Backend):
             own.had_large_answer = True
         return answer
 
-    async def changes_async(self, prefixes: Collection[bytes], after: Place, wait_s: float) -> ChangePage:
+    async def changes_async(self, prefixes: Collection[bytes], after: Position, wait_s: float) -> ChangePage:
         """Return the changes below `prefixes` since the cursor `after`, waiting up to `wait_s` for one.
 
         If the member is too old for long polls or cannot watch more prefixes, this falls back to `Backend`'s method.

@@ -179,10 +179,10 @@ def connect(
     timeout_s = as_seconds("timeout", timeout)
     if not isinstance(password, str | None):
         raise refuse("password", f"expected text, not {type(password).__name__}: decode it first")
-    places = [parse_dial_address("addresses", one.strip()) for one in address_list(addresses)]
-    if not places:
+    endpoints = [parse_dial_address("addresses", one.strip()) for one in address_list(addresses)]
+    if not endpoints:
         raise InvalidArgument("addresses: at least one is needed", field="addresses")
-    return Connected(Remote(places, password, context_of(tls), timeout_s))
+    return Connected(Remote(endpoints, password, context_of(tls), timeout_s))
 
 
 def address_list(addresses: object) -> list[str]:

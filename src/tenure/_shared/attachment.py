@@ -80,7 +80,7 @@ class Attachment:
         if self._reader is not None:
             self._cells.add(cell)
             if isinstance(cell, CopyCell):
-                cell.freshness_place = self.handshake["freshness_place"]
+                cell.freshness_offset = self.handshake["freshness_place"]
             cell.reader = self._reader
         return self._reader
 

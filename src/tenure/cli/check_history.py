@@ -53,8 +53,8 @@ def check_history(file: str, max_steps: int, max_bytes: int) -> None:
             with Path(file).open("rb") as stream:
                 report = check_stream(stream, max_steps, max_bytes)
     except HistoryError as error:
-        place = "" if error.path is not None else f"{file}: "
-        leave(f"tenure: {place}{error}", EXIT_BAD_INPUT)
+        where = "" if error.path is not None else f"{file}: "
+        leave(f"tenure: {where}{error}", EXIT_BAD_INPUT)
     except OSError as error:
         leave(f"tenure: cannot read {file}: {error.strerror or error}", EXIT_BAD_INPUT)
     except KeyboardInterrupt:

@@ -341,7 +341,7 @@ def latency_panel(scene: Scene, *, wide: bool = True) -> Panel:
 SCALE_WIDTH = 30
 
 
-def place(duration_ns: float) -> int:
+def column_of(duration_ns: float) -> int:
     """The cell of a duration on the logarithmic scale."""
     from math import log10
 
@@ -355,7 +355,7 @@ def scale_heading() -> Text:
     cells = [" "] * (SCALE_WIDTH + 2)
     for mark, label in ((1e2, "100 ns"), (1e4, "10 µs"), (1e6, "1 ms")):
         for i, letter in enumerate("│" + label):
-            cells[place(mark) + i] = letter
+            cells[column_of(mark) + i] = letter
     return Text("".join(cells), style="dim")
 
 
@@ -363,7 +363,7 @@ def span_bar(found: dict[str, int], style: str) -> Text:
     """From the median to the 99th percentile."""
     if "p50_ns" not in found:
         return Text("")
-    first, last = place(found["p50_ns"]), place(found["p99_ns"])
+    first, last = column_of(found["p50_ns"]), column_of(found["p99_ns"])
     text = Text(" " * first).append("█", style=style)
     return text.append("━" * (last - first), style=style)
 

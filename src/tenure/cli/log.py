@@ -59,8 +59,8 @@ class Finding:
     what: str
 
     def __str__(self) -> str:
-        place = self.path if self.offset is None else f"{self.path}, offset {self.offset}"
-        return f"{place}: {self.what}"
+        where = self.path if self.offset is None else f"{self.path}, offset {self.offset}"
+        return f"{where}: {self.what}"
 
 
 @dataclass
@@ -275,9 +275,9 @@ def value_of(record: Record, data: bool) -> dict[str, Any]:
 
 
 def json_of(segment: Segment, batch: Batch, record: Record, data: bool) -> str:
-    place = {"segment": segment.name, "offset": batch.offset, "batch": batch.number, "synced": batch.synced}
+    where = {"segment": segment.name, "offset": batch.offset, "batch": batch.number, "synced": batch.synced}
     what = {"what": record.what, "group": record.group, "repeated": record.repeated}
-    return json.dumps({**place, **what, **value_of(record, data)})
+    return json.dumps({**where, **what, **value_of(record, data)})
 
 
 def line_of(segment: Segment, batch: Batch, record: Record, data: bool) -> str:
@@ -289,8 +289,8 @@ def line_of(segment: Segment, batch: Batch, record: Record, data: bool) -> str:
     words = [f"{name}={list(value) if isinstance(value, tuple) else value}" for name, value in values.items()]
     repeated = " (repeated)" if record.repeated else ""
     words = [word for word in (text, *words) if word]
-    place = f"{segment.name} @{batch.offset} #{batch.number} group {record.group}"
-    return f"{place} {record.what}{repeated} {' '.join(words)}"
+    where = f"{segment.name} @{batch.offset} #{batch.number} group {record.group}"
+    return f"{where} {record.what}{repeated} {' '.join(words)}"
 
 
 # ---------------------------------------------------------------------------------------------------------------- ends

@@ -103,8 +103,8 @@ def with_store(command: Callable[..., None]) -> Callable[..., None]:
             hint = "" if isinstance(location, PostgresqlUrl) else f" (see --password-file or ${PASSWORD_VARIABLE})"
             leave(f"tenure: {error}{hint}", EXIT_REFUSED)
         except Timeout as error:
-            place = f"{','.join(location.addresses)}: " if isinstance(location, MembersUrl) else ""
-            leave(f"tenure: {place}{error}", EXIT_REFUSED)
+            where = f"{','.join(location.addresses)}: " if isinstance(location, MembersUrl) else ""
+            leave(f"tenure: {where}{error}", EXIT_REFUSED)
         except TenureError as error:
             leave(f"tenure: {error}", EXIT_UNKNOWN if isinstance(error, OutcomeUnknown) else EXIT_REFUSED)
 

@@ -114,8 +114,8 @@ class DumpFile:
                 remedy = f", as in an append-only file: {LOAD_THE_LOG}" if rest[:1] in b"*#" else ""
                 raise ValueError(f"more data follows the end of the dump{remedy}")
         except UNREADABLE as error:
-            place = f"byte {offset}" + ("" if key is None else f", key {label(database, key)}")
-            raise MigrationError(f"{self.name} cannot be read at {place}: {error}") from error
+            where = f"byte {offset}" + ("" if key is None else f", key {label(database, key)}")
+            raise MigrationError(f"{self.name} cannot be read at {where}: {error}") from error
 
     def _rewind(self) -> IO[bytes]:
         self._file.seek(0)

@@ -118,8 +118,8 @@ class MachineViolation:
     detail: str
 
     def __str__(self) -> str:
-        place = f" (member {self.member}, index {self.index})" if self.member else ""
-        return f"{self.at_ns / 1e6:.3f} ms: {self.what}{place}: {self.detail}"
+        where = f" (member {self.member}, index {self.index})" if self.member else ""
+        return f"{self.at_ns / 1e6:.3f} ms: {self.what}{where}: {self.detail}"
 
 
 def state_of(value: object, depth: int = 0) -> object:

@@ -401,8 +401,8 @@ def main(arguments: list[str] | None = None) -> int:
             good &= _with_guards(name, _changed(worlds[name], chosen.set), chosen.most_states, chosen.trace)
     if chosen.gap is not None or (chosen.world is None and not chosen.long):
         for name in chosen.gap or GAPS:
-            for place in chosen.world or [GAPS[name].world]:
-                good &= _without(name, _changed(worlds[place], chosen.set), chosen.most_states, chosen.trace)
+            for world_name in chosen.world or [GAPS[name].world]:
+                good &= _without(name, _changed(worlds[world_name], chosen.set), chosen.most_states, chosen.trace)
     print(f"{'as expected' if good else 'NOT AS EXPECTED'}, {time.process_time() - begun:.1f} s CPU in all")
     return 0 if good else 1
 

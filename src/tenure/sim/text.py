@@ -308,7 +308,7 @@ def read_world(options: Mapping[str, str], lines: Iterable[str]) -> Schedule:
     )
 
 
-def named(place: str) -> Any:
+def named(where: str) -> Any:
     """Import the object named by `module:name`."""
-    module, _, name = place.partition(":")
+    module, _, name = where.partition(":")
     return getattr(importlib.import_module(module), name)

@@ -37,12 +37,12 @@ def tenure(*arguments, **kwargs):
 @pytest.fixture(scope="module")
 def short_run(tmp_path_factory):
     pytest.importorskip("rich")
-    place = tmp_path_factory.mktemp("bench")
+    folder = tmp_path_factory.mktemp("bench")
     began = time.monotonic()
-    drawn = ("--plot", str(place / "pictures")) if matplotlib_is_there() else ()
-    done = tenure("bench", "--short", "--json", str(place / "found.json"), *drawn)
+    drawn = ("--plot", str(folder / "pictures")) if matplotlib_is_there() else ()
+    done = tenure("bench", "--short", "--json", str(folder / "found.json"), *drawn)
     assert done.returncode == 0, done.stdout + done.stderr
-    return place, done, time.monotonic() - began
+    return folder, done, time.monotonic() - began
 
 
 def matplotlib_is_there():

@@ -103,9 +103,9 @@ def test_a_cluster_for_other_machines(serve, tmp_path):
 def test_status_names_an_expired_certificate_as_the_reason(serve, tmp_path):
     own, expired = Authority(tmp_path).issue("localhost"), str(tmp_path / "expired.crt")
     openssl("x509", "-in", own.certificate, "-key", own.key, "-clrext", "-days", "0", "-out", expired)
-    place = "1=127.0.0.1:{},admin=127.0.0.1:{}".format(*free_ports(2))
+    endpoint = "1=127.0.0.1:{},admin=127.0.0.1:{}".format(*free_ports(2))
     files = ("--directory", str(tmp_path / "data"), "--certificate-file", expired, "--key-file", own.key)
-    address = serve("--cluster", "shop", "--member", place, *files).admin.replace("127.0.0.1", "localhost")
+    address = serve("--cluster", "shop", "--member", endpoint, *files).admin.replace("127.0.0.1", "localhost")
     wait_until(
         lambda: "certificate has expired" in tenure("status", address, "--ca", expired).stdout,
         "the reason",

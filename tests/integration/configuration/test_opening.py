@@ -53,7 +53,7 @@ def test_a_directory_in_the_variable_serves_the_program_and_the_commands(variabl
     assert list(Path().iterdir()) == [Path("data")]
 
 
-def test_a_url_of_members_with_a_password_from_each_place(variables, caplog):
+def test_a_url_of_members_with_a_password_from_each_source(variables, caplog):
     with tenure.open("data", redis="127.0.0.1:0", redis_password="se@same") as member:
         address = member.engine.redis_address
         file = written("password", "se@same\n", 0o444)
@@ -133,10 +133,10 @@ def test_the_file_of_tenure_serve_describes_an_embedded_member(variables):
     at = free_addresses(["peer", "redis", "admin"])
     Path("etc").mkdir()
     written("etc/password", "sesame")
-    places = "".join(f'{name} = "{address}"\n' for name, address in at.items())
+    endpoints = "".join(f'{name} = "{address}"\n' for name, address in at.items())
     file = written(
         "etc/cluster.toml",
-        f'cluster = "shop"\nredis_password_file = "password"\n[members.7]\n{places}directory = "data"\n'
+        f'cluster = "shop"\nredis_password_file = "password"\n[members.7]\n{endpoints}directory = "data"\n'
         "[config]\nsnapshot_every = 5\ncall_timeout_s = 20\n",
     )
     variables(snapshot_every=6)

@@ -53,15 +53,15 @@ def test_no_change_is_lost_or_doubled_while_leadership_moves_and_members_restart
     watched, written, over = [], [], threading.Event()
 
     def watch():
-        place = 0
+        cursor = 0
         while True:
             store = next(iter(cluster.stores.copy().values()))
             with contextlib.suppress(Closed):
-                for change in store.watch("n/", after=place):
+                for change in store.watch("n/", after=cursor):
                     if change.key == b"n/end":
                         return
                     watched.append(change.key)
-                    place = change.place
+                    cursor = change.place
 
     def write():
         while not over.is_set():

@@ -64,7 +64,7 @@ EARLIER = [page for page in released() if not page.endswith(tuple(ELSEWHERE))]
 
 
 @pytest.fixture
-def place(tmp_path):
+def folder(tmp_path):
     """A directory to work in, and an environment in which `tenure` and `python` are commands."""
     programs = tmp_path / "bin"
     programs.mkdir()
@@ -111,8 +111,8 @@ def run(command: list[str], script: str, work: Path, environment: dict[str, str]
 
 
 @pytest.mark.parametrize("document", [page for page in (*DOCUMENTS, *EARLIER) if statements(parsed(page))])
-def test_python_examples(document, place):
-    work, environment = place
+def test_python_examples(document, folder):
+    work, environment = folder
     found = statements(blocks(document))
     # The blank lines make the line numbers of a traceback those of the document.
     script = ""
@@ -123,8 +123,8 @@ def test_python_examples(document, place):
 
 
 @pytest.mark.parametrize("document", [page for page in (*DOCUMENTS, *EARLIER) if commands(parsed(page))])
-def test_console_examples(document, place):
-    work, environment = place
+def test_console_examples(document, folder):
+    work, environment = folder
     found = blocks(document)
     write_files(found, work)
     typed = commands(found)

@@ -158,14 +158,14 @@ def test_fastapi_restarts_one_by_one_without_a_failed_request(recipe):
     for one in visitors:
         one.start()
     try:
-        for place, command in enumerate(cooked.commands):
+        for position, command in enumerate(cooked.commands):
             wait_for_requests(visitors, 20)
-            rotation.remove(ports[place])
+            rotation.remove(ports[position])
             wait_for_requests(visitors, 1)  # a request that has chosen this instance ends
-            assert running[place].stop() in (0, -signal.SIGTERM), cooked.logs()
+            assert running[position].stop() in (0, -signal.SIGTERM), cooked.logs()
             cooked.start(command)
-            wait_until(lambda port=ports[place]: answers(port, "/visits/home"), "an answer after the restart")
-            rotation.append(ports[place])
+            wait_until(lambda port=ports[position]: answers(port, "/visits/home"), "an answer after the restart")
+            rotation.append(ports[position])
         wait_for_requests(visitors, 20)
     finally:
         for one in visitors:

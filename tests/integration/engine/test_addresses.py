@@ -52,8 +52,8 @@ def test_a_member_whose_peers_all_moved_while_it_was_away_is_found(clusters):
     three.stop(3)
     for id, other in ((1, 2), (2, 1)):
         move(three, id)
-        place = f"127.0.0.1:{three.engines[id].port}"
-        wait_until(lambda: members_file.read(three.directory / str(other)).entry(id).address == place)  # noqa: B023
+        endpoint = f"127.0.0.1:{three.engines[id].port}"
+        wait_until(lambda: members_file.read(three.directory / str(other)).entry(id).address == endpoint)  # noqa: B023
     three.engines[three.elect()].propose(b"a=1")
     three.start(3)  # at its old address, and with the old addresses of all others
     wait_until(lambda: all_connected(three))

@@ -152,14 +152,14 @@ def load(request, rotation):
 def test_a_rolling_restart_fails_no_request(example, machines, processes, name, command, request_of_visitor):
     folder, ports = example(name), free_ports(3)
 
-    def start(place):
-        return processes.start(command.format(ports[place]), folder, machines[place])
+    def start(position):
+        return processes.start(command.format(ports[position]), folder, machines[position])
 
     def wait_for_more_requests(visitors):
         wanted = [len(one.numbers) + 10 for one in visitors]
         wait_until(lambda: all(v.failures or len(v.numbers) >= n for v, n in zip(visitors, wanted, strict=True)))
 
-    running = [start(place) for place in range(3)]
+    running = [start(position) for position in range(3)]
     wait_until(lambda: all(ask(port, "/ready")[0] == 200 for port in ports), ignoring=ConnectionError)
     if name == "shop":
         processes.run(f"tenure set flags/orders_per_minute {STOCK}", folder, machines[0])
@@ -169,14 +169,14 @@ def test_a_rolling_restart_fails_no_request(example, machines, processes, name, 
         )
     rotation = list(ports)
     with load(request_of_visitor, rotation) as visitors:
-        for place, port in enumerate(ports):
+        for position, port in enumerate(ports):
             wait_for_more_requests(visitors)
             rotation.remove(port)
             for one in visitors:
                 with one.busy:  # a request that has chosen this instance has ended
                     pass
-            assert running[place].stop() in (0, -signal.SIGTERM), processes.logs()
-            start(place)
+            assert running[position].stop() in (0, -signal.SIGTERM), processes.logs()
+            start(position)
             wait_until(lambda port=port: ask(port, "/ready")[0] == 200, ignoring=ConnectionError)
             rotation.append(port)
         wait_for_more_requests(visitors)

@@ -240,7 +240,7 @@ def test_a_full_target_ends_the_copy(start):
         copy(source.url, target)
 
 
-def test_a_damaged_file_is_refused_with_place_and_reason_before_anything_is_written(start, member, tmp_path):
+def test_a_damaged_file_is_refused_with_offset_and_reason_before_anything_is_written(start, member, tmp_path):
     source = start()
     source("SET name some-value")
     whole = saved(source).read_bytes()

@@ -1,4 +1,4 @@
-"""`place` is an empty store in the shared server. `broken` runs a hazard's test twice: with its rule, and without."""
+"""`site` is an empty store in the shared server. `broken` runs a hazard's test twice: with its rule, and without."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import importlib.util
 import pytest
 from tests.harness.postgresql_server import Server, shared_server
 from tests.harness.waiting import HANG_S
-from tests.integration.postgresql.places import ENDLESS_S, Place
+from tests.integration.postgresql.sites import ENDLESS_S, Site
 
 
 @pytest.fixture(autouse=True)
@@ -33,14 +33,14 @@ def stack():
 
 
 @pytest.fixture
-def place(stack):
-    return Place(shared_server(), stack)
+def site(stack):
+    return Site(shared_server(), stack)
 
 
 @pytest.fixture
-def own_place(stack):
+def own_site(stack):
     """In a server that the test may stop or change."""
-    return Place(stack.enter_context(Server()), stack)
+    return Site(stack.enter_context(Server()), stack)
 
 
 @pytest.fixture(params=[False, True], ids=["with the rule", "without"])

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from tests.harness.postgresql_server import Server
-from tests.integration.postgresql.places import Place, await_lease
+from tests.integration.postgresql.sites import Site, await_lease
 
 from tenure._postgresql import upkeep
 
@@ -19,25 +19,25 @@ CENTURY_S = 100 * 365 * 86400
 def main(name):
     """The store gets a snapshot, and every kind of record before and after it."""
     with contextlib.ExitStack() as stack:
-        place = Place(stack.enter_context(Server()), stack)
-        place.name, place.schema = "recorded", "tenure_recorded"
-        store = place.open(read_mostly=["flags/", "prices/"])
+        site = Site(stack.enter_context(Server()), stack)
+        site.name, site.schema = "recorded", "tenure_recorded"
+        store = site.open(read_mostly=["flags/", "prices/"])
         store.set_many({"flags/colour": b"green", "prices/tea": b"3", "bytes": bytes(range(256))})
         store.set("lasting", b"", ex=CENTURY_S)
         await_lease(store, "flags/colour")
         upkeep.Upkeep.attempt_for, attempt_for = lambda *_: True, upkeep.Upkeep.attempt_for
         store.increment("count")
         upkeep.Upkeep.attempt_for = attempt_for
-        while place.count("snapshots") < 2:
+        while site.count("snapshots") < 2:
             store.get("count")
-        place.server.crash()
-        place.server.start()
+        site.server.crash()
+        site.server.start()
         await_lease(store, "prices/tea")
         store["prices/tea"] = b"4"
         store["token"] = b"%d" % store.lock("door", ttl=CENTURY_S).acquire().token
         store.increment("count")
-        place.server.tool(
-            "pg_dump", "-n", place.schema, "--no-owner", "--inserts", "-f", dump := place.server.folder / "dump"
+        site.server.tool(
+            "pg_dump", "-n", site.schema, "--no-owner", "--inserts", "-f", dump := site.server.folder / "dump"
         )
         lines = [
             line

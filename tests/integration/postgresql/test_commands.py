@@ -17,7 +17,7 @@ from tests.harness.timing import FAILOVER, STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import TENURE, environment
 from tests.integration.cli.processes import tenure as command
-from tests.integration.postgresql.places import ENDLESS_S, Place
+from tests.integration.postgresql.sites import ENDLESS_S, Site
 
 import tenure
 
@@ -28,8 +28,8 @@ def output(*arguments):
     return done.stdout
 
 
-def test_keys_locks_and_status(place):
-    url, store = place.url(), place.open()
+def test_keys_locks_and_status(site):
+    url, store = site.url(), site.open()
     output("set", "--url", url, "colour", "green")
     assert store["colour"] == b"green"
     assert output("get", "--url", url, "colour") == "green\n"
@@ -48,49 +48,49 @@ def test_keys_locks_and_status(place):
         assert "s3cret" not in done.stdout + done.stderr
         return cause in done.stdout + done.stderr
 
-    wait_until(lambda: names("password", url_of(place.server.port, "guarded:wrong-s3cret")))
+    wait_until(lambda: names("password", url_of(site.server.port, "guarded:wrong-s3cret")))
     with socket.socket() as refusing:
         refusing.bind(("127.0.0.1", 0))
         wait_until(lambda: names("reached", url_of(refusing.getsockname()[1])))
 
 
-def test_an_operator_raises_the_level_of_a_store_that_an_older_release_has_made(place, monkeypatch):
+def test_an_operator_raises_the_level_of_a_store_that_an_older_release_has_made(site, monkeypatch):
     from tenure._postgresql import author
 
     monkeypatch.setattr(author, "KINDS", 13)
-    store = place.open()
+    store = site.open()
     monkeypatch.undo()
     store["key"] = b""
-    assert "has risen from 13" in output("postgresql", "upgrade", "--url", place.url())
+    assert "has risen from 13" in output("postgresql", "upgrade", "--url", site.url())
 
 
-def test_the_page_and_its_metrics(place):
-    place.open()["key"] = b""
-    arguments = [*TENURE, "page", "--url", place.url(), "--port", "0"]
+def test_the_page_and_its_metrics(site):
+    site.open()["key"] = b""
+    arguments = [*TENURE, "page", "--url", site.url(), "--port", "0"]
     with Process(arguments, stdout=subprocess.PIPE, text=True, env=environment()) as page:
         address, texts = page.read_line().strip(), {}
         for path in ("", "page/group", "metrics", "health"):
             with urllib.request.urlopen(address + path) as response:
                 texts[path] = response.read().decode()
         assert page.stop() == 0
-    assert place.name in texts["page/group"]
+    assert site.name in texts["page/group"]
     assert "\ntenure_keys 1\n" in texts["metrics"]
     for name in ("copy_age_seconds", "statements_total", "conflicts_total", "epochs_total", "log_rows", "tables_bytes"):
         assert f"\ntenure_postgresql_{name} " in texts["metrics"]
 
 
-def test_the_demo_shows_three_instances_and_leaves_nothing(place):
+def test_the_demo_shows_three_instances_and_leaves_nothing(site):
     for seconds in (12, 40):  # after a stall, the first may end before the role has moved
-        shown = output("demo", "--url", place.server.url, "--seconds", seconds, "--fail-leader")
+        shown = output("demo", "--url", site.server.url, "--seconds", seconds, "--fail-leader")
         if re.search(r"is killed.* chief ", shown, re.DOTALL):
             break
     assert re.search(r"is killed.* chief .*has each of the [1-9][\d,]* increments", shown, re.DOTALL), shown
     assert "No instance read the old one afterwards" in shown
     assert max(map(len, shown.splitlines()[1:])) < 100
-    assert not place.sql("SELECT FROM pg_namespace WHERE starts_with(nspname, 'tenure_demo')")
+    assert not site.sql("SELECT FROM pg_namespace WHERE starts_with(nspname, 'tenure_demo')")
 
 
-def test_a_store_moves_between_all_its_homes_with_its_ttls_and_rising_tokens(place, stack, tmp_path):
+def test_a_store_moves_between_all_its_homes_with_its_ttls_and_rising_tokens(site, stack, tmp_path):
     tokens, files = [], (tmp_path / f"{number}.zip" for number in range(9))
 
     def visit(store):
@@ -104,12 +104,12 @@ def test_a_store_moves_between_all_its_homes_with_its_ttls_and_rising_tokens(pla
     with tenure.open(tmp_path / "first", shared=True, config=STABLE) as store:
         visit(store)
         output("backup", file := next(files), "--url", tmp_path / "first")
-    output("restore", file, place.url())
-    visit(place.open())
-    refused = command("restore", str(file), place.url(), timeout=HANG_S)
+    output("restore", file, site.url())
+    visit(site.open())
+    refused = command("restore", str(file), site.url(), timeout=HANG_S)
     assert (refused.returncode, "has been used already" in refused.stderr) == (1, True)
 
-    output("backup", file := next(files), "--url", place.url())
+    output("backup", file := next(files), "--url", site.url())
     members, admin = free_addresses((1, 2, 3)), free_addresses((1, 2, 3))
     with contextlib.ExitStack() as running:
         for number in members:
@@ -126,7 +126,7 @@ def test_a_store_moves_between_all_its_homes_with_its_ttls_and_rising_tokens(pla
             running.enter_context(store)
         visit(store)
         output("backup", file := next(files), "--admin", admin[3])
-    other = Place(place.server, stack)
+    other = Site(site.server, stack)
     output("restore", file, other.url())
     visit(other.open())
 
@@ -138,7 +138,7 @@ def test_a_store_moves_between_all_its_homes_with_its_ttls_and_rising_tokens(pla
     assert tokens == sorted(set(tokens))
 
 
-def test_a_restored_cache_keeps_the_ttls_of_its_fields_and_is_not_evicted(place, tmp_path):
+def test_a_restored_cache_keeps_the_ttls_of_its_fields_and_is_not_evicted(site, tmp_path):
     redis = pytest.importorskip("redis")
     with tenure.open(tmp_path / "data", shared=True, redis="127.0.0.1:0", config=STABLE) as store:
         with redis.Redis.from_url(f"redis://{store.engine.redis_address}", socket_timeout=HANG_S) as client:
@@ -146,8 +146,8 @@ def test_a_restored_cache_keeps_the_ttls_of_its_fields_and_is_not_evicted(place,
             client.hset("flags/hash", "field", "value")
             client.hexpire("flags/hash", 1000, "field")
         output("backup", tmp_path / "file", "--url", tmp_path / "data")
-    output("restore", tmp_path / "file", place.url())
-    store = place.open()
+    output("restore", tmp_path / "file", site.url())
+    store = site.open()
     for number in range(50):
         store[f"key/{number}"] = bytes(100_000)
     assert len(list(store.keys("key/"))) == 50

@@ -10,7 +10,7 @@ import pytest
 from tests.harness import postgresql_server
 from tests.harness.postgresql_server import Server, bouncer, url_of
 from tests.harness.waiting import wait_until
-from tests.integration.postgresql.places import ENDLESS_S, Place, await_timeout, connections, counts, error_of
+from tests.integration.postgresql.sites import ENDLESS_S, Site, await_timeout, connections, counts, error_of
 
 import tenure
 from tenure.errors import DiskFull, InvalidArgument, Refused, Unauthorized
@@ -23,37 +23,37 @@ from tenure._postgresql.errors import ServerError, Silence  # noqa: E402
 SECRET = b"the-session-of-ada-lovelace"
 
 
-def backends(place, condition="true"):
-    return len(place.sql(f"SELECT FROM pg_stat_activity WHERE application_name = %s AND {condition}", place.name))
+def backends(site, condition="true"):
+    return len(site.sql(f"SELECT FROM pg_stat_activity WHERE application_name = %s AND {condition}", site.name))
 
 
-def named(place, url=None):
-    return f"{url or place.server.url}&application_name={place.name}"
+def named(site, url=None):
+    return f"{url or site.server.url}&application_name={site.name}"
 
 
-def test_statements_that_wait_for_locked_tables_end_on_the_server(place, monkeypatch):
-    store = place.open(named(place))
+def test_statements_that_wait_for_locked_tables_end_on_the_server(site, monkeypatch):
+    store = site.open(named(site))
     monkeypatch.setattr(session, "SILENCE_S", 0.1)
     monkeypatch.setattr(session, "MAX_FACTOR", 2)
-    with psycopg.connect(place.server.url) as maintenance:
-        maintenance.execute(f"LOCK {place.schema}.log")
+    with psycopg.connect(site.server.url) as maintenance:
+        maintenance.execute(f"LOCK {site.schema}.log")
         wait_until(lambda: error_of(store.get, "key") and counts(store)["failures"] >= 5)
-        wait_until(lambda: backends(place) <= 2)
+        wait_until(lambda: backends(site) <= 2)
     assert store.increment("key") == 1
 
 
-def test_timeouts_grow_until_a_slow_server_is_answered(place, monkeypatch):
-    network = place.network()
-    store = place.open(network)
+def test_timeouts_grow_until_a_slow_server_is_answered(site, monkeypatch):
+    network = site.network()
+    store = site.open(network)
     monkeypatch.setattr(session, "SILENCE_S", 0.1)
     monkeypatch.setattr("tenure._postgresql.clock.MAX_SLACK_MS", 100)
     network.requests.delay_s = 0.25
     assert store.increment("key") == 1
 
 
-def test_an_instance_keeps_its_place_in_a_pooler_s_queue(place, stack, monkeypatch):
-    url = stack.enter_context(bouncer(place.server, size=1))
-    store = place.open(url)
+def test_an_instance_keeps_its_place_in_a_pooler_s_queue(site, stack, monkeypatch):
+    url = stack.enter_context(bouncer(site.server, size=1))
+    store = site.open(url)
     monkeypatch.setattr(session, "SILENCE_S", 0.1)
 
     def application():
@@ -66,23 +66,23 @@ def test_an_instance_keeps_its_place_in_a_pooler_s_queue(place, stack, monkeypat
         try:
             for _ in range(4):
                 pool.submit(application)
-            wait_until(lambda: place.sql("SELECT FROM pg_stat_activity WHERE query = 'SELECT pg_sleep(0.1)'"))
+            wait_until(lambda: site.sql("SELECT FROM pg_stat_activity WHERE query = 'SELECT pg_sleep(0.1)'"))
             assert [store.increment("key"), store["key"]] == [1, b"1"]
         finally:
             is_over = True
 
 
-def test_a_connection_that_goes_silent_under_a_snapshot_is_given_up_like_any_other(place, monkeypatch):
+def test_a_connection_that_goes_silent_under_a_snapshot_is_given_up_like_any_other(site, monkeypatch):
     monkeypatch.setattr(upkeep, "SNAPSHOT_BYTES", 1000)
-    network = place.network()
-    store = place.open(network)
+    network = site.network()
+    store = site.open(network)
     monkeypatch.setattr(session, "SILENCE_S", 0.3)
     happened = network.once("deaf", b".pieces VALUES")
     wait_until(lambda: store.set("key", bytes(5000)) or happened.is_set())
     store.set("key", b"", timeout=25)
 
 
-def test_the_user_s_own_connect_timeout_counts_and_the_default_grows(place, monkeypatch):
+def test_the_user_s_own_connect_timeout_counts_and_the_default_grows(site, monkeypatch):
     given = []
 
     def connect(**parameters):
@@ -90,46 +90,46 @@ def test_the_user_s_own_connect_timeout_counts_and_the_default_grows(place, monk
         raise psycopg.errors.ConnectionTimeout
 
     monkeypatch.setattr(psycopg, "connect", connect)
-    store = place.open()
+    store = site.open()
     wait_until(lambda: error_of(store.get, "key") and len(given) >= 3)
     store.close()
     assert given[:3] == [3, 6, 12]
     monkeypatch.setenv("PGCONNECT_TIMEOUT", "50")
     with pytest.raises(Silence):
-        (target := address.Address(place.server.url, place.name)).connect()
+        (target := address.Address(site.server.url, site.name)).connect()
     assert (given[-1], target.connect_timeout_s(1)) == (None, 50)
 
 
-def test_a_full_server_gets_a_second_login_only_once(place, monkeypatch):
+def test_a_full_server_gets_a_second_login_only_once(site, monkeypatch):
     logins, diagnose = [], address.diagnose
     monkeypatch.setattr(address, "diagnose", lambda *given: logins.append(1) or diagnose(*given))
     monkeypatch.setattr(address, "CONNECT_S", ENDLESS_S)
-    place.sql(f"CREATE ROLE {place.name} LOGIN CONNECTION LIMIT 0")
-    target = address.Address(url_of(place.server.port, place.name), place.name)
+    site.sql(f"CREATE ROLE {site.name} LOGIN CONNECTION LIMIT 0")
+    target = address.Address(url_of(site.server.port, site.name), site.name)
     for _ in range(3):
         with pytest.raises(ServerError, match="no free connection"):
             target.connect()
     assert len(logins) == 1
 
 
-def test_a_working_connection_serves_until_its_successor_is_there(place, monkeypatch):
-    network = place.network()
-    store = place.open(named(place, network.url))
+def test_a_working_connection_serves_until_its_successor_is_there(site, monkeypatch):
+    network = site.network()
+    store = site.open(named(site, network.url))
     monkeypatch.setattr(session, "NEXT_ATTEMPT_S", 0.01)
     network.targets = ()
     for number in range(1, 30):
         store._backend.instance.tables.session.renew_soon()
         assert store.increment("key") == number
     assert (connections(store), counts(store)["failures"]) == (1, 0)
-    network.targets = (place.server.port,)
+    network.targets = (site.server.port,)
     wait_until(lambda: store.increment("key") and connections(store) == 2)
-    wait_until(lambda: backends(place) == 1)
+    wait_until(lambda: backends(site) == 1)
 
 
-def test_upkeep_writes_nothing_through_a_connection_that_was_not_checked(place, monkeypatch):
+def test_upkeep_writes_nothing_through_a_connection_that_was_not_checked(site, monkeypatch):
     """A successor takes over at the end of any statement, and may lead to a logical subscriber."""
     monkeypatch.setattr(upkeep, "SNAPSHOT_BYTES", 1000)
-    store, unchecked = place.open(), []
+    store, unchecked = site.open(), []
     instance = store._backend.instance
     exchange, step = instance.tables.exchange, instance.upkeep.step
 
@@ -145,62 +145,62 @@ def test_upkeep_writes_nothing_through_a_connection_that_was_not_checked(place, 
     assert not any(unchecked)
 
 
-def test_an_instance_that_is_told_read_only_connects_anew(place, monkeypatch):
+def test_an_instance_that_is_told_read_only_connects_anew(site, monkeypatch):
     monkeypatch.setattr(session, "NEXT_ATTEMPT_S", 0.01)
-    place.open()
+    site.open()
     options = ["-c default_transaction_read_only=on"]  # of the first connection only
 
     def connect():
-        return psycopg.connect(place.server.url, options=options.pop() if options else "")
+        return psycopg.connect(site.server.url, options=options.pop() if options else "")
 
-    with tenure.open(connect, name=place.name) as store:
+    with tenure.open(connect, name=site.name) as store:
         assert wait_until(lambda: store.increment("key"), ignoring=Refused) == 1
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_a_rotated_password_is_read_for_the_next_connection(own_place, tmp_path, monkeypatch, shared):
+def test_a_rotated_password_is_read_for_the_next_connection(own_site, tmp_path, monkeypatch, shared):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "password").write_text(postgresql_server.PASSWORD)
-    store = own_place.open(f"{url_of(own_place.server.port, 'guarded')}&password_file=password", shared=shared)
+    store = own_site.open(f"{url_of(own_site.server.port, 'guarded')}&password_file=password", shared=shared)
     monkeypatch.chdir("/")
-    own_place.sql("ALTER ROLE guarded PASSWORD 'second'")
+    own_site.sql("ALTER ROLE guarded PASSWORD 'second'")
     (tmp_path / "password").write_text("second\n")
-    own_place.sql("SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity WHERE usename = 'guarded'")
+    own_site.sql("SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity WHERE usename = 'guarded'")
     assert store.get("key") is None
 
 
 @pytest.mark.parametrize("owns_database", [True, False])
-def test_logins_that_rotate_share_the_store_through_their_common_role(place, owns_database):
-    common = "app" if owns_database else f"{place.name}_all"
+def test_logins_that_rotate_share_the_store_through_their_common_role(site, owns_database):
+    common = "app" if owns_database else f"{site.name}_all"
     if not owns_database:
-        place.sql(f"CREATE ROLE {common}; GRANT CREATE ON DATABASE app TO {common}")
+        site.sql(f"CREATE ROLE {common}; GRANT CREATE ON DATABASE app TO {common}")
     for number in (1, 2):
-        place.sql(f"CREATE ROLE {(login := f'{place.name}_{number}')} LOGIN IN ROLE {common}")
-        with place.open(url_of(place.server.port, login)) as store:
+        site.sql(f"CREATE ROLE {(login := f'{site.name}_{number}')} LOGIN IN ROLE {common}")
+        with site.open(url_of(site.server.port, login)) as store:
             assert store.increment("key") == number
-        place.sql(f"DROP ROLE {login}")  # it owns nothing
+        site.sql(f"DROP ROLE {login}")  # it owns nothing
 
 
-def test_a_store_that_one_login_owns_is_shared_after_reassign_owned(place):
-    first, second = (f"{place.name}_{number}" for number in (1, 2))
-    place.sql(f"CREATE ROLE {first} LOGIN IN ROLE app; CREATE ROLE {second} LOGIN IN ROLE app")
-    place.sql(f"CREATE SCHEMA @ AUTHORIZATION {first}")
-    place.open(url_of(place.server.port, first))["key"] = b"1"
+def test_a_store_that_one_login_owns_is_shared_after_reassign_owned(site):
+    first, second = (f"{site.name}_{number}" for number in (1, 2))
+    site.sql(f"CREATE ROLE {first} LOGIN IN ROLE app; CREATE ROLE {second} LOGIN IN ROLE app")
+    site.sql(f"CREATE SCHEMA @ AUTHORIZATION {first}")
+    site.open(url_of(site.server.port, first))["key"] = b"1"
     with pytest.raises(Unauthorized, match="a role that all your logins are in"):
-        place.open(url_of(place.server.port, second))
-    place.sql(f"REASSIGN OWNED BY {first} TO app")
-    assert place.open(url_of(place.server.port, second)).increment("key") == 2
+        site.open(url_of(site.server.port, second))
+    site.sql(f"REASSIGN OWNED BY {first} TO app")
+    assert site.open(url_of(site.server.port, second)).increment("key") == 2
 
 
-def test_failed_writes_put_no_value_into_the_server_s_log(place, monkeypatch):
-    store, instance = place.open(), place.open()._backend.instance
-    with psycopg.connect(place.server.url) as slow_commit:
-        slow_commit.execute(f"INSERT INTO {place.schema}.log SELECT max(n) + 1, '', '' FROM {place.schema}.log")
+def test_failed_writes_put_no_value_into_the_server_s_log(site, monkeypatch):
+    store, instance = site.open(), site.open()._backend.instance
+    with psycopg.connect(site.server.url) as slow_commit:
+        slow_commit.execute(f"INSERT INTO {site.schema}.log SELECT max(n) + 1, '', '' FROM {site.schema}.log")
         await_timeout("takes long to commit", store.set, "key", SECRET, may_be_sent=True)
         slow_commit.rollback()
-    place.sql("CREATE FUNCTION @.refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END'")
+    site.sql("CREATE FUNCTION @.refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END'")
     for table in ("log", "pieces"):
-        place.sql(f"CREATE TRIGGER refuse BEFORE INSERT ON @.{table} EXECUTE FUNCTION @.refuse()")
+        site.sql(f"CREATE TRIGGER refuse BEFORE INSERT ON @.{table} EXECUTE FUNCTION @.refuse()")
     with pytest.raises(DiskFull):
         store["key"] = SECRET
     with pytest.raises(Exception, match="disk is full"):
@@ -209,15 +209,15 @@ def test_failed_writes_put_no_value_into_the_server_s_log(place, monkeypatch):
         )
     store.get("key")
     monkeypatch.setattr(tables, "RECENT_S", 0)
-    place.sql("DROP SCHEMA @ CASCADE")
+    site.sql("DROP SCHEMA @ CASCADE")
     await_timeout("schema has disappeared", store.set, "key", SECRET, may_be_sent=True)
-    log = place.server.log.read_bytes()
+    log = site.server.log.read_bytes()
     assert not [at for at in range(3) if base64.b64encode(SECRET[at : at + 21]) in log]
 
 
-def test_a_commit_waits_for_the_standby_s_disk_whatever_the_server_defaults_to(place):
-    store = place.open(f"{place.server.url}&options=-c%20synchronous_commit%3Dremote_write")
-    place.rewrite("exchange_1", "fate := 'won';", "fate := 'won'; ASSERT current_setting('synchronous_commit') = 'on';")
+def test_a_commit_waits_for_the_standby_s_disk_whatever_the_server_defaults_to(site):
+    store = site.open(f"{site.server.url}&options=-c%20synchronous_commit%3Dremote_write")
+    site.rewrite("exchange_1", "fate := 'won';", "fate := 'won'; ASSERT current_setting('synchronous_commit') = 'on';")
     assert store.increment("key") == 1
     assert "md5" not in tables.script("any"), "a server in FIPS mode refuses it"
 
@@ -235,22 +235,22 @@ def test_a_commit_waits_for_the_standby_s_disk_whatever_the_server_defaults_to(p
         ("password=s3&cret=1", "^(?!.*cret)"),
     ],
 )
-def test_a_lasting_mistake_raises_in_open(place, query, complaint):
+def test_a_lasting_mistake_raises_in_open(site, query, complaint):
     with pytest.raises(InvalidArgument, match=complaint):
-        place.open(f"{place.server.url}&{query}")
+        site.open(f"{site.server.url}&{query}")
 
 
 def test_so_it_does_if_the_server_speaks_german(stack, monkeypatch):
     postgresql_server.empty_data()
     monkeypatch.setattr(postgresql_server, "environment", lambda: {"PATH": os.environ["PATH"], "LANGUAGE": "de"})
-    place = Place(stack.enter_context(Server(lc_messages="C.UTF-8", fsync="off")), stack)
-    port = place.server.port
+    site = Site(stack.enter_context(Server(lc_messages="C.UTF-8", fsync="off")), stack)
+    port = site.server.port
     with pytest.raises(Unauthorized) as refused:
-        place.open(url_of(port, "guarded:wrong"))
+        site.open(url_of(port, "guarded:wrong"))
     if "Passwort" not in str(refused.value):
         pytest.skip("this server has no translations, or this libc does not use them in the locale C.UTF-8")
-    for url in (url_of(port, database="other"), f"{place.server.url}&options=-c%20no_such%3D1"):
+    for url in (url_of(port, database="other"), f"{site.server.url}&options=-c%20no_such%3D1"):
         with pytest.raises(InvalidArgument):
-            place.open(url)
-    place.sql("ALTER ROLE app CONNECTION LIMIT 0")
-    await_timeout("no free connection", place.open().get, "key")
+            site.open(url)
+    site.sql("ALTER ROLE app CONNECTION LIMIT 0")
+    await_timeout("no free connection", site.open().get, "key")

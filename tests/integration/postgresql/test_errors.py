@@ -9,87 +9,87 @@ import pytest
 from tests.harness.postgresql_server import PASSWORD, Server, new_folder, url_of
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import tenure as command
-from tests.integration.postgresql.places import ENDLESS_S, Place, await_timeout, timed
+from tests.integration.postgresql.sites import ENDLESS_S, Site, await_timeout, timed
 
 import tenure
 from tenure.errors import DiskFull, InvalidArgument, Unauthorized
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_a_refused_password_and_a_missing_database_raise_at_once(place, caplog, shared):
-    port = place.server.port
+def test_a_refused_password_and_a_missing_database_raise_at_once(site, caplog, shared):
+    port = site.server.port
     with pytest.raises(Unauthorized, match="correct the user or the password") as wrong:
         tenure.open(url_of(port, "guarded:not-the-s3cret"), shared=shared)
     with pytest.raises(InvalidArgument, match="create it, or correct its name") as missing:
         tenure.open(url_of(port, f"guarded:{PASSWORD}", "other"), shared=shared)
-    store = place.open(url_of(port, f"guarded:{PASSWORD}"), shared=shared)
+    store = site.open(url_of(port, f"guarded:{PASSWORD}"), shared=shared)
     store["key"] = b""
     assert (
         "s3cret" not in f"{wrong.value!r} {missing.value!r} {store!r} {store._backend.monitor.overview()} {caplog.text}"
     )
 
 
-def test_a_role_without_create_works_after_the_printed_script(place):
-    role = f"Role-{place.name}"
-    place.sql(f'CREATE ROLE "{role}" LOGIN')
+def test_a_role_without_create_works_after_the_printed_script(site):
+    role = f"Role-{site.name}"
+    site.sql(f'CREATE ROLE "{role}" LOGIN')
     with pytest.raises(Unauthorized, match="tenure postgresql schema"):
-        place.open(url_of(place.server.port, role))
-    script = command("postgresql", "schema", "--name", place.name, "--role", role, timeout=HANG_S).stdout
-    place.server.sql(script)
-    place.server.sql(script)
-    store = place.open(url_of(place.server.port, role))
+        site.open(url_of(site.server.port, role))
+    script = command("postgresql", "schema", "--name", site.name, "--role", role, timeout=HANG_S).stdout
+    site.server.sql(script)
+    site.server.sql(script)
+    store = site.open(url_of(site.server.port, role))
     store["key"] = b"1"
-    place.sql(f'REVOKE INSERT ON @.log FROM "{role}"')
+    site.sql(f'REVOKE INSERT ON @.log FROM "{role}"')
     with pytest.raises(Unauthorized, match="permission is missing"):
         store.increment("key")
     assert store["key"] == b"1"
-    place.server.sql(script)
+    site.server.sql(script)
     assert store.increment("key") == 2
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_an_unreachable_server_is_an_outage(place, shared):
-    network = place.network()
+def test_an_unreachable_server_is_an_outage(site, shared):
+    network = site.network()
     network.point()
-    store = place.open(network, shared=shared)
+    store = site.open(network, shared=shared)
     await_timeout("had no effect.*cannot be reached.*check that it runs", store.set, "key", b"never")
-    network.point(place.server.port)
+    network.point(site.server.port)
     assert store.increment("key") == 1
 
 
-def test_a_silent_server_costs_a_connection_and_no_write(place, monkeypatch):
+def test_a_silent_server_costs_a_connection_and_no_write(site, monkeypatch):
     monkeypatch.setattr("tenure._postgresql.session.SILENCE_S", 3)
-    network = place.network()
-    store = place.open(network)
+    network = site.network()
+    store = site.open(network)
     network.once("deaf")
     assert timed(store.increment, "key") > 2.9
     assert store["key"] == b"1"
 
 
-def test_a_dropped_schema_is_not_made_again_by_a_running_instance(place):
-    store = place.open()
-    place.sql("DROP SCHEMA @ CASCADE")
+def test_a_dropped_schema_is_not_made_again_by_a_running_instance(site):
+    store = site.open()
+    site.sql("DROP SCHEMA @ CASCADE")
     await_timeout("schema has disappeared", store.get, "key")
 
 
-def test_a_standby_is_refused_until_it_is_promoted(own_place, stack):
-    own_place.open()["key"] = b"1"
-    standby = stack.enter_context(Server(own_place.server))
-    store = own_place.open(standby)
+def test_a_standby_is_refused_until_it_is_promoted(own_site, stack):
+    own_site.open()["key"] = b"1"
+    standby = stack.enter_context(Server(own_site.server))
+    store = own_site.open(standby)
     await_timeout("is a standby: give the address of the primary", store.get, "key")
     standby.promote()
     assert store.increment("key") == 2
 
 
-def test_a_full_disk_refuses_writes_and_leaves_reads(own_place, stack):
+def test_a_full_disk_refuses_writes_and_leaves_reads(own_site, stack):
     disk = new_folder()
     stack.callback(disk.rmdir)
     if os.getuid() or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=12m", "tmpfs", disk], check=False).returncode:
         pytest.skip("only root can mount a small tmpfs")
     stack.callback(subprocess.run, ["umount", "--lazy", disk], check=True)
-    own_place.sql(f"CREATE TABLESPACE small OWNER app LOCATION '{new_folder(disk)}'")
-    own_place.sql("ALTER ROLE app SET default_tablespace = small")
-    store = own_place.open()
+    own_site.sql(f"CREATE TABLESPACE small OWNER app LOCATION '{new_folder(disk)}'")
+    own_site.sql("ALTER ROLE app SET default_tablespace = small")
+    store = own_site.open()
     store["key"] = b"before"
     with pytest.raises(OSError, match="No space"):
         (disk / "ballast").write_bytes(bytes(12 << 20))
@@ -98,19 +98,19 @@ def test_a_full_disk_refuses_writes_and_leaves_reads(own_place, stack):
     assert store["key"] == b"before"
     (disk / "ballast").unlink()
     store["key"] = b"after"
-    assert own_place.open()["key"] == b"after"
+    assert own_site.open()["key"] == b"after"
 
 
 def test_acknowledged_writes_survive_a_crash_whatever_the_server_defaults_to(stack):
     defaults = {"synchronous_commit": "off", "wal_writer_delay": "10s", "default_transaction_isolation": "serializable"}
-    place = Place(stack.enter_context(Server(**defaults)), stack)
-    place.sql("CHECKPOINT")
-    store = place.open(failover_pause_s=ENDLESS_S)
+    site = Site(stack.enter_context(Server(**defaults)), stack)
+    site.sql("CHECKPOINT")
+    store = site.open(failover_pause_s=ENDLESS_S)
     with store.lock("door", ttl=ENDLESS_S) as held, store.watch("") as watch:
         assert [store.increment("key") for _ in range(20)][-1] == 20
-        place.server.crash()
-        place.server.start()
-        assert place.open(failover_pause_s=ENDLESS_S).increment("key") == 21
+        site.server.crash()
+        site.server.start()
+        assert site.open(failover_pause_s=ENDLESS_S).increment("key") == 21
         with store.lock("other", ttl=ENDLESS_S, timeout=HANG_S) as later:  # a restart pauses no lock
             assert later.token > held.token
         assert not held.lost.is_set()

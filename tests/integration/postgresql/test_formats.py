@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as some
 from tests.harness.postgresql_server import url_of
 from tests.harness.timing import STABLE
-from tests.integration.postgresql.places import ENDLESS_S
+from tests.integration.postgresql.sites import ENDLESS_S
 
 import tenure
 from tenure._postgresql.requests import lock_request, read_before
@@ -27,15 +27,15 @@ quickly = settings(max_examples=300, derandomize=True, deadline=None, database=N
 
 
 @pytest.mark.parametrize("dump", RECORDED, ids=lambda path: path.stem)
-def test_a_recorded_store_opens_whole_and_has_the_functions_of_a_new_one(place, dump):
+def test_a_recorded_store_opens_whole_and_has_the_functions_of_a_new_one(site, dump):
     from tenure._postgresql.tables import script
 
-    old, new = databases = [f"{place.name}_{age}" for age in ("old", "new")]
+    old, new = databases = [f"{site.name}_{age}" for age in ("old", "new")]
     for database in databases:
-        place.server.sql(f"CREATE DATABASE {database} OWNER app")
-    place.server.sql("SET ROLE app;" + dump.read_text(), database=old)
+        site.server.sql(f"CREATE DATABASE {database} OWNER app")
+    site.server.sql("SET ROLE app;" + dump.read_text(), database=old)
     with tenure.open(
-        url_of(place.server.port, database=old), name="recorded", failover_pause_s=0, config=STABLE
+        url_of(site.server.port, database=old), name="recorded", failover_pause_s=0, config=STABLE
     ) as store:
         token = int(store.pop("token"))
         assert dict(store.items()) == {
@@ -46,9 +46,9 @@ def test_a_recorded_store_opens_whole_and_has_the_functions_of_a_new_one(place, 
         assert store._backend.instance.copy.ledger.prefixes.keys() == {b"flags/"}
         with store.lock("other", ttl=ENDLESS_S) as held:
             assert held.token > token
-    tenure.open(url_of(place.server.port, database=new), name="recorded").close()
-    place.server.sql("SET ROLE app;" + script("recorded"), database=old)
-    functions = [{name: rest for name, *rest in place.server.sql(FUNCTIONS, database=one)} for one in databases]
+    tenure.open(url_of(site.server.port, database=new), name="recorded").close()
+    site.server.sql("SET ROLE app;" + script("recorded"), database=old)
+    functions = [{name: rest for name, *rest in site.server.sql(FUNCTIONS, database=one)} for one in databases]
     assert functions[0].items() <= functions[1].items(), "a changed function needs a new name, and the old one stays"
 
 

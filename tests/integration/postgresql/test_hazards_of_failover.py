@@ -9,9 +9,9 @@ from collections import Counter
 import pytest
 from tests.harness.postgresql_server import Server
 from tests.harness.waiting import HANG_S, wait_until
-from tests.integration.postgresql.places import (
+from tests.integration.postgresql.sites import (
     ENDLESS_S,
-    Place,
+    Site,
     await_lease,
     await_timeout,
     counts,
@@ -28,10 +28,10 @@ from tenure._postgresql import author, copy, drafts, servers
 from tenure._store.machine import KeyValueMachine
 
 
-def lagging_standby(place):
+def lagging_standby(site):
     """It has what was written so far, and gets no more."""
-    link = place.network()
-    standby = place.stack.enter_context(Server(place.server, via=link.port))
+    link = site.network()
+    standby = site.stack.enter_context(Server(site.server, via=link.port))
     link.point()
     return standby
 
@@ -43,18 +43,18 @@ def without_jump(monkeypatch):
     monkeypatch.setattr(author, "next_epoch", next_epoch)
 
 
-def test_p12_no_token_is_given_twice_and_the_loss_is_an_error_in_the_log(own_place, monkeypatch, caplog, broken):
-    name = own_place.network()
-    old = own_place.open(name, failover_pause_s=0)
+def test_p12_no_token_is_given_twice_and_the_loss_is_an_error_in_the_log(own_site, monkeypatch, caplog, broken):
+    name = own_site.network()
+    old = own_site.open(name, failover_pause_s=0)
     old["key"] = b"kept"
-    standby = lagging_standby(own_place)
+    standby = lagging_standby(own_site)
     old["key"] = b"lost"
     tokens = [token_of(old, "door") for _ in range(5)]
-    own_place.server.crash()
+    own_site.server.crash()
     standby.promote()
     if broken:
         without_jump(monkeypatch)
-    assert (token_of(own_place.open(standby, failover_pause_s=0), "door") <= max(tokens)) == broken
+    assert (token_of(own_site.open(standby, failover_pause_s=0), "door") <= max(tokens)) == broken
     monkeypatch.undo()
     name.point(standby.port)
     assert old["key"] == b"kept"
@@ -65,13 +65,13 @@ def test_p12_no_token_is_given_twice_and_the_loss_is_an_error_in_the_log(own_pla
     )
 
 
-def test_p12_a_transaction_does_not_commit_what_it_read_from_lost_rows(own_place, monkeypatch, broken):
+def test_p12_a_transaction_does_not_commit_what_it_read_from_lost_rows(own_site, monkeypatch, broken):
     if broken:
         monkeypatch.setattr(drafts, "read_before", lambda *_: False)
-    name = own_place.network()
-    store = own_place.open(name)
+    name = own_site.network()
+    store = own_site.open(name)
     store["key"] = b"kept"
-    standby = lagging_standby(own_place)
+    standby = lagging_standby(own_site)
     store["key"] = b"lost"
     with contextlib.suppress(Conflict), store.transaction(timeout=HANG_S) as transaction:
         found = transaction["key"]
@@ -82,27 +82,27 @@ def test_p12_a_transaction_does_not_commit_what_it_read_from_lost_rows(own_place
     assert (store.get("copy") == b"lost") == broken
 
 
-def test_p12_one_dump_restored_twice_gives_other_tokens(place, monkeypatch, broken):
-    token_of(place.open(), "door")
-    dump = place.server.folder / f"{place.name}.sql"
-    place.server.tool("pg_dump", "-n", place.schema, "-f", dump)
+def test_p12_one_dump_restored_twice_gives_other_tokens(site, monkeypatch, broken):
+    token_of(site.open(), "door")
+    dump = site.server.folder / f"{site.name}.sql"
+    site.server.tool("pg_dump", "-n", site.schema, "-f", dump)
     if broken:
         without_jump(monkeypatch)
     tokens = []
     for _ in range(2):
-        place.sql("DROP SCHEMA @ CASCADE")
-        place.server.tool("psql", "-q", "-v", "ON_ERROR_STOP=1", "-f", dump)
-        tokens.append(token_of(place.open(failover_pause_s=0), "door"))
+        site.sql("DROP SCHEMA @ CASCADE")
+        site.server.tool("psql", "-q", "-v", "ON_ERROR_STOP=1", "-f", dump)
+        tokens.append(token_of(site.open(failover_pause_s=0), "door"))
     assert (tokens[1] <= tokens[0]) == broken
 
 
-def test_p13_a_lock_that_a_failover_has_lost_is_not_granted_within_its_ttl(own_place, broken):
-    holder = own_place.open()
-    standby = lagging_standby(own_place)
+def test_p13_a_lock_that_a_failover_has_lost_is_not_granted_within_its_ttl(own_site, broken):
+    holder = own_site.open()
+    standby = lagging_standby(own_site)
     held = holder.lock("door", ttl=ENDLESS_S if broken else 5).acquire()
-    own_place.server.crash()
+    own_site.server.crash()
     standby.promote()
-    rival = own_place.open(standby, failover_pause_s=0 if broken else 5)
+    rival = own_site.open(standby, failover_pause_s=0 if broken else 5)
     if not broken:
         with pytest.raises(Timeout, match="failover_pause_s"):
             rival.lock("door").acquire(timeout=0)
@@ -110,41 +110,41 @@ def test_p13_a_lock_that_a_failover_has_lost_is_not_granted_within_its_ttl(own_p
         assert held.lost.is_set() != broken
 
 
-def test_p11_a_write_waits_for_leases_that_lost_rows_may_have_given(own_place, monkeypatch, broken):
+def test_p11_a_write_waits_for_leases_that_lost_rows_may_have_given(own_site, monkeypatch, broken):
     if broken:
         monkeypatch.setattr(author, "EVERY_KEY", b"no key")
 
     def reads_stale():
         with contextlib.ExitStack() as stack:
-            place = Place(own_place.server, stack)
-            network = place.network()
-            reader = place.open(network, read_mostly=["flags/"])
+            site = Site(own_site.server, stack)
+            network = site.network()
+            reader = site.open(network, read_mostly=["flags/"])
             reader["flags/a"] = b"old"
-            standby = lagging_standby(place)
+            standby = lagging_standby(site)
             standby.promote()  # already, so that little time passes below
             await_lease(reader, "flags/a")
             reader.get("elsewhere")
             network.point()
-            place.open(standby)["flags/a"] = b"new"
+            site.open(standby)["flags/a"] = b"new"
             return is_stale(reader, "flags/a")
 
     assert wait_until(reads_stale) if broken else not reads_stale()  # in a stall, the lease ends by itself
 
 
 @pytest.mark.parametrize("has_met_it", [True, False])
-def test_p14_an_instance_does_not_return_to_a_replaced_primary(own_place, monkeypatch, broken, has_met_it):
+def test_p14_an_instance_does_not_return_to_a_replaced_primary(own_site, monkeypatch, broken, has_met_it):
     if broken:
         monkeypatch.setattr(servers.Servers, "accept", lambda self, server, _: setattr(self, "present", server))
         monkeypatch.setattr(servers.Servers, "compare", lambda *_: None)
-    name = own_place.network()
-    own_place.open()["key"] = b"old"
-    store = own_place.open(name) if has_met_it else None
-    standby = lagging_standby(own_place)
+    name = own_site.network()
+    own_site.open()["key"] = b"old"
+    store = own_site.open(name) if has_met_it else None
+    standby = lagging_standby(own_site)
     standby.promote()
     name.point(standby.port)
-    store = store or own_place.open(name)
+    store = store or own_site.open(name)
     store["key"] = b"new"
-    name.point(own_place.server.port)
+    name.point(own_site.server.port)
     if broken:
         assert store["key"] == b"old"
         return
@@ -165,10 +165,10 @@ def show_second_machine(monkeypatch, store):
 
 
 @pytest.mark.parametrize(("shared", "broken"), [(False, False), (False, True), (True, False)])
-def test_p15_readers_never_see_a_copy_that_is_being_replaced(place, monkeypatch, broken, shared):
+def test_p15_readers_never_see_a_copy_that_is_being_replaced(site, monkeypatch, broken, shared):
     """The log goes back three times, to a row at which the key had its present value. An earlier one had another."""
-    store = place.open(read_mostly=["flags/"], shared=shared, failover_pause_s=0)
-    place.rewrite("tail_1", "LIMIT 2000", "LIMIT 2")  # so that catching up takes several statements
+    store = site.open(read_mostly=["flags/"], shared=shared, failover_pause_s=0)
+    site.rewrite("tail_1", "LIMIT 2000", "LIMIT 2")  # so that catching up takes several statements
     if broken:
         show_second_machine(monkeypatch, store)
     store["flags/a"] = b"early"
@@ -186,7 +186,7 @@ def test_p15_readers_never_see_a_copy_that_is_being_replaced(place, monkeypatch,
     def go_back():
         store["doomed"] = b""
         versions.append(store.snapshot().version)
-        place.sql("DELETE FROM @.log WHERE n >= (SELECT max(n) FROM @.log WHERE position('doomed' IN body) > 0)")
+        site.sql("DELETE FROM @.log WHERE n >= (SELECT max(n) FROM @.log WHERE position('doomed' IN body) > 0)")
         assert store.get("doomed") is None
         before = done.copy()
         wait_until(lambda: all(done[read] > before[read] + 10 for read in reads))

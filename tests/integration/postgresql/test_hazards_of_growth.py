@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.harness.waiting import wait_until
-from tests.integration.postgresql.places import ENDLESS_S, counts
+from tests.integration.postgresql.sites import ENDLESS_S, counts
 
 from tenure.errors import OutcomeUnknown
 
@@ -26,96 +26,96 @@ def hurried(monkeypatch):
     monkeypatch.setattr(upkeep, "SNAPSHOT_BYTES", 100_000)
 
 
-def cut_log(place, store):
+def cut_log(site, store):
     """Write until the present rows are gone."""
-    ((last,),) = place.sql("SELECT max(n) FROM @.log")
+    ((last,),) = site.sql("SELECT max(n) FROM @.log")
     wait_until(
-        lambda: store.set("ballast", os.urandom(60_000)) or place.sql("SELECT min(n) FROM @.log")[0][0] > last + 1
+        lambda: store.set("ballast", os.urandom(60_000)) or site.sql("SELECT min(n) FROM @.log")[0][0] > last + 1
     )
 
 
 @pytest.mark.usefixtures("hurried")
-def test_p19_the_first_write_after_a_cut_has_a_known_outcome(place, monkeypatch, broken):
+def test_p19_the_first_write_after_a_cut_has_a_known_outcome(site, monkeypatch, broken):
     if broken:
         monkeypatch.setattr(calls.Call, "mark_unsent", lambda _: None)
-    unused, busy = place.open(), place.open()
+    unused, busy = site.open(), site.open()
     busy.set("count", b"41", ex=1000)
     unused.get("count")
-    cut_log(place, busy)
+    cut_log(site, busy)
     with pytest.raises(OutcomeUnknown) if broken else contextlib.nullcontext():
         assert unused.increment("count") == 42
     assert 900 < unused.ttl("count") < 1000
     assert (counts(unused)["loads"], counts(unused)["losses"]) == (2, 0)
-    assert unused.state_hash == busy.state_hash == place.open().state_hash
+    assert unused.state_hash == busy.state_hash == site.open().state_hash
 
 
 @pytest.mark.usefixtures("hurried")
-def test_p05_an_old_instance_does_not_append_into_the_cut_part(place, broken):
-    unused, busy = place.open(), place.open()
+def test_p05_an_old_instance_does_not_append_into_the_cut_part(site, broken):
+    unused, busy = site.open(), site.open()
     if broken:
-        place.rewrite(
-            "exchange_1", f"FROM \"{place.schema}\".log WHERE n = after AND hash = decode(previous, 'base64') ON", "ON"
+        site.rewrite(
+            "exchange_1", f"FROM \"{site.schema}\".log WHERE n = after AND hash = decode(previous, 'base64') ON", "ON"
         )
-        place.rewrite("exchange_1", "IF NOT FOUND THEN", "IF false THEN")
-    cut_log(place, busy)
+        site.rewrite("exchange_1", "IF NOT FOUND THEN", "IF false THEN")
+    cut_log(site, busy)
     unused["key"] = b"written"
     assert (busy.get("key") is None) == broken
 
 
 @pytest.mark.usefixtures("hurried")
-def test_a_later_author_repeats_a_snapshot_that_has_failed(place, monkeypatch):
-    network = place.network()
-    first, later = place.open(network), place.open()
-    happened = network.once("lose", b'INSERT INTO "%b".snapshots' % place.schema.encode())
+def test_a_later_author_repeats_a_snapshot_that_has_failed(site, monkeypatch):
+    network = site.network()
+    first, later = site.open(network), site.open()
+    happened = network.once("lose", b'INSERT INTO "%b".snapshots' % site.schema.encode())
     with monkeypatch.context() as patch:
         patch.setattr(tables, "KEPT_MS", 60_000)  # or `first` might repeat it
         for _ in range(2):
             first.set("ballast", os.urandom(60_000))
         wait_until(lambda: first.set("small", b"") or time.sleep(0.01) or happened.is_set())
         first.close()
-    assert (place.count("snapshots"), place.count("pieces")) == (1, 1)
+    assert (site.count("snapshots"), site.count("pieces")) == (1, 1)
     time.sleep(0.2)  # the attempt is older than `KEPT_MS`
     later["key"] = b""
     wait_until(
         lambda: (
-            place.count("snapshots") == 2
-            and place.sql("SELECT id FROM @.pieces WHERE id > 0") == place.sql("SELECT id FROM @.snapshots WHERE n > 0")
+            site.count("snapshots") == 2
+            and site.sql("SELECT id FROM @.pieces WHERE id > 0") == site.sql("SELECT id FROM @.snapshots WHERE n > 0")
         )
     )
 
 
-def test_a_program_that_ends_at_once_finishes_its_snapshot(place):
-    worker = place.worker()
+def test_a_program_that_ends_at_once_finishes_its_snapshot(site):
+    worker = site.worker()
     worker.do("for size in (8, 6, 5): store['large'] = bytes(size << 20)\nstore['small'] = b''")
     assert worker.finish() == 0
-    assert place.count("snapshots") > 1
-    assert len(place.open()["large"]) == 5 << 20
+    assert site.count("snapshots") > 1
+    assert len(site.open()["large"]) == 5 << 20
 
 
 @pytest.mark.usefixtures("hurried")
-def test_p18_steady_writes_leave_the_tables_bounded(place, monkeypatch, broken):
+def test_p18_steady_writes_leave_the_tables_bounded(site, monkeypatch, broken):
     if broken:
         monkeypatch.setattr(upkeep.Upkeep, "attempt_for", lambda *_: None)
-    store = place.open()
+    store = site.open()
     for number in range(600):
         store[f"key/{number % 10}"] = bytes(5000)
         time.sleep(0.002 * (number > 400))  # so that earlier snapshots get older than `KEPT_MS`
     store.close()
-    assert (place.count("log") > 400) == broken
-    assert place.count("snapshots") < 10
+    assert (site.count("log") > 400) == broken
+    assert site.count("snapshots") < 10
 
 
-def test_p18_so_does_a_waiter_that_stands_for_an_hour(place, monkeypatch, broken):
+def test_p18_so_does_a_waiter_that_stands_for_an_hour(site, monkeypatch, broken):
     """It posts a thousand times as fast."""
     monkeypatch.setattr(author, "REPOST_S", 0.0005)
     if broken:
         monkeypatch.setattr(upkeep.Upkeep, "note_posts", lambda *_: None)
     monkeypatch.setattr(upkeep, "SWEEP_POSTS", 100)
     monkeypatch.setattr(upkeep, "SWEEP_S", ENDLESS_S)
-    holder, waiter = place.open(), place.open()
+    holder, waiter = site.open(), site.open()
 
     def ends_ms(which):
-        return place.sql(f"SELECT coalesce({which}(until_ms), 0) FROM @.posts WHERE topic <> 0")[0][0]
+        return site.sql(f"SELECT coalesce({which}(until_ms), 0) FROM @.posts WHERE topic <> 0")[0][0]
 
     with ThreadPoolExecutor(1) as pool, holder.lock("role", ttl=ENDLESS_S):
         waiting = pool.submit(waiter.lock("role").acquire)
@@ -126,29 +126,27 @@ def test_p18_so_does_a_waiter_that_stands_for_an_hour(place, monkeypatch, broken
         else:
             wait_until(lambda: ends_ms("min") > first_ms + 2000)
         assert not waiting.done()
-    assert place.count("log") < 10
+    assert site.count("log") < 10
 
 
-def test_p16_a_long_transaction_makes_no_poll_dearer(place, broken):
-    store = place.open()
+def test_p16_a_long_transaction_makes_no_poll_dearer(site, broken):
+    store = site.open()
     if broken:  # as with one row that names the end of the log
-        place.rewrite(
+        site.rewrite(
             "exchange_1", "fate := 'won';", "fate := 'won'; UPDATE @.snapshots SET made_ms = now_ms WHERE n = 0;"
         )
-        place.rewrite(
-            "tail_1", "IF pg_is_in_recovery()", "PERFORM FROM @.snapshots WHERE n = 0; IF pg_is_in_recovery()"
-        )
+        site.rewrite("tail_1", "IF pg_is_in_recovery()", "PERFORM FROM @.snapshots WHERE n = 0; IF pg_is_in_recovery()")
 
     def pages_of_a_poll():
         ledger = store._backend.instance.copy.ledger
-        poll = f"SELECT {place.schema}.tail_1({ledger.number}, '{tables.text_of(ledger.hash).decode()}')"
-        with psycopg.connect(place.server.url, autocommit=True) as connection:
+        poll = f"SELECT {site.schema}.tail_1({ledger.number}, '{tables.text_of(ledger.hash).decode()}')"
+        with psycopg.connect(site.server.url, autocommit=True) as connection:
             connection.execute(poll)
             plan = connection.execute(f"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) {poll}").fetchone()[0][0]["Plan"]
         return plan["Shared Hit Blocks"] + plan["Shared Read Blocks"]
 
     before = pages_of_a_poll()
-    with psycopg.connect(place.server.url) as application:
+    with psycopg.connect(site.server.url) as application:
         application.execute("SELECT txid_current()")
         for _ in range(1500):
             store.increment("count")

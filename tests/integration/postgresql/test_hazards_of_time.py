@@ -8,7 +8,7 @@ import time
 import pytest
 from tests.harness.waiting import wait_until
 from tests.harness.wall_clocks import WallClock
-from tests.integration.postgresql.places import errors_until, is_free
+from tests.integration.postgresql.sites import errors_until, is_free
 
 from tenure.errors import OutcomeUnknown
 
@@ -21,67 +21,67 @@ from tenure._postgresql import author, clock
     ("rival", "step_s"),
     [("running", 3600), ("new", 3600), ("unused", 20)],
 )
-def test_p07_a_step_forward_frees_no_lock(place, monkeypatch, broken, rival, step_s):
+def test_p07_a_step_forward_frees_no_lock(site, monkeypatch, broken, rival, step_s):
     if broken:
         monkeypatch.setattr(clock.GroupTime, "_step_ms", lambda *_: 0)
-    other = None if rival == "new" else place.open()
+    other = None if rival == "new" else site.open()
     if rival == "unused":
         time.sleep(2)  # longer than `RECENT_MS`
-    network = place.network()
+    network = site.network()
     began, ttl_s = time.monotonic(), step_s / 2
-    place.open(network).lock("door", ttl=ttl_s).acquire()
+    site.open(network).lock("door", ttl=ttl_s).acquire()
     network.point()  # so that the rival is the first to meet the step
     if rival == "running":
         other.get("anything")
-    place.shift_clock(step_s)
-    assert is_free(other or place.open(), "door") == broken or time.monotonic() - began > ttl_s
+    site.shift_clock(step_s)
+    assert is_free(other or site.open(), "door") == broken or time.monotonic() - began > ttl_s
 
 
 @pytest.mark.parametrize("reader", ["running", "new"])
-def test_p07_after_a_step_back_time_goes_on(place, reader):
-    store = place.open()
+def test_p07_after_a_step_back_time_goes_on(site, reader):
+    store = site.open()
     began = time.monotonic()
     store.set("brief", b"", ex=0.4)
-    place.shift_clock(-3600)
-    store = store if reader == "running" else place.open()
+    site.shift_clock(-3600)
+    store = store if reader == "running" else site.open()
     wait_until(lambda: store.get("brief") is None)
     assert time.monotonic() - began > 0.3
 
 
-def test_the_date_follows_a_step_that_lasts_and_ttls_do_not(place, monkeypatch):
+def test_the_date_follows_a_step_that_lasts_and_ttls_do_not(site, monkeypatch):
     monkeypatch.setattr(author, "DATE_TIMEOUT_MS", 500)
-    store = place.open()
+    store = site.open()
     store.set("key", b"", ex=1000)
-    place.shift_clock(3600)
+    site.shift_clock(3600)
     wait_until(lambda: store.exists("key") and abs(store._backend.date_ms() / 1000 - time.time() - 3600) < 5)
     assert 900 < store.ttl("key") < 1000
 
 
-def test_p08_a_row_that_was_made_long_ago_is_refused(place, broken):
+def test_p08_a_row_that_was_made_long_ago_is_refused(site, broken):
     """Its lock would have ended before it was granted."""
-    network = place.network()
-    store, other = place.open(network), place.open()
+    network = site.network()
+    store, other = site.open(network), site.open()
     if broken:
-        place.rewrite("exchange_1", "now_ms NOT BETWEEN from_ms AND to_ms", "false")
+        site.rewrite("exchange_1", "now_ms NOT BETWEEN from_ms AND to_ms", "false")
     store.get("anything")
     happened = network.once(0.6)
     network.targets = ()
     assert errors_until(happened, store.increment, "count").count(OutcomeUnknown) == 1
-    wait_until(lambda: place.count("posts") or other.get("count"))
+    wait_until(lambda: site.count("posts") or other.get("count"))
     assert (other.get("count") == b"1") == broken
 
 
-def test_p08_a_lock_outlasts_its_ttl_by_the_slack(place):
-    with place.open().lock("door", ttl=3600):
-        (ledger, driver) = (copy := place.open()._backend.instance.copy).ledger, copy.driver
+def test_p08_a_lock_outlasts_its_ttl_by_the_slack(site):
+    with site.open().lock("door", ttl=3600):
+        (ledger, driver) = (copy := site.open()._backend.instance.copy).ledger, copy.driver
         assert driver.due_ms - ledger.last.time_ms >= 3600_000 + clock.SLACK_MS + clock.STEP_MS
 
 
-def test_p08_the_wall_clock_ages_a_copy_and_a_lock_whose_lease_clock_stood_still(place, tmp_path, broken):
+def test_p08_the_wall_clock_ages_a_copy_and_a_lock_whose_lease_clock_stood_still(site, tmp_path, broken):
     """For a minute. To the instance that is the same as a step of all other clocks."""
-    wall, network = WallClock(tmp_path, 1), place.network()
+    wall, network = WallClock(tmp_path, 1), site.network()
     launcher = ["env", *(f"{name}={value}" for name, value in wall.environment().items())]
-    worker = place.worker(network, launcher, "read_mostly=['flags/']")
+    worker = site.worker(network, launcher, "read_mostly=['flags/']")
     if broken:
         worker.do("from tenure._postgresql import copy")
         worker.do("store._backend.traits = store._backend.traits._replace(counts_wall_clock=False)")
@@ -92,7 +92,7 @@ def test_p08_the_wall_clock_ages_a_copy_and_a_lock_whose_lease_clock_stood_still
     offsets_s = itertools.count(60, 60)
 
     def outcomes():
-        network.point(place.server.port)
+        network.point(site.server.port)
         wait_until(lambda: worker.do("store.get('flags/a') and store._backend.prefix_leases.covers(b'flags/')"))
         worker.do("store.get('elsewhere')")
         network.point()

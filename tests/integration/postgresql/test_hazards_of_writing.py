@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from tests.harness.processes import freeze
 from tests.harness.waiting import HANG_S, wait_until
-from tests.integration.postgresql.places import (
+from tests.integration.postgresql.sites import (
     ENDLESS_S,
     await_lease,
     connections,
@@ -34,10 +34,10 @@ from tenure._postgresql import calls, clock, copy, drafts, leases, rows
 NEWER = b"\xff\xff"  # begins a post of a later release
 
 
-def add_post(place, body):
+def add_post(site, body):
     """Instances see it only after `prolong_posts`."""
     text = base64.b64encode(body).decode()
-    place.sql("INSERT INTO @.posts VALUES (0, @.clock_ms() + %s, 0, 0, 7, %s)", ENDLESS_S * 1000, text)
+    site.sql("INSERT INTO @.posts VALUES (0, @.clock_ms() + %s, 0, 0, 7, %s)", ENDLESS_S * 1000, text)
 
 
 def lose_next_append(store, other):
@@ -46,8 +46,8 @@ def lose_next_append(store, other):
     other.increment("noise")
 
 
-def test_p01_a_stopped_writer_holds_up_no_other(place):
-    stopped, store = place.worker(), place.open()
+def test_p01_a_stopped_writer_holds_up_no_other(site):
+    stopped, store = site.worker(), site.open()
     stopped.order("while True: store.increment('theirs')")
     for _ in range(10):
         before = store.get("theirs")
@@ -60,18 +60,18 @@ def test_p01_a_stopped_writer_holds_up_no_other(place):
 
 
 @pytest.mark.usefixtures("no_late_rows")
-def test_p01_nor_does_one_that_stops_inside_a_statement_with_megabytes_of_posts(place, monkeypatch, broken):
-    network = place.network()
-    deaf, store = place.open(network), place.open()
+def test_p01_nor_does_one_that_stops_inside_a_statement_with_megabytes_of_posts(site, monkeypatch, broken):
+    network = site.network()
+    deaf, store = site.open(network), site.open()
     if broken:
-        place.rewrite("exchange_1", "upto <= 24000", "true")
+        site.rewrite("exchange_1", "upto <= 24000", "true")
     deaf["key"] = b""
-    place.prolong_posts(monkeypatch)
-    add_post(place, NEWER + bytes(8 << 20))
-    rows_before = place.count("log")
+    site.prolong_posts(monkeypatch)
+    add_post(site, NEWER + bytes(8 << 20))
+    rows_before = site.count("log")
     errors_until(network.once("deaf"), deaf.set, "key", b"deaf")
     writing = "SELECT FROM pg_stat_activity WHERE wait_event = 'ClientWrite' AND strpos(query, %s) > 0"
-    wait_until(lambda: place.sql(writing, place.schema) if broken else place.count("log") > rows_before)
+    wait_until(lambda: site.sql(writing, site.schema) if broken else site.count("log") > rows_before)
     deaf.close(graceful=False)
     if broken:
         wait_until(lambda: "takes long to commit" in str(error_of(store.set, "key", b"other")))
@@ -81,11 +81,11 @@ def test_p01_nor_does_one_that_stops_inside_a_statement_with_megabytes_of_posts(
 
 
 @pytest.mark.parametrize("size", [10, 100_000])
-def test_p02_a_distant_instance_gets_its_turn(place, monkeypatch, broken, size):
+def test_p02_a_distant_instance_gets_its_turn(site, monkeypatch, broken, size):
     """A write takes two round trips for all. So one of four that is three times as far away makes a tenth of them."""
     if broken:
         monkeypatch.setattr(copy.Copy, "may_evaluate", lambda *_: False)
-    stores = [place.open(place.network(delay_s)) for delay_s in (0.045, 0.015, 0.015, 0.015)]
+    stores = [site.open(site.network(delay_s)) for delay_s in (0.045, 0.015, 0.015, 0.015)]
     total = 150 if size < 1000 else 60
 
     def write(store, turns):
@@ -102,11 +102,11 @@ def test_p02_a_distant_instance_gets_its_turn(place, monkeypatch, broken, size):
     wait_until(lambda: starves() == broken, timeout_s=4 * HANG_S)  # stalls can make the distances alike for a round
 
 
-def test_p03_a_post_takes_effect_once_although_replies_are_lost_and_requests_late(place, monkeypatch, broken):
+def test_p03_a_post_takes_effect_once_although_replies_are_lost_and_requests_late(site, monkeypatch, broken):
     if broken:
         monkeypatch.setattr(copy.Copy, "may_evaluate", lambda *_: True)
-    network = place.network()
-    store, other = place.open(network), place.open()
+    network = site.network()
+    store, other = site.open(network), site.open()
 
     def repeats_a_post():
         before = int(store.get("count", b"0"))
@@ -124,30 +124,30 @@ def test_p03_a_post_takes_effect_once_although_replies_are_lost_and_requests_lat
 
 
 @pytest.mark.usefixtures("no_late_rows")
-def test_p04_a_timeout_is_final(place, monkeypatch, broken):
+def test_p04_a_timeout_is_final(site, monkeypatch, broken):
     if broken:
         monkeypatch.setattr(calls.Call, "mark_sent", lambda _: True)
-    network = place.network()
-    store, other = place.open(network), place.open()
+    network = site.network()
+    store, other = site.open(network), site.open()
     store.get("anything")
     errors = errors_until(network.once("deaf"), store.increment, "count")
     assert errors.count(OutcomeUnknown) == (0 if broken else 1)
     assert wait_until(lambda: other.get("count")) == b"1"
 
 
-def test_p06_an_older_release_leaves_a_newer_post_alone(place, monkeypatch, broken):
-    store = place.open()
-    place.prolong_posts(monkeypatch)
+def test_p06_an_older_release_leaves_a_newer_post_alone(site, monkeypatch, broken):
+    store = site.open()
+    site.prolong_posts(monkeypatch)
     ledger = store._backend.instance.copy.ledger
     for number, release in enumerate((rows.RELEASE, rows.RELEASE + 1), 100):
         request = commands.increment("known", 1) if release == rows.RELEASE else commands.encode([b"NEW.COMMAND"])
         post = rows.Post(number, ledger.epoch.version, ledger.number, 0, 1 << 60, request)
-        add_post(place, release.to_bytes(2) + post.encode()[2:])
+        add_post(site, release.to_bytes(2) + post.encode()[2:])
     if broken:
         monkeypatch.setattr(rows, "RELEASE", rows.RELEASE + 1)
     assert [store.increment("own") for _ in range(3)] == [1, 2, 3]
     answered = {
-        one for (body,) in place.sql("SELECT body FROM @.log WHERE n > 0") for one in rows.Row.decode(body).answers
+        one for (body,) in site.sql("SELECT body FROM @.log WHERE n > 0") for one in rows.Row.decode(body).answers
     }
     assert store["known"] == b"1"
     assert (101 in answered) == broken
@@ -162,28 +162,28 @@ def test_p06_an_older_release_leaves_a_newer_post_alone(place, monkeypatch, brok
         (lambda body: body + rows.RECORD.pack(200, 3) + b"new", None),
     ],
 )
-def test_an_instance_stops_by_name_at_what_it_may_not_skip(place, later, named):
-    store = place.open()
+def test_an_instance_stops_by_name_at_what_it_may_not_skip(site, later, named):
+    store = site.open()
     store["key"] = b"1"
     ledger = store._backend.instance.copy.ledger
     body = later(rows.Row(ledger.last.time_ms, ledger.last.skew_ms, ledger.last.ahead_ms).encode())
-    place.sql("INSERT INTO @.log VALUES (%s, %s, %s)", ledger.number + 1, rows.chained(ledger.hash, body), body)
+    site.sql("INSERT INTO @.log VALUES (%s, %s, %s)", ledger.number + 1, rows.chained(ledger.hash, body), body)
     if named is None:
         assert store.increment("key") == 2
         return
-    for call in (lambda: store.get("key"), lambda: store.get("key", max_age=60), place.open):
+    for call in (lambda: store.get("key"), lambda: store.get("key", max_age=60), site.open):
         with pytest.raises(NewerFormat, match=f"{named}.*upgrade this instance"):
             call()
 
 
-def test_p10_no_reader_has_the_old_value_once_a_write_has_returned(place, monkeypatch, broken):
-    network, writer = place.network(), place.open()
-    reader = place.open(network, read_mostly=["flags/"])
+def test_p10_no_reader_has_the_old_value_once_a_write_has_returned(site, monkeypatch, broken):
+    network, writer = site.network(), site.open()
+    reader = site.open(network, read_mostly=["flags/"])
     if broken:
         monkeypatch.setattr(leases.Leases, "closes_in_s", lambda *_: 0)
 
     def reads_stale():
-        network.point(place.server.port)
+        network.point(site.server.port)
         writer["flags/a"] = b"old"
         await_lease(reader, "flags/a")
         reader.get("elsewhere")
@@ -194,10 +194,10 @@ def test_p10_no_reader_has_the_old_value_once_a_write_has_returned(place, monkey
     assert wait_until(reads_stale) if broken else not reads_stale()  # in a stall, the lease ends by itself
 
 
-def test_p10_the_wait_begins_once_the_closing_row_is_committed(place):
-    writer, reader = place.open(), place.open(read_mostly=["flags/"])
+def test_p10_the_wait_begins_once_the_closing_row_is_committed(site):
+    writer, reader = site.open(), site.open(read_mostly=["flags/"])
     await_lease(reader, "flags/a")
-    place.rewrite(
+    site.rewrite(
         "exchange_1",
         "fate := 'won';",
         "fate := 'won'; IF answered = '{}' AND length(new_body) < 70 THEN PERFORM pg_sleep(0.5); END IF;",
@@ -205,15 +205,15 @@ def test_p10_the_wait_begins_once_the_closing_row_is_committed(place):
     assert timed(writer.set, "flags/a", b"new") > 0.5 + 1.125
 
 
-def test_p20_a_new_process_goes_on_with_the_wait_of_an_earlier_one(place, monkeypatch, broken):
-    with place.open(read_mostly=["flags/"]) as reader:
+def test_p20_a_new_process_goes_on_with_the_wait_of_an_earlier_one(site, monkeypatch, broken):
+    with site.open(read_mostly=["flags/"]) as reader:
         await_lease(reader, "flags/a")
     if broken:
         monkeypatch.setattr(leases.Leases, "saw_closing_before", lambda *_: False)
     monkeypatch.setattr(leases, "now_ns", lambda: 0)  # no instance's own wait ever ends
 
     def passes():
-        with place.open() as store, contextlib.suppress(Timeout, OutcomeUnknown):
+        with site.open() as store, contextlib.suppress(Timeout, OutcomeUnknown):
             return store.increment("flags/a", timeout=0.4)
         return False
 
@@ -236,8 +236,8 @@ def test_p20_a_wait_from_a_witness_allows_for_a_step_of_the_clock(monkeypatch, p
     assert (7 in draft.held, 7 in draft.row.answers) == (waits, not waits)
 
 
-def test_p17_thirty_readers_do_not_starve_a_writer(place, monkeypatch, broken):
-    writer, readers = place.open(), [place.open(read_mostly=["flags/"]) for _ in range(30)]
+def test_p17_thirty_readers_do_not_starve_a_writer(site, monkeypatch, broken):
+    writer, readers = site.open(), [site.open(read_mostly=["flags/"]) for _ in range(30)]
     await_lease(readers[-1], "flags/a")
     if broken:
         monkeypatch.setattr(leases, "ABANDONED", 0)

@@ -15,7 +15,7 @@ from tests.harness.postgresql_server import bouncer
 from tests.harness.speed import fast_enough, took_less
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
-from tests.integration.postgresql.places import (
+from tests.integration.postgresql.sites import (
     ENDLESS_S,
     await_lease,
     await_timeout,
@@ -30,8 +30,8 @@ from tenure.errors import Closed, InvalidArgument, LockHeld, Timeout, TooLarge
 
 
 @pytest.mark.usefixtures("no_late_rows")
-def test_a_read_and_a_write_are_one_statement_each_and_an_unused_instance_sends_none(place):
-    store = place.open()
+def test_a_read_and_a_write_are_one_statement_each_and_an_unused_instance_sends_none(site):
+    store = site.open()
     store["key"] = b"0"
     before = statements(store)
     for number in range(20):
@@ -40,11 +40,11 @@ def test_a_read_and_a_write_are_one_statement_each_and_an_unused_instance_sends_
     assert not store.set_if_absent("key", b"other")
     time.sleep(0.3)  # unused
     assert statements(store) - before == 41
-    assert place.count("log") == 23  # the first row, the epoch and 21 writes
+    assert site.count("log") == 23  # the first row, the epoch and 21 writes
 
 
-def test_a_plain_read_sees_what_another_instance_has_just_written(place):
-    one, other = place.open(), place.open()
+def test_a_plain_read_sees_what_another_instance_has_just_written(site):
+    one, other = site.open(), site.open()
     for number in range(30):
         one["key"] = b"%d" % number
         assert other["key"] == b"%d" % number
@@ -55,9 +55,9 @@ def test_a_plain_read_sees_what_another_instance_has_just_written(place):
 
 
 @pytest.mark.parametrize("is_pooled", [False, True])
-def test_counters_and_locks_hold_among_instances(place, stack, is_pooled):
-    via = stack.enter_context(bouncer(place.server, size=2)) if is_pooled else None
-    stores, tokens = [place.open(via) for _ in range(4)], []
+def test_counters_and_locks_hold_among_instances(site, stack, is_pooled):
+    via = stack.enter_context(bouncer(site.server, size=2)) if is_pooled else None
+    stores, tokens = [site.open(via) for _ in range(4)], []
 
     def work(store):
         counted = [store.increment("count") for _ in range(25)]
@@ -74,9 +74,9 @@ def test_counters_and_locks_hold_among_instances(place, stack, is_pooled):
     assert tokens == sorted(set(tokens))
 
 
-def test_a_lock_goes_to_its_waiters_in_their_order_before_its_holder_has_it_again(place, monkeypatch):
-    holder, order = place.open(), []
-    place.prolong_posts(monkeypatch)
+def test_a_lock_goes_to_its_waiters_in_their_order_before_its_holder_has_it_again(site, monkeypatch):
+    holder, order = site.open(), []
+    site.prolong_posts(monkeypatch)
 
     def wait(name, store):
         with store.lock("door", ttl=ENDLESS_S, timeout=HANG_S):
@@ -85,15 +85,15 @@ def test_a_lock_goes_to_its_waiters_in_their_order_before_its_holder_has_it_agai
     with ThreadPoolExecutor(3) as pool:
         with holder.lock("door", ttl=ENDLESS_S):
             for number in range(3):
-                pool.submit(wait, number, place.open())
-                wait_until(lambda: place.sql("SELECT count(DISTINCT id) FROM @.posts")[0][0] > number)  # noqa: B023
+                pool.submit(wait, number, site.open())
+                wait_until(lambda: site.sql("SELECT count(DISTINCT id) FROM @.posts")[0][0] > number)  # noqa: B023
                 time.sleep(0.25)  # an instance's estimate of the time of arrival may be early by a slow reply
         wait("holder", holder)
     assert order == [0, 1, 2, "holder"]
 
 
-def test_a_waiter_that_gives_up_never_gets_the_lock(place):
-    holder, waiter = place.open(), place.open()
+def test_a_waiter_that_gives_up_never_gets_the_lock(site):
+    holder, waiter = site.open(), site.open()
 
     async def cancelled():
         with pytest.raises(TimeoutError):
@@ -109,8 +109,8 @@ def test_a_waiter_that_gives_up_never_gets_the_lock(place):
 
 
 @pytest.mark.speed
-def test_a_key_expires_for_all_instances_at_its_time(place):
-    one, other = place.open(), place.open()
+def test_a_key_expires_for_all_instances_at_its_time(site):
+    one, other = site.open(), site.open()
     began = time.monotonic()
     one.set("brief", b"here", ex=0.4)
     assert (other.ttl("brief") or 0) <= 0.4
@@ -121,8 +121,8 @@ def test_a_key_expires_for_all_instances_at_its_time(place):
 
 @pytest.mark.speed
 @pytest.mark.parametrize("shared", [False, True])
-def test_reads_with_max_age_come_from_memory_and_polls_end_with_them(place, shared):
-    writer, reader = place.open(), place.open(shared=shared)
+def test_reads_with_max_age_come_from_memory_and_polls_end_with_them(site, shared):
+    writer, reader = site.open(), site.open(shared=shared)
 
     def sent():
         metrics = wait_until(reader._backend.monitor.metrics)  # a stalled holder gives none
@@ -147,13 +147,13 @@ def test_reads_with_max_age_come_from_memory_and_polls_end_with_them(place, shar
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_all_plain_reads_below_a_leased_prefix_come_from_memory(place, shared):
-    network, writer = place.network(), place.open()
+def test_all_plain_reads_below_a_leased_prefix_come_from_memory(site, shared):
+    network, writer = site.network(), site.open()
     writer["flags/a"] = b"1"
-    reader = place.open(network, read_mostly=["flags/"], shared=shared)
+    reader = site.open(network, read_mostly=["flags/"], shared=shared)
 
     def reads_without_the_server():
-        network.point(place.server.port)
+        network.point(site.server.port)
         await_lease(reader, "flags/a")
         reader.get("elsewhere")
         network.point()
@@ -172,8 +172,8 @@ def test_all_plain_reads_below_a_leased_prefix_come_from_memory(place, shared):
 
 
 @pytest.mark.speed
-def test_only_the_first_write_below_a_prefix_waits_and_a_short_timeout_says_why(place, monkeypatch):
-    writer, reader = place.open(), place.open(read_mostly=["flags/"])
+def test_only_the_first_write_below_a_prefix_waits_and_a_short_timeout_says_why(site, monkeypatch):
+    writer, reader = site.open(), site.open(read_mostly=["flags/"])
     await_lease(reader, "flags/a")
     with monkeypatch.context() as patch:
         patch.setattr("tenure._postgresql.leases.Leases.closes_in_s", lambda *_: ENDLESS_S)
@@ -186,8 +186,8 @@ def test_only_the_first_write_below_a_prefix_waits_and_a_short_timeout_says_why(
     assert reader.get_many(["flags/a", "flags/never"]) == [b"2", None]
 
 
-def test_a_prefix_with_a_ttl_in_it_is_leased_only_once_that_key_is_gone(place):
-    store = place.open(read_mostly=["flags/"])
+def test_a_prefix_with_a_ttl_in_it_is_leased_only_once_that_key_is_gone(site):
+    store = site.open(read_mostly=["flags/"])
     store.set("flags/brief", b"", ex=2.5)
 
     def is_gone():
@@ -200,14 +200,14 @@ def test_a_prefix_with_a_ttl_in_it_is_leased_only_once_that_key_is_gone(place):
     await_lease(store, "flags/brief")
 
 
-def test_watchers_and_settings_follow_other_instances(place):
+def test_watchers_and_settings_follow_other_instances(site):
     import dataclasses
 
     @dataclasses.dataclass
     class Flags:
         size: int = 0
 
-    writer, reader = place.open(), place.open()
+    writer, reader = site.open(), site.open()
     flags = reader.settings("flags/", Flags)
     with reader.watch("flags/") as watch:
         writer.json["flags/size"] = 3
@@ -215,8 +215,8 @@ def test_watchers_and_settings_follow_other_instances(place):
     wait_until(lambda: flags.size == 3)
 
 
-def test_values_up_to_the_limit_pass_and_larger_ones_are_refused(place):
-    one, other = place.open(), place.open()
+def test_values_up_to_the_limit_pass_and_larger_ones_are_refused(site):
+    one, other = site.open(), site.open()
     large = os.urandom(32 << 20)
     one.set("large", large, timeout=HANG_S)
     assert other.get("large", timeout=HANG_S) == large
@@ -224,12 +224,12 @@ def test_values_up_to_the_limit_pass_and_larger_ones_are_refused(place):
         with pytest.raises(TooLarge):
             refused()
     one.close()
-    assert place.open().get("large", timeout=HANG_S) == large
-    place.sql("DROP SCHEMA @ CASCADE")
+    assert site.open().get("large", timeout=HANG_S) == large
+    site.sql("DROP SCHEMA @ CASCADE")
 
 
-def test_a_forked_child_has_an_instance_of_its_own(place):
-    worker = place.worker()
+def test_a_forked_child_has_an_instance_of_its_own(site):
+    worker = site.worker()
     fork = """
 store["before"] = b"1"
 if (child := os.fork()) == 0:
@@ -239,9 +239,9 @@ os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), store["before"], store._back
     assert worker.do(fork) == (42, b"41", 1)
 
 
-def test_closing_ends_waiting_calls_and_the_connection(place):
-    holder = place.open()
-    store = tenure.open(f"{place.url()}&application_name={place.name}", config=STABLE)
+def test_closing_ends_waiting_calls_and_the_connection(site):
+    holder = site.open()
+    store = tenure.open(f"{site.url()}&application_name={site.name}", config=STABLE)
     errors = []
 
     def wait():
@@ -251,22 +251,22 @@ def test_closing_ends_waiting_calls_and_the_connection(place):
 
     with holder.lock("door", ttl=ENDLESS_S):
         (waiter := threading.Thread(target=wait)).start()
-        wait_until(lambda: place.count("posts"))
+        wait_until(lambda: site.count("posts"))
         store.close()
         waiter.join()
     assert "closed" in str(errors[0])
     with pytest.raises(Closed):
         store.get("key", max_age=60)
-    wait_until(lambda: not place.sql("SELECT FROM pg_stat_activity WHERE application_name = %s", place.name))
+    wait_until(lambda: not site.sql("SELECT FROM pg_stat_activity WHERE application_name = %s", site.name))
 
 
-def test_a_function_makes_each_connection(place):
+def test_a_function_makes_each_connection(site):
     import psycopg
 
-    network, made = place.network(), []
-    with tenure.open(lambda: made.append(1) or psycopg.connect(network.url), name=place.name, config=STABLE) as store:
+    network, made = site.network(), []
+    with tenure.open(lambda: made.append(1) or psycopg.connect(network.url), name=site.name, config=STABLE) as store:
         store["key"] = b"1"
-        network.point(place.server.port)
+        network.point(site.server.port)
         assert store.increment("key") == 2
         assert len(made) == connections(store) == 2
     with pytest.raises(InvalidArgument, match="give a URL"):
@@ -290,17 +290,17 @@ def test_wrong_arguments_are_refused_before_connecting(arguments, complaint):
         tenure.open("postgresql:///app?host=/no/such/folder", **arguments)
 
 
-def test_an_instance_that_refuses_from_memory_learns_that_a_limit_was_reset(place):
-    one, other = place.open(), place.open()
+def test_an_instance_that_refuses_from_memory_learns_that_a_limit_was_reset(site):
+    one, other = site.open(), site.open()
     wait_until(lambda: not one.limit("login", 3, per=3600))
     other.reset_limit("login", per=3600)
     wait_until(lambda: one.limit("login", 3, per=3600))
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_tls_with_a_verified_name(own_place, tmp_path, monkeypatch, shared):
+def test_tls_with_a_verified_name(own_site, tmp_path, monkeypatch, shared):
     authority = Authority(tmp_path)
-    issued, server = authority.issue(), own_place.server
+    issued, server = authority.issue(), own_site.server
     for source, name in ((issued.certificate, "server.crt"), (issued.key, "server.key")):
         shutil.copy(source, server.data / name)
         os.chown(server.data / name, server.data.stat().st_uid, -1)
@@ -309,7 +309,7 @@ def test_tls_with_a_verified_name(own_place, tmp_path, monkeypatch, shared):
     wait_until(lambda: server.sql("SHOW ssl") == [("on",)])
     monkeypatch.chdir(tmp_path)
     url = server.url.replace("sslmode=disable", "sslmode=verify-full&sslrootcert=authority.crt")
-    store, large = own_place.open(url, shared=shared), os.urandom(5 << 20)
+    store, large = own_site.open(url, shared=shared), os.urandom(5 << 20)
     store.set("large", large, timeout=HANG_S)
-    assert own_place.open(url).get("large", timeout=HANG_S) == large
-    wait_until(lambda: own_place.sql("SELECT count(*) FROM pg_stat_ssl WHERE ssl") == [(2,)])
+    assert own_site.open(url).get("large", timeout=HANG_S) == large
+    wait_until(lambda: own_site.sql("SELECT count(*) FROM pg_stat_ssl WHERE ssl") == [(2,)])

@@ -7,7 +7,7 @@ import time
 
 import pytest
 from tests.harness.waiting import wait_until
-from tests.integration.postgresql.places import ENDLESS_S, statements
+from tests.integration.postgresql.sites import ENDLESS_S, statements
 
 import tenure
 from tenure.errors import InvalidArgument
@@ -18,7 +18,7 @@ class Flags:
     size: int = 0
 
 
-def test_with_a_long_interval_an_idle_process_sends_nothing(place, monkeypatch):
+def test_with_a_long_interval_an_idle_process_sends_nothing(site, monkeypatch):
     """All timers that would ask the database run twenty times as fast."""
     for name in (
         "watching.watchers.CONFIRM_S", "settings.live.STALE_S", "schedules.scheduler.REQUESTS_S",
@@ -26,7 +26,7 @@ def test_with_a_long_interval_an_idle_process_sends_nothing(place, monkeypatch):
         "settings.catalog.REVIEW_S", "settings.catalog.SETTLING_S",
     ):  # fmt: skip
         monkeypatch.setattr(f"tenure._api.{name}", 0.1)
-    store = place.open(poll_interval=ENDLESS_S)
+    store = site.open(poll_interval=ENDLESS_S)
     flags = store.settings("flags/", Flags)
     store.every(86400, name="report")(lambda: None)
 
@@ -40,8 +40,8 @@ def test_with_a_long_interval_an_idle_process_sends_nothing(place, monkeypatch):
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_settings_and_requested_runs_arrive_at_the_interval(place, shared):
-    store, other, runs = place.open(f"{place.server.url}&poll_interval=0.1", shared=shared), place.open(), []
+def test_settings_and_requested_runs_arrive_at_the_interval(site, shared):
+    store, other, runs = site.open(f"{site.server.url}&poll_interval=0.1", shared=shared), site.open(), []
     flags = store.settings("flags/", Flags)
     store.every(86400, name="report")(lambda: runs.append(1))
     other.json["flags/size"] = 3
@@ -50,6 +50,6 @@ def test_settings_and_requested_runs_arrive_at_the_interval(place, shared):
 
 
 @pytest.mark.parametrize("arguments", [{"poll_interval": 0}, {"poll_interval": 1e6}, {"create": "no"}])
-def test_wrong_values_are_refused(place, arguments):
+def test_wrong_values_are_refused(site, arguments):
     with pytest.raises(InvalidArgument, match=next(iter(arguments))):
-        place.open(**arguments)
+        site.open(**arguments)

@@ -11,7 +11,7 @@ from tests.harness import postgresql_operations as operations
 from tests.harness.postgresql_server import Server, url_of
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import tenure as command
-from tests.integration.postgresql.places import ENDLESS_S, Place, await_lease, await_timeout, statements
+from tests.integration.postgresql.sites import ENDLESS_S, Site, await_lease, await_timeout, statements
 
 from tenure.errors import DiskFull, Refused, Unauthorized
 
@@ -21,35 +21,35 @@ class Flags:
     size: int = 0
 
 
-def read_only_database(place):
-    place.sql(f'CREATE ROLE "{place.name}" LOGIN IN ROLE app')
-    place.sql(f'ALTER ROLE "{place.name}" SET default_transaction_read_only = on')
-    return url_of(place.server.port, place.name), Refused
+def read_only_database(site):
+    site.sql(f'CREATE ROLE "{site.name}" LOGIN IN ROLE app')
+    site.sql(f'ALTER ROLE "{site.name}" SET default_transaction_read_only = on')
+    return url_of(site.server.port, site.name), Refused
 
 
-def reading_role(place):
-    place.sql(f'CREATE ROLE "{place.name}" LOGIN IN ROLE pg_read_all_data')
-    return url_of(place.server.port, place.name), Unauthorized
+def reading_role(site):
+    site.sql(f'CREATE ROLE "{site.name}" LOGIN IN ROLE pg_read_all_data')
+    return url_of(site.server.port, site.name), Unauthorized
 
 
-def full_disk(place):
-    place.sql("CREATE FUNCTION @.refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END'")
-    place.sql("CREATE TRIGGER refuse BEFORE INSERT ON @.log EXECUTE FUNCTION @.refuse()")
-    return place.server.url, DiskFull
+def full_disk(site):
+    site.sql("CREATE FUNCTION @.refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END'")
+    site.sql("CREATE TRIGGER refuse BEFORE INSERT ON @.log EXECUTE FUNCTION @.refuse()")
+    return site.server.url, DiskFull
 
 
 @pytest.mark.parametrize("obstacle", [read_only_database, reading_role, full_disk])
-def test_reads_status_and_backup_work_while_an_epoch_and_an_expiry_are_due(place, tmp_path, obstacle):
-    with place.open() as writer:
+def test_reads_status_and_backup_work_while_an_epoch_and_an_expiry_are_due(site, tmp_path, obstacle):
+    with site.open() as writer:
         writer.json["flags/size"] = 3
         writer.lock("door", ttl=0.2).acquire()
         writer.set("sessions/ada", b"", ex=0.2)
-    place.sql("SELECT pg_sleep(0.3)")
-    place.rewrite("identity", "+ 1)", "+ 2)")  # as a restart does
-    url, refusal = obstacle(place)
-    rows = place.count("log")
+    site.sql("SELECT pg_sleep(0.3)")
+    site.rewrite("identity", "+ 1)", "+ 2)")  # as a restart does
+    url, refusal = obstacle(site)
+    rows = site.count("log")
     shared = obstacle is reading_role
-    store = place.open(url, read_mostly=["flags/"], shared=shared)
+    store = site.open(url, read_mostly=["flags/"], shared=shared)
     assert store.json["flags/size"] == 3
     assert dict(store.items("flags/")) == {b"flags/size": b"3"}
     assert asyncio.run(store.aio.get("flags/size")) == b"3"
@@ -62,38 +62,38 @@ def test_reads_status_and_backup_work_while_an_epoch_and_an_expiry_are_due(place
     ):
         with pytest.raises(refusal):
             call()
-    status = command("status", "--json", place.url(url), timeout=2 * HANG_S)
+    status = command("status", "--json", site.url(url), timeout=2 * HANG_S)
     assert (status.returncode, json.loads(status.stdout)["error"]) == (0, None), status.stderr
     assert "keys" in json.loads(status.stdout)
-    backup = command("backup", str(tmp_path / "file"), "--url", place.url(url), timeout=2 * HANG_S)
+    backup = command("backup", str(tmp_path / "file"), "--url", site.url(url), timeout=2 * HANG_S)
     assert backup.returncode == 0, backup.stderr
-    assert place.count("log") == rows
+    assert site.count("log") == rows
 
 
 def test_after_a_restart_each_read_asks_until_the_database_is_writable(stack):
-    place = Place(stack.enter_context(Server(fsync="off")), stack)
-    store = place.open(read_mostly=["flags/"])
+    site = Site(stack.enter_context(Server(fsync="off")), stack)
+    store = site.open(read_mostly=["flags/"])
     store["flags/a"] = b"1"
     await_lease(store, "flags/a")
-    operations.set_read_only(place.server, True)
-    place.server.crash()
-    place.server.start()
+    operations.set_read_only(site.server, True)
+    site.server.crash()
+    site.server.start()
     wait_until(lambda: store.get("other") or not store._backend.prefix_leases.covers(b"flags/"))
     before = statements(store)
     assert [store["flags/a"] for _ in range(10)] == [b"1"] * 10
     assert statements(store) >= before + 10
-    operations.set_read_only(place.server, False)
+    operations.set_read_only(site.server, False)
     await_lease(store, "flags/a")
 
 
-def test_without_an_epoch_an_instance_requires_the_last_row_that_it_saw(place):
-    url, _ = reading_role(place)
-    with place.open() as writer:
+def test_without_an_epoch_an_instance_requires_the_last_row_that_it_saw(site):
+    url, _ = reading_role(site)
+    with site.open() as writer:
         writer["key"] = b"old"
-    with operations.data_after_truncate(place.server, place.schema), place.open() as writer:
+    with operations.data_after_truncate(site.server, site.schema), site.open() as writer:
         writer["key"] = b"new"
-        reader = place.open(url)
+        reader = site.open(url)
         assert reader["key"] == b"new"
     await_timeout("lacks rows that this instance has seen", reader.get, "key")
-    place.open(failover_pause_s=ENDLESS_S)  # it begins the epoch
+    site.open(failover_pause_s=ENDLESS_S)  # it begins the epoch
     assert reader["key"] == b"old"

@@ -17,16 +17,16 @@ from tenure.errors import StorageError
 COUNT = "[store.increment('count') for _ in range(400)][-1]"
 
 
-def connections(place):
-    return len(place.sql("SELECT FROM pg_stat_activity WHERE application_name = %s", place.name))
+def connections(site):
+    return len(site.sql("SELECT FROM pg_stat_activity WHERE application_name = %s", site.name))
 
 
-def test_the_keeper_may_come_first(place):
-    first = place.worker(url_of(place.server.port), arguments="shared=True, keeper=True")
+def test_the_keeper_may_come_first(site):
+    first = site.worker(url_of(site.server.port), arguments="shared=True, keeper=True")
     folder = Path(first.do("str(store._backend._link.directory.path)"))
     (keeper,) = keepers(folder)
     try:
-        second = place.worker(url_of(place.server.port), arguments="shared=True")
+        second = site.worker(url_of(site.server.port), arguments="shared=True")
         assert second.do("store.increment('count')") == 1
         first.kill()
         assert second.do("store.increment('count'), store.holder_pid") == (2, keeper)
@@ -34,12 +34,12 @@ def test_the_keeper_may_come_first(place):
         os.kill(keeper, signal.SIGTERM)  # or it would wait for further workers
 
 
-def test_workers_share_one_copy_and_count_each_write_once_while_holders_die(place):
-    url = f"{url_of(place.server.port, f'guarded:{PASSWORD}')}&application_name={place.name}"
-    observer = place.open()
-    first, *workers = (place.worker(url, arguments="shared=True") for _ in range(4))
+def test_workers_share_one_copy_and_count_each_write_once_while_holders_die(site):
+    url = f"{url_of(site.server.port, f'guarded:{PASSWORD}')}&application_name={site.name}"
+    observer = site.open()
+    first, *workers = (site.worker(url, arguments="shared=True") for _ in range(4))
     assert {worker.do("store.get('count'), store.holder_pid") for worker in workers} == {(None, first.pid)}
-    assert connections(place) == 1
+    assert connections(site) == 1
     assert set.intersection(*(mapped_stores(worker.pid) for worker in (first, *workers)))
     folder = Path(first.do("str(store._backend._link.directory.path)"))
     for worker in workers:
@@ -57,20 +57,20 @@ def test_workers_share_one_copy_and_count_each_write_once_while_holders_die(plac
     os.kill(keeper, signal.SIGKILL)
     assert max(worker.answer() for worker in workers) == 1200 == int(observer["count"])
     assert [worker.finish() for worker in workers] == [0, 0, 0]
-    wait_until(lambda: not keepers(folder) and connections(place) == 0)
+    wait_until(lambda: not keepers(folder) and connections(site) == 0)
 
 
-def test_stores_of_other_names_or_prefixes_are_not_mixed(place):
-    one, same = place.open(shared=True), place.open(shared=True)
-    others = [place.open(shared=True, read_mostly=["flags/"]), type(place)(place.server, place.stack).open(shared=True)]
+def test_stores_of_other_names_or_prefixes_are_not_mixed(site):
+    one, same = site.open(shared=True), site.open(shared=True)
+    others = [site.open(shared=True, read_mostly=["flags/"]), type(site)(site.server, site.stack).open(shared=True)]
     assert len({store._backend._link for store in (one, same, *others)}) == 3
     one["key"] = b"1"
     assert [store.get("key") for store in (same, *others)] == [b"1", b"1", None]
 
 
-def test_a_folder_that_others_can_enter_is_refused(place, tmp_path, monkeypatch):
+def test_a_folder_that_others_can_enter_is_refused(site, tmp_path, monkeypatch):
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     (tmp_path / f"tenure-{os.geteuid()}").mkdir()
     (tmp_path / f"tenure-{os.geteuid()}").chmod(0o777)
     with pytest.raises(StorageError, match=r"not a private folder.*TMPDIR"):
-        place.open(shared=True)
+        site.open(shared=True)

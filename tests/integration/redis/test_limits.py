@@ -92,10 +92,12 @@ def write_two(transaction: Transaction) -> None:
 
 
 def test_python_is_told_of_a_value_that_is_too_large(tmp_path: Path):
-    place = f"127.0.0.1:{free_port()}"
+    address = f"127.0.0.1:{free_port()}"
     with (
-        tenure.open(tmp_path / "one", redis=place, config=dataclasses.replace(STABLE, max_unit_bytes=100_000)) as store,
-        tenure.connect(place, timeout=HANG_S) as connected,
+        tenure.open(
+            tmp_path / "one", redis=address, config=dataclasses.replace(STABLE, max_unit_bytes=100_000)
+        ) as store,
+        tenure.connect(address, timeout=HANG_S) as connected,
     ):
         for kv in (store, connected):
             kv.set(b"largest", b"v" * 100_000)

@@ -31,7 +31,7 @@ HOST = b"127.0.0.1"
 SWITCH = b"+switch-master"
 
 
-def place(member: Member) -> list[bytes]:
+def address(member: Member) -> list[bytes]:
     return [HOST, str(member.port).encode()]
 
 
@@ -42,7 +42,7 @@ def by_name(port: int, name: str = "mymaster") -> object:
 
 def everybody_knows(made: Members, leader: Member) -> None:
     alive = [m for m in made.members.values() if m.open]
-    wait_until(lambda: all(by_name(m.port) == place(leader) for m in alive))
+    wait_until(lambda: all(by_name(m.port) == address(leader) for m in alive))
 
 
 def test_every_member_names_the_leader_and_the_followers(shared: Members) -> None:
@@ -114,15 +114,15 @@ def test_redis_py_finds_the_leader_and_follows_it(trio: Members) -> None:
 
 def test_the_question_for_the_leader_waits_for_the_election(tmp_path: Path, io_threads: int) -> None:
     with cluster(tmp_path, 3, FAILOVER, is_elected=False, redis_io_threads=io_threads) as made:
-        assert by_name(made.members[1].port) in [place(member) for member in made.members.values()]
+        assert by_name(made.members[1].port) in [address(member) for member in made.members.values()]
         old = made.leader()
         asked = next(member for member in made.members.values() if member is not old)
         with Wire(asked.port) as wire:
             wait_until(lambda: str(wire.call("SENTINEL", "SENTINELS", "x")).count("b'sentinel'") == 2)  # none is down
         old.close()
         answers = []
-        wait_until(lambda: answers.append(by_name(asked.port)) or answers[-1] != place(old))
-        assert answers[-1] in [place(member) for member in made.members.values()]
+        wait_until(lambda: answers.append(by_name(asked.port)) or answers[-1] != address(old))
+        assert answers[-1] in [address(member) for member in made.members.values()]
 
 
 def test_the_wait_for_an_election_has_the_time_limit_of_a_command(tmp_path: Path, io_threads: int) -> None:
@@ -195,7 +195,7 @@ def test_subscribers_are_told_of_a_new_leader(trio: Members) -> None:
         assert isinstance(modern.call("HELLO", 3), dict)
         assert modern.call("SUBSCRIBE", SWITCH) == [b"subscribe", SWITCH, 1]
         trio.hand_over(new)
-        text = b"mymaster " + b" ".join(place(old) + place(new))
+        text = b"mymaster " + b" ".join(address(old) + address(new))
         assert plain.reply() == modern.reply() == [b"message", SWITCH, text]
         assert pattern.reply() == [b"pmessage", b"+switch*", SWITCH, text]
         assert plain.call("UNSUBSCRIBE") == [b"unsubscribe", SWITCH, 0]

@@ -64,8 +64,8 @@ def changes_of(reply):
     return list(zip(reply[2:-3:4], reply[3:-3:4], strict=True))
 
 
-def place_now(wire, *prefixes):
-    """The newest place, once the member follows these prefixes."""
+def cursor_now(wire, *prefixes):
+    """The newest position, once the member follows these prefixes."""
     assert say(wire, "TENURE.POLL", 1, say(wire, *NEWEST)[0], WHOLE, 0, *prefixes) == OK
     return news(wire)[1][-3:-1]
 
@@ -145,9 +145,9 @@ def test_wrong_and_forbidden_waits_are_refused(shared):
 def test_a_poll_waits_for_its_own_prefixes_only(wires):
     waits, other = wires
     prefixes = ("a:", "c:x", b"\xff")
-    place = place_now(waits, *prefixes)
+    cursor = cursor_now(waits, *prefixes)
     for key in ("a:1", "c:x", b"\xff\xff"):
-        assert say(waits, "TENURE.POLL", 2, *place, 60_000, *prefixes) == OK
+        assert say(waits, "TENURE.POLL", 2, *cursor, 60_000, *prefixes) == OK
         other.run("SET a 1; SET b:1 1; SET c: 1; HSET a:hash field 1; SELECT 1; SET a:1 elsewhere; SELECT 0")
         other.call("MSET", "b:2", "1", key, "new")
         tag, reply = news(waits)
@@ -156,17 +156,17 @@ def test_a_poll_waits_for_its_own_prefixes_only(wires):
             [(key if isinstance(key, bytes) else key.encode(), b"new")],
             0,
         )
-        place = reply[-3:-1]
+        cursor = reply[-3:-1]
     other.call("SET", "b:3", "1")
-    assert say(waits, "TENURE.POLL", 3, *place, 20, *prefixes) == OK
-    assert news(waits) == [3, [place[0] + 1, WHOLE, 0]]
+    assert say(waits, "TENURE.POLL", 3, *cursor, 20, *prefixes) == OK
+    assert news(waits) == [3, [cursor[0] + 1, WHOLE, 0]]
 
 
 def test_nested_prefixes_of_different_clients_are_all_woken(one):
     with greeted(one) as writer, greeted(one) as a, greeted(one) as b, greeted(one) as c, greeted(one) as d:
         polls = {"": a, "ab": b, "abb": c, "abc": d}
         for prefix, wire in polls.items():
-            assert say(wire, "TENURE.POLL", 1, *place_now(wire, prefix), 60_000, prefix) == OK
+            assert say(wire, "TENURE.POLL", 1, *cursor_now(wire, prefix), 60_000, prefix) == OK
         writer.call("SET", "abcd", "1")
         for wire in (a, b, d):
             assert changes_of(news(wire)[1]) == [(b"abcd", b"1")]
@@ -176,20 +176,20 @@ def test_nested_prefixes_of_different_clients_are_all_woken(one):
 
 def test_writes_elsewhere_never_compact_a_poll(wires):
     waits, other = wires
-    place = place_now(waits, "a", "c")
+    cursor = cursor_now(waits, "a", "c")
     for size in (1_500_000, 1_500_000, 3_000_000, 1_500_000):  # between two polls; the largest leaves a summary
         assert other.call("SET", "b", bytes(size)) == OK
     assert other.call("SET", "b", "") == OK
-    assert say(waits, "TENURE.POLL", 1, *place, 0, "a", "c") == OK
-    assert news(waits) == [1, [place[0] + 5, WHOLE, 0]]
+    assert say(waits, "TENURE.POLL", 1, *cursor, 0, "a", "c") == OK
+    assert news(waits) == [1, [cursor[0] + 5, WHOLE, 0]]
     other.run("SET a 1")
     assert other.call("SET", "b", bytes(3_000_000)) == OK
     other.run("SET c 2")
-    assert say(waits, "TENURE.POLL", 2, place[0] + 5, WHOLE, 0, "a", "c") == OK
+    assert say(waits, "TENURE.POLL", 2, cursor[0] + 5, WHOLE, 0, "a", "c") == OK
     reply = news(waits)[1]
     assert changes_of(reply) == [(b"a", b"1"), (b"c", b"2")]
     assert say(waits, "TENURE.POLL", 3, *reply[-3:-1], 60_000, "a", "c") == OK
-    assert other.call("SET", "b", bytes(1_500_000)) == OK  # the place is refreshed long before it leaves the journal
+    assert other.call("SET", "b", bytes(1_500_000)) == OK  # the position is refreshed long before it leaves the journal
     assert news(waits) == [3, [reply[-3] + 1, WHOLE, 0]]
     assert say(waits, "TENURE.POLL", 4, reply[-3] + 1, WHOLE, 60_000, "a", "c") == OK
     other.call("SET", "c", bytes(3_000_000))
@@ -198,7 +198,7 @@ def test_writes_elsewhere_never_compact_a_poll(wires):
 
 def test_a_member_that_closes_answers_its_waits(one):
     with greeted(one) as wire:
-        assert say(wire, "TENURE.POLL", 5, *place_now(wire, "a"), 60_000, "a") == OK
+        assert say(wire, "TENURE.POLL", 5, *cursor_now(wire, "a"), 60_000, "a") == OK
         assert say(wire, "DBSIZE") == 0
         one.close(at_once=False)
         with pytest.raises((EOFError, ConnectionError)):  # noqa: PT012 - with threads, the last reply may be lost

@@ -114,7 +114,7 @@ def test_the_last_counts_are_sent_at_exit_and_the_credit_is_released(cluster, ad
 
 @pytest.mark.parametrize(("limit", "cost"), [(10_000, 900), (3, 1)])
 @pytest.mark.parametrize("handler", ["raise KeyboardInterrupt", "passed.append(call().allowed)"])
-def test_a_signal_handler_at_every_place(addresses, handler, limit, cost):
+def test_a_signal_handler_at_every_point(addresses, handler, limit, cost):
     """The call is the first of its key, a later one, or a refused one."""
     body = f"""
         import itertools, sys, threading

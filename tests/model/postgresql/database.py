@@ -28,17 +28,17 @@ class Database:
     def execute(self, statement: Statement, checked: float | None = None) -> Reply:
         """`checked` is the clock at which the row's time was checked, if its commit has taken long."""
         on, row, clock = self.world.on, statement.row, self.clock()
-        place = statement.last.n - self.log[0].n
+        position = statement.last.n - self.log[0].n
         known = statement.identity == self.identity
-        found = 0 <= place < len(self.log) and (self.log[place].hash == statement.last.hash or not on("hash"))
-        is_free = place == len(self.log) - 1 if found else place < -1 and not on("predecessor")
+        found = 0 <= position < len(self.log) and (self.log[position].hash == statement.last.hash or not on("hash"))
+        is_free = position == len(self.log) - 1 if found else position < -1 and not on("predecessor")
         mistimed, is_read_only = False, self.world.now < self.read_only_until
         if row is not None and known and is_free and not is_read_only:
             lag = (checked or clock) - row.skew - row.time
             mistimed = lag < 0 or (lag > row.slack and on("slack"))
             if not mistimed:
                 self._append(row)
-        rows = tuple(self.log[place + 1 :]) if found else None
+        rows = tuple(self.log[position + 1 :]) if found else None
         if rows is not None and known and self.log[-1] is not row and not is_read_only:
             self._posts += [(clock + POST, post) for post in statement.posts if rows or mistimed or post.waits]
         self._posts = [(until, post) for until, post in self._posts if until > clock]

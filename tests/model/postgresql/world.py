@@ -39,10 +39,10 @@ class World:
         self._has_slow_commits = seed % 5 == 0  # of closing rows; readers see the lease until then
         self.database = Database(self)
         self.instances = [Instance(self) for _ in range(3)]
-        for place in range(3):
-            self._repeat(pick((0.03, 0.2, 3)), partial(self._call, place, Instance.read))
-            self._repeat(pick((0.3, 3, 20)), partial(self._call, place, self._write))
-            self._repeat(pick((0.05, 0.05, 3, 100)), partial(self._call, place, Instance.use_lock))
+        for position in range(3):
+            self._repeat(pick((0.03, 0.2, 3)), partial(self._call, position, Instance.read))
+            self._repeat(pick((0.3, 3, 20)), partial(self._call, position, self._write))
+            self._repeat(pick((0.05, 0.05, 3, 100)), partial(self._call, position, Instance.use_lock))
         of_database = (
             self._cut,
             self.database.restart,
@@ -102,9 +102,9 @@ class World:
 
     # ---- callers and faults
 
-    def _call(self, place: int, call: Callable[[Instance], None]) -> None:
-        if self.instances[place].frozen_until <= self.now:
-            call(self.instances[place])
+    def _call(self, position: int, call: Callable[[Instance], None]) -> None:
+        if self.instances[position].frozen_until <= self.now:
+            call(self.instances[position])
 
     def _write(self, instance: Instance) -> None:
         instance.request(self.random.choice((Kind.SET, Kind.SET_WITH_TTL, Kind.SET_IF_EVEN, Kind.SET_IF_EVEN)))

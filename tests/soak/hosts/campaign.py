@@ -54,8 +54,8 @@ class FaultsOfHosts(Campaign):
         addresses = [f"127.0.0.1:{port}" for port in ports]
         self.machines = []
         for at in range(3):
-            places = {"members": addresses[:3], "redis": addresses[3 + at], "admin": addresses[6 + at]}
-            machine = Machine(folder, id=at + 1, **places, **self.common)
+            endpoints = {"members": addresses[:3], "redis": addresses[3 + at], "admin": addresses[6 + at]}
+            machine = Machine(folder, id=at + 1, **endpoints, **self.common)
             self.machines.append(stack.enter_context(contextlib.closing(machine)))
         self.relays = [stack.enter_context(RespProxy(port)) for port in ports[3:6]]
         for relay in self.relays:

@@ -58,7 +58,7 @@ EQ = {"ComparisonOperator": "EQUAL", "AttributeValueList": []}
         ("ListTables", {"Limit": 101}, "'101'", "limit", "value less than or equal to 100"),
     ],
 )
-def test_a_constraint_is_told_with_value_and_place(db, operation, members, value, where, constraint):
+def test_a_constraint_is_told_with_value_and_path(db, operation, members, value, where, constraint):
     with invalid(
         f"^1 validation error detected: Value {value} at '{where}' failed to satisfy constraint: .*{constraint}"
     ):

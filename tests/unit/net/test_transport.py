@@ -84,14 +84,14 @@ def test_it_listens_on_numeric_addresses_only(address: str) -> None:
         endpoint(1, address=address)
 
 
-@pytest.mark.parametrize("place", [("", 1), ("127.0.0.1", 0)])
-def test_an_address_that_cannot_be_dialled_is_refused(place: tuple[str, int]) -> None:
+@pytest.mark.parametrize("address", [("", 1), ("127.0.0.1", 0)])
+def test_an_address_that_cannot_be_dialled_is_refused(address: tuple[str, int]) -> None:
     one = endpoint(1)
     with pytest.raises(OSError, match="Invalid argument"):
-        one.add_peer(2, *place)
+        one.add_peer(2, *address)
     one.add_peer(2, "127.0.0.1", 1)
     with pytest.raises(OSError, match="Invalid argument"):
-        one.set_peer_destinations(2, place)
+        one.set_peer_destinations(2, address)
     assert one.whereabouts(2)["places"] == [("127.0.0.1", 1, None)]
 
 

@@ -14,7 +14,7 @@ NAMES = [b"p%d" % i for i in range(300)]
 UNITS = [b"m", b"km", b"KM", b"ft", b"mi"]
 
 
-def place(rng: random.Random) -> list[bytes]:
+def point(rng: random.Random) -> list[bytes]:
     """Random coordinates: many around one town, others anywhere, including the poles and the date line."""
     if rng.random() < 0.01:
         return rng.choice([[b"181", b"0"], [b"0", b"86"], [b"x", b"0"], [b"0", b""]])
@@ -40,7 +40,7 @@ def request(rng: random.Random) -> list[bytes]:
     shape = rng.choice(
         [[b"BYRADIUS", radius, unit], [b"BYBOX", radius, height, unit], [b"BYBOX", radius, radius, b"km"]]
     )
-    middle = rng.choice([[b"FROMMEMBER", one], [b"FROMLONLAT", *place(rng)]])
+    middle = rng.choice([[b"FROMMEMBER", one], [b"FROMLONLAT", *point(rng)]])
     more = rng.sample([b"WITHCOORD", b"WITHDIST", b"WITHHASH"], rng.randrange(4))
     order = some(rng, [b"ASC"], [b"DESC"], [b"COUNT", b"3"], [b"COUNT", b"0"], [b"ANY"], [b"COUNT", b"5", b"DESC"])
     words = [middle, shape, more, order]
@@ -49,8 +49,8 @@ def request(rng: random.Random) -> list[bytes]:
     key = b"none" if rng.random() < 0.03 else b"g"
     return rng.choice(
         [
-            [b"GEOADD", b"g", *some(rng, [b"NX"], [b"XX", b"CH"], [b"NX", b"XX"]), *place(rng), one],
-            [b"GEOADD", b"g", *place(rng), one, *place(rng), other],
+            [b"GEOADD", b"g", *some(rng, [b"NX"], [b"XX", b"CH"], [b"NX", b"XX"]), *point(rng), one],
+            [b"GEOADD", b"g", *point(rng), one, *point(rng), other],
             [b"GEOPOS", key, one, other],
             [b"GEOHASH", key, one, other],
             [b"GEODIST", key, one, other, *some(rng, [unit])],
@@ -59,8 +59,8 @@ def request(rng: random.Random) -> list[bytes]:
             [b"GEOSEARCH", key, *options],
             [b"GEOSEARCH", key, *options, *rng.choice(words)],
             [b"GEOSEARCHSTORE", b"t", key, *middle, *shape, *order, *some(rng, [b"STOREDIST"])],
-            [b"GEORADIUS", key, *place(rng), radius, unit, *more, *order],
-            [b"GEORADIUS_RO", key, *place(rng), radius, unit, *order, *some(rng, [b"STORE", b"t"])],
+            [b"GEORADIUS", key, *point(rng), radius, unit, *more, *order],
+            [b"GEORADIUS_RO", key, *point(rng), radius, unit, *order, *some(rng, [b"STORE", b"t"])],
             [b"GEORADIUSBYMEMBER", key, one, radius, unit, *order, *some(rng, [b"STORE", b"t"], [b"STOREDIST", b"t"])],
             [b"ZRANGE", b"t", b"0", b"-1"],
         ]

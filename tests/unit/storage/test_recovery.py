@@ -144,7 +144,7 @@ def test_batches_of_a_recycled_file_are_not_read(written, open_log, folder):
     assert not any(young.read_bytes()[end:])
 
 
-def test_a_batch_of_the_same_file_at_another_place_is_not_read(written, open_log):
+def test_a_batch_of_the_same_file_at_another_offset_is_not_read(written, open_log):
     path, data, found = written
     begin, end = found[-1]
     moved = bytearray(data)

@@ -108,9 +108,9 @@ class Requests(random.Random):
         stored = self.choice([Pinned(state, 0).get(key), value])
         database, seconds = self.choice([0, 1, 15]), b"%d" % self.choice([-1, 0, 1, 60, 2**62])
         (first, end), ms = self.bounds(), b"%d" % self.ttl()
-        places = [(max(0, state.version + 1 - self.randrange(12)), WHOLE) for _ in range(5)]
-        places += [change.place for change, _ in islice(reversed(state.journal), 5)]
-        after = [b"%d" % part for part in self.choice(places)]
+        positions = [(max(0, state.version + 1 - self.randrange(12)), WHOLE) for _ in range(5)]
+        positions += [change.place for change, _ in islice(reversed(state.journal), 5)]
+        after = [b"%d" % part for part in self.choice(positions)]
         footprint, order = transaction.encode(*self.reads(state, 0), {}), self.choice([b"+", b"-"])
         return self.choice(
             [

@@ -44,7 +44,7 @@ def look_around(tree: VersionedMap, model: dict[bytes, bytes], key: bytes) -> No
 
 
 @pytest.mark.parametrize("size", range(1, 19))
-def test_a_key_that_leaves_a_common_prefix_at_any_byte_finds_its_place(size):
+def test_a_key_that_leaves_a_common_prefix_at_any_byte_finds_its_position(size):
     prefix = b"m" * size
     for at in range(size):
         tree = VersionedMap()

@@ -284,7 +284,7 @@ def test_a_watcher_of_prefixes_passes_over_the_keys_between_them(group):
     group.write(b"MSET", b"a1", b"", b"b", b"", b"c/", b"", b"c/12", b"")
     group.write(b"SET", b"b", b"")
     assert [key for key, _ in seen(watcher)] == [b"a1", b"c/12"]
-    assert watcher.place[0] == group.machine.version
+    assert watcher.position[0] == group.machine.version
 
 
 def test_a_small_write_is_not_lost_for_sharing_its_entry_with_a_large_one(group):
@@ -302,7 +302,7 @@ def test_writes_to_another_database_use_up_no_history(group, size, count):
     current, page = Watcher(group.machine, 1), encode((b"SET", b"k", bytes(size)), 1)
     for _ in range(count):
         group.host.propose(page, FIRST_MS)
-    assert (seen(current), current.place[0]) == ([], group.machine.version)
+    assert (seen(current), current.position[0]) == ([], group.machine.version)
     group.write(b"SET", b"k", b"second")
     assert seen(Watcher(group.machine, 0)) == [(b"k", b"first"), (b"k", b"second")]
     assert seen(current) == seen(Watcher(group.machine, 2)) == [(b"k", b"second")]

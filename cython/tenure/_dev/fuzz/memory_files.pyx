@@ -122,10 +122,10 @@ cdef MemoryFile* memory_nth(MemoryFolder* folder, size_t n) noexcept nogil:
 # ---- the table of operations
 
 cdef MemoryFile* file_of(int fd) noexcept nogil:
-    cdef size_t place = <size_t> (fd - FIRST_DESCRIPTOR)
-    if fd < FIRST_DESCRIPTOR or place >= entered.handles.size or entered.handles.data[place] < 0:
+    cdef size_t slot = <size_t> (fd - FIRST_DESCRIPTOR)
+    if fd < FIRST_DESCRIPTOR or slot >= entered.handles.size or entered.handles.data[slot] < 0:
         return NULL
-    return &entered.files.data[entered.handles.data[place]]
+    return &entered.files.data[entered.handles.data[slot]]
 
 
 cdef int do_open(const char* path, OpenHow how, int* fd) noexcept nogil:

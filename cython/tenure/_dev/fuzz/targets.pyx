@@ -58,14 +58,14 @@ cdef Description[COUNT] descriptions
 
 
 cdef void describe(
-        int place, const char* name, Target run, Resealer reseal, uint64_t bytes_per_byte, uint64_t base_bytes,
+        int slot, const char* name, Target run, Resealer reseal, uint64_t bytes_per_byte, uint64_t base_bytes,
         uint64_t longest_input) noexcept nogil:
-    descriptions[place].name = name
-    descriptions[place].run = run
-    descriptions[place].reseal = reseal
-    descriptions[place].bytes_per_byte = bytes_per_byte
-    descriptions[place].base_bytes = base_bytes
-    descriptions[place].longest_input = longest_input
+    descriptions[slot].name = name
+    descriptions[slot].run = run
+    descriptions[slot].reseal = reseal
+    descriptions[slot].bytes_per_byte = bytes_per_byte
+    descriptions[slot].base_bytes = base_bytes
+    descriptions[slot].longest_input = longest_input
 
 
 describe(0, b"canary", fuzz_canary, NULL, 0, 0, 16)
@@ -95,7 +95,7 @@ cdef const Description* find(str name) except NULL:
     return &descriptions[NAMES.index(name)]
 
 
-NAMES = tuple([(<bytes> descriptions[place].name).decode() for place in range(COUNT)])
+NAMES = tuple([(<bytes> descriptions[slot].name).decode() for slot in range(COUNT)])
 
 
 def run(str name not None, bytes data not None) -> int:

@@ -321,7 +321,7 @@ cdef int remember(Checker* c, uint32_t* index) noexcept nogil:
     cdef size_t size = c.words + 2
     cdef size_t count = c.configs.size // size
     cdef uint64_t* fresh = c.configs.data + c.configs.size
-    cdef size_t i, place
+    cdef size_t i, slot
     if (count + 1) * 2 > c.mask + 1:
         if <int64_t> ((count + 1) * size * 8 + (c.mask + 1) * 8) > c.max_bytes or count > 0x7ffffff0u:
             return BOUND_HIT
@@ -330,18 +330,18 @@ cdef int remember(Checker* c, uint32_t* index) noexcept nogil:
         c.mask = c.mask * 2 + 1
         memset(c.table.data, 0, (c.mask + 1) * sizeof(uint32_t))
         for i in range(count):
-            place = <size_t> digest(c.configs.data + i * size, size) & c.mask
-            while c.table.data[place]:
-                place = (place + 1) & c.mask
-            c.table.data[place] = <uint32_t> (i + 1)
+            slot = <size_t> digest(c.configs.data + i * size, size) & c.mask
+            while c.table.data[slot]:
+                slot = (slot + 1) & c.mask
+            c.table.data[slot] = <uint32_t> (i + 1)
     if <int64_t> ((c.configs.size + size) * 8) > c.max_bytes:
         return BOUND_HIT
-    place = <size_t> digest(fresh, size) & c.mask
-    while c.table.data[place]:
-        if memcmp(c.configs.data + (c.table.data[place] - 1) * size, fresh, size * 8) == 0:
+    slot = <size_t> digest(fresh, size) & c.mask
+    while c.table.data[slot]:
+        if memcmp(c.configs.data + (c.table.data[slot] - 1) * size, fresh, size * 8) == 0:
             return SEEN_BEFORE
-        place = (place + 1) & c.mask
-    c.table.data[place] = <uint32_t> (count + 1)
+        slot = (slot + 1) & c.mask
+    c.table.data[slot] = <uint32_t> (count + 1)
     c.configs.size += size
     index[0] = <uint32_t> count
     return FRESH

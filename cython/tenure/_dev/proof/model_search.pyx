@@ -55,7 +55,7 @@ cdef size_t MAX_RECORDS = 4294967280
 
 cdef struct Order:
     int at[MODEL_MEMBERS]           # the member at each position
-    int place[MODEL_MEMBERS]        # the position of each member
+    int position[MODEL_MEMBERS]     # the position of each member
     uint8_t mask[16]                # a set of members, by position
 
 
@@ -94,7 +94,7 @@ cdef uint8_t* put_member(uint8_t* out, const World* w, const Member* m, const Or
     out[3] = o.mask[m.grants] | m.release_term << 4 | m.word_term << 6
     out[4] = m.own_index | m.late_term << 4 | m.late_current << 6
     out[5] = m.promise
-    out[6] = (0 if m.promise_holder == 0 else o.place[m.promise_holder - 1] + 1) | m.promise_term << 4
+    out[6] = (0 if m.promise_holder == 0 else o.position[m.promise_holder - 1] + 1) | m.promise_term << 4
     out[7] = m.word
     out[8] = m.late
     out = put_log(out + 9, m.log, m.length, o)
@@ -149,7 +149,7 @@ cdef size_t pack(const World* w, const State* s, const Order* o, uint8_t* packed
         out[0] = b.sent | o.mask[s.timeout_now[t]] << 4
         out += 1
         if b.sent:
-            out[0] = o.place[b.sender] | o.mask[b.recipients] << 4
+            out[0] = o.position[b.sender] | o.mask[b.recipients] << 4
             out[1] = b.length | b.commit << 4
             out[2] = b.stamp
             out = put_log(out + 3, b.log, b.length, o)
@@ -157,7 +157,7 @@ cdef size_t pack(const World* w, const State* s, const Order* o, uint8_t* packed
     out[0] = s.writes | s.restarts << 4
     out[1] = s.transfers | s.changes << 4
     out[2] = s.stale | s.diverged << 1 | s.shown << 4
-    out[3] = s.reader | (o.place[s.reader_at] if s.reader else 0) << 4
+    out[3] = s.reader | (o.position[s.reader_at] if s.reader else 0) << 4
     out[4] = s.reader_floor | s.reader_index << 4
     out[5] = s.chosen_length | s.gifts << 4
     return put_log(out + 6, s.chosen, s.chosen_length, o) - packed
@@ -215,7 +215,7 @@ cdef list entries(const LogEntry* log, int length):
     return [entry_seen(log[i]) for i in range(length)]
 
 
-cdef int place_of(name, tuple names) except -1:
+cdef int position_of(name, tuple names) except -1:
     if name not in names:
         raise ValueError(f"{name!r} is none of {', '.join(filter(None, names))}")
     return names.index(name)
@@ -262,7 +262,7 @@ cdef int fill_orders(int members, Order* orders) noexcept nogil:
             if i < members:
                 o.at[i] = rest % members
                 rest //= members
-            o.place[o.at[i]] = i
+            o.position[o.at[i]] = i
             seen |= 1u << o.at[i]
         if seen != (1u << MODEL_MEMBERS) - 1:
             continue
@@ -270,7 +270,7 @@ cdef int fill_orders(int members, Order* orders) noexcept nogil:
             o.mask[set_] = 0
             for i in range(MODEL_MEMBERS):
                 if set_ >> i & 1:
-                    o.mask[set_] |= 1 << o.place[i]
+                    o.mask[set_] |= 1 << o.position[i]
         orders[count] = o
         count += 1
     return count
@@ -334,11 +334,11 @@ cdef class Search:
         self.w.voters = (1 << <int>world["voters"]) - 1
         self.w.learners = ((1 << <int>world["learners"]) - 1) << <int>world["voters"]
         for name in world["change_kinds"]:
-            self.w.change_kinds |= 1u << place_of(name, CHANGES)
+            self.w.change_kinds |= 1u << position_of(name, CHANGES)
         for name in gaps:
-            self.w.gaps |= <uint64_t>1 << place_of(name, GAPS)
+            self.w.gaps |= <uint64_t>1 << position_of(name, GAPS)
         for name in INVARIANTS[1:] if judged is None else judged:
-            self.w.judged |= 1u << place_of(name, INVARIANTS)
+            self.w.judged |= 1u << position_of(name, INVARIANTS)
         if not (
             1 <= world["voters"] and 0 <= world["learners"] and world["voters"] + world["learners"] <= self.w.members
             and self.w.members <= MODEL_MEMBERS and 1 <= self.w.max_term <= MODEL_TERMS and 0 <= self.w.max_log <= MODEL_LOG

@@ -141,7 +141,7 @@ STATUSES = ("ok", "fail", "unknown")
 VIAS = ("log", "lease", "read_index")
 
 
-def _place_of_fate(fate: dict) -> tuple:
+def _sort_key_of_fate(fate: dict) -> tuple:
     return fate["from_"], fate["to"], fate["type"], fate["at_ns"], fate["nth"]
 
 
@@ -283,7 +283,7 @@ cdef class Simulator:
             client.label = call.client
             client.target = call.target
             stored = stored and w.calls.push(call) and w.clients.push(client)
-        for each in sorted(fates, key=_place_of_fate):
+        for each in sorted(fates, key=_sort_key_of_fate):
             fate = each
             if not (0 <= fate.from_ < w.count and 0 <= fate.to < w.count and 0 <= fate.type < MESSAGE_TYPES):
                 raise ValueError(f"no such link or type: {each}")

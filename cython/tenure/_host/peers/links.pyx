@@ -97,14 +97,14 @@ cdef bint is_dialled(const PeerLinks* n, uint64_t id) noexcept nogil:
 
 cdef uint32_t add_destination(Destination* destinations, uint32_t count, const RosterEntry* entry) noexcept nogil:
     """Add an address unless it is empty or already listed. Returns the new count."""
-    cdef Destination* place = &destinations[count]
+    cdef Destination* destination = &destinations[count]
     cdef uint32_t i
     if entry == NULL or entry.address[0] == 0 or count == ROUTE_DESTINATIONS:
         return count
-    memset(place, 0, sizeof(Destination))
-    roster_split(entry, place.host, &place.port)
+    memset(destination, 0, sizeof(Destination))
+    roster_split(entry, destination.host, &destination.port)
     for i in range(count):
-        if destinations[i].port == place.port and strcmp(destinations[i].host, place.host) == 0:
+        if destinations[i].port == destination.port and strcmp(destinations[i].host, destination.host) == 0:
             return count
     return count + 1
 
@@ -309,7 +309,7 @@ cdef Blob* links_peers(
         const PeerLinks* n, const Vec[Replica]* replicas, Transport* t, int64_t monotonic_ns) noexcept nogil:
     cdef PeerReport report
     cdef PeerStatistics statistics
-    cdef const Destination* place
+    cdef const Destination* destination
     cdef const Route* route
     cdef Vec[char] out
     cdef Blob* blob = NULL
@@ -323,17 +323,17 @@ cdef Blob* links_peers(
             route = transport_route(t, n.dialled.data[i])
             if route == NULL or not transport_statistics(t, n.dialled.data[i], &statistics):
                 continue
-            place = &route.met if statistics.connected else &route.destinations[0].at
-            size = <uint16_t>strlen(place.host)
+            destination = &route.met if statistics.connected else &route.destinations[0].at
+            size = <uint16_t>strlen(destination.host)
             report.id = n.dialled.data[i]
             report.for_ns = monotonic_ns - statistics.since_ns
             report.connected = statistics.connected
             report.belongs = outside or is_configured(replicas, n.dialled.data[i])
             report.last_error = 0 if statistics.connected else <uint8_t>route.destinations[0].last_error
-            report.port = place.port
+            report.port = destination.port
             report.host_bytes = size
             out.put(&report, sizeof(report))
-            out.put(place.host, size)
+            out.put(destination.host, size)
         blob = blob_copy(&out)
     out.release()
     return blob

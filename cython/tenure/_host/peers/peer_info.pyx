@@ -32,7 +32,7 @@ cdef enum:
 
 # ---- greetings and refusals
 
-cdef size_t place_of(const PeerInfos* a, uint64_t id) noexcept nogil:
+cdef size_t position_of(const PeerInfos* a, uint64_t id) noexcept nogil:
     cdef size_t at = 0
     while at < a.all.size and a.all.data[at].id < id:
         at += 1
@@ -40,13 +40,13 @@ cdef size_t place_of(const PeerInfos* a, uint64_t id) noexcept nogil:
 
 
 cdef const PeerInfo* peer_info_of(const PeerInfos* a, uint64_t id) noexcept nogil:
-    cdef size_t at = place_of(a, id)
+    cdef size_t at = position_of(a, id)
     return &a.all.data[at] if at < a.all.size and a.all.data[at].id == id else NULL
 
 
 cdef PeerInfo* meet(PeerInfos* a, uint64_t id) noexcept nogil:
     """Find or add a host's record. Null if the table is full."""
-    cdef size_t at = place_of(a, id)
+    cdef size_t at = position_of(a, id)
     cdef PeerInfo new
     if at == a.all.size or a.all.data[at].id != id:
         memset(&new, 0, sizeof(new))

@@ -29,7 +29,7 @@ cdef enum:
     ENTRY_BYTES = 26            # and the address
 
 
-cdef size_t place_of(const Roster* roster, uint64_t id) noexcept nogil:
+cdef size_t position_of(const Roster* roster, uint64_t id) noexcept nogil:
     cdef size_t at = 0
     while at < roster.entries.size and roster.entries.data[at].id < id:
         at += 1
@@ -37,7 +37,7 @@ cdef size_t place_of(const Roster* roster, uint64_t id) noexcept nogil:
 
 
 cdef const RosterEntry* roster_find(const Roster* roster, uint64_t id) noexcept nogil:
-    cdef size_t at = place_of(roster, id)
+    cdef size_t at = position_of(roster, id)
     return &roster.entries.data[at] if at < roster.entries.size and roster.entries.data[at].id == id else NULL
 
 
@@ -102,7 +102,7 @@ cdef RosterCode roster_set(
         Roster* roster, uint64_t id, uint64_t index, uint64_t start, const char* address, size_t size) noexcept nogil:
     cdef RosterEntry entry
     cdef RosterEntry* known = NULL
-    cdef size_t at = place_of(roster, id)
+    cdef size_t at = position_of(roster, id)
     if id == 0 or (size != 0 and not is_address(address, size)):
         return ROSTER_MALFORMED
     memset(&entry, 0, sizeof(entry))
@@ -126,7 +126,7 @@ cdef RosterCode roster_set(
 
 
 cdef RosterCode roster_claim(Roster* roster, uint64_t id, uint64_t start, const char* address, size_t size) noexcept nogil:
-    cdef size_t at = place_of(roster, id)
+    cdef size_t at = position_of(roster, id)
     cdef RosterEntry* known
     if size == 0 or not is_address(address, size):
         return ROSTER_MALFORMED

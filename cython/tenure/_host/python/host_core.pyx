@@ -32,7 +32,7 @@ from tenure._core.wakeup cimport loop_wakeup_notify, wakeup_notify, wakeup_wait
 from tenure._host.arrivals cimport host_listen
 from tenure._host.evaluator cimport evaluator_new
 from tenure._host.forwarder cimport forwarder_new
-from tenure._host.front_end cimport MAX_FRONT_ENDS, FrontEnd, HostPlace
+from tenure._host.front_end cimport MAX_FRONT_ENDS, FrontEnd, HostContext
 from tenure._host.gauges cimport gauge_set
 from tenure._host.host cimport host_free, host_new, host_start, host_stop
 from tenure._host.host_state cimport MAX_GROUPS, HostConfig
@@ -82,8 +82,8 @@ BOOK_MEMBERS = int(ROSTER_MEMBERS)
 SNAPSHOT = SUBMIT_SNAPSHOT
 
 
-cdef bytes written(tuple place):
-    host, port = place
+cdef bytes written(tuple endpoint):
+    host, port = endpoint
     return b"[%b]:%d" % (host, port) if b":" in host else b"%b:%d" % (host, port)
 
 
@@ -245,12 +245,12 @@ cdef class HostCore(GroupCore):
         cdef bytes address
         self.host.peer_links.self_id = self.host.directory.member_id
         self.host.peer_links.reconfigured = True
-        for id, place in addresses.items():
-            address = written(place)
+        for id, endpoint in addresses.items():
+            address = written(endpoint)
             if id != self.host.peer_links.self_id and not links_give(&self.host.peer_links, id, address, len(address)):
                 raise ValueError(f"{address!r} is not a valid address for member {id}")
         if roster is None:
-            roster = [(id, 0, 0, written(place)) for id, place in addresses.items() if id != self.host.peer_links.self_id]
+            roster = [(id, 0, 0, written(endpoint)) for id, endpoint in addresses.items() if id != self.host.peer_links.self_id]
         for id, index, start, address in roster:
             code = roster_set(&self.host.peer_links.roster, id, index, start, address, len(address))
             if code == ROSTER_MALFORMED:
@@ -399,20 +399,20 @@ cdef class HostCore(GroupCore):
         return 0
 
     cdef int open_fronts(self, tuple fronts) except -1:
-        cdef HostPlace place
+        cdef HostContext endpoint
         cdef FrontEnd front
         if len(fronts) > MAX_FRONT_ENDS:
             raise ValueError("too many front ends")
-        place.epoll_fd = self.host.epoll_fd
-        place.wakeup = &self.host.shared.wakeup
-        place.groups = <uint32_t>self.host.replicas.size
-        place.member = self.member
-        place.forwarder = self.host.replicas.data[0].forwarder
-        place.evaluator = self.host.replicas.data[0].evaluator
-        place.transport = self.host.transport
+        endpoint.epoll_fd = self.host.epoll_fd
+        endpoint.wakeup = &self.host.shared.wakeup
+        endpoint.groups = <uint32_t>self.host.replicas.size
+        endpoint.member = self.member
+        endpoint.forwarder = self.host.replicas.data[0].forwarder
+        endpoint.evaluator = self.host.replicas.data[0].evaluator
+        endpoint.transport = self.host.transport
         for front in fronts:
-            place.number = self.host.fronts_count
-            front.open(&place, &self.host.fronts[place.number])
+            endpoint.number = self.host.fronts_count
+            front.open(&endpoint, &self.host.fronts[endpoint.number])
             self.host.fronts_count += 1
         return 0
 

@@ -20,7 +20,7 @@ cdef class SnapshotPieces:
 
 cdef class MachineEdge:
     cdef HostCore core
-    cdef Directory place            # a copy: the host's own is gone when it has stopped
+    cdef Directory directory        # a copy: the host's own is gone when it has stopped
     cdef uint64_t first_index       # of the snapshot that the member begins with; 0 = none
     cdef uint64_t first_term
     cdef uint32_t generation        # of the batch that was taken last

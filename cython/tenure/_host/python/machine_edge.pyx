@@ -53,7 +53,7 @@ cdef class SnapshotPieces:
         name.index = index
         name.term = term
         with nogil:
-            self.source = snapshot_open(&edge.place, edge.core.member.group, &name, &error)
+            self.source = snapshot_open(&edge.directory, edge.core.member.group, &name, &error)
         if self.source == NULL:
             raise storage_exception(&error)
         head = self.take(8)
@@ -141,7 +141,7 @@ cdef class MachineEdge:
     def __cinit__(self, HostCore core not None):
         """Before the host is started."""
         self.core = core
-        self.place = core.host.directory[0]
+        self.directory = core.host.directory[0]
         self.first_index = core.member.snapshots.latest.index
         self.first_term = core.member.snapshots.latest.term
 

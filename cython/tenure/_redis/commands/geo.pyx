@@ -13,8 +13,8 @@ from tenure._redis.call cimport (
 from tenure._redis.commands.sorted_sets cimport Adding, add_all
 from tenure._redis.encodings.floats cimport FLOAT_BYTES, spell_long
 from tenure._redis.encodings.geohash cimport (
-    MAX_CELLS, Cell, Place, cells_around, distance_between, is_on_the_map, latitude_distance, place_at, place_geohash,
-    place_score,
+    MAX_CELLS, Cell, Point, cells_around, distance_between, is_on_the_map, latitude_distance, point_at, point_geohash,
+    point_score,
 )
 from tenure._redis.encodings.scored cimport SCORE_BYTES, Scored, member_of, score_of, score_order, spell_order, store_scored
 from tenure._redis.table cimport declare
@@ -24,13 +24,13 @@ from tenure._store.node cimport Item, Key
 
 # ---------------------------------------------------------------------------------------------------------- arguments
 
-cdef bint take_place(Call* c, uint32_t i, Place* place) noexcept nogil:
+cdef bint take_point(Call* c, uint32_t i, Point* point) noexcept nogil:
     cdef char text[800]
-    if not take_float(c, c.arguments[i], &place.longitude) or not take_float(c, c.arguments[i + 1], &place.latitude):
+    if not take_float(c, c.arguments[i], &point.longitude) or not take_float(c, c.arguments[i + 1], &point.latitude):
         return False
-    if is_on_the_map(place[0]):
+    if is_on_the_map(point[0]):
         return True
-    snprintf(text, sizeof(text), b"ERR invalid longitude,latitude pair %f,%f", place.longitude, place.latitude)
+    snprintf(text, sizeof(text), b"ERR invalid longitude,latitude pair %f,%f", point.longitude, point.latitude)
     reply_error(c, text)
     return False
 
@@ -50,15 +50,15 @@ cdef bint take_unit(Call* c, Key word, double* metres) noexcept nogil:
     return True
 
 
-cdef inline Item* places_of(Call* c, Key key, bint* refused) noexcept nogil:
+cdef inline Item* points_of(Call* c, Key key, bint* refused) noexcept nogil:
     return read_typed(c, key, TYPE_SORTED_SET, refused)
 
 
-cdef bint find_place(Call* c, const Item* item, Key member, Place* place) noexcept nogil:
+cdef bint find_point(Call* c, const Item* item, Key member, Point* point) noexcept nogil:
     cdef Element element
     if item == NULL or not element_find(c.base, item, member, &element):
         return False
-    place[0] = place_at(<uint64_t>score_of(&element))
+    point[0] = point_at(<uint64_t>score_of(&element))
     return True
 
 
@@ -69,7 +69,7 @@ cdef void geoadd(Call* c) noexcept nogil:
     cdef uint32_t i = 2
     cdef Adding how
     cdef Scored one
-    cdef Place place
+    cdef Point point
     memset(&how, 0, sizeof(how))
     memset(&members, 0, sizeof(members))
     memset(&one, 0, sizeof(one))
@@ -87,11 +87,11 @@ cdef void geoadd(Call* c) noexcept nogil:
         reply_syntax(c)
         return
     while i < c.count:
-        if not take_place(c, i, &place):
+        if not take_point(c, i, &point):
             members.release()
             return
         one.member = c.arguments[i + 2]
-        one.score = <double>place_score(place)
+        one.score = <double>point_score(point)
         if not changed(c, members.push(one)):
             members.release()
             return
@@ -108,10 +108,10 @@ cdef void reply_coordinate(Call* c, double degrees) noexcept nogil:
     reply_number(c, spelled)
 
 
-cdef void reply_place(Call* c, Place place) noexcept nogil:
+cdef void reply_point(Call* c, Point point) noexcept nogil:
     reply_array(c, 2)
-    reply_coordinate(c, place.longitude)
-    reply_coordinate(c, place.latitude)
+    reply_coordinate(c, point.longitude)
+    reply_coordinate(c, point.latitude)
 
 
 cdef void reply_distance(Call* c, double distance) noexcept nogil:
@@ -124,24 +124,24 @@ cdef void reply_distance(Call* c, double distance) noexcept nogil:
 
 cdef void geopos(Call* c) noexcept nogil:
     cdef bint refused
-    cdef Item* item = places_of(c, c.arguments[1], &refused)
-    cdef Place place
+    cdef Item* item = points_of(c, c.arguments[1], &refused)
+    cdef Point point
     cdef uint32_t i
     if refused:
         return
     reply_array(c, c.count - 2)
     for i in range(2, c.count):
-        if find_place(c, item, c.arguments[i], &place):
-            reply_place(c, place)
+        if find_point(c, item, c.arguments[i], &point):
+            reply_point(c, point)
         else:
             reply_nil_array(c)
 
 
 cdef void geohash(Call* c) noexcept nogil:
     cdef bint refused
-    cdef Item* item = places_of(c, c.arguments[1], &refused)
+    cdef Item* item = points_of(c, c.arguments[1], &refused)
     cdef char letters[11]
-    cdef Place place
+    cdef Point point
     cdef Key text
     cdef uint32_t i
     if refused:
@@ -150,8 +150,8 @@ cdef void geohash(Call* c) noexcept nogil:
     text.size = sizeof(letters)
     reply_array(c, c.count - 2)
     for i in range(2, c.count):
-        if find_place(c, item, c.arguments[i], &place):
-            place_geohash(place, letters)
+        if find_point(c, item, c.arguments[i], &point):
+            point_geohash(point, letters)
             reply_bulk(c, text)
         else:
             reply_nil(c)
@@ -161,16 +161,16 @@ cdef void geodist(Call* c) noexcept nogil:
     cdef double metres = 1
     cdef bint refused
     cdef Item* item
-    cdef Place a, b
+    cdef Point a, b
     if c.count == 5 and not take_unit(c, c.arguments[4], &metres):
         return
     if c.count > 5:
         reply_syntax(c)
         return
-    item = places_of(c, c.arguments[1], &refused)
+    item = points_of(c, c.arguments[1], &refused)
     if refused:
         return
-    if find_place(c, item, c.arguments[2], &a) and find_place(c, item, c.arguments[3], &b):
+    if find_point(c, item, c.arguments[2], &a) and find_point(c, item, c.arguments[3], &b):
         reply_distance(c, distance_between(a, b) / metres)
     else:
         reply_nil(c)
@@ -186,7 +186,7 @@ cdef enum Order:
 
 cdef struct Search:
     Item* item                  # null: the key does not exist
-    Place middle
+    Point middle
     double metres               # metres per unit
     double radius               # in metres; negative for a box
     double width
@@ -195,7 +195,7 @@ cdef struct Search:
     bint from_member
     bint shaped                 # a radius or a box was given
     bint distances              # WITHDIST, and so on
-    bint places
+    bint with_coordinates
     bint scores
     Order order
     bint any                    # ANY: stop at the first matches
@@ -244,7 +244,7 @@ cdef bint take_box(Call* c, uint32_t i, Search* s) noexcept nogil:
 
 cdef bint take_member(Call* c, Key member, Search* s) noexcept nogil:
     s.placed = s.from_member = True
-    if s.item == NULL or find_place(c, s.item, member, &s.middle):
+    if s.item == NULL or find_point(c, s.item, member, &s.middle):
         return True
     reply_error(c, b"ERR could not decode requested zset member")
     return False
@@ -258,7 +258,7 @@ cdef uint32_t take_plain_option(Call* c, uint32_t i, Search* s) noexcept nogil:
     elif is_word(word, b"withhash"):
         s.scores = True
     elif is_word(word, b"withcoord"):
-        s.places = True
+        s.with_coordinates = True
     elif is_word(word, b"any"):
         s.any = True
     elif is_word(word, b"asc"):
@@ -298,7 +298,7 @@ cdef bint take_option(Call* c, uint32_t* i, Asked asked, Search* s) noexcept nog
     if searches and is_word(word, b"fromlonlat") and left >= 2 and not s.from_member:
         i[0] += 3
         s.placed = True
-        return take_place(c, at + 1, &s.middle)
+        return take_point(c, at + 1, &s.middle)
     if searches and is_word(word, b"byradius") and left >= 2 and not boxed:
         i[0] += 3
         return take_radius(c, at + 1, s)
@@ -311,7 +311,7 @@ cdef bint take_option(Call* c, uint32_t* i, Asked asked, Search* s) noexcept nog
 
 cdef bint search_fits(Call* c, Asked asked, const Search* s) noexcept nogil:
     cdef char text[160]
-    if s.target.bytes != NULL and (s.distances or s.places or s.scores):
+    if s.target.bytes != NULL and (s.distances or s.with_coordinates or s.scores):
         snprintf(
             text, sizeof(text), b"ERR %s is not compatible with WITHDIST, WITHHASH and WITHCOORD options",
             <const char*>b"GEOSEARCHSTORE" if asked == SEARCH_STORE else <const char*>b"STORE option in GEORADIUS")
@@ -336,12 +336,12 @@ cdef bint take_search(Call* c, Asked asked, Search* s) noexcept nogil:
     cdef bint refused
     memset(s, 0, sizeof(Search))
     s.metres = 1
-    s.item = places_of(c, c.arguments[source], &refused)
+    s.item = points_of(c, c.arguments[source], &refused)
     if refused:
         return False
     if asked == BY_RADIUS:
         s.placed = True
-        if not take_place(c, 2, &s.middle) or not take_radius(c, 4, s):
+        if not take_point(c, 2, &s.middle) or not take_radius(c, 4, s):
             return False
         i = 6
     elif asked == BY_MEMBER:
@@ -365,21 +365,21 @@ cdef struct Found:
     Key member
     double score
     double distance             # metres
-    Place place
+    Point point
 
 cdef extern from "<algorithm>" namespace "std" nogil:
     void sort_found "std::sort"(Found* begin, Found* end, bint (*before)(Found a, Found b) noexcept nogil) noexcept
 
 
-cdef bint is_inside(const Search* s, Place place, double* distance) noexcept nogil:
-    cdef Place same_latitude = s.middle
-    distance[0] = distance_between(s.middle, place)
+cdef bint is_inside(const Search* s, Point point, double* distance) noexcept nogil:
+    cdef Point same_latitude = s.middle
+    distance[0] = distance_between(s.middle, point)
     if s.radius >= 0:
         return distance[0] <= s.radius
-    same_latitude.latitude = place.latitude
+    same_latitude.latitude = point.latitude
     return (
-        latitude_distance(place.latitude, s.middle.latitude) <= s.height / 2
-        and distance_between(place, same_latitude) <= s.width / 2
+        latitude_distance(point.latitude, s.middle.latitude) <= s.height / 2
+        and distance_between(point, same_latitude) <= s.width / 2
     )
 
 
@@ -398,8 +398,8 @@ cdef bint search_cell(Call* c, const Search* s, Cell cell, Vec[Found]* found) no
             break
         one.member = member_of(&element)
         one.score = score_of(&element)
-        one.place = place_at(<uint64_t>one.score)
-        if is_inside(s, one.place, &one.distance) and not found.push(one):
+        one.point = point_at(<uint64_t>one.score)
+        if is_inside(s, one.point, &one.distance) and not found.push(one):
             return False
         walk_next(&w)
     return True
@@ -433,7 +433,7 @@ cdef bint find_all(Call* c, const Search* s, Vec[Found]* found) noexcept nogil:
 
 
 cdef void reply_found(Call* c, const Search* s, const Vec[Found]* found) noexcept nogil:
-    cdef uint32_t more = s.distances + s.places + s.scores
+    cdef uint32_t more = s.distances + s.with_coordinates + s.scores
     cdef Found* one
     cdef uint64_t i
     reply_array(c, found.size)
@@ -446,8 +446,8 @@ cdef void reply_found(Call* c, const Search* s, const Vec[Found]* found) noexcep
             reply_distance(c, one.distance / s.metres)
         if s.scores:
             reply_integer(c, <int64_t>one.score)
-        if s.places:
-            reply_place(c, one.place)
+        if s.with_coordinates:
+            reply_point(c, one.point)
 
 
 cdef void store_found(Call* c, const Search* s, const Vec[Found]* found) noexcept nogil:

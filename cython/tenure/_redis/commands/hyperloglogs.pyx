@@ -54,7 +54,7 @@ cdef bint put_registers(Call* c, const Item* item, const uint8_t* registers) noe
     return done
 
 
-cdef bint put_groups(Call* c, const uint8_t* registers, const uint32_t* places, uint32_t count) noexcept nogil:
+cdef bint put_groups(Call* c, const uint8_t* registers, const uint32_t* positions, uint32_t count) noexcept nogil:
     """Update a few registers of a dense string, so that the log gets only those and not all 12 KB."""
     cdef char bytes[3]
     cdef Key piece
@@ -62,17 +62,17 @@ cdef bint put_groups(Call* c, const uint8_t* registers, const uint32_t* places, 
     piece.bytes = bytes
     piece.size = sizeof(bytes)
     for i in range(count):
-        hyperloglog_group(registers, places[i] // 4, bytes)
+        hyperloglog_group(registers, positions[i] // 4, bytes)
         if not changed(c, splice_string(
-                &c.store.head, c.database, c.arguments[1], SKETCH_HEAD + 3 * (places[i] // 4), piece.size, piece)):
+                &c.store.head, c.database, c.arguments[1], SKETCH_HEAD + 3 * (positions[i] // 4), piece.size, piece)):
             return False
     return True
 
 
 cdef void pfadd(Call* c) noexcept nogil:
     cdef uint8_t registers[REGISTERS]
-    cdef uint32_t places[FEW]
-    cdef uint32_t i, place, raised = 0
+    cdef uint32_t positions[FEW]
+    cdef uint32_t i, position, raised = 0
     cdef uint8_t rank
     cdef Item* item
     cdef Key value
@@ -81,18 +81,18 @@ cdef void pfadd(Call* c) noexcept nogil:
     if not merge_key(c, c.arguments[1], False, registers, &item):
         return
     for i in range(2, c.count):
-        place = register_of(c.arguments[i], &rank)
-        if rank > registers[place]:
-            registers[place] = rank
+        position = register_of(c.arguments[i], &rank)
+        if rank > registers[position]:
+            registers[position] = rank
             if raised < FEW:
-                places[raised] = place
+                positions[raised] = position
             raised += 1
     if item != NULL and raised == 0:
         reply_integer(c, 0)
         return
     value = string_of(c, item)
     if item != NULL and is_dense(value) and not has_count(value) and raised <= FEW:
-        done = put_groups(c, registers, places, raised)
+        done = put_groups(c, registers, positions, raised)
     else:
         done = put_registers(c, item, registers)
     if done:

@@ -140,7 +140,7 @@ declare(b"object|refcount", refcount, 3, FLAG_READ, 2, 2, 1, GROUP_GENERIC, b"2.
 
 
 cdef enum:
-    PLACE_BYTES = 8             # of an entry in a tree
+    TREE_ENTRY_BYTES = 8        # of an entry in a tree
     USUAL_SAMPLES = 5
 
 
@@ -166,7 +166,7 @@ cdef uint64_t bytes_of_elements(Call* c, const Item* item, int64_t samples) noex
     cdef Walk w
     walk_first(&w, c.base, item)
     while seen < most and walk_element(&w, &element):
-        bytes += sizeof(Item) + PLACE_BYTES + element.key.size + element.value.size
+        bytes += sizeof(Item) + TREE_ENTRY_BYTES + element.key.size + element.value.size
         seen += 1
         walk_next(&w)
     return bytes * count // seen if seen else 0
@@ -188,7 +188,7 @@ cdef void usage(Call* c) noexcept nogil:
     if item == NULL:
         reply_nil(c)
         return
-    bytes = item_bytes(item) + PLACE_BYTES
+    bytes = item_bytes(item) + TREE_ENTRY_BYTES
     if item.form == FORM_BLOB:
         bytes += blob_of_item(c.base, item).size
     elif item.type != TYPE_STRING and not is_packed(item):

@@ -10,7 +10,7 @@ a lock. If the client is gone when the lock is granted, its member releases it.
         -> keys and values, that of a collection nil; then the version of the state, how many live keys this part of it has,
            and the next key or nil. `most` 0: the version, and how many there are in all
     TENURE.CHANGES version number first end
-        -> version, number, key and value (nil: deleted) of the next committed changes after this place; then the place from
+        -> version, number, key and value (nil: deleted) of the next committed changes after this cursor; then the cursor from
            which to continue, and whether there may be more already. The leader answers from its journal, without waiting
     TENURE.CALL request, TENURE.TAKE request -> the answer
     TENURE.LOCKS -> for each lock that is held: its name, its token, and the milliseconds until it expires

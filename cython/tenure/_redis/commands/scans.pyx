@@ -35,7 +35,7 @@ cdef enum:
     RANDOM_ATTEMPTS = 100
 
 cdef struct Scan:
-    uint64_t place              # the cursor; 0 at the start and at the end
+    uint64_t cursor             # the cursor; 0 at the start and at the end
     uint64_t count              # how many to examine, including expired ones
     Key pattern
     bint any_name               # there is no pattern
@@ -80,15 +80,15 @@ cdef bint scan_keys(Call* c, Scan* s, Vec[Key]* found) noexcept nogil:
     cdef Cursor cursor
     cdef Item* item
     cdef Key key
-    scan_seek(&cursor, c.base, keys_of(c), BY_KEY, s.place, s.prefix)
-    s.place = 0
+    scan_seek(&cursor, c.base, keys_of(c), BY_KEY, s.cursor, s.prefix)
+    s.cursor = 0
     while cursor.depth:
         item = cursor_item(&cursor)
         key = item_key(item, BY_KEY)
         if not has_prefix(s, key):
             break
         if s.count == 0:
-            s.place = scan_cursor(c.base, keys_of(c), key)
+            s.cursor = scan_cursor(c.base, keys_of(c), key)
             break
         s.count -= 1
         if fits(s, key) and (s.type.bytes == NULL or is_word(s.type, type_name(item.type))):
@@ -157,8 +157,8 @@ cdef void randomkey(Call* c) noexcept nogil:
 
 # ---------------------------------------------------------------------------------------------------------- arguments
 
-cdef bint take_place(Call* c, Key argument, uint64_t* place) noexcept nogil:
-    if parse_unsigned(argument, place):
+cdef bint take_cursor(Call* c, Key argument, uint64_t* cursor) noexcept nogil:
+    if parse_unsigned(argument, cursor):
         return True
     reply_error(c, b"ERR invalid cursor")
     return False
@@ -197,11 +197,11 @@ cdef bint take_options(Call* c, uint32_t i, bint keys, Scan* s) noexcept nogil:
     return True
 
 
-cdef void reply_place(Call* c, uint64_t place) noexcept nogil:
+cdef void reply_cursor(Call* c, uint64_t cursor) noexcept nogil:
     cdef char text[24]
     cdef Key spelled
     spelled.bytes = text
-    spelled.size = <uint32_t>snprintf(text, sizeof(text), b"%llu", <unsigned long long>place)
+    spelled.size = <uint32_t>snprintf(text, sizeof(text), b"%llu", <unsigned long long>cursor)
     reply_array(c, 2)
     reply_bulk(c, spelled)
 
@@ -211,10 +211,10 @@ cdef void scan(Call* c) noexcept nogil:
     cdef Scan s
     memset(&found, 0, sizeof(found))
     begin_scan(&s)
-    if not take_place(c, c.arguments[1], &s.place) or not take_options(c, 2, True, &s):
+    if not take_cursor(c, c.arguments[1], &s.cursor) or not take_options(c, 2, True, &s):
         return
     if scan_keys(c, &s, &found):
-        reply_place(c, s.place)
+        reply_cursor(c, s.cursor)
         reply_keys(c, &found)
     found.release()
 
@@ -233,7 +233,7 @@ cdef bint scan_packed(Call* c, const Item* item, Scan* s, Vec[Element]* found) n
     """All at once, as Redis does."""
     cdef Element element
     cdef Walk w
-    s.place = 0
+    s.cursor = 0
     walk_first(&w, c.base, item)
     while walk_element(&w, &element):
         if is_wanted(c, s, name_of(item, &element)) and not found.push(element):
@@ -248,15 +248,15 @@ cdef bint scan_tree(Call* c, const Item* item, Scan* s, Vec[Element]* found) noe
     cdef Cursor cursor
     cdef Item* one
     cdef Key key
-    scan_seek(&cursor, c.base, root, shape, s.place, s.prefix)
-    s.place = 0
+    scan_seek(&cursor, c.base, root, shape, s.cursor, s.prefix)
+    s.cursor = 0
     while cursor.depth:
         one = cursor_item(&cursor)
         key = item_key(one, shape)
         if not has_prefix(s, key):
             break
         if s.count == 0:
-            s.place = scan_cursor(c.base, root, key)
+            s.cursor = scan_cursor(c.base, root, key)
             break
         s.count -= 1
         element.key = item_key(one, BY_FRONT)
@@ -289,17 +289,17 @@ cdef void scan_elements(Call* c, Type type) noexcept nogil:
     cdef Scan s
     memset(&found, 0, sizeof(found))
     begin_scan(&s)
-    if not take_place(c, c.arguments[2], &s.place):
+    if not take_cursor(c, c.arguments[2], &s.cursor):
         return
     item = find_typed(c, c.arguments[1], type, &refused)
     if refused or (item != NULL and not take_options(c, 3, False, &s)):
         return
     s.field_ends = field_ends_find(c.base, c.root, c.database, c.arguments[1])
     if item == NULL:
-        s.place = 0
+        s.cursor = 0
     elif not (scan_tree(c, item, &s, &found) if elements_tree(item) else scan_packed(c, item, &s, &found)):
         c.lost = True
-    reply_place(c, s.place)
+    reply_cursor(c, s.cursor)
     reply_elements(c, item, &found, s.no_values)
     found.release()
 

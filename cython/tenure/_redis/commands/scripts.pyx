@@ -74,7 +74,7 @@ cdef bint is_in_state(Call* c, Script* script) noexcept nogil:
     return True
 
 
-cdef bint make_place(Call* c) noexcept nogil:
+cdef bint free_script_slot(Call* c) noexcept nogil:
     """Make room for one more script from EVAL."""
     cdef Item* item = key_find(c.base, c.root, OWN_DATABASE, EVALUATED)
     cdef uint64_t count = elements_count(c.base, item) if item != NULL else 0
@@ -88,7 +88,7 @@ cdef bint make_place(Call* c) noexcept nogil:
 
 
 cdef bint put_in_state(Call* c, Script* script, Key kind) noexcept nogil:
-    return (kind.bytes != EVALUATED.bytes or make_place(c)) and changed(c, put_element(
+    return (kind.bytes != EVALUATED.bytes or free_script_slot(c)) and changed(c, put_element(
         &c.store.head, OWN_DATABASE, kind, TYPE_HASH, key_of(script.sha, SHA_BYTES), key_of(script.text, script.text_size)))
 
 

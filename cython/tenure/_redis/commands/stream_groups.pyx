@@ -484,7 +484,7 @@ cdef void reply_ids(Call* c, const Vec[Id]* ids) noexcept nogil:
 cdef void claim_all(
         Stream* s, Group* group, const Claim* claim, Id first, int64_t limit, Vec[Id]* deleted) noexcept nogil:
     """Examines at most ten times as many entries as it may return."""
-    cdef RecordKey prefix = group_key(PENDING_RECORD, group.number), key = pending_key(group.number, first), place
+    cdef RecordKey prefix = group_key(PENDING_RECORD, group.number), key = pending_key(group.number, first), record_key
     cdef size_t begin = s.call.reply.size, end
     cdef int64_t looks = limit * 10
     cdef uint64_t claimed = 0, before
@@ -495,8 +495,8 @@ cdef void claim_all(
     while looks and limit and record_at(&w, &prefix, &element):
         id = id_in(&element)
         before = claimed
-        place = entry_key(id)
-        if not record_find(s, &place, &element):
+        record_key = entry_key(id)
+        if not record_find(s, &record_key, &element):
             limit -= 1
             if not changed(s.call, deleted.push(id)):
                 return

@@ -32,7 +32,7 @@ cdef struct Reading:
     uint32_t keys               # the position of the first key
     uint32_t streams
 
-cdef struct Place:
+cdef struct StreamCursor:
     Id behind
     bint fresh                  # `>`: entries that were never delivered to the group
 
@@ -133,12 +133,12 @@ cdef void reply_meaningless(Call* c, int id) noexcept nogil:
     reply_error(c, text)
 
 
-cdef bint take_place(Call* c, const Reading* r, uint32_t i, Place* place) noexcept nogil:
+cdef bint take_cursor(Call* c, const Reading* r, uint32_t i, StreamCursor* cursor) noexcept nogil:
     cdef Key text = c.arguments[r.keys + r.streams + i]
     cdef Element last
     cdef Group group
     cdef Stream s
-    memset(place, 0, sizeof(Place))
+    memset(cursor, 0, sizeof(StreamCursor))
     if not stream_read(&s, c, c.arguments[r.keys + i]):
         return False
     if r.by_group and not group_find(&s, r.group, &group):
@@ -148,19 +148,19 @@ cdef bint take_place(Call* c, const Reading* r, uint32_t i, Place* place) noexce
         if r.by_group:
             reply_meaningless(c, text.bytes[0])
             return False
-        place.behind = s.head.last
+        cursor.behind = s.head.last
         if text.bytes[0] == c"+" and entry_at_end(&s, True, &last):
-            place.behind = id_in(&last)
-            id_step(&place.behind, True)
+            cursor.behind = id_in(&last)
+            id_step(&cursor.behind, True)
         return True
     if text.size == 1 and text.bytes[0] == c">":
         if not r.by_group:
             reply_error(c, b"ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> "
                         b"option.")
             return False
-        place.fresh = True
+        cursor.fresh = True
         return True
-    return take_id(c, text, &place.behind)
+    return take_id(c, text, &cursor.behind)
 
 
 # -------------------------------------------------------------------------------------------------------------- replies
@@ -250,48 +250,48 @@ cdef bint reply_held(Stream* s, const Group* group, const Consumer* consumer, Id
     return True
 
 
-cdef bint read_for_group(Call* c, const Reading* r, const Place* place, Key key, uint64_t* served) noexcept nogil:
-    cdef Id first = place.behind
+cdef bint read_for_group(Call* c, const Reading* r, const StreamCursor* cursor, Key key, uint64_t* served) noexcept nogil:
+    cdef Id first = cursor.behind
     cdef Consumer consumer
     cdef Group group
     cdef Stream s
     stream_open(&s, c, key)
     group_find(&s, r.group, &group)
-    if place.fresh and not has_more(&s, group.last):
+    if cursor.fresh and not has_more(&s, group.last):
         return True
     served[0] += 1
     reply_stream(c, key)
     if not consumer_seen(&s, r.group, &group, r.consumer, &consumer):
         return False
-    if place.fresh:
+    if cursor.fresh:
         return deliver(&s, &group, &consumer, r)
     id_step(&first, False)
     return reply_held(&s, &group, &consumer, first, r.limit)
 
 
-cdef void read_stream(Call* c, const Reading* r, const Place* place, Key key, uint64_t* served) noexcept nogil:
-    cdef Id first = place.behind
+cdef void read_stream(Call* c, const Reading* r, const StreamCursor* cursor, Key key, uint64_t* served) noexcept nogil:
+    cdef Id first = cursor.behind
     cdef Stream s
     if still_lacks(c, key, TYPE_STREAM):
         return
     stream_open(&s, c, key)
-    if has_more(&s, place.behind):
+    if has_more(&s, cursor.behind):
         served[0] += 1
         reply_stream(c, key)
         id_step(&first, False)
         reply_new(&s, first, r.limit)
 
 
-cdef void wait(Call* c, const Reading* r, const Vec[Place]* places) noexcept nogil:
+cdef void wait(Call* c, const Reading* r, const Vec[StreamCursor]* cursors) noexcept nogil:
     """Block for entries after these ids, so that `$` keeps its current meaning."""
     cdef Key note
-    note.bytes = <const char*>places.data
-    note.size = <uint32_t>(places.size * sizeof(Place))
+    note.bytes = <const char*>cursors.data
+    note.size = <uint32_t>(cursors.size * sizeof(StreamCursor))
     if not r.waits or not wait_for(c, c.arguments + r.keys, r.streams, r.timeout_ms, r.by_group, note):
         reply_nil_array(c)
 
 
-cdef void read(Call* c, const Reading* r, const Vec[Place]* places) noexcept nogil:
+cdef void read(Call* c, const Reading* r, const Vec[StreamCursor]* cursors) noexcept nogil:
     cdef size_t begin = c.reply.size
     cdef uint64_t served = 0
     cdef uint32_t i
@@ -299,11 +299,11 @@ cdef void read(Call* c, const Reading* r, const Vec[Place]* places) noexcept nog
         if c.lost:              # one long stream may be named any number of times
             return
         if not r.by_group:
-            read_stream(c, r, &places.data[i], c.arguments[r.keys + i], &served)
-        elif not read_for_group(c, r, &places.data[i], c.arguments[r.keys + i], &served):
+            read_stream(c, r, &cursors.data[i], c.arguments[r.keys + i], &served)
+        elif not read_for_group(c, r, &cursors.data[i], c.arguments[r.keys + i], &served):
             return
     if served == 0:
-        wait(c, r, places)
+        wait(c, r, cursors)
     elif c.protocol == 3:
         reply_map_around(c, begin, served)
     else:
@@ -325,27 +325,27 @@ cdef bint group_remains(Call* c, const Reading* r, Key key) noexcept nogil:
 
 
 cdef void run(Call* c, bint by_group) noexcept nogil:
-    cdef Vec[Place] places
+    cdef Vec[StreamCursor] cursors
     cdef Reading r
-    cdef Place place
+    cdef StreamCursor cursor
     cdef uint32_t i
     cdef Key note = noted(c)
     cdef bint taken
     if not take_reading(c, by_group, &r):
         return
-    memset(&places, 0, sizeof(places))
-    taken = places.reserve(r.streams)
+    memset(&cursors, 0, sizeof(cursors))
+    taken = cursors.reserve(r.streams)
     c.lost = c.full = not taken
     for i in range(r.streams):
         if note.size:       # it was blocked: `$` keeps the meaning that it had then
-            memcpy(&place, note.bytes + i * sizeof(Place), sizeof(Place))
+            memcpy(&cursor, note.bytes + i * sizeof(StreamCursor), sizeof(StreamCursor))
             taken = taken and (not by_group or group_remains(c, &r, c.arguments[r.keys + i]))
         else:
-            taken = taken and take_place(c, &r, i, &place)
-        taken = taken and places.push(place)
+            taken = taken and take_cursor(c, &r, i, &cursor)
+        taken = taken and cursors.push(cursor)
     if taken:
-        read(c, &r, &places)
-    places.release()
+        read(c, &r, &cursors)
+    cursors.release()
 
 
 cdef void xread(Call* c) noexcept nogil:

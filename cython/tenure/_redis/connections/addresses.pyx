@@ -95,7 +95,7 @@ cdef Blob* addresses_new(const AddressBook* b, const Member* m) noexcept nogil:
     cdef const RosterEntry* entry
     cdef AddressTable* table
     cdef int32_t k
-    cdef MemberAddress* place
+    cdef MemberAddress* address
     if blob == NULL:
         return NULL
     memset(blob.bytes(), 0, size)                         # padding, too: tables are compared as bytes
@@ -109,13 +109,13 @@ cdef Blob* addresses_new(const AddressBook* b, const Member* m) noexcept nogil:
         entry = entry_of(b, m, m.raft.progress.data[i].id)
         if entry == NULL:
             continue
-        place = <MemberAddress*>(table + 1) + table.count
+        address = <MemberAddress*>(table + 1) + table.count
         table.count += 1
-        place.id = m.raft.progress.data[i].id
-        place.connected = is_connected(m, place.id)
-        if m.raft.lead == m.id and place.id != m.id:
-            place.reached = m.raft.progress.data[i].match
-        roster_split(entry, place.host, &place.port)
+        address.id = m.raft.progress.data[i].id
+        address.connected = is_connected(m, address.id)
+        if m.raft.lead == m.id and address.id != m.id:
+            address.reached = m.raft.progress.data[i].match
+        roster_split(entry, address.host, &address.port)
     return blob
 
 

@@ -9,7 +9,7 @@ from tenure._redis.call cimport (
     FLAG_NO_SCRIPT, FLAG_PUBSUB, FLAG_READ, FLAG_WRITE, GROUPS, Command,
 )
 from tenure._redis.connections.wording cimport bulk_text, error, is_word, text_key, unknown_subcommand, wrong_arity
-from tenure._redis.key_arguments cimport KeyPlaces, keys_of
+from tenure._redis.key_arguments cimport KeyPositions, keys_of
 from tenure._redis.patterns cimport pattern_fits
 from tenure._redis.table cimport arity_fits, command_at, command_of, commands_count
 from tenure._redis.users.categories cimport CATEGORIES, category_has, category_name, category_of
@@ -185,7 +185,7 @@ cdef bint put_filtered(Vec[char]* out, const Key* words, uint32_t count) noexcep
 cdef bint put_keys(Vec[char]* out, const Key* arguments, uint32_t count) noexcept nogil:
     """Reply with the keys of the command that is given as the arguments."""
     cdef const Command* command = command_of(arguments, count)
-    cdef KeyPlaces addresses
+    cdef KeyPositions addresses
     cdef uint32_t i, found = 0
     cdef bint enough
     if command == NULL:

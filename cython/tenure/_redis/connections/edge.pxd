@@ -1,6 +1,6 @@
 """Declares `RedisFrontEnd`, the Python object for a member's Redis server."""
 
-from tenure._host.front_end cimport FrontCalls, FrontEnd, HostPlace
+from tenure._host.front_end cimport FrontCalls, FrontEnd, HostContext
 from tenure._redis.connections.types cimport Front
 from tenure._store.machine cimport KeyValueMachine
 
@@ -10,4 +10,4 @@ cdef class RedisFrontEnd(FrontEnd):
     cdef KeyValueMachine machine
     cdef dict options
 
-    cdef int open(self, const HostPlace* place, FrontCalls* calls) except -1
+    cdef int open(self, const HostContext* context, FrontCalls* calls) except -1

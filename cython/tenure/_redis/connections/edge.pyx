@@ -77,7 +77,7 @@ cdef class RedisFrontEnd(FrontEnd):
     def __dealloc__(self):
         front_free(self.front)
 
-    cdef int open(self, const HostPlace* place, FrontCalls* calls) except -1:
+    cdef int open(self, const HostContext* context, FrontCalls* calls) except -1:
         cdef FrontConfig config
         cdef SecureContext tls = self.options["tls"]
         cdef bytes address, told
@@ -99,7 +99,7 @@ cdef class RedisFrontEnd(FrontEnd):
             config.name = name
         if tls is not None:
             config.tls = tls.c
-        self.front = front_open(&config, place, self.machine.store, &failure)
+        self.front = front_open(&config, context, self.machine.store, &failure)
         if self.front == NULL:
             raise CoreError("network", failure, failure, f"{address.decode()}:{port}")
         self.front.holders += 1             # the host's reference; not shared yet

@@ -176,7 +176,7 @@ cdef void give_names(Front* f) noexcept nogil:
 
 
 cdef Front* front_open(
-        const FrontConfig* config, const HostPlace* place, Store* store, int* failure) noexcept nogil:
+        const FrontConfig* config, const HostContext* context, Store* store, int* failure) noexcept nogil:
     cdef Front* f = <Front*>calloc(1, sizeof(Front))
     failure[0] = ENOMEM
     if f == NULL:
@@ -185,17 +185,17 @@ cdef Front* front_open(
     tls_context_retain(config.tls)
     f.listen_fd = -1
     f.holders = 1
-    f.epoll_fd = place.epoll_fd
-    f.wakeup = place.wakeup
-    f.member = place.member
-    f.forwarder = place.forwarder
-    f.evaluator = place.evaluator
-    f.transport = place.transport
-    f.groups = place.groups
-    f.token_tag = FIRST_FRONT_TAG + place.number
-    f.address_kind = front_data_kind(place, 0)
-    f.audience_kind = front_data_kind(place, 1)
-    f.member_id = place.member.raft.config.id
+    f.epoll_fd = context.epoll_fd
+    f.wakeup = context.wakeup
+    f.member = context.member
+    f.forwarder = context.forwarder
+    f.evaluator = context.evaluator
+    f.transport = context.transport
+    f.groups = context.groups
+    f.token_tag = FIRST_FRONT_TAG + context.number
+    f.address_kind = front_data_kind(context, 0)
+    f.audience_kind = front_data_kind(context, 1)
+    f.member_id = context.member.raft.config.id
     f.store = store_retain(store)
     f.audience = audience_new()
     f.slow = slow_commands_new()

@@ -256,12 +256,12 @@ cdef bint put_memory(Vec[char]* text, const Front* f) noexcept nogil:
     )
 
 
-cdef bint put_slave(Vec[char]* text, const MemberAddress* place, uint32_t number) noexcept nogil:
+cdef bint put_slave(Vec[char]* text, const MemberAddress* address, uint32_t number) noexcept nogil:
     return (
-        put_text(text, b"slave") and put_number(text, number) and put_text(text, b":ip=") and put_text(text, place.host)
-        and put_text(text, b",port=") and put_number(text, place.port)
-        and put_text(text, b",state=online,offset=" if place.connected else b",state=offline,offset=")
-        and put_number(text, <int64_t>place.reached) and put_text(text, b",lag=0\r\n")
+        put_text(text, b"slave") and put_number(text, number) and put_text(text, b":ip=") and put_text(text, address.host)
+        and put_text(text, b",port=") and put_number(text, address.port)
+        and put_text(text, b",state=online,offset=" if address.connected else b",state=offline,offset=")
+        and put_number(text, <int64_t>address.reached) and put_text(text, b",lag=0\r\n")
     )
 
 

@@ -2,7 +2,7 @@
 
 The member reads each record of the journal once, however many clients poll, and notes for each polled prefix the last
 version that touched it. A poll whose prefixes are untouched skips to the newest version without the journal, so other
-writes cannot compact its place. A prefix stays in the table for a while after its last poll. That covers the moments
+writes cannot compact its position. A prefix stays in the table for a while after its last poll. That covers the moments
 between two polls, and a poll that was cancelled.
 
 A poll is *parked* until one of its prefixes is touched or its time is up. Then the op side fences it like a read.

@@ -20,7 +20,7 @@ cdef enum:
     MAX_TABLE = 1 << 17         # prefixes of all clients
     KEPT_NS = 15000000000       # how long a prefix stays after its last poll
     SWEEP_EVERY_NS = 5000000000
-    # A poll ends once the journal has grown by this much. Its client's place then stays good for other prefixes and members.
+    # A poll ends once the journal has grown by this much. Its client's position then stays good for other prefixes and members.
     REFRESH_WORDS = JOURNAL_WORDS // 4
 
 cdef struct Prefix:
@@ -215,7 +215,7 @@ cdef inline bint is_untouched(const Prefix* prefix, const Op* op) noexcept nogil
 
 
 cdef bint skip_if_untouched(const Polls* p, Op* op) noexcept nogil:
-    """Move the poll's place to the newest version, if nothing between concerns it."""
+    """Move the poll's position to the newest version, if nothing between concerns it."""
     cdef uint32_t i
     for i in range(op.arguments):
         if p == NULL or not is_untouched(find_prefix(p, (<const Key*>op.request)[i]), op):
@@ -256,7 +256,7 @@ cdef void begin_reply(Call* c, Front* f, Op* op) noexcept nogil:
 
 
 cdef JournalCode gather(Front* f, Op* op) noexcept nogil:
-    """Add the next changes to the reply, and advance the place. JOURNAL_READ: the page is full."""
+    """Add the next changes to the reply, and advance the position. JOURNAL_READ: the page is full."""
     cdef JournalCode code = JOURNAL_READ
     cdef const KeyChange* one
     cdef size_t i

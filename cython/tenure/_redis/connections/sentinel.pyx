@@ -45,8 +45,8 @@ cdef bint number_pair(Vec[char]* out, const char* name, int64_t value) noexcept 
     return bulk_text(out, name) and bulk_number(out, value)
 
 
-cdef const char* host_of(const MemberAddress* place, const char* otherwise) noexcept nogil:
-    return otherwise if place == NULL else <const char*>place.host
+cdef const char* host_of(const MemberAddress* address, const char* otherwise) noexcept nogil:
+    return otherwise if address == NULL else <const char*>address.host
 
 
 # ---- ROLE
@@ -99,19 +99,20 @@ cdef void run_id(uint64_t id, char* text) noexcept nogil:
         id >>= 4
 
 
-cdef bint put_instance(Vec[char]* out, const char* name, const MemberAddress* place, const char* kind) noexcept nogil:
+cdef bint put_instance(Vec[char]* out, const char* name, const MemberAddress* address, const char* kind) noexcept nogil:
     """Write the five fields that all kinds of instance have."""
     cdef char id[RUN_ID_BYTES + 1]
-    run_id(place.id, id)
+    run_id(address.id, id)
     return (
-        text_pair(out, b"name", name) and text_pair(out, b"ip", place.host) and number_pair(out, b"port", place.port)
-        and text_pair(out, b"runid", id) and bulk_text(out, b"flags") and put_flags(out, place, kind)
+        text_pair(out, b"name", name) and text_pair(out, b"ip", address.host) and number_pair(out, b"port", address.port)
+        and text_pair(out, b"runid", id) and bulk_text(out, b"flags") and put_flags(out, address, kind)
     )
 
 
-cdef bint put_flags(Vec[char]* out, const MemberAddress* place, const char* kind) noexcept nogil:
+cdef bint put_flags(Vec[char]* out, const MemberAddress* address, const char* kind) noexcept nogil:
     cdef char flags[48]
-    snprintf(flags, sizeof(flags), b"%s%s", kind, <const char*>b"" if place.connected else <const char*>b",s_down,disconnected")
+    snprintf(
+        flags, sizeof(flags), b"%s%s", kind, <const char*>b"" if address.connected else <const char*>b",s_down,disconnected")
     return bulk_text(out, flags)
 
 
@@ -127,16 +128,16 @@ cdef bint put_master(
     )
 
 
-cdef bint put_slave(Vec[char]* out, const MemberAddress* place, const MemberAddress* leader, int32_t protocol) noexcept nogil:
+cdef bint put_slave(Vec[char]* out, const MemberAddress* address, const MemberAddress* leader, int32_t protocol) noexcept nogil:
     cdef char name[ROSTER_ADDRESS_BYTES + 8]
-    snprintf(name, sizeof(name), b"%s:%u", place.host, <unsigned int>place.port)
+    snprintf(name, sizeof(name), b"%s:%u", address.host, <unsigned int>address.port)
     return (
-        emit_map(out, 10, protocol) and put_instance(out, name, place, b"slave")
+        emit_map(out, 10, protocol) and put_instance(out, name, address, b"slave")
         and text_pair(out, b"master-link-status", b"ok" if leader != NULL else b"err")
         and text_pair(out, b"master-host", host_of(leader, b"?"))
         and number_pair(out, b"master-port", leader.port if leader != NULL else 0)
         and number_pair(out, b"slave-priority", 100)
-        and number_pair(out, b"slave-repl-offset", <int64_t>place.reached)
+        and number_pair(out, b"slave-repl-offset", <int64_t>address.reached)
     )
 
 

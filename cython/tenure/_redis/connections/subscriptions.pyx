@@ -52,7 +52,7 @@ cdef bint push_of(Vec[char]* out, int32_t protocol, int32_t count) noexcept nogi
 
 # ------------------------------------------------------------------------------------------------------- subscribing
 
-cdef size_t place_of(const Client* c, const Key* name, uint32_t kind) noexcept nogil:
+cdef size_t position_of(const Client* c, const Key* name, uint32_t kind) noexcept nogil:
     cdef const Subscription* one
     cdef size_t at
     for at in range(c.subscriptions.size):
@@ -121,7 +121,7 @@ cdef bint subscribe(ClientSide* s, Client* c, const Key* arguments, uint32_t cou
         if kind == TO_PATTERN and pattern_refusal(arguments[i]) != NULL:
             return error(&c.output, pattern_refusal(arguments[i]))
     for i in range(1, count):
-        if place_of(c, &arguments[i], kind) == c.subscriptions.size and not add(s, c, &arguments[i], kind):
+        if position_of(c, &arguments[i], kind) == c.subscriptions.size and not add(s, c, &arguments[i], kind):
             return False
         if not confirm(c, kind, False, &arguments[i]):
             return False
@@ -142,7 +142,7 @@ cdef bint unsubscribe(ClientSide* s, Client* c, const Key* arguments, uint32_t c
     if count - 1 > MAX_SUBSCRIPTIONS:          # each name is compared with each subscription
         return error(&c.output, b"ERR a client has at most 10000 subscriptions: name fewer, or none to end them all")
     for i in range(1, count):
-        at = place_of(c, &arguments[i], kind)
+        at = position_of(c, &arguments[i], kind)
         enough = enough and (leave(s, c, at) if at < c.subscriptions.size else confirm(c, kind, True, &arguments[i]))
     if count > 1:
         return enough
@@ -335,11 +335,11 @@ cdef void replay_missed(ClientSide* s, Client* c) noexcept nogil:
     remove_client(&s.subscribing, c)
 
 
-cdef bint put_place(Vec[char]* text, const MemberAddress* place) noexcept nogil:
+cdef bint put_address(Vec[char]* text, const MemberAddress* address) noexcept nogil:
     cdef char digits[20]
     return (
-        emit_raw(text, b" ", 1) and emit_raw(text, place.host, strlen(place.host)) and emit_raw(text, b" ", 1)
-        and emit_raw(text, digits, resp_format(place.port, digits))
+        emit_raw(text, b" ", 1) and emit_raw(text, address.host, strlen(address.host)) and emit_raw(text, b" ", 1)
+        and emit_raw(text, digits, resp_format(address.port, digits))
     )
 
 
@@ -355,7 +355,7 @@ cdef void tell_switch(ClientSide* s, const MemberAddress* old, const MemberAddre
     m.channel = key_of(SWITCH, strlen(SWITCH))
     for k in range(f.names_count):
         text.size = 0
-        if emit_raw(&text, f.names[k], strlen(f.names[k])) and put_place(&text, old) and put_place(&text, new):
+        if emit_raw(&text, f.names[k], strlen(f.names[k])) and put_address(&text, old) and put_address(&text, new):
             m.text = key_of(text.data, text.size)
             tell_here(&m)
     text.release()

@@ -24,7 +24,7 @@ from tenure._redis.connections.types cimport (
     MAX_UNREAD_BYTES, TRACKING_BCAST, TRACKING_BROKEN, TRACKING_NOLOOP, TRACKING_ON, TRACKING_OPTOUT, Tracking,
     remove_client,
 )
-from tenure._redis.key_arguments cimport KeyPlaces, keys_of
+from tenure._redis.key_arguments cimport KeyPositions, keys_of
 from tenure._redis.request cimport put_command_part, transaction_new
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, reader_of, take_bytes
 from tenure._store.tree cimport key_compare, keys_equal
@@ -152,7 +152,7 @@ cdef void register_key(ClientSide* s, Client* c, Key key) noexcept nogil:
 cdef void for_each_key(
         ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count,
         void (*call)(ClientSide* s, Client* c, Key key) noexcept nogil) noexcept nogil:
-    cdef KeyPlaces addresses = keys_of(command, arguments, count)
+    cdef KeyPositions addresses = keys_of(command, arguments, count)
     while addresses.first < addresses.end and not c.tracking.flags & TRACKING_BCAST:
         call(s, c, arguments[addresses.first])
         addresses.first += addresses.step

@@ -127,7 +127,7 @@ struct SideThread {
     bool started;                       // only for the thread that starts and joins it
     std::atomic<uint32_t> stopping;     // the loop: nothing new is begun from here on
     std::atomic<uint32_t> quiet;        // the thread, once it saw that: nothing more comes into the front end's inbox
-    std::atomic<Blob*> addresses;          // the newest table of places with one reference, until the thread takes it; or null
+    std::atomic<Blob*> addresses;  // the newest table of addresses with one reference, until the thread takes it; or null
 };
 
 inline SideThread* side_thread_new() noexcept { return new (std::nothrow) SideThread{}; }

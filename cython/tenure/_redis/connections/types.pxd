@@ -104,7 +104,7 @@ cdef struct Op:
     uint8_t unblocked               # for a blocked command: CLIENT UNBLOCK ended it (UnblockHow)
     uint32_t found                  # of OP_IS_ERRAND: clients that matched; of OP_IS_POLL: changes
     uint32_t visited                # ... sides asked so far
-    uint64_t version                # of OP_IS_POLL: its place in the journal
+    uint64_t version                # of OP_IS_POLL: its position in the journal
     uint64_t change                 # ...
     uint64_t leader                 # a hint that came with the code
     uint64_t held_bytes             # what it may hold until it is answered: its request and its reply
@@ -400,7 +400,7 @@ cdef struct ClientSide:
     uint64_t users_version          # of the group's users, as this side knows them (authentication.pyx)
     int64_t users_checked_at         # the applied index at which it last checked for a newer version
     Blob* addresses                    # a table of `addresses.pyx`, the newest that came here; one reference
-    MemberAddress leader                    # the last one whose place was known; port 0: none yet
+    MemberAddress leader                    # the last one whose address was known; port 0: none yet
     uint64_t keys_found
     uint64_t keys_absent
     Vec[Client*] broadcasts         # its clients that track by prefix

@@ -5,7 +5,7 @@ Nearby points mostly have close scores, so an area is a few score intervals. As 
 
 from libc.stdint cimport uint32_t, uint64_t
 
-cdef struct Place:
+cdef struct Point:
     double longitude            # degrees, -180 to 180
     double latitude             # degrees, up to 85.05112878 either way: the limit of the Mercator projection
 
@@ -17,11 +17,11 @@ cdef struct Cell:
 cdef enum:
     MAX_CELLS = 4
 
-cdef bint is_on_the_map(Place place) noexcept nogil
-cdef uint64_t place_score(Place place) noexcept nogil
-cdef Place place_at(uint64_t score) noexcept nogil          # the centre of this score's cell
-cdef void place_geohash(Place place, char* into) noexcept nogil     # 11 letters, of the usual geohash
-cdef double distance_between(Place a, Place b) noexcept nogil       # metres
+cdef bint is_on_the_map(Point point) noexcept nogil
+cdef uint64_t point_score(Point point) noexcept nogil
+cdef Point point_at(uint64_t score) noexcept nogil          # the centre of this score's cell
+cdef void point_geohash(Point point, char* into) noexcept nogil     # 11 letters, of the usual geohash
+cdef double distance_between(Point a, Point b) noexcept nogil       # metres
 cdef double latitude_distance(double a, double b) noexcept nogil
 # Finds the cells that cover a box of the given half width and half height in metres. Returns their count.
-cdef uint32_t cells_around(Place place, double aside, double along, Cell* cells) noexcept nogil
+cdef uint32_t cells_around(Point point, double aside, double along, Cell* cells) noexcept nogil

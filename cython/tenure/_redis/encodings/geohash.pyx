@@ -16,8 +16,8 @@ cdef inline double radians(double degrees) noexcept nogil:
     return degrees * (M_PI / 180)
 
 
-cdef bint is_on_the_map(Place place) noexcept nogil:
-    return -180 <= place.longitude <= 180 and -TOP <= place.latitude <= TOP
+cdef bint is_on_the_map(Point point) noexcept nogil:
+    return -180 <= point.longitude <= 180 and -TOP <= point.latitude <= TOP
 
 
 # -------------------------------------------------------------------------------------------------------------- scores
@@ -56,19 +56,19 @@ cdef inline double middle_of(uint64_t step, double top) noexcept nogil:
     return max(-top, min(top, (low + high) / 2))
 
 
-cdef uint64_t place_score(Place place) noexcept nogil:
-    return mixed(step_of(place.latitude, TOP), step_of(place.longitude, 180))
+cdef uint64_t point_score(Point point) noexcept nogil:
+    return mixed(step_of(point.latitude, TOP), step_of(point.longitude, 180))
 
 
-cdef Place place_at(uint64_t score) noexcept nogil:
-    cdef Place place
-    place.latitude = middle_of(gathered(score), TOP)
-    place.longitude = middle_of(gathered(score >> 1), 180)
-    return place
+cdef Point point_at(uint64_t score) noexcept nogil:
+    cdef Point point
+    point.latitude = middle_of(gathered(score), TOP)
+    point.longitude = middle_of(gathered(score >> 1), 180)
+    return point
 
 
-cdef void place_geohash(Place place, char* into) noexcept nogil:
-    cdef uint64_t bits = mixed(step_of(place.latitude, 90), step_of(place.longitude, 180))
+cdef void point_geohash(Point point, char* into) noexcept nogil:
+    cdef uint64_t bits = mixed(step_of(point.latitude, 90), step_of(point.longitude, 180))
     cdef uint32_t i
     for i in range(10):
         into[i] = LETTERS[bits >> (47 - 5 * i) & 31]
@@ -81,17 +81,17 @@ cdef double latitude_distance(double a, double b) noexcept nogil:
     return RADIUS * fabs(radians(b) - radians(a))
 
 
-cdef double distance_between(Place a, Place b) noexcept nogil:
+cdef double distance_between(Point a, Point b) noexcept nogil:
     """By the haversine formula."""
     cdef double up = sin((radians(b.latitude) - radians(a.latitude)) / 2)
     cdef double aside = sin((radians(b.longitude) - radians(a.longitude)) / 2)
     return 2 * RADIUS * asin(sqrt(up * up + cos(radians(a.latitude)) * cos(radians(b.latitude)) * aside * aside))
 
 
-cdef uint32_t cells_around(Place place, double aside, double along, Cell* cells) noexcept nogil:
+cdef uint32_t cells_around(Point point, double aside, double along, Cell* cells) noexcept nogil:
     """Use the finest grid in which two rows and two columns cover the area."""
     cdef double up = along / RADIUS * (180 / M_PI) + 1e-6, edge, ratio, east
-    cdef double south = max(place.latitude - up, -TOP), north = min(place.latitude + up, TOP)
+    cdef double south = max(point.latitude - up, -TOP), north = min(point.latitude + up, TOP)
     cdef int64_t rows[2]
     cdef int64_t columns[2]
     cdef int64_t row, column, count
@@ -103,8 +103,8 @@ cdef uint32_t cells_around(Place place, double aside, double along, Cell* cells)
         count = <int64_t>1 << steps
         rows[0] = <int64_t>floor((south + TOP) / (2 * TOP) * count)
         rows[1] = min(<int64_t>floor((north + TOP) / (2 * TOP) * count), count - 1)
-        columns[0] = <int64_t>floor((place.longitude - east + 180) / 360 * count)
-        columns[1] = <int64_t>floor((place.longitude + east + 180) / 360 * count)
+        columns[0] = <int64_t>floor((point.longitude - east + 180) / 360 * count)
+        columns[1] = <int64_t>floor((point.longitude + east + 180) / 360 * count)
         if steps == 0 or (rows[1] - rows[0] <= 1 and columns[1] - columns[0] <= 1 and count > 1):
             break
         steps -= 1

@@ -19,35 +19,35 @@ struct RememberedCursor {
 static RememberedCursor remembered[4096];  // pages are only allocated when they are used
 
 inline RememberedCursor* cursor_enter(std::uint64_t name) noexcept {
-    RememberedCursor* place = &remembered[(name >> 24) % 4096];
-    return place->in_use.exchange(true, std::memory_order_acquire) ? nullptr : place;
+    RememberedCursor* slot = &remembered[(name >> 24) % 4096];
+    return slot->in_use.exchange(true, std::memory_order_acquire) ? nullptr : slot;
 }
 
 inline void cursor_remember(std::uint64_t name, const char* bytes, std::uint32_t size) noexcept {
     if (size > REMEMBERED_BYTES) return;
-    RememberedCursor* place = cursor_enter(name);
-    if (place == nullptr) return;
-    place->name = name;
-    place->size = size;
-    std::memcpy(place->bytes, bytes, size);
-    place->in_use.store(false, std::memory_order_release);
+    RememberedCursor* slot = cursor_enter(name);
+    if (slot == nullptr) return;
+    slot->name = name;
+    slot->size = size;
+    std::memcpy(slot->bytes, bytes, size);
+    slot->in_use.store(false, std::memory_order_release);
 }
 
 // False: it is not known (any more).
 inline bool cursor_recall(std::uint64_t name, char* into, std::uint32_t* size) noexcept {
-    RememberedCursor* place = cursor_enter(name);
-    if (place == nullptr) return false;
-    const bool known = place->name == name;
+    RememberedCursor* slot = cursor_enter(name);
+    if (slot == nullptr) return false;
+    const bool known = slot->name == name;
     if (known) {
-        *size = place->size;
-        std::memcpy(into, place->bytes, place->size);
+        *size = slot->size;
+        std::memcpy(into, slot->bytes, slot->size);
     }
-    place->in_use.store(false, std::memory_order_release);
+    slot->in_use.store(false, std::memory_order_release);
     return known;
 }
 
 inline void cursors_forget() noexcept {
-    for (RememberedCursor& place : remembered) place.name = 0;
+    for (RememberedCursor& slot : remembered) slot.name = 0;
 }
 
 }  // namespace tenure

@@ -32,7 +32,7 @@ cdef enum LuaType:
     LUA_TABLE = 5
     LUA_FUNCTION = 6
 
-cdef struct Place:
+cdef struct DebugInfo:
     # lua_Debug
     int event
     const char* name
@@ -47,7 +47,7 @@ cdef struct Place:
     int call
 
 ctypedef int (*Function)(State* L) noexcept nogil
-ctypedef void (*Hook)(State* L, Place* place) noexcept nogil
+ctypedef void (*Hook)(State* L, DebugInfo* debug) noexcept nogil
 ctypedef void* (*Allocate)(void* self, void* block, size_t old_bytes, size_t new_bytes) noexcept nogil
 
 cdef struct Lua:
@@ -59,7 +59,7 @@ cdef struct Lua:
     void (*setallocf)(State* L, Allocate allocate, void* data) noexcept nogil
     int (*sethook)(State* L, Hook hook, int mask, int count) noexcept nogil
     int (*gc)(State* L, int what, int data) noexcept nogil
-    int (*setmode)(State* L, int place, int mode) noexcept nogil    # luaJIT_setmode
+    int (*setmode)(State* L, int debug, int mode) noexcept nogil    # luaJIT_setmode
     # libraries
     int (*open_base)(State* L) noexcept nogil
     int (*open_table)(State* L) noexcept nogil
@@ -77,8 +77,8 @@ cdef struct Lua:
     int (*argument_error)(State* L, int argument, const char* text) noexcept nogil
     int (*type_error)(State* L, int argument, const char* wanted) noexcept nogil
     int (*loadbuffer)(State* L, const char* text, size_t size, const char* name, const char* mode) noexcept nogil
-    int (*getstack)(State* L, int level, Place* place) noexcept nogil
-    int (*getinfo)(State* L, const char* what, Place* place) noexcept nogil
+    int (*getstack)(State* L, int level, DebugInfo* debug) noexcept nogil
+    int (*getinfo)(State* L, const char* what, DebugInfo* debug) noexcept nogil
     # the stack
     int (*gettop)(State* L) noexcept nogil
     void (*settop)(State* L, int top) noexcept nogil

@@ -1,7 +1,7 @@
 """A matcher for Lua 5.1's patterns that obeys a script's time limit.
 
     item       one byte: a letter, `.`, `%a`, `[set]`; then maybe `*`, `+`, `-` or `?`
-    (...)      captures what is between; `()` captures the place
+    (...)      captures what is between; `()` captures the position
     %1         what was captured, again        %b()   a balanced piece        %f[set]   where a set begins
     ^ $        the beginning (of the pattern alone), the end
 
@@ -37,7 +37,7 @@ cdef enum:
     MAX_DEPTH = 200            # of the matcher's recursion
     MAX_BYTES = 64 << 20       # of what gsub makes
     OPEN = -1                   # sizes of captures
-    PLACE = -2
+    POSITION_CAPTURE = -2
 
 cdef struct Capture:
     const char* at
@@ -222,7 +222,7 @@ cdef const char* match_again(Match* m, const char* s, int digit) noexcept nogil:
     if i < 0 or i >= m.count or m.captures[i].size == OPEN:
         lua.raise_(m.state, b"invalid capture index")
     size = m.captures[i].size
-    if size != PLACE and m.end - s >= size and memcmp(m.captures[i].at, s, size) == 0:
+    if size != POSITION_CAPTURE and m.end - s >= size and memcmp(m.captures[i].at, s, size) == 0:
         return s + size
     return NULL
 
@@ -251,7 +251,7 @@ cdef const char* match_here(Match* m, const char* s, const char* p) noexcept nog
         look_up(m.state, m.interpreter, 1)
         if p[0] == c"(":
             if p + 1 < m.pattern_end and p[1] == c")":
-                return match_opened(m, s, p + 2, PLACE)
+                return match_opened(m, s, p + 2, POSITION_CAPTURE)
             return match_opened(m, s, p + 1, OPEN)
         if p[0] == c")":
             return match_closed(m, s, p + 1)
@@ -309,7 +309,7 @@ cdef void push_capture(Match* m, int i, const char* s, const char* e) noexcept n
         lua.pushlstring(m.state, s, e - s)
     elif m.captures[i].size == OPEN:
         lua.raise_(m.state, b"unfinished capture")
-    elif m.captures[i].size == PLACE:
+    elif m.captures[i].size == POSITION_CAPTURE:
         lua.pushnumber(m.state, <double>(m.captures[i].at - m.begin + 1))
     else:
         lua.pushlstring(m.state, m.captures[i].at, m.captures[i].size)

@@ -8,7 +8,7 @@ from tenure._core.vec cimport Vec
 from tenure._net.resp cimport emit_error
 from tenure._redis.call cimport Call
 from tenure._redis.scripting.lua cimport (
-    LUA_BOOLEAN, LUA_NIL, LUA_NUMBER, LUA_REGISTRY, LUA_STRING, LUA_TABLE, LUA_UPVALUES, Place, lua, pop,
+    LUA_BOOLEAN, LUA_NIL, LUA_NUMBER, LUA_REGISTRY, LUA_STRING, LUA_TABLE, LUA_UPVALUES, DebugInfo, lua, pop,
 )
 from tenure._redis.scripting.lua_interpreter cimport OUTCOME_OPEN, Interpreter, interpreter_of
 from tenure._redis.scripting.lua_replies cimport reply_value
@@ -88,19 +88,19 @@ cdef void put_raised(State* L, Interpreter* i) noexcept nogil:
         put(&i.text, text, strlen(text))
 
 
-cdef void put_place(State* L, Interpreter* i) noexcept nogil:
+cdef void put_location(State* L, Interpreter* i) noexcept nogil:
     """Record the location of the function that raised the error, or of its caller if that is not written in Lua."""
-    cdef Place place
+    cdef DebugInfo debug
     cdef int level = 1
     cdef char line[32]
     put(&i.text, b" script: ", 9)
     put(&i.text, i.name.data, i.name.size)
-    while lua.getstack(L, level, &place):
-        lua.getinfo(L, b"Sl", &place)
-        if place.source[0] == c"@":
+    while lua.getstack(L, level, &debug):
+        lua.getinfo(L, b"Sl", &debug)
+        if debug.source[0] == c"@":
             put(&i.text, b", on ", 5)
-            put(&i.text, place.source, strlen(place.source))
-            snprintf(line, sizeof(line), b":%d.", place.line)
+            put(&i.text, debug.source, strlen(debug.source))
+            snprintf(line, sizeof(line), b":%d.", debug.line)
             put(&i.text, line, strlen(line))
             return
         level += 1
@@ -112,7 +112,7 @@ cdef int keep_error(State* L) noexcept nogil:
     put_raised(L, i)
     while i.text.size and (i.text.data[i.text.size - 1] == c"\n" or i.text.data[i.text.size - 1] == c"\r"):
         i.text.size -= 1
-    put_place(L, i)
+    put_location(L, i)
     i.failed = True
     return 1
 

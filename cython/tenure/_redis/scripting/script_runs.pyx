@@ -10,7 +10,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._redis.call cimport parse_integer, reply_error, reply_ok
-from tenure._redis.scripting.lua cimport LUA_DONE, LUA_REGISTRY, LUA_YIELDED, Place, State, lua, lua_missing
+from tenure._redis.scripting.lua cimport LUA_DONE, LUA_REGISTRY, LUA_YIELDED, DebugInfo, State, lua, lua_missing
 from tenure._redis.scripting.lua_commands cimport raise_error
 from tenure._redis.scripting.lua_interpreter cimport (
     OUTCOME_FULL, OUTCOME_GIVEN_UP, OUTCOME_LATE, OUTCOME_OPEN, OUTCOME_UNDECIDED, SCRIPT_ALLOW_OOM, SCRIPT_DECLARED,
@@ -45,7 +45,7 @@ cdef int64_t busy_after_ms() noexcept nogil:
 
 # ---------------------------------------------------------------------------------------------------------- inside Lua
 
-cdef void check_clock(State* L, Place* place) noexcept nogil:
+cdef void check_clock(State* L, DebugInfo* debug) noexcept nogil:
     """The hook."""
     cdef Interpreter* i = interpreter_of(L)
     cdef int64_t now_ns

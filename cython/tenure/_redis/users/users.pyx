@@ -6,7 +6,7 @@ from libc.string cimport memchr, memcmp, memset, strcmp, strlen, strncmp
 
 from tenure._core.sha256 cimport sha256_text
 from tenure._redis.call cimport is_word
-from tenure._redis.key_arguments cimport KeyPlaces, keys_of
+from tenure._redis.key_arguments cimport KeyPositions, keys_of
 from tenure._redis.patterns cimport pattern_fits
 from tenure._redis.table cimport command_of
 from tenure._redis.users.categories cimport category_has, category_of
@@ -246,7 +246,7 @@ cdef Refusal user_may(
     cdef bint is_pattern = strcmp(command.name, b"psubscribe") == 0
     cdef bint is_heard = is_pattern or strcmp(command.name, b"subscribe") == 0 or strcmp(command.name, b"ssubscribe") == 0
     cdef bint is_told = strcmp(command.name, b"publish") == 0 or strcmp(command.name, b"spublish") == 0
-    cdef KeyPlaces places
+    cdef KeyPositions positions
     cdef uint32_t i
     at[0] = 0
     if u.free:
@@ -262,14 +262,14 @@ cdef Refusal user_may(
         return ALLOWED
     if u.all_keys:
         return ALLOWED
-    places = keys_of(command, arguments, count)
-    i = places.first
-    while i < places.end:
+    positions = keys_of(command, arguments, count)
+    i = positions.first
+    while i < positions.end:
         at[0] = i
         if not fits_any(&u.keys, arguments[i], False):
             return REFUSED_KEY
-        i += places.step
-    at[0] = places.besides
-    if places.besides and not fits_any(&u.keys, arguments[places.besides], False):
+        i += positions.step
+    at[0] = positions.besides
+    if positions.besides and not fits_any(&u.keys, arguments[positions.besides], False):
         return REFUSED_KEY
     return REFUSED_PATTERN if strncmp(command.name, b"sort", 4) == 0 and reads_any_key(arguments, count) else ALLOWED

@@ -21,7 +21,7 @@ from tenure.errors import Closed, InvalidArgument, TenureError, Timeout
 
 if TYPE_CHECKING:
     from tenure._api.backend import Backend
-    from tenure._api.changes import Change, Cursor, Place
+    from tenure._api.changes import Change, Cursor, Position
     from tenure.config import Duration
 
 __all__ = ["AsyncWatch", "Watch"]
@@ -30,12 +30,12 @@ NO_CHANGE = "no key with this prefix has changed in time; the watch goes on"
 BREATH = 100  # an asyncio watch lets other tasks run after this many changes
 
 
-def place_of(after: object) -> Place:
+def position_of(after: object) -> Position:
     """Validate `after`, and return it as a cursor. A list is accepted, since JSON turns tuples into lists."""
-    place = (after, WHOLE) if isinstance(after, int) else tuple(after) if isinstance(after, tuple | list) else ()
-    if len(place) != 2 or not all(isinstance(part, int) and 0 <= part < 1 << 63 for part in place):
+    position = (after, WHOLE) if isinstance(after, int) else tuple(after) if isinstance(after, tuple | list) else ()
+    if len(position) != 2 or not all(isinstance(part, int) and 0 <= part < 1 << 63 for part in position):
         raise InvalidArgument("after: expected the `version` of a snapshot or the `place` of a change", field="after")
-    return place[0], place[1]
+    return position[0], position[1]
 
 
 class Subscriber:
@@ -90,8 +90,8 @@ class Watch(Subscriber):
 
     def __init__(self, backend: Backend, prefix: bytes, after: Cursor | None) -> None:
         super().__init__(backend, prefix)
-        place = place_of(reads.newest_state(backend, None).version if after is None else after)
-        self._subscribe(Subscription(backend, prefix, place))
+        position = position_of(reads.newest_state(backend, None).version if after is None else after)
+        self._subscribe(Subscription(backend, prefix, position))
 
     def next(self, timeout: Duration | None = None) -> Change:
         """Wait for the next `Change`, and return it.
@@ -141,7 +141,7 @@ class AsyncWatch(Subscriber):
 
     def __init__(self, backend: Backend, prefix: bytes, after: Cursor | None) -> None:
         super().__init__(backend, prefix)
-        self._after = None if after is None else place_of(after)
+        self._after = None if after is None else position_of(after)
         self._steps = 0
 
     async def next(self, timeout: Duration | None = None) -> Change:  # noqa: ASYNC109
@@ -169,14 +169,14 @@ class AsyncWatch(Subscriber):
         return None
 
     async def _begin(self, limit_s: float) -> Subscription:
-        backend, place = self._backend, self._after
-        if place is None:
+        backend, position = self._backend, self._after
+        if position is None:
             timeout_s = limit_s if 0 < limit_s < math.inf else None
             view = await backend.fence_async(None if timeout_s is None else now_s() + timeout_s)
-            place = place_of(
+            position = position_of(
                 int((await backend.query_async(NEWEST_VERSION, timeout_s))[0]) if view is None else view.version
             )
-        return self._subscription or self._subscribe(Subscription(backend, self._prefix, place))
+        return self._subscription or self._subscribe(Subscription(backend, self._prefix, position))
 
     async def aclose(self) -> None:
         """End the watch, as `close` does. This name suits `contextlib.aclosing`."""

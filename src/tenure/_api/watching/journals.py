@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tenure._api.backend import Backend
-    from tenure._api.changes import Place
+    from tenure._api.changes import Position
     from tenure._api.watching.prefixes import WatchedPrefixes
     from tenure._store.reading import View
     from tenure._store.watching import Interest, Watcher
@@ -116,18 +116,18 @@ class ChangeReader:
     """Reads the changes of some prefixes page by page, and continues in the new journal if the replica is replaced.
 
     Attributes:
-        place: the cursor after the last page.
+        position: the cursor after the last page.
         has_asked_leader: whether the last page came from the leader.
         round: the wakeup counter of `interest`, as it was before the last page was read.
     """
 
-    def __init__(self, backend: Backend, prefixes: WatchedPrefixes, after: Place, *, waits: bool) -> None:
+    def __init__(self, backend: Backend, prefixes: WatchedPrefixes, after: Position, *, waits: bool) -> None:
         """Begin after the cursor `after`.
 
         With `waits`, the reader prepares to wait for changes: the leader keeps its queries open for a while, and a
         replica's member wakes this process.
         """
-        self.place = after
+        self.position = after
         self.has_asked_leader = False
         self.round = 0
         self._backend = backend
@@ -145,12 +145,12 @@ class ChangeReader:
 
     async def _check_cursor(self) -> None:
         """Raise `Compacted` if the cursor is beyond the store's version."""
-        if self._view is not None and self._view.version < self.place[0]:
+        if self._view is not None and self._view.version < self.position[0]:
             try:
                 fenced = await self._backend.fence_async(now_s() + WAIT_S)
             except MemberFailed:
                 return
-            if fenced is not None and fenced.version < self.place[0]:
+            if fenced is not None and fenced.version < self.position[0]:
                 raise Compacted(BEYOND)
         self._is_checked = True
 
@@ -166,7 +166,7 @@ class ChangeReader:
             page = await self._from_elsewhere()
         elif not self._is_checked and not page.changes:
             await self._check_cursor()
-        self.place = page.place
+        self.position = page.position
         return page
 
     def next_now(self) -> ChangePage | None:
@@ -181,7 +181,7 @@ class ChangeReader:
         except Exception as error:  # noqa: BLE001 - `next` raises it
             self._error = error.with_traceback(None)
             return None
-        self.place = page.place
+        self.position = page.position
         return page
 
     def _from_replica(self) -> ChangePage | None:
@@ -191,7 +191,7 @@ class ChangeReader:
         """
         page = None if self._watcher is None else self._read(self._watcher)
         if page is not None:
-            self.place = page.place
+            self.position = page.position
             if page.changes:
                 return page
         view = self._backend.watched_view()
@@ -209,12 +209,12 @@ class ChangeReader:
             await asyncio.sleep(POLL_S)
             is_replica_back = True
         if is_replica_back:
-            return ChangePage([], self.place, True)
+            return ChangePage([], self.position, True)
         if self._waits:
-            page = await self._backend.changes_async(self._prefixes.covering(), self.place, WAIT_S)
+            page = await self._backend.changes_async(self._prefixes.covering(), self.position, WAIT_S)
         else:
             first, end = self._prefixes.first, self._prefixes.end
-            command = [b"TENURE.CHANGES", b"%d" % self.place[0], b"%d" % self.place[1], first, end or b""]
+            command = [b"TENURE.CHANGES", b"%d" % self.position[0], b"%d" % self.position[1], first, end or b""]
             page = page_of(await self._backend.query_async(command, None))
         self.has_asked_leader = True
         return page
@@ -228,7 +228,7 @@ class ChangeReader:
         self._is_checked = False
         if view is not None:
             first, end = self._prefixes.first, self._prefixes.end
-            self._watcher = watching.Watcher(view, *self.place, first=first, end=end, filtered=self._waits)
+            self._watcher = watching.Watcher(view, *self.position, first=first, end=end, filtered=self._waits)
 
     def _read(self, watcher: Watcher) -> ChangePage:
         assert self._view is not None
@@ -238,8 +238,8 @@ class ChangeReader:
         try:
             found = watcher.take(PAGE)
         except watching.Forgotten:
-            self.place = max(self.place, watcher.place)
+            self.position = max(self.position, watcher.position)
             raise Compacted(FORGOTTEN) from None
         changes = [Change(key, value, written, number) for written, number, key, value in found]
-        place = watcher.place
-        return ChangePage(changes, place, bool(found) and place[0] < version)
+        position = watcher.position
+        return ChangePage(changes, position, bool(found) and position[0] < version)

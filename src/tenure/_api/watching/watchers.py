@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from tenure._api.backend import Backend
-    from tenure._api.changes import Change, ChangePage, Place
+    from tenure._api.changes import Change, ChangePage, Position
 
 __all__ = ["POLLS_PER_AGE", "WHOLE", "Subscription", "Watchers"]
 
@@ -57,10 +57,10 @@ class Subscription:
         watchers: the `Watchers` that fill the queue; None unless the subscription is live.
     """
 
-    def __init__(self, backend: Backend, prefix: bytes, after: Place, bell: Bell | None = None) -> None:
+    def __init__(self, backend: Backend, prefix: bytes, after: Position, bell: Bell | None = None) -> None:
         self.backend = backend
         self.prefix = prefix
-        self.place = after
+        self.position = after
         self.here = this_process().here
         self.queue: collections.deque[Change] = collections.deque()
         self.bell = bell or Bell()
@@ -96,8 +96,8 @@ class Subscription:
 
         The fork may have stopped the parent's background thread anywhere, so the cursor is derived from the queue, too.
         """
-        place = self.place if self.watchers is None else max(self.place, self.watchers.handed_out)
-        copy = Subscription(self.backend, self.prefix, max(place, self.queue[-1].place) if self.queue else place)
+        position = self.position if self.watchers is None else max(self.position, self.watchers.handed_out)
+        copy = Subscription(self.backend, self.prefix, max(position, self.queue[-1].place) if self.queue else position)
         copy.queue += self.queue
         return copy
 
@@ -107,7 +107,7 @@ class Subscription:
             self._catching_up = self._background.spawn(self._read_alone())
 
     async def _read_alone(self) -> None:
-        reader = ChangeReader(self.backend, WatchedPrefixes(self.prefix), self.place, waits=False)
+        reader = ChangeReader(self.backend, WatchedPrefixes(self.prefix), self.position, waits=False)
         while True:
             try:
                 page = await reader.next()
@@ -118,7 +118,7 @@ class Subscription:
                 self.fail(error)
                 return
             has_room = self.receive(change for change in page.changes if change.key.startswith(self.prefix))
-            self.place = max(self.place, page.place)
+            self.position = max(self.position, page.position)
             if not has_room:
                 self.pause()
                 return
@@ -131,9 +131,9 @@ class Subscription:
         """Queue those of `changes` that come after the cursor. Returns whether the queue has capacity for more."""
         if not self.queue:
             self._bytes = 0
-        if fresh := [change for change in changes if change[2:] > self.place]:
+        if fresh := [change for change in changes if change[2:] > self.position]:
             self.queue += fresh
-            self.place = fresh[-1][2:]
+            self.position = fresh[-1][2:]
             self._bytes += bytes_of(fresh)
             self.bell.ring()
         if self._bytes < QUEUE_BYTES:
@@ -175,7 +175,7 @@ class Watchers:
         confirmed_at: when the reader was last known to be up to date with the leader.
     """
 
-    def __init__(self, backend: Backend, prefix: bytes, after: Place) -> None:
+    def __init__(self, backend: Backend, prefix: bytes, after: Position) -> None:
         self.handed_out = after
         self.confirmed_at = now_s()
         self._backend = backend
@@ -194,8 +194,8 @@ class Watchers:
             self._lengths[len(subscription.prefix)] += 1
             self._prefixes.add(subscription.prefix)
         self._live.setdefault(subscription.prefix, set()).add(subscription)
-        is_behind = subscription.place < self.handed_out
-        self.handed_out = min(self.handed_out, subscription.place)
+        is_behind = subscription.position < self.handed_out
+        self.handed_out = min(self.handed_out, subscription.position)
         subscription.watchers = self
         if self._has_reader and (is_behind or is_new):
             self._has_reader = False  # until the new reader begins, so that many subscriptions share one restart
@@ -205,7 +205,7 @@ class Watchers:
 
     def remove(self, subscription: Subscription) -> None:
         """Stop delivering to a subscription. Removing the last one stops the common reader."""
-        subscription.place = max(subscription.place, self.handed_out)
+        subscription.position = max(subscription.position, self.handed_out)
         subscription.watchers = None
         self._live[subscription.prefix].discard(subscription)
         self._full.discard(subscription)
@@ -230,7 +230,7 @@ class Watchers:
                 await asyncio.sleep(RETRY_S)
                 continue
             except Compacted:  # each subscription finds out for itself whether it has missed something
-                self.handed_out = reader.place
+                self.handed_out = reader.position
                 for subscription in self._remove_all():
                     subscription.catch_up()
                 return
@@ -258,7 +258,7 @@ class Watchers:
             for subscription in self._live[prefix]:
                 if not subscription.receive(found):
                     self._full.add(subscription)
-        self.handed_out = page.place
+        self.handed_out = page.position
         if self._full:
             self._sleep.stop_reading()
         return bool(by_prefix)
@@ -298,5 +298,5 @@ everyone = PerProcess(dict["Backend", Watchers]).get
 def watchers_for(subscription: Subscription) -> Watchers:
     backend = subscription.backend
     if backend not in everyone():
-        everyone()[backend] = Watchers(backend, subscription.prefix, subscription.place)
+        everyone()[backend] = Watchers(backend, subscription.prefix, subscription.position)
     return everyone()[backend]

@@ -18,7 +18,7 @@ from tenure.errors import StorageError
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-__all__ = ["CopyArguments", "MeetingPlace"]
+__all__ = ["CopyArguments", "RendezvousDirectory"]
 
 SECRETS = {"password": "postgresql_password", "sslpassword": "key_password"}  # messages hide what has such a name
 FILES = ("passfile", "sslcert", "sslcrl", "sslcrldir", "sslkey", "sslrootcert")
@@ -66,16 +66,16 @@ class CopyArguments(NamedTuple):
         return hashlib.sha256(text.encode()).hexdigest()[:32]
 
 
-class MeetingPlace(SharedDirectory):
+class RendezvousDirectory(SharedDirectory):
     """A directory that only the process's user can enter."""
 
     def __init__(self, digest: str) -> None:
         self._digest = digest
         super().__init__(private_folder() / digest)
 
-    def reopened(self) -> MeetingPlace:
+    def reopened(self) -> RendezvousDirectory:
         """A worker may run as another user than its parent."""
-        return MeetingPlace(self._digest)
+        return RendezvousDirectory(self._digest)
 
 
 def private_folder() -> Path:

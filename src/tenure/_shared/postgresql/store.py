@@ -14,7 +14,7 @@ from tenure._process.forks import PerProcess
 from tenure._shared.descriptors import fill_standard_streams
 from tenure._shared.mapped_backend import MappedBackend, MappedMonitor
 from tenure._shared.postgresql.front import LEASING
-from tenure._shared.postgresql.meeting import CopyArguments, MeetingPlace
+from tenure._shared.postgresql.meeting import CopyArguments, RendezvousDirectory
 from tenure._shared.socket_backend import Attempts
 from tenure._store.copy_reads import CopyCell
 from tenure.engine._runtime.outcome import Call
@@ -38,7 +38,7 @@ class SharedCopyBackend(MappedBackend):
         self.traits = traits_of(arguments.terms)._replace(may_block_a_loop=True)  # the holder is on this machine
         self._copy = self.prefix_leases = CopyCell(arguments.terms.prefixes)
         self._refreshers = PerProcess(lambda: Refresher(self._copy, self._refresh))
-        super().__init__(MeetingPlace(arguments.digest()), arguments, keeper=keeper, cell=self._copy)
+        super().__init__(RendezvousDirectory(arguments.digest()), arguments, keeper=keeper, cell=self._copy)
         self.monitor = SharedCopyMonitor(self)
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:

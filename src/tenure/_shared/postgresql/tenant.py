@@ -75,7 +75,7 @@ class CopyTenant:
             "shutdown_timeout_s": CLOSING_S,
             "max_unit_bytes": MAX_VALUE_BYTES,
             "max_frame_bytes": MAX_REQUEST_BYTES,
-            "freshness_place": self._instance.copy.shown.freshness_place,
+            "freshness_place": self._instance.copy.shown.freshness_offset,
         }
 
     def answer(self, name: str, arguments: tuple[Any, ...], named: dict[str, Any]) -> object:

@@ -31,9 +31,9 @@ ANSWER_BYTES = 16 * 1024 * 1024
 DUPLICATES = "Provided list of item keys contains duplicates"
 
 
-def refuse_duplicates(places: Iterable[bytes], message: str = DUPLICATES) -> None:
+def refuse_duplicates(store_keys: Iterable[bytes], message: str = DUPLICATES) -> None:
     """Refuse a request that names one item twice."""
-    seen = list(places)
+    seen = list(store_keys)
     if len(set(seen)) != len(seen):
         raise invalid(message)
 
@@ -58,11 +58,11 @@ def batch_get_item(request: BatchGetItem, _: Circumstances) -> Read:
             table = find_table(reader, table_name(given))
             for key in asked.keys:
                 table.check_key(key)
-            places = [table.place(key) for key in asked.keys]
-            refuse_duplicates(places)
+            store_keys = [table.store_key(key) for key in asked.keys]
+            refuse_duplicates(store_keys)
             found = responses.setdefault(given, [])
-            for at, place in enumerate(places):
-                record = reader.get(place)
+            for at, store_key in enumerate(store_keys):
+                record = reader.get(store_key)
                 bytes_read = 0 if record is None else values.recorded_size(record)
                 if size + bytes_read > ANSWER_BYTES:
                     left[given] = remaining(asked, at)
@@ -108,7 +108,7 @@ def batch_write_item(request: BatchWriteItem, circumstances: Circumstances) -> W
     def work(writer: Writer) -> Answer:
         bill = Bill(request.return_consumed_capacity)
         pending = [write.prepare(writer, know_old=False) for write in writes]
-        refuse_duplicates(one.place for one in pending)
+        refuse_duplicates(one.store_key for one in pending)
         for one in pending:
             one.carry_out(writer, circumstances.now)
             bill.add_write(one.table, one.changed)

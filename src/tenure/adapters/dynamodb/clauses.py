@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from tenure.adapters.dynamodb import old_parameters
 from tenure.adapters.dynamodb.errors import invalid
 from tenure.adapters.dynamodb.expressions import conditions, parser, updates
-from tenure.adapters.dynamodb.expressions.path_tree import Places
+from tenure.adapters.dynamodb.expressions.path_tree import PathTree
 from tenure.adapters.dynamodb.expressions.substitutions import Substitutions
 from tenure.adapters.dynamodb.expressions.updates import Update
 
@@ -147,14 +147,14 @@ def projection(text: str | None, attributes: Iterable[str] | None, given: Substi
     if text is None and attributes is None:
         return None
     which = "ProjectionExpression"
-    places: Places[bool] = Places(which)
+    path_tree: PathTree[bool] = PathTree(which)
     if text is not None:
         for path in parser.projection(which, text):
-            places.plant(given.place(which, path), leaf=True)
+            path_tree.plant(given.resolve(which, path), leaf=True)
     else:
         wanted = list(attributes or ())
         if len(set(wanted)) != len(wanted):
             raise invalid("One or more parameter values were invalid: Duplicate value in attribute name")
         for name in wanted:
-            places.plant((name,), leaf=True)
-    return places.root
+            path_tree.plant((name,), leaf=True)
+    return path_tree.root

@@ -29,13 +29,13 @@ def enter(writer: Writer, table: Table, after: bytes | None) -> bytes | None:
     start = prefix(table.number)
     first = start if after is None else after + b"\x00"
     size = 0
-    for number, (place, record) in enumerate(few_at_a_time(writer, first, keys.after(start)), 1):
-        for entry, value in table.entries(values.load(record), place[PREFIX_BYTES:]).items():
+    for number, (store_key, record) in enumerate(few_at_a_time(writer, first, keys.after(start)), 1):
+        for entry, value in table.entries(values.load(record), store_key[PREFIX_BYTES:]).items():
             size += len(entry)
             if writer.get(entry) is None:
                 writer.put(entry, value)
         if number == STEP or size > STEP_BYTES:
-            return place
+            return store_key
     return None
 
 

@@ -33,7 +33,7 @@ def get_item(request: GetItem, _: Circumstances) -> Read:
     def work(reader: Reader) -> Answer:
         table = find_table(reader, name)
         table.check_key(key)
-        record = reader.get(table.place(key))
+        record = reader.get(table.store_key(key))
         answer: Answer = {}
         if record is not None:
             answer["Item"] = values.raw(record) if wanted is None else project(values.load(record), wanted)

@@ -15,7 +15,7 @@ from tenure.adapters.dynamodb.values import settle
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from tenure.adapters.dynamodb.expressions.substitutions import Place
+    from tenure.adapters.dynamodb.expressions.substitutions import ResolvedPath
     from tenure.adapters.dynamodb.expressions.syntax import Condition
     from tenure.adapters.dynamodb.shapes import Expected, OldCondition, OldUpdate
     from tenure.adapters.dynamodb.values import Value
@@ -147,7 +147,7 @@ def update(updates: Mapping[str, OldUpdate]) -> Update:
     """The changes of AttributeUpdates."""
     values = Values()
     actions: list[Action] = []
-    appended: list[tuple[Place, Change]] = []
+    appended: list[tuple[ResolvedPath, Change]] = []
     for name, one in updates.items():
         path = Path((name,))
         action = one.action or "PUT"

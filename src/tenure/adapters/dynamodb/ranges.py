@@ -68,11 +68,11 @@ def key_test(which: str, test: syntax.Test, given: Substitutions) -> tuple[str, 
         if operator == "BETWEEN" and isinstance(path, Placeholder):
             raise complaint(which, f"Invalid operand used in {which}: {operator}")
         raise complaint(which, f"Invalid condition in {which}: Multiple attribute names used in one condition")
-    place = given.place(which, path)
-    if len(place) > 1:
+    resolved = given.resolve(which, path)
+    if len(resolved) > 1:
         raise invalid("KeyConditionExpressions cannot have conditions on nested attributes")
     values = tuple(given.value(which, other) for other in others if isinstance(other, Placeholder))
-    return str(place[0]), KeyTest(operator, values)
+    return str(resolved[0]), KeyTest(operator, values)
 
 
 def key_range(which: str, table: Table, names: KeyNames, number: int, tests: dict[str, KeyTest]) -> Range:

@@ -52,7 +52,7 @@ class Sizes:
 
     def follow(self, reader: Reader, stream: Stream) -> bool:
         """Forget dropped records and measure some new ones. Returns whether there may be more."""
-        if not self.sizes or reader.get(streams.place(stream.number, self.first)) is None:
+        if not self.sizes or reader.get(streams.record_key(stream.number, self.first)) is None:
             oldest = streams.oldest(reader, stream)
             gone = oldest - self.first
             self.size -= sum(self.sizes[:gone])
@@ -127,4 +127,4 @@ class Streams:
 def drop(records: Records, writer: Writer) -> None:
     """Drop records. Numbers are never reused, so this is safe even if two members believe that they lead."""
     for number in range(records.first, records.end):
-        writer.delete(streams.place(records.stream, number))
+        writer.delete(streams.record_key(records.stream, number))

@@ -50,9 +50,9 @@ LAST_NUMBER = b"C"
 DROPPED = b"G"
 RECORDS = b"D"
 NUMBER_BYTES = 4
-PLACE_BYTES = 2
+OFFSET_BYTES = 2
 FEW = 32
-MAX_PLACE = (1 << (8 * PLACE_BYTES)) - 1
+MAX_OFFSET = (1 << (8 * OFFSET_BYTES)) - 1
 
 MAX_PARTITION_BYTES = 2048
 MAX_SORT_BYTES = 1024
@@ -147,7 +147,7 @@ class Table(Struct, frozen=True):
                 return index
         raise invalid(f"The table does not have the specified index: {name}")
 
-    def place(self, key: Item) -> bytes:
+    def store_key(self, key: Item) -> bytes:
         """Return the store key of the item with this validated key."""
         return prefix(self.number) + self.position(self.key, key)
 
@@ -257,11 +257,11 @@ class Table(Struct, frozen=True):
                 continue
             if former or all(self.index_key_fault(index, name, value) is None for name, value in key):
                 entry = prefix(index.number) + self.position(index.key, item)
-                if len(entry) <= MAX_PLACE:
-                    found[entry + position] = len(entry).to_bytes(PLACE_BYTES, "big")
+                if len(entry) <= MAX_OFFSET:
+                    found[entry + position] = len(entry).to_bytes(OFFSET_BYTES, "big")
         if self.expiry is not None and "N" in (ends := item.get(self.expiry.attribute, {})):
             entry = prefix(self.expiry.number) + keys.encoded("N", ends["N"])
-            found[entry + position] = len(entry).to_bytes(PLACE_BYTES, "big")
+            found[entry + position] = len(entry).to_bytes(OFFSET_BYTES, "big")
         return found
 
     def behind(self, entry: bytes, value: bytes) -> bytes:

@@ -633,11 +633,11 @@ def values_at(content: Any, steps: list[tuple[str, str]], *before: str) -> Itera
     if not steps:
         yield ".".join(before), content
         return
-    (name, place), *rest = steps
+    (name, index), *rest = steps
     if name:
         yield from values_at(content.get(name), rest, *before, camel(name))
-    elif place.isdigit():
-        yield from values_at(content[int(place)], rest, *before, str(int(place) + 1), "member")
+    elif index.isdigit():
+        yield from values_at(content[int(index)], rest, *before, str(int(index) + 1), "member")
     else:
         for key, inner in content.items():
             yield from values_at(inner, rest, *before, key, "member")

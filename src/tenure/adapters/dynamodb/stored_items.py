@@ -29,7 +29,7 @@ class Changed(NamedTuple):
 def replace(
     writer: Writer,
     table: Table,
-    place: bytes,
+    store_key: bytes,
     record: bytes | None,
     changed: Changed,
     now: float,
@@ -42,14 +42,14 @@ def replace(
         new_record = values.dump(new, changed.new_size)
         if new_record == record:
             return
-        writer.put(place, new_record)
+        writer.put(store_key, new_record)
     elif record is None:
         return
     else:
-        writer.delete(place)
+        writer.delete(store_key)
     if table.indexes or table.expiry is not None:
-        before = table.entries(old, place[PREFIX_BYTES:], former=True)
-        after = table.entries(new, place[PREFIX_BYTES:])
+        before = table.entries(old, store_key[PREFIX_BYTES:], former=True)
+        after = table.entries(new, store_key[PREFIX_BYTES:])
         for entry in before.keys() - after.keys():
             writer.delete(entry)
         for entry in after.keys() - before.keys():

@@ -39,7 +39,7 @@ __all__ = [
     "list_streams",
     "note",
     "oldest",
-    "place",
+    "record_key",
     "records",
     "specified",
 ]
@@ -129,10 +129,10 @@ def note(writer: Writer, table: Table, old: Item | None, new: Item | None, now: 
         expired=expired,
     )
     writer.put(start + LAST, number.to_bytes(NUMBER_BYTES, "big"))
-    writer.put(place(stream.number, number), msgspec.json.encode(record))
+    writer.put(record_key(stream.number, number), msgspec.json.encode(record))
 
 
-def place(stream: int, number: int) -> bytes:
+def record_key(stream: int, number: int) -> bytes:
     """The store key of a record."""
     return prefix(stream) + RECORD + number.to_bytes(NUMBER_BYTES, "big")
 
@@ -158,13 +158,13 @@ def oldest(reader: Reader, stream: Stream) -> int:
 
 def check_kept(reader: Reader, stream: Stream, number: int) -> None:
     """Refuse to continue at a record that has been dropped."""
-    if number != HORIZON and number <= newest(reader, stream) and reader.get(place(stream.number, number)) is None:
+    if number != HORIZON and number <= newest(reader, stream) and reader.get(record_key(stream.number, number)) is None:
         raise ApiError("TrimmedDataAccessException", TRIMMED)
 
 
 def date(reader: Reader, stream: int, number: int) -> float:
     """When a change was made; 0 if its record is gone."""
-    record = reader.get(place(stream, number))
+    record = reader.get(record_key(stream, number))
     return 0.0 if record is None else msgspec.json.decode(record, type=Dated).at
 
 

@@ -43,7 +43,8 @@ def transact_write_items(request: TransactWriteItems, circumstances: Circumstanc
             table.check_not_empty(write.key)
         # Invalid keys become cancellation reasons. Valid keys must be distinct.
         refuse_duplicates(
-            (table.place(write.key) for table, write in zip(tables, writes, strict=True) if fits(table, write)), TWICE
+            (table.store_key(write.key) for table, write in zip(tables, writes, strict=True) if fits(table, write)),
+            TWICE,
         )
         decided: list[Pending] = []
         reasons: list[dict[str, Any]] = []
@@ -126,11 +127,11 @@ def transact_get_items(request: TransactGetItems, _: Circumstances) -> Read:
     def work(reader: Reader) -> Answer:
         bill = Bill(request.return_consumed_capacity, transaction=True)
         tables = [find_table(reader, table_name(one.table_name)) for one in asked]
-        places = places_of(tables, [one.key for one in asked])
-        refuse_duplicates(places, TWICE)
+        store_keys = store_keys_of(tables, [one.key for one in asked])
+        refuse_duplicates(store_keys, TWICE)
         responses: list[dict[str, Any]] = []
-        for table, place, branch in zip(tables, places, wanted, strict=True):
-            record = reader.get(place)
+        for table, store_key, branch in zip(tables, store_keys, wanted, strict=True):
+            record = reader.get(store_key)
             bill.add(table, read_units(0 if record is None else values.recorded_size(record), consistent=True))
             found: Any = None
             if record is not None:
@@ -141,13 +142,13 @@ def transact_get_items(request: TransactGetItems, _: Circumstances) -> Read:
     return Read(work)
 
 
-def places_of(tables: list[Table], given: list[Item]) -> list[bytes]:
+def store_keys_of(tables: list[Table], given: list[Item]) -> list[bytes]:
     """Return the store keys of these items.
 
     Raises:
         ApiError: a key is empty, or not its table's.
     """
-    places: list[bytes] = []
+    store_keys: list[bytes] = []
     reasons: list[dict[str, Any]] = []
     for table, key in zip(tables, given, strict=True):
         table.check_not_empty(key)
@@ -156,11 +157,11 @@ def places_of(tables: list[Table], given: list[Item]) -> list[bytes]:
         except ApiError as error:
             reasons.append(reason(error))
         else:
-            places.append(table.place(key))
+            store_keys.append(table.store_key(key))
             reasons.append({"Code": "None"})
-    if len(places) < len(given):
+    if len(store_keys) < len(given):
         raise cancelled(reasons)
-    return places
+    return store_keys
 
 
 def repeated(request: TransactWriteItems) -> Answer:

@@ -158,12 +158,12 @@ class Upkeep:
         if table is None:
             return
         size = 0
-        for place in list(islice(expired(writer, table, now), STEP)):
-            record = writer.get(place)
+        for store_key in list(islice(expired(writer, table, now), STEP)):
+            record = writer.get(store_key)
             if record is None:
                 continue
             changed = Changed(values.load(record), None, values.recorded_size(record), 0)
-            replace(writer, table, place, record, changed, now, expired=True)
+            replace(writer, table, store_key, record, changed, now, expired=True)
             size += len(record)
             if size > STEP_BYTES:
                 return

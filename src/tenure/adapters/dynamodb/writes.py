@@ -57,8 +57,8 @@ class ItemWrite:
     def decide(self, reader: Reader, table: Table, *, know_old: bool = True) -> Pending:
         """Like `prepare`, for a known table. Without `know_old`, the old item is read only if needed."""
         self.check(table)
-        place = table.place(self.key)
-        record = reader.get(place)
+        store_key = table.store_key(self.key)
+        record = reader.get(store_key)
         old = None
         if record is not None and (
             know_old or self.condition is not None or table.indexes or table.expiry or table.stream
@@ -68,7 +68,7 @@ class ItemWrite:
             raise condition_failed(old if self.tell_on_failure else None)
         new = self.result(table, old)
         old_size = 0 if record is None else values.recorded_size(record)
-        return Pending(table, place, record, Changed(old, new, old_size, 0 if new is None else item_size(new)))
+        return Pending(table, store_key, record, Changed(old, new, old_size, 0 if new is None else item_size(new)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,13 +76,13 @@ class Pending:
     """A write that is validated but not performed yet."""
 
     table: Table
-    place: bytes
+    store_key: bytes
     record: bytes | None
     changed: Changed
 
     def carry_out(self, writer: Writer, now: float, *, expired: bool = False) -> None:
         """Perform the write in the same transaction. `now` dates the stream record."""
-        replace(writer, self.table, self.place, self.record, self.changed, now, expired=expired)
+        replace(writer, self.table, self.store_key, self.record, self.changed, now, expired=expired)
 
 
 @dataclass(frozen=True, slots=True)

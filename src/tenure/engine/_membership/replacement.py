@@ -147,19 +147,21 @@ class Replacer:
         """Advance every replacement by one step. Returns whether work remains."""
         group = self._configuration()
         lost = self._lost(group)
-        places = places_of(group)
-        for successor in places:
+        predecessors = predecessors_of(group)
+        for successor in predecessors:
             self._note(successor)
         for id, instance in lost.items():
-            if (id, instance) not in self._given and not self._take_in(group, id, instance, places):
+            if (id, instance) not in self._given and not self._take_in(group, id, instance, predecessors):
                 continue
             self._core.assign(id, instance, self._given[id, instance])
-        for successor, voter in places_of(self._configuration()).items():
+        for successor, voter in predecessors_of(self._configuration()).items():
             if self._has_caught_up(successor):
-                self._hand_place(voter, successor)
-        return bool(places_of(self._configuration()) or any(self._may(id) for id in self._lost(self._configuration())))
+                self._swap_voter(voter, successor)
+        return bool(
+            predecessors_of(self._configuration()) or any(self._may(id) for id in self._lost(self._configuration()))
+        )
 
-    def _hand_place(self, voter: int, successor: int) -> None:
+    def _swap_voter(self, voter: int, successor: int) -> None:
         """Swap the voter for its successor in one change, so that the number of voters stays the same."""
         votes = self._configuration().member(successor)
         promotion = [] if votes is None or votes.voter else [MemberChange(Change.PROMOTE, successor)]
@@ -184,12 +186,12 @@ class Replacer:
     def _may(self, id: int) -> bool:
         return id in self._asked or (self._by_itself and not self._is_exhausted())
 
-    def _take_in(self, group: Membership, id: int, instance: int, places: dict[int, int]) -> bool:
+    def _take_in(self, group: Membership, id: int, instance: int, predecessors: dict[int, int]) -> bool:
         """Add a learner at the address of a blank voter. Returns whether it was added."""
         known = group.member(id)
         if known is None or known.address is None or not self._may(id):
             return False
-        orphans = [successor for successor, voter in places.items() if voter == id]
+        orphans = [successor for successor, voter in predecessors.items() if voter == id]
         if any(time.monotonic() - self._seen[one] < SETTLED_S for one in orphans):
             return False  # another leader added it, and the host may be about to take that id
         new = max(self._core_ids(group)) + 1
@@ -230,7 +232,7 @@ class Replacer:
         return bool(active) and match > 0 and found["last_index"] - match <= CLOSE_ENTRIES
 
 
-def places_of(group: Membership) -> dict[int, int]:
+def predecessors_of(group: Membership) -> dict[int, int]:
     """Map each replacement to the voter that it replaces: the earlier voter at the same address."""
     found: dict[int, int] = {}
     voters: dict[str, int] = {}

@@ -369,8 +369,8 @@ class MembershipStatus:
         The old and the new id share an address until the replacement is complete. Then the old id is no longer dialled.
         """
         peers = self._core.peers(time.monotonic_ns() + ASK_NS) or ()
-        places = Counter([format_address(host, port) for _, host, port, *_ in peers] + [self._address()])
-        alone = {id for id, host, port, *_ in peers if places[format_address(host, port)] == 1}
+        address_counts = Counter([format_address(host, port) for _, host, port, *_ in peers] + [self._address()])
+        alone = {id for id, host, port, *_ in peers if address_counts[format_address(host, port)] == 1}
         others = {
             id: dataclasses.replace(other, refused_there=Handshake.NONE)
             if id not in alone and other.refused_there == Handshake.TARGET

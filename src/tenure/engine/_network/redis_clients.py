@@ -23,24 +23,26 @@ logger = logging.getLogger("tenure.engine")
 MAX_IO_THREADS = 64
 
 
-class RedisPlace(NamedTuple):
+class RedisEndpoints(NamedTuple):
     """Where Redis clients reach a member, and where it listens for them: host and port."""
 
     reached: tuple[str, int]
     listen: tuple[str, int]
 
 
-def redis_place(address: str | None, listen: str | None, peer_host: str) -> RedisPlace | None:
+def redis_endpoints(address: str | None, listen: str | None, peer_host: str) -> RedisEndpoints | None:
     """A member that listens on all addresses is reached on the host where its peers reach it."""
     if address is not None and listen is not None:
-        return RedisPlace(parse_dial_address("redis", address), resolve_listen_address("redis_listen", listen))
+        return RedisEndpoints(parse_dial_address("redis", address), resolve_listen_address("redis_listen", listen))
     only = listen if address is None else address
     if only is None:
         return None
-    host, port = place = resolve_listen_address("redis", only)
+    host, port = listen_address = resolve_listen_address("redis", only)
     if is_unspecified(host):
-        return RedisPlace((peer_host, port), place)
-    return RedisPlace(parse_dial_address("redis", only), place)  # keep a name unresolved: certificates may contain it
+        return RedisEndpoints((peer_host, port), listen_address)
+    return RedisEndpoints(
+        parse_dial_address("redis", only), listen_address
+    )  # keep a name unresolved: certificates may contain it
 
 
 class RedisClients:
@@ -58,13 +60,13 @@ class RedisClients:
         self._addresses = (address, listen)
         self._password = password
         self._io_threads = io_threads
-        self.place: RedisPlace | None = None
+        self.endpoints: RedisEndpoints | None = None
         self.front: RedisFrontEnd | None = None
 
     def __call__(self, facts: HostFacts) -> RedisFrontEnd | None:
         """Make the front end, if there is an address for it."""
-        self.place = place = redis_place(*self._addresses, facts.host)
-        if place is None:
+        self.endpoints = endpoints = redis_endpoints(*self._addresses, facts.host)
+        if endpoints is None:
             return None
         from tenure._redis.connections.edge import RedisFrontEnd
         from tenure._redis.scripting.lua import scripts_lacking
@@ -72,7 +74,7 @@ class RedisClients:
         if not isinstance(facts.state_machine, KeyValueMachine):
             raise refuse("redis", "Redis clients need the native key-value store as the state machine")
         config, password = facts.config, self._password
-        host, port = place.listen
+        host, port = endpoints.listen
         lacking = [] if config.certificate_file is not None else ["a certificate_file with its key_file"]
         if password is None:
             lacking.append("a redis_password")
@@ -88,7 +90,7 @@ class RedisClients:
             max_argument_bytes=most_bytes,
             max_request_bytes=2 * most_bytes,
             listen=(host.encode(), port),
-            reached=(place.reached[0].encode(), place.reached[1]),
+            reached=(endpoints.reached[0].encode(), endpoints.reached[1]),
             password=None if password is None else password.encode(),
             name=facts.cluster.encode() if isinstance(facts.cluster, str) else None,
             tls=facts.tls,
@@ -111,9 +113,9 @@ class RedisProperties:
     @property
     def redis_address(self) -> str | None:
         """Where Redis clients reach this member, with the actual port; None if it serves none."""
-        if self._redis.place is None or self._redis.front is None:
+        if self._redis.endpoints is None or self._redis.front is None:
             return None
-        host, port = self._redis.place.reached
+        host, port = self._redis.endpoints.reached
         return format_address(host, port or self._redis.front.port or 0)
 
     @property

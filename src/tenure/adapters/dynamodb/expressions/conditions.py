@@ -88,7 +88,7 @@ def names(which: str, tree: Condition, substitutions: Substitutions) -> set[str]
     while waiting:
         one = waiting.pop()
         if isinstance(one, Path):
-            found_names.add(str(substitutions.place(which, one)[0]))
+            found_names.add(str(substitutions.resolve(which, one)[0]))
         elif isinstance(one, (syntax.Test, Call)):
             waiting.extend(one.operands)
         elif isinstance(one, syntax.Not):
@@ -115,13 +115,13 @@ class TestBinder:
         self.sources = [self.source(operand) for operand in test.operands]
         first = test.operands[0]
         if isinstance(first, Path) and len(test.operands) > 1:
-            place = substitutions.place(which, first)
+            resolved = substitutions.resolve(which, first)
             for other in test.operands[1:]:
-                if isinstance(other, Path) and substitutions.place(which, other) == place:
+                if isinstance(other, Path) and substitutions.resolve(which, other) == resolved:
                     raise complaint(
                         which,
                         "The first operand must be distinct from the remaining operands for this operator or function; "
-                        f"operator: {test.operator}, first operand: {shown(place)}",
+                        f"operator: {test.operator}, first operand: {shown(resolved)}",
                     )
 
     def source(self, operand: Operand) -> Source:
@@ -135,11 +135,11 @@ class TestBinder:
                 return self.size_of(self.substitutions.value(self.which, measured))
             inner = self.source(measured)
             return lambda item: counted(inner(item))
-        place = self.substitutions.place(self.which, operand)
-        if len(place) == 1:
-            name: str = place[0]  # type: ignore[assignment] # a path begins with a name
+        resolved = self.substitutions.resolve(self.which, operand)
+        if len(resolved) == 1:
+            name: str = resolved[0]  # type: ignore[assignment] # a path begins with a name
             return lambda item: item.get(name)
-        return lambda item: found(item, place)
+        return lambda item: found(item, resolved)
 
     def size_of(self, value: Value) -> Source:
         """The size of a value of the request, which must have one."""

@@ -207,10 +207,10 @@ class Parser:
             elif tokens.took("["):
                 if tokens.next.kind != "number":
                     tokens.fail()
-                place = tokens.take().text
-                if len(place) > 9:
-                    raise tokens.refused(f"List index is not within the allowable range; index: [{place}]")
-                parts.append(int(place))
+                index = tokens.take().text
+                if len(index) > 9:
+                    raise tokens.refused(f"List index is not within the allowable range; index: [{index}]")
+                parts.append(int(index))
                 tokens.expect("]")
             else:
                 break

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 from tenure.adapters.dynamodb.expressions.lexer import complaint
 
 if TYPE_CHECKING:
-    from tenure.adapters.dynamodb.expressions.substitutions import Place
+    from tenure.adapters.dynamodb.expressions.substitutions import ResolvedPath
     from tenure.adapters.dynamodb.values import Item, Value
 
-__all__ = ["Branch", "Places", "found", "project"]
+__all__ = ["Branch", "PathTree", "found", "project"]
 
 T = TypeVar("T")
 
@@ -30,52 +30,52 @@ class Branch(Generic[T]):
         self.leaf: T | None = None
 
 
-class Places(Generic[T]):
+class PathTree(Generic[T]):
     """A tree of paths, with a value at the end of each."""
 
     def __init__(self, which: str) -> None:
         """`which` names the request parameter, for errors."""
         self.which = which
         self.root: Branch[T] = Branch()
-        self.planted: list[Place] = []
+        self.planted: list[ResolvedPath] = []
 
-    def plant(self, place: Place, leaf: T) -> None:
+    def plant(self, resolved: ResolvedPath, leaf: T) -> None:
         """Add a path.
 
         Raises:
             ApiError: it overlaps or conflicts with another.
         """
         branch = self.root
-        for depth, part in enumerate(place):
+        for depth, part in enumerate(resolved):
             if branch.leaf is not None:
-                raise self.overlap_error("overlap", place[:depth], place)
+                raise self.overlap_error("overlap", resolved[:depth], resolved)
             if branch.branches and type(part) is not type(next(iter(branch.branches))):
-                raise self.overlap_error("conflict", place[:depth], place)
+                raise self.overlap_error("conflict", resolved[:depth], resolved)
             branch = branch.branches.setdefault(part, Branch())
         if branch.leaf is not None or branch.branches:
-            raise self.overlap_error("overlap", place, place)
+            raise self.overlap_error("overlap", resolved, resolved)
         branch.leaf = leaf
-        self.planted.append(place)
+        self.planted.append(resolved)
 
-    def overlap_error(self, how: str, common: Place, place: Place) -> Exception:
-        """The error for `place` and an earlier path that shares the prefix `common`."""
+    def overlap_error(self, how: str, common: ResolvedPath, resolved: ResolvedPath) -> Exception:
+        """The error for `resolved` and an earlier path that shares the prefix `common`."""
         other = next(one for one in self.planted if one[: len(common)] == common)
         return complaint(
             self.which,
             f"Two document paths {how} with each other; must remove or rewrite one of these paths; "
-            f"path one: {shown(other)}, path two: {shown(place)}",
+            f"path one: {shown(other)}, path two: {shown(resolved)}",
         )
 
 
-def shown(place: Place) -> str:
+def shown(resolved: ResolvedPath) -> str:
     """Format a path for error messages."""
-    return "[" + ", ".join(f"[{part}]" if isinstance(part, int) else part for part in place) + "]"
+    return "[" + ", ".join(f"[{part}]" if isinstance(part, int) else part for part in resolved) + "]"
 
 
-def found(item: Item, place: Place) -> Value | None:
+def found(item: Item, resolved: ResolvedPath) -> Value | None:
     """Return the value at a path of an item."""
-    value = item.get(place[0])  # type: ignore[arg-type] # a path begins with a name
-    for part in place[1:]:
+    value = item.get(resolved[0])  # type: ignore[arg-type] # a path begins with a name
+    for part in resolved[1:]:
         if value is None:
             return None
         if isinstance(part, int):
@@ -109,8 +109,10 @@ def part_of(value: Value, branch: Branch[T]) -> Value | None:
         return {"M": inner} if inner else None
     elements = value.get("L", ())
     picked = []
-    for place in sorted(place for place in branch.branches if isinstance(place, int) and place < len(elements)):
-        element = part_of(elements[place], branch.branches[place])
+    for resolved in sorted(
+        resolved for resolved in branch.branches if isinstance(resolved, int) and resolved < len(elements)
+    ):
+        element = part_of(elements[resolved], branch.branches[resolved])
         if element is not None:
             picked.append(element)
     return {"L": picked} if picked else None

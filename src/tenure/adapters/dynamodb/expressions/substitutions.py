@@ -14,9 +14,9 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.expressions.syntax import Path, Placeholder
     from tenure.adapters.dynamodb.values import Value
 
-__all__ = ["Place", "Substitutions"]
+__all__ = ["ResolvedPath", "Substitutions"]
 
-Place = tuple[str | int, ...]
+ResolvedPath = tuple[str | int, ...]
 
 ALIAS = re.compile(r"#[A-Za-z0-9_]+", re.ASCII)
 PLACEHOLDER = re.compile(r":[A-Za-z0-9_]+", re.ASCII)
@@ -53,7 +53,7 @@ class Substitutions:
         if sum(map(value_size, self.values.values())) > MAX_VALUES_BYTES:
             raise invalid("Total size of all values in ExpressionAttributeValues exceeds the limit of 2 MB")
 
-    def place(self, which: str, path: Path) -> Place:
+    def resolve(self, which: str, path: Path) -> ResolvedPath:
         """Resolve the aliases in a path."""
         return tuple([self.name(which, part) if isinstance(part, Alias) else part for part in path.parts])
 

@@ -13,14 +13,14 @@ from tenure.adapters.dynamodb import numbers
 from tenure.adapters.dynamodb.errors import invalid
 from tenure.adapters.dynamodb.expressions.conditions import kind_of
 from tenure.adapters.dynamodb.expressions.lexer import complaint
-from tenure.adapters.dynamodb.expressions.path_tree import Branch, Places, found, project
+from tenure.adapters.dynamodb.expressions.path_tree import Branch, PathTree, found, project
 from tenure.adapters.dynamodb.expressions.syntax import Call, Placeholder
 from tenure.adapters.dynamodb.values import MAX_ITEM_BYTES, Item, Value, value_size
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from tenure.adapters.dynamodb.expressions.substitutions import Place, Substitutions
+    from tenure.adapters.dynamodb.expressions.substitutions import ResolvedPath, Substitutions
     from tenure.adapters.dynamodb.expressions.syntax import Action, Operand
 
 __all__ = ["ATTRIBUTE_UPDATES", "Change", "Update", "bind", "item_too_large", "wrong_type"]
@@ -65,7 +65,7 @@ class Allowance:
 class Update:
     """All changes of a request."""
 
-    def __init__(self, which: str, changes: Iterable[tuple[Place, Change]]) -> None:
+    def __init__(self, which: str, changes: Iterable[tuple[ResolvedPath, Change]]) -> None:
         """Combine the changes of the expression `which`.
 
         Raises:
@@ -73,30 +73,30 @@ class Update:
         """
         self.which = which
         self.changes = list(changes)
-        self.places: Places[Change] = Places(which)
-        for place, change in self.changes:
-            self.places.plant(place, change)
+        self.path_tree: PathTree[Change] = PathTree(which)
+        for resolved, change in self.changes:
+            self.path_tree.plant(resolved, change)
         self.creates = not self.changes or any(change.section in {"SET", "ADD"} for _, change in self.changes)
 
     @property
     def names(self) -> Iterable[str | int]:
         """The top-level attributes that the update changes."""
-        return self.places.root.branches
+        return self.path_tree.root.branches
 
     def applied(self, item: Item | None, key: Item) -> Item:
         """Return the updated item. If there was none, create one with `key`."""
         allowance = Allowance() if len(self.changes) > FEW_CHANGES else None
         if item is not None and allowance is None:
-            return changed(item, self.places.root, item)
-        places: Places[Change] = Places(self.which)
-        for place, change in self.changes:
+            return changed(item, self.path_tree.root, item)
+        path_tree: PathTree[Change] = PathTree(self.which)
+        for resolved, change in self.changes:
             if item is not None or change.section in {"SET", "ADD"}:  # a new item has nothing to remove
-                places.plant(place, change if allowance is None else allowance.charging(change))
-        return {**key, **changed({}, places.root, {})} if item is None else changed(item, places.root, item)
+                path_tree.plant(resolved, change if allowance is None else allowance.charging(change))
+        return {**key, **changed({}, path_tree.root, {})} if item is None else changed(item, path_tree.root, item)
 
     def touched(self, item: Item) -> Item:
         """Return the parts of an item, old or new, that the update changes."""
-        return project(item, self.places.root)
+        return project(item, self.path_tree.root)
 
 
 def changed(content: dict[str, Value], branch: Branch[Change], old: Item) -> dict[str, Value]:
@@ -125,15 +125,15 @@ def renewed(value: Value | None, branch: Branch[Change], old: Item) -> Value | N
         raise wrong_path()
     elements: list[Value | None] = list(value["L"])
     length = len(elements)
-    for place in sorted(branch.branches, key=place_in_list):
-        if place < length:  # type: ignore[operator] # a name was refused by the key
-            elements[place] = renewed(elements[place], branch.branches[place], old)  # type: ignore[index]
+    for resolved in sorted(branch.branches, key=list_index):
+        if resolved < length:  # type: ignore[operator] # a name was refused by the key
+            elements[resolved] = renewed(elements[resolved], branch.branches[resolved], old)  # type: ignore[index]
         else:
-            elements.append(renewed(None, branch.branches[place], old))
+            elements.append(renewed(None, branch.branches[resolved], old))
     return {"L": [element for element in elements if element is not None]}
 
 
-def place_in_list(part: str | int) -> int:
+def list_index(part: str | int) -> int:
     """Check that a step of a path is a list index."""
     if isinstance(part, str):
         raise wrong_path()
@@ -162,14 +162,14 @@ def bind(which: str, actions: Iterable[Action], substitutions: Substitutions) ->
     return Update(which, [bound(which, action, substitutions) for action in actions])
 
 
-def bound(which: str, action: Action, substitutions: Substitutions) -> tuple[Place, Change]:
+def bound(which: str, action: Action, substitutions: Substitutions) -> tuple[ResolvedPath, Change]:
     """Bind one action, and return it with its path."""
-    place = substitutions.place(which, action.path)
+    resolved = substitutions.resolve(which, action.path)
     if action.operand is None:
-        return place, Change(action.section, lambda _, __: None)
+        return resolved, Change(action.section, lambda _, __: None)
     if action.section == "SET":
         source = new_value(which, action.operand, substitutions)
-        return place, Change("SET", lambda old, _: source(old))
+        return resolved, Change("SET", lambda old, _: source(old))
     assert isinstance(action.operand, Placeholder)
     value = substitutions.value(which, action.operand)
     kind = kind_of(value)
@@ -180,8 +180,8 @@ def bound(which: str, action: Action, substitutions: Substitutions) -> tuple[Pla
             f"operator: {action.section}, operand type: {kind}, typeSet: ALLOWED_FOR_{action.section}_OPERAND",
         )
     if action.section == "ADD":
-        return place, Change("ADD", lambda _, current: added(which, current, value))
-    return place, Change("DELETE", lambda _, current: without(which, current, value))
+        return resolved, Change("ADD", lambda _, current: added(which, current, value))
+    return resolved, Change("DELETE", lambda _, current: without(which, current, value))
 
 
 def added(which: str, current: Value | None, value: Value) -> Value:
@@ -218,14 +218,14 @@ def new_value(which: str, operand: Operand, substitutions: Substitutions) -> Cal
         value = substitutions.value(which, operand)
         return lambda _: value
     if not isinstance(operand, Call):
-        place = substitutions.place(which, operand)
-        return lambda old: present(found(old, place))
+        resolved = substitutions.resolve(which, operand)
+        return lambda old: present(found(old, resolved))
     name = operand.function
     first, second = operand.operands
     if name == "if_not_exists":
-        place = substitutions.place(which, first)  # type: ignore[arg-type] # the parser wants a path there
+        resolved = substitutions.resolve(which, first)  # type: ignore[arg-type] # the parser wants a path there
         default = new_value(which, second, substitutions)
-        return lambda old: default(old) if (value := found(old, place)) is None else value
+        return lambda old: default(old) if (value := found(old, resolved)) is None else value
     wanted = "L" if name == "list_append" else "N"
     for each in operand.operands:
         if isinstance(each, Placeholder) and wanted not in (value := substitutions.value(which, each)):

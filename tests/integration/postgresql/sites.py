@@ -1,4 +1,4 @@
-"""`Place`: one store in a server, with the means to open it and to tamper with it."""
+"""`Site`: one store in a server, with the means to open it and to tamper with it."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ENDLESS_S = 3600
 SHORT_S = 0.3  # for a call that cannot succeed
 
 
-class Place:
+class Site:
     """All that it opens ends with `stack`."""
 
     def __init__(self, server, stack):

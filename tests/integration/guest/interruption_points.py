@@ -1,9 +1,9 @@
-"""Disturbs each public call at each place in turn, and checks that the call still works afterwards.
+"""Disturbs each public call at each point in turn, and checks that the call still works afterwards.
 
-    python -m tests.integration.guest.places WAY DISTURBANCE DIRECTORY ADDRESS SEED PLACES
+    python -m tests.integration.guest.interruption_points WAY DISTURBANCE DIRECTORY ADDRESS SEED POINTS
 
-A place is where CPython runs signal handlers and the collector: on entry of a Python function, and after a C function
-has returned. PLACES is how many of them are chosen for each call; 0: all.
+A point is where CPython runs signal handlers and the collector: on entry of a Python function, and after a C function
+has returned. POINTS is how many of them are chosen for each call; 0: all.
 """
 
 import asyncio
@@ -154,15 +154,15 @@ class Disturbed(KeyboardInterrupt):
 
 
 def disturb(call, wanted, action):
-    """Make the call, and do `action` at the place `wanted`. Returns all places that were passed."""
+    """Make the call, and do `action` at the point `wanted`. Returns all points that were passed."""
     visits, passed = collections.Counter(), []
 
     def profile(frame, event, argument):
         if event in ("call", "c_return") and is_ours(frame):
             visits[instruction := (frame.f_code.co_qualname, frame.f_lineno, frame.f_lasti)] += 1
             if visits[instruction] <= VISITS:
-                passed.append(place := (*instruction, visits[instruction]))
-                if place == wanted:
+                passed.append(point := (*instruction, visits[instruction]))
+                if point == wanted:
                     action()
 
     with contextlib.suppress(Disturbed):
@@ -187,8 +187,8 @@ def interrupt():
     raise Disturbed
 
 
-def try_places(store, name, disturbance, choose):
-    """Returns how many places were tried."""
+def try_points(store, name, disturbance, choose):
+    """Returns how many points were tried."""
     call, children = getattr(Calls(store), name), []
     actions = {
         "interrupt": interrupt,
@@ -197,20 +197,20 @@ def try_places(store, name, disturbance, choose):
         "fork": lambda: fork(call, children),
     }
     call(nested=False)
-    places = choose(disturb(call, None, None))
-    for place in places:
-        print(name, place, flush=True)
+    points = choose(disturb(call, None, None))
+    for point in points:
+        print(name, point, flush=True)
         faulthandler.dump_traceback_later(4 * HANG_S, exit=True)
         if disturbance == "collect":
             gc.freeze()  # so that a collection takes no time
             leave_garbage(store)
-        disturb(call, place, actions[disturbance])
+        disturb(call, point, actions[disturbance])
         gc.collect(2 if disturbance == "collect" else 0)  # a task that was interrupted is part of a cycle, too
         call(nested=False)
         in_another_thread(call)
         while children:
             assert os.waitpid(children.pop(), 0)[1] == 0, "the call does not work in the child"
-    return len(places)
+    return len(points)
 
 
 def main(way, disturbance, directory, address, seed, most):
@@ -219,8 +219,8 @@ def main(way, disturbance, directory, address, seed, most):
     os.register_at_fork = lambda **hooks: None  # tenure must notice a fork without them
     import tenure
 
-    def choose(places):
-        return chance.sample(places, min(int(most), len(places))) if int(most) else places
+    def choose(points):
+        return chance.sample(points, min(int(most), len(points))) if int(most) else points
 
     def open_store():
         if way == "connect":
@@ -234,8 +234,8 @@ def main(way, disturbance, directory, address, seed, most):
     gc.disable()
     for name in [name for name in vars(Calls) if name != "name" and not name.startswith("_")]:
         with open_store() as store:
-            count += try_places(store, name, disturbance, choose)
-    print("places:", count)
+            count += try_points(store, name, disturbance, choose)
+    print("points:", count)
 
 
 if __name__ == "__main__":

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tenure.engine._network.redis_clients import redis_place
+from tenure.engine._network.redis_clients import redis_endpoints
 from tenure.errors import InvalidArgument
 
 
@@ -20,13 +20,13 @@ from tenure.errors import InvalidArgument
     ],
 )
 def test_what_clients_dial_and_where_the_member_listens(redis, redis_listen, reached, listens):
-    assert redis_place(redis, redis_listen, "one.example") == (reached, listens)
+    assert redis_endpoints(redis, redis_listen, "one.example") == (reached, listens)
 
 
 def test_without_either_there_are_no_redis_clients():
-    assert redis_place(None, None, "one.example") is None
+    assert redis_endpoints(None, None, "one.example") is None
 
 
 def test_a_wildcard_address_is_refused_when_a_listen_address_is_given_too():
     with pytest.raises(InvalidArgument, match="cannot be dialled"):
-        redis_place("0.0.0.0:6379", "0.0.0.0:6379", "one.example")
+        redis_endpoints("0.0.0.0:6379", "0.0.0.0:6379", "one.example")

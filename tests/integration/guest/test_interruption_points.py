@@ -20,7 +20,7 @@ CASES = [
 ]
 
 
-def check(tmp_path, way, disturbance, places):
+def check(tmp_path, way, disturbance, points):
     """TENURE_SEED chooses another sample."""
     with tenure.open(tmp_path / "member", redis="127.0.0.1:0", config=STABLE) as member:
         arguments = [
@@ -33,10 +33,10 @@ def check(tmp_path, way, disturbance, places):
             [
                 sys.executable,
                 "-m",
-                "tests.integration.guest.places",
+                "tests.integration.guest.interruption_points",
                 *arguments,
                 os.environ.get("TENURE_SEED", "1"),
-                places,
+                points,
             ],
             cwd=Path(__file__).parents[3],
             env=environment(),
@@ -47,16 +47,16 @@ def check(tmp_path, way, disturbance, places):
     last = done.stdout.splitlines()[-1:]
     assert done.returncode == 0, f"at {last}: {done.stderr}"
     assert "Traceback" not in done.stderr, done.stderr
-    return int(last[0].removeprefix("places: "))
+    return int(last[0].removeprefix("points: "))
 
 
 @pytest.mark.parametrize(("way", "disturbance"), CASES)
-def test_a_sample_of_the_places(tmp_path, way, disturbance):
+def test_a_sample_of_the_points(tmp_path, way, disturbance):
     assert check(tmp_path, way, disturbance, "5") >= 50
 
 
 @pytest.mark.release
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize(("way", "disturbance"), CASES)
-def test_every_place(tmp_path, way, disturbance):
+def test_every_point(tmp_path, way, disturbance):
     assert check(tmp_path, way, disturbance, "0") > 1000
