@@ -160,11 +160,11 @@ cdef void on_frame(Skeleton* s, Peer* peer, const Frame* frame) noexcept nogil:
 
 cdef void on_readable(Skeleton* s, Peer* peer) noexcept nogil:
     cdef ssize_t count
-    cdef size_t room, at = 0
+    cdef size_t available, at = 0
     cdef Frame frame
     while True:
-        room = BUFFER_BYTES - peer.input_size
-        count = recv(peer.incoming, peer.input + peer.input_size, room, 0)
+        available = BUFFER_BYTES - peer.input_size
+        count = recv(peer.incoming, peer.input + peer.input_size, available, 0)
         if count < 0 and errno == EINTR:
             continue
         if count <= 0:
@@ -182,7 +182,7 @@ cdef void on_readable(Skeleton* s, Peer* peer) noexcept nogil:
             at += frame.size
         memmove(peer.input, peer.input + at, peer.input_size - at)
         peer.input_size -= at
-        if <size_t>count < room:
+        if <size_t>count < available:
             break
 
 

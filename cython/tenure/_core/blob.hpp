@@ -29,7 +29,7 @@ struct BlobBlock {
 
 constexpr int32_t BLOB_IN_BLOCK = 1 << 30;
 // The most that a blob needs in a block in addition to its bytes.
-constexpr size_t BLOB_ROOM_BYTES = sizeof(uint64_t) + sizeof(Blob) + 7;
+constexpr size_t BLOB_OVERHEAD_BYTES = sizeof(uint64_t) + sizeof(Blob) + 7;
 
 // A new blob of `size` bytes with one reference, or null without memory. `bytes` may be null: the caller fills it in.
 // A size beyond 32 bits gives null, too.
@@ -54,9 +54,9 @@ inline Blob* blob_retain(Blob* blob) noexcept {
     return blob;
 }
 
-// A block for blobs of `room` bytes in all, BLOB_ROOM_BYTES for each included; or null without memory.
-inline BlobBlock* blob_block_new(size_t room) noexcept {
-    void* memory = std::malloc(sizeof(BlobBlock) + room);
+// A block for blobs of `capacity` bytes in all, BLOB_OVERHEAD_BYTES for each included; or null without memory.
+inline BlobBlock* blob_block_new(size_t capacity) noexcept {
+    void* memory = std::malloc(sizeof(BlobBlock) + capacity);
     return memory == nullptr ? nullptr : new (memory) BlobBlock{{1}, 0, sizeof(BlobBlock)};
 }
 

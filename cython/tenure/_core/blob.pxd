@@ -21,9 +21,9 @@ cdef extern from "tenure/_core/blob.hpp" namespace "tenure" nogil:
     void blob_release(Blob* blob) noexcept
 
     # Several blobs can share one allocation. Each is released separately, and the last one frees the block.
-    const size_t BLOB_ROOM_BYTES
+    const size_t BLOB_OVERHEAD_BYTES
     cdef cppclass BlobBlock:
         pass
-    BlobBlock* blob_block_new(size_t room) noexcept             # each blob needs BLOB_ROOM_BYTES plus its size; null: no memory
+    BlobBlock* blob_block_new(size_t capacity) noexcept  # each blob needs BLOB_OVERHEAD_BYTES plus its size; null: no memory
     Blob* blob_block_add(BlobBlock* block, const char* bytes, uint32_t size) noexcept
     void blob_block_release(BlobBlock* block) noexcept          # releases the creator's reference; null is fine

@@ -74,8 +74,8 @@ cdef str fault_of(const char* base, const Node* n, Key* low, Key* high, uint64_t
     cdef uint64_t inside, total = 0
     cdef Key k, before, lower, upper
     cdef const Node* child
-    if n.count == 0 or n.count > n.room or n.room > ENTRIES + 4:
-        return f"{n.count} entries in room for {n.room}"
+    if n.count == 0 or n.count > n.capacity or n.capacity > ENTRIES + 4:
+        return f"{n.count} entries in room for {n.capacity}"
     for i in range(begin, n.count):
         k = item_key(item_at(base, node_items(n)[i]), n.shape)
         if k.size < n.skip or memcmp(k.bytes, node_prefix(n), n.skip):

@@ -45,7 +45,7 @@ from tenure._store.prefix_filter cimport filter_wake
 from tenure._store.read_log cimport ReadLog, read_log_add, read_log_drain, read_log_follow
 from tenure._store.reading cimport View, is_ours, view_check
 from tenure._store.slab cimport SLAB_BYTES
-from tenure._store.space cimport Space, space_at, space_disown, space_offset, space_ready, space_room, space_take
+from tenure._store.space cimport Space, space_allocated_bytes, space_at, space_disown, space_offset, space_ready, space_take
 from tenure._store.store cimport Store, store_release, store_retain
 from tenure._store.versions cimport (
     NO_VERSION, READERS, REVOKED, Hold, Versions, fence_all, hold_end, slots_oldest, versions_hold,
@@ -447,8 +447,8 @@ cdef class Exporter(FrontEnd):
         if not space_ready(space, size):
             raise MemoryError("no memory to share the store")
         words = words_begin(space_take(space, size))
-        space.in_use -= space_room(size)        # no data, so it does not count against the store's limit
-        space.resident -= space_room(size)
+        space.in_use -= space_allocated_bytes(size)        # no data, so it does not count against the store's limit
+        space.resident -= space_allocated_bytes(size)
         machine.open(store_retain(machine.store), words + 1)
         self.view = machine.view
         self.x = <Export*>calloc(1, sizeof(Export))

@@ -542,15 +542,15 @@ cdef bint send(Forwarder* f, Delivery* d, uint64_t leader) noexcept nogil:
 cdef void send_there(Forwarder* f, uint64_t leader) noexcept nogil:
     """Send waiting commands, leaving half of the queue to the leader free for Raft's own messages."""
     cdef PeerStatistics link
-    cdef uint64_t room
+    cdef uint64_t available
     cdef Delivery* d
     if not transport_statistics(f.transport, leader, &link) or not link.connected:
         return
-    room = f.transport.max_queued_bytes // 2
-    room -= min(room, link.queued_bytes)
+    available = f.transport.max_queued_bytes // 2
+    available -= min(available, link.queued_bytes)
     while True:
         d = next_waiting(f)
-        if d == NULL or (d.command.size > room and link.queued_bytes != 0) or not caller_take(&d.caller):
+        if d == NULL or (d.command.size > available and link.queued_bytes != 0) or not caller_take(&d.caller):
             return
         if not send(f, d, leader):
             put_back(d)
@@ -558,7 +558,7 @@ cdef void send_there(Forwarder* f, uint64_t leader) noexcept nogil:
         drop_first(f)
         note_handed_on(f, d, False)
         link.queued_bytes += d.command.size
-        room -= min(room, <uint64_t>d.command.size)
+        available -= min(available, <uint64_t>d.command.size)
 
 
 cdef void refuse_some(Forwarder* f, Vec[Delivery*]* list, size_t begin, int32_t code) noexcept nogil:

@@ -31,7 +31,7 @@ from tenure._host.front_end cimport FIRST_FRONT_TAG, FrontCalls, FrontEnd, HostC
 from tenure._host.member cimport OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_UNKNOWN, member_read
 from tenure._host.waiter cimport CLAIM_GIVEN_UP, CLAIM_OPEN, Caller, Completion
 from tenure._net.buffer cimport (
-    Buffer, buffer_commit, buffer_consume, buffer_front, buffer_release, buffer_reserve, buffer_room, buffer_size,
+    Buffer, buffer_commit, buffer_consume, buffer_free_bytes, buffer_front, buffer_release, buffer_reserve, buffer_size,
 )
 from tenure._net.socket cimport MSG_NOSIGNAL, SHUT_RDWR, recv, send, shutdown
 from tenure._raft.types cimport ERR_MEMORY, OK
@@ -107,7 +107,7 @@ cdef struct Client:
     Buffer output
     Request* oldest
     Request* newest
-    bint awaits_room            # epoll reports when the socket takes more
+    bint awaits_writable        # epoll reports when the socket takes more
     bint broken                 # the next flush closes it
     bint due                    # it is in the list for the next flush
     Client* next_due
@@ -141,9 +141,9 @@ cdef void reply(Request* r, int32_t code, uint64_t index, uint64_t term, Blob* v
     """Answers the request and separates it from its client."""
     cdef Client* c = r.client
     cdef ReplyHead head = ReplyHead(value.size if value != NULL else 0, code, r.tag, index, term)
-    cdef char* room = buffer_reserve(&c.output, sizeof(head) + head.size, SIZE_MAX)
+    cdef char* into = buffer_reserve(&c.output, sizeof(head) + head.size, SIZE_MAX)
     cdef Vec[char] out
-    out.borrow(room, buffer_room(&c.output) if room != NULL else 0)
+    out.borrow(into, buffer_free_bytes(&c.output) if into != NULL else 0)
     if out.append(&head, sizeof(head)) and (value == NULL or out.append(value.bytes(), head.size)):
         buffer_commit(&c.output, out.size)
     else:
@@ -259,12 +259,12 @@ cdef void consume(Buffer* buffer, size_t count) noexcept nogil:
 
 cdef bint receive(Client* c) noexcept nogil:
     """False: the connection has ended."""
-    cdef char* room = buffer_reserve(&c.input, READ_BYTES, SIZE_MAX)
+    cdef char* into = buffer_reserve(&c.input, READ_BYTES, SIZE_MAX)
     cdef RequestHead head
     cdef ssize_t count
-    if room == NULL:
+    if into == NULL:
         return False
-    count = recv(c.fd, room, buffer_room(&c.input), MSG_DONTWAIT)
+    count = recv(c.fd, into, buffer_free_bytes(&c.input), MSG_DONTWAIT)
     if count <= 0:
         return count < 0 and (errno == EAGAIN or errno == EINTR)
     buffer_commit(&c.input, <size_t>count)
@@ -287,10 +287,10 @@ cdef bint send_replies(Client* c) noexcept nogil:
             consume(&c.output, <size_t>count)
         elif errno != EAGAIN and errno != EINTR:
             return False
-    if c.awaits_room == (buffer_size(&c.output) != 0):
+    if c.awaits_writable == (buffer_size(&c.output) != 0):
         return True
-    c.awaits_room = not c.awaits_room
-    return watch(c.local, EPOLL_CTL_MOD, c.fd, EPOLLIN | EPOLLOUT if c.awaits_room else EPOLLIN)
+    c.awaits_writable = not c.awaits_writable
+    return watch(c.local, EPOLL_CTL_MOD, c.fd, EPOLLIN | EPOLLOUT if c.awaits_writable else EPOLLIN)
 
 
 cdef void give_up_all(Client* c) noexcept nogil:
@@ -402,7 +402,7 @@ def exchange(int fd, bytes frame not None, int wait_ms) -> tuple:
     """
     cdef const char* data = frame
     cdef ssize_t size = len(frame), sent, received = 0
-    cdef char room[FIRST_BYTES]
+    cdef char into[FIRST_BYTES]
     cdef pollfd readable
     cdef ReplyHead head
     readable.fd = fd
@@ -410,9 +410,9 @@ def exchange(int fd, bytes frame not None, int wait_ms) -> tuple:
     with nogil:
         sent = send(fd, data, size, MSG_DONTWAIT | MSG_NOSIGNAL)
         if sent == size and poll(&readable, 1, wait_ms) > 0:
-            received = recv(fd, room, FIRST_BYTES, MSG_DONTWAIT)
+            received = recv(fd, into, FIRST_BYTES, MSG_DONTWAIT)
     if received >= <ssize_t>sizeof(ReplyHead):
-        memcpy(&head, room, sizeof(ReplyHead))
+        memcpy(&head, into, sizeof(ReplyHead))
         if <size_t>received == sizeof(ReplyHead) + head.size:
-            return sent, (head.code, head.index, head.term, room[sizeof(ReplyHead):received])
-    return max(sent, 0), room[:max(received, 0)]
+            return sent, (head.code, head.index, head.term, into[sizeof(ReplyHead):received])
+    return max(sent, 0), into[:max(received, 0)]

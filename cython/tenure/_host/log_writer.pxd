@@ -42,7 +42,7 @@ cdef Writer* writer_start(Wal* wal, LoopWakeup* loop) noexcept nogil    # null w
 cdef bint writer_push(Writer* writer, WriteJob* job) noexcept nogil
 
 # Whether there is room for a Ready's job and a few others.
-cdef inline bint writer_has_room(const Writer* writer) noexcept nogil:
+cdef inline bint writer_has_capacity(const Writer* writer) noexcept nogil:
     return writer.in_flight < MAX_JOBS - SPARED_JOBS
 
 cdef size_t writer_take_done(Writer* writer, WriteJob** jobs, size_t limit) noexcept nogil

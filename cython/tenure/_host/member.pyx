@@ -27,7 +27,7 @@ from tenure._host.disk_lag cimport disk_lag_successor
 from tenure._host.divergence cimport divergence_note
 from tenure._host.gauges cimport gauge_add, gauge_set
 from tenure._host.timings cimport histogram_add, history_count_reads, history_watch_lease
-from tenure._host.log_writer cimport WriteJob, write_job_free, writer_has_room, writer_push
+from tenure._host.log_writer cimport WriteJob, write_job_free, writer_has_capacity, writer_push
 from tenure._host.peers.roster cimport roster_encode, roster_learn
 from tenure._host.python_machine cimport python_caught_up, python_hand, python_install
 from tenure._host.receipts cimport receipts_publish
@@ -770,7 +770,7 @@ cdef bint process_python(Member* m, int64_t now_ns) noexcept nogil:
 
 cdef inline bint may_take_ready(const Member* m) noexcept nogil:
     """If the disk is behind, entries accumulate and become one write when the next job is done."""
-    return m.raft.failed == OK and m.writes_in_flight < MAX_WRITES_IN_FLIGHT and writer_has_room(m.writer)
+    return m.raft.failed == OK and m.writes_in_flight < MAX_WRITES_IN_FLIGHT and writer_has_capacity(m.writer)
 
 
 cdef bint member_send_early(Member* m, int64_t now_ns) noexcept nogil:

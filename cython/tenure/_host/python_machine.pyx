@@ -155,7 +155,7 @@ cdef void apply_batch_free(ApplyBatch* batch) noexcept nogil:
         free(batch)
 
 
-cdef bint has_room(const Member* m) noexcept nogil:
+cdef bint has_capacity(const Member* m) noexcept nogil:
     return queue_size(m.apply_queue) < queue_capacity(m.apply_queue)
 
 
@@ -187,7 +187,7 @@ cdef bint fill(Member* m, ApplyBatch* batch, uint64_t last) noexcept nogil:
 cdef bint hand_snapshot(Member* m) noexcept nogil:
     """False: there is no room yet."""
     cdef ApplyBatch* batch
-    if not has_room(m):
+    if not has_capacity(m):
         return False
     batch = batch_new(m, BATCH_RESTORE)
     if batch != NULL:
@@ -205,7 +205,7 @@ cdef int python_hand(Member* m) noexcept nogil:
         last = max(last, m.to_apply.data[m.to_apply.size - 1].index)
     if m.python.restoring and not hand_snapshot(m):
         return OK
-    while m.python.handed < last and has_room(m):
+    while m.python.handed < last and has_capacity(m):
         if m.python.handed < m.raft.log.offset:
             return ERR_INVARIANT
         batch = batch_new(m, BATCH_ENTRIES)
@@ -221,7 +221,7 @@ cdef int python_hand(Member* m) noexcept nogil:
 
 
 cdef bint python_ask_dump(Member* m) noexcept nogil:
-    m.python.dumping = m.python.handed >= m.raft.log.applied and has_room(m) and push(m, batch_new(m, BATCH_DUMP))
+    m.python.dumping = m.python.handed >= m.raft.log.applied and has_capacity(m) and push(m, batch_new(m, BATCH_DUMP))
     return m.python.dumping
 
 

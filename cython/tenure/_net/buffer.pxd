@@ -23,7 +23,7 @@ cdef inline size_t buffer_size(const Buffer* buffer) noexcept nogil:
     return buffer.end - buffer.begin
 
 
-cdef inline size_t buffer_room(const Buffer* buffer) noexcept nogil:
+cdef inline size_t buffer_free_bytes(const Buffer* buffer) noexcept nogil:
     """How many bytes fit at the end without growing."""
     return buffer.capacity - buffer.end
 

@@ -13,7 +13,7 @@ cdef char* buffer_reserve(Buffer* buffer, size_t count, size_t limit) noexcept n
     cdef char* moved
     if count > limit or size > limit - count:
         return NULL
-    if buffer_room(buffer) >= count:
+    if buffer_free_bytes(buffer) >= count:
         return buffer.data + buffer.end
     if size + count <= buffer.capacity and buffer.begin >= size:
         memmove(buffer.data, buffer.data + buffer.begin, size)

@@ -39,4 +39,4 @@ cdef void take_answers(Transport* t) noexcept nogil                        # of 
 cdef void accept_some(Transport* t) noexcept nogil
 # Writes the numeric address that the peer's own connection comes from. False: it has none, or comes over loopback, where the
 # address may as well be that of a tunnel.
-cdef bint peer_source_host(Transport* t, uint64_t id, char* host, uint32_t room) noexcept nogil
+cdef bint peer_source_host(Transport* t, uint64_t id, char* host, uint32_t capacity) noexcept nogil

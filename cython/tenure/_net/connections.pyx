@@ -96,13 +96,13 @@ cdef void want_writable(Transport* t, Connection* c, bint wanted) noexcept nogil
 
 # ---- peers
 
-cdef bint peer_source_host(Transport* t, uint64_t id, char* host, uint32_t room) noexcept nogil:
+cdef bint peer_source_host(Transport* t, uint64_t id, char* host, uint32_t capacity) noexcept nogil:
     cdef Peer* peer = find_peer(t, id)
     cdef sockaddr_storage address
     cdef socklen_t bytes = sizeof(address)
     if peer == NULL or peer.inbound == NULL or getpeername(peer.inbound.fd, <sockaddr*>&address, &bytes) != 0:
         return False
-    if getnameinfo(<sockaddr*>&address, bytes, host, room, NULL, 0, NI_NUMERICHOST) != 0:
+    if getnameinfo(<sockaddr*>&address, bytes, host, capacity, NULL, 0, NI_NUMERICHOST) != 0:
         return False
     return strncmp(host, b"127.", 4) != 0 and strncmp(host, b"::ffff:127.", 11) != 0 and strcmp(host, b"::1") != 0
 

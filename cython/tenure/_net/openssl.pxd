@@ -66,7 +66,7 @@ cdef struct OpenSsl:
     int (*SSL_do_handshake)(void* ssl) noexcept nogil
     int (*SSL_is_init_finished)(const void* ssl) noexcept nogil
     int (*SSL_session_reused)(const void* ssl) noexcept nogil
-    int (*SSL_read)(void* ssl, void* into, int room) noexcept nogil
+    int (*SSL_read)(void* ssl, void* into, int capacity) noexcept nogil
     int (*SSL_write)(void* ssl, const void* bytes, int count) noexcept nogil
     void (*SSL_set_read_ahead)(void* ssl, int ahead) noexcept nogil
     int (*SSL_has_pending)(const void* ssl) noexcept nogil

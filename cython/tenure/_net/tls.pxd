@@ -62,7 +62,7 @@ cdef void tls_context_release(TlsContext* context) noexcept nogil
 cdef Tls* tls_new(TlsContext* context, int fd, bint dialled, uint32_t choice) noexcept nogil
 # Does at most one step of the handshake. `state` has the result.
 cdef void tls_shake(Tls* tls) noexcept nogil
-cdef ssize_t tls_receive(Tls* tls, void* into, size_t room) noexcept nogil
+cdef ssize_t tls_receive(Tls* tls, void* into, size_t capacity) noexcept nogil
 cdef ssize_t tls_send(Tls* tls, const void* bytes, size_t count) noexcept nogil
 # Bytes that were taken from the socket and not handed out yet: no event will report them. They may be the beginning of
 # a record whose rest is to come; then the next receive says EAGAIN.
@@ -79,10 +79,10 @@ cdef void tls_goodbye(Tls* tls) noexcept nogil
 cdef void tls_free(Tls* tls) noexcept nogil
 
 
-cdef inline ssize_t stream_receive(int fd, Tls* tls, void* into, size_t room) noexcept nogil:
+cdef inline ssize_t stream_receive(int fd, Tls* tls, void* into, size_t capacity) noexcept nogil:
     if tls == NULL:
-        return recv(fd, into, room, 0)
-    return tls_receive(tls, into, room)
+        return recv(fd, into, capacity, 0)
+    return tls_receive(tls, into, capacity)
 
 
 cdef inline ssize_t stream_send(int fd, Tls* tls, const void* bytes, size_t count) noexcept nogil:
@@ -91,12 +91,12 @@ cdef inline ssize_t stream_send(int fd, Tls* tls, const void* bytes, size_t coun
     return tls_send(tls, bytes, count)
 
 
-cdef inline bint stream_drained(const Tls* tls, size_t count, size_t room) noexcept nogil:
-    """Whether a receive that returned `count` of `room` bytes has drained the stream, so that more input raises an
+cdef inline bint stream_drained(const Tls* tls, size_t count, size_t capacity) noexcept nogil:
+    """Whether a receive that returned `count` of `capacity` bytes has drained the stream, so that more input raises an
     event.
     """
     if tls == NULL:
-        return count < room
+        return count < capacity
     return count < TLS_RECORD_BYTES and not tls_holds_bytes(tls)
 
 

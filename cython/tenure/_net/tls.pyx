@@ -290,7 +290,7 @@ cdef void tls_read_ahead(Tls* tls, bint ahead) noexcept nogil:
         openssl().SSL_set_read_ahead(tls.ssl, ahead)
 
 
-cdef ssize_t tls_receive(Tls* tls, void* into, size_t room) noexcept nogil:
+cdef ssize_t tls_receive(Tls* tls, void* into, size_t capacity) noexcept nogil:
     cdef int count
     if tls.state < TLS_SECURE:
         tls_shake(tls)
@@ -299,7 +299,7 @@ cdef ssize_t tls_receive(Tls* tls, void* into, size_t room) noexcept nogil:
     if tls.state != TLS_SECURE:
         return 0 if tls.state == TLS_ENDED else fail_with(EPROTO)
     openssl().ERR_clear_error()
-    count = openssl().SSL_read(tls.ssl, into, <int>min(room, <size_t>MAX_BYTES))
+    count = openssl().SSL_read(tls.ssl, into, <int>min(capacity, <size_t>MAX_BYTES))
     return count if count > 0 else translate_error(tls, count)
 
 

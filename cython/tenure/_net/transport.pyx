@@ -18,7 +18,7 @@ from tenure._core.posix cimport (
 )
 from tenure._core.vec cimport Vec
 from tenure._net.buffer cimport (
-    Buffer, buffer_commit, buffer_consume, buffer_front, buffer_release, buffer_reserve, buffer_room, buffer_size,
+    Buffer, buffer_commit, buffer_consume, buffer_free_bytes, buffer_front, buffer_release, buffer_reserve, buffer_size,
 )
 from tenure._net.connections cimport (
     BACKOFF_START_NS, LISTENER_SLOT, RESOLVER_SLOT, accept_some, connection_close, dial, enter, find_peer, leave, note_error,
@@ -171,7 +171,7 @@ cdef void parse_input(Transport* t, Connection* c, int64_t now_ns) noexcept nogi
 
 
 cdef void read_input(Transport* t, Connection* c) noexcept nogil:
-    cdef size_t budget = READ_BYTES_PER_EVENT, room
+    cdef size_t budget = READ_BYTES_PER_EVENT, available
     cdef size_t wanted
     cdef char* into
     cdef ssize_t count
@@ -183,10 +183,10 @@ cdef void read_input(Transport* t, Connection* c) noexcept nogil:
         if into == NULL:
             connection_close(t, c, CLOSE_MEMORY)
             return
-        room = buffer_room(&c.input)
+        available = buffer_free_bytes(&c.input)
         if budget:
-            room = min(room, budget)
-        count = stream_receive(c.fd, c.tls, into, room)
+            available = min(available, budget)
+        count = stream_receive(c.fd, c.tls, into, available)
         if count <= 0:
             if count == 0:
                 connection_close(t, c, CLOSE_END)
@@ -203,7 +203,7 @@ cdef void read_input(Transport* t, Connection* c) noexcept nogil:
         if budget == 0:
             tls_read_ahead(c.tls, False)    # or a peer that never pauses would be read for ever
         parse_input(t, c, clock_now_ns())   # after this recv, for what this recv completed
-        if c.fd < 0 or stream_drained(c.tls, count, room):
+        if c.fd < 0 or stream_drained(c.tls, count, available):
             return
 
 

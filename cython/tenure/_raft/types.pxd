@@ -12,10 +12,10 @@ from tenure._core.blob cimport Blob, blob_release, blob_retain
 from tenure._core.vec cimport Vec
 
 cdef enum:
-    NO_MEMBER = 0           # no leader, no vote, no holder
-    MAX_MEMBERS = 32        # of each kind: incoming voters, outgoing voters, learners
-    ENTRY_ROOM_BYTES = 64   # a message holds at most `max_message_bytes` / this many entries, but at least one
-    MAX_CHANGES = 64        # in one change of membership
+    NO_MEMBER = 0               # no leader, no vote, no holder
+    MAX_MEMBERS = 32            # of each kind: incoming voters, outgoing voters, learners
+    ENTRY_OVERHEAD_BYTES = 64   # a message holds at most `max_message_bytes` / this many entries, but at least one
+    MAX_CHANGES = 64            # in one change of membership
     MAX_CHANGE_CONTEXT_BYTES = 1024     # of each of them
 
 cdef enum:

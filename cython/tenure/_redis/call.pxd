@@ -126,7 +126,7 @@ cdef bint copy_keys(Vec[Key]* keys, Vec[char]* copies) noexcept nogil
 
 cdef bint changed(Call* c, bint done) noexcept nogil
 # Replies with the reason why a call is `full`. True if only its own result is too large, so other writes may succeed.
-cdef bint reply_no_room(Call* c) noexcept nogil
+cdef bint reply_store_full(Call* c) noexcept nogil
 
 # ---- instants. The state and `now_ms` have the group's time, clients have the date: Unix time as the group sees it.
 

@@ -149,7 +149,7 @@ cdef bint changed(Call* c, bint done) noexcept nogil:
     return done
 
 
-cdef bint reply_no_room(Call* c) noexcept nogil:
+cdef bint reply_store_full(Call* c) noexcept nogil:
     cdef char text[160]
     cdef uint64_t size = c.store.head.too_large, most = c.store.head.most_value
     c.store.head.too_large = 0

@@ -6,7 +6,7 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport strlen
 
 from tenure._net.resp cimport emit_error
-from tenure._redis.call cimport FLAG_GROWS, FLAG_MANY, FLAG_SESSION, reply_no_room
+from tenure._redis.call cimport FLAG_GROWS, FLAG_MANY, FLAG_SESSION, reply_store_full
 from tenure._redis.keyspace_events cimport announce_command
 from tenure._redis.table cimport arity_fits, command_of
 from tenure._store.store cimport store_atomic_write, store_is_full, store_undo
@@ -98,7 +98,7 @@ cdef void end_atomic_write(Call* c, size_t before, const Savepoint* savepoint) n
         store_undo(c.store, savepoint)
     if c.full:
         c.reply.size = before
-        c.full = not reply_no_room(c)
+        c.full = not reply_store_full(c)
 
 
 cdef bint keep_savepoint(Call* c, const Savepoint* savepoint) noexcept nogil:

@@ -95,11 +95,11 @@ cdef bint put_reply_part(Vec[char]* out, const char* reply, size_t size) noexcep
 
 
 cdef bint put_command_part(Vec[char]* out, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
-    cdef size_t room = 3 * NUMBER_BYTES
+    cdef size_t needed = 3 * NUMBER_BYTES
     cdef uint32_t i
     for i in range(count):
-        room += arguments[i].size + NUMBER_BYTES
-    if not out.reserve(out.size + room):
+        needed += arguments[i].size + NUMBER_BYTES
+    if not out.reserve(out.size + needed):
         return False
     put_number(out, PART_COMMAND)
     put_number(out, database)
@@ -270,7 +270,7 @@ cdef uint64_t watched_version(Store* store, uint32_t database, Key key, bint* ok
 cdef int unchanged(Store* store, Reader* r, uint64_t count, bint* same) noexcept nogil:
     """Whether the watched keys are what they were."""
     cdef uint64_t database, version
-    cdef bint room
+    cdef bint fits
     cdef Key key
     same[0] = True
     for _ in range(count):
@@ -279,7 +279,7 @@ cdef int unchanged(Store* store, Reader* r, uint64_t count, bint* same) noexcept
         version = take_number(r)
         if r.bad or database >= OWN_DATABASE:
             return EVALUATION_MALFORMED
-        same[0] = same[0] and version == watched_version(store, <uint32_t>database, key, &room) and room
+        same[0] = same[0] and version == watched_version(store, <uint32_t>database, key, &fits) and fits
     return EVALUATION_DONE
 
 
@@ -441,7 +441,7 @@ cdef int tell_versions(Store* store, Reader* r, int64_t now_ms, Vec[char]* answe
     """Answer a WATCH with the versions of its keys."""
     cdef uint64_t database = take_number(r), count = take_number(r)
     cdef uint64_t version
-    cdef bint room
+    cdef bint fits
     cdef Key key
     store_atomic_write(store, now_ms, NULL)
     for _ in range(count):
@@ -449,8 +449,8 @@ cdef int tell_versions(Store* store, Reader* r, int64_t now_ms, Vec[char]* answe
         if r.bad or database >= OWN_DATABASE:
             return EVALUATION_MALFORMED
         collect_fields_of(store, <uint32_t>database, key)       # their later removal would abort the transaction
-        version = watched_version(store, <uint32_t>database, key, &room)
-        if not room or not put_watched(answer, <uint32_t>database, key, version):
+        version = watched_version(store, <uint32_t>database, key, &fits)
+        if not fits or not put_watched(answer, <uint32_t>database, key, version):
             return EVALUATION_NO_MEMORY
     return EVALUATION_DONE
 

@@ -30,7 +30,7 @@ import os
 from tenure.errors import InvalidArgument
 
 cdef enum:
-    ROOM_FOR_NAMES = 96         # room for a file name after the directory's path
+    FILE_NAME_BYTES = 96        # room for a file name after the directory's path
 
 
 cdef int write_identity(const Directory* directory) noexcept nogil:
@@ -173,7 +173,7 @@ cdef Directory* directory_new(const char* path, StorageError* error) noexcept no
     """An unlocked directory that knows only its path. Null with `error` filled in."""
     cdef Directory* directory
     memset(error, 0, sizeof(StorageError))
-    if strlen(path) + ROOM_FOR_NAMES > sizeof(directory.path):
+    if strlen(path) + FILE_NAME_BYTES > sizeof(directory.path):
         storage_error_set(error, STORAGE_IO, ENAMETOOLONG, 0, path)
         return NULL
     directory = <Directory*> calloc(1, sizeof(Directory))
@@ -308,7 +308,7 @@ cdef class DirectoryLock:
         cdef Directory directory
         cdef StorageError error
         cdef bint taken
-        if <size_t> len(name) + ROOM_FOR_NAMES > sizeof(directory.path):
+        if <size_t> len(name) + FILE_NAME_BYTES > sizeof(directory.path):
             raise InvalidArgument("the path is too long")
         self.fd = -1
         memset(&directory, 0, sizeof(directory))

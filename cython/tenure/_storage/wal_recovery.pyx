@@ -366,22 +366,22 @@ cdef bint scan_rest(Wal* wal, Scan* scan) noexcept nogil:
     """Scan past the end: what the headers there record as durable, and how far non-zero bytes reach."""
     cdef char* chunk
     cdef uint64_t at = scan.at, i
-    cdef size_t got = 0, fresh, room = <size_t> min(<uint64_t> CHUNK_BYTES, scan.size - scan.at)
+    cdef size_t got = 0, fresh, capacity = <size_t> min(<uint64_t> CHUNK_BYTES, scan.size - scan.at)
     cdef const BatchHeader* header
     cdef BatchHeader copy
     cdef int result = 0
     if scan.at >= scan.size:
         return True
-    chunk = <char*> malloc(room + sizeof(BatchHeader))
+    chunk = <char*> malloc(capacity + sizeof(BatchHeader))
     if chunk == NULL:
         wal_fail(wal, STORAGE_MEMORY, 0, scan.at, scan.path)
         return False
     while at < scan.size:
         # each chunk reaches one header beyond what it is searched for
-        result = file_read(scan.fd, chunk, room + sizeof(BatchHeader), at, &got)
+        result = file_read(scan.fd, chunk, capacity + sizeof(BatchHeader), at, &got)
         if result != 0 or got == 0:
             break
-        fresh = min(room, got)
+        fresh = min(capacity, got)
         if chunk[0] == 0 and memcmp(chunk, chunk + 1, got - 1) == 0:     # only zeros, as in most of a new segment
             at += fresh
             continue
@@ -431,8 +431,8 @@ cdef bint scan_segment(Wal* wal, Scan* scan, Recovery* recovery) noexcept nogil:
 cdef bint cut_tail(Wal* wal, const Scan* scan) noexcept nogil:
     """Overwrite the bytes after the end, and write what was not known to be durable once more; then sync."""
     cdef uint64_t longest = max(scan.at - min(scan.synced, scan.at), scan.dirty_end - scan.at if scan.dirty else 0)
-    cdef size_t room = <size_t> min(<uint64_t> CHUNK_BYTES, max(longest, <uint64_t> 1))
-    cdef char* chunk = <char*> malloc(room)
+    cdef size_t capacity = <size_t> min(<uint64_t> CHUNK_BYTES, max(longest, <uint64_t> 1))
+    cdef char* chunk = <char*> malloc(capacity)
     cdef uint64_t at
     cdef size_t part, got = 0
     cdef int result = 0
@@ -441,15 +441,15 @@ cdef bint cut_tail(Wal* wal, const Scan* scan) noexcept nogil:
         return False
     at = scan.synced
     while result == 0 and at < scan.at:
-        part = <size_t> min(<uint64_t> room, scan.at - at)
+        part = <size_t> min(<uint64_t> capacity, scan.at - at)
         result = file_read(scan.fd, chunk, part, at, &got)
         if result == 0:
             result = file_write(scan.fd, chunk, got, at)
         at += part
-    memset(chunk, 0, room)
+    memset(chunk, 0, capacity)
     at = scan.at
     while result == 0 and scan.dirty and at < scan.dirty_end:
-        part = <size_t> min(<uint64_t> room, scan.dirty_end - at)
+        part = <size_t> min(<uint64_t> capacity, scan.dirty_end - at)
         result = file_write(scan.fd, chunk, part, at)
         at += part
     free(chunk)

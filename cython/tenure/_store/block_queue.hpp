@@ -18,7 +18,7 @@ struct BlockQueue {
     static constexpr std::uint64_t SPARE = 4 * BLOCK;
 
     T** blocks;              // a ring of pointers: the block of position p is number p / BLOCK
-    std::uint64_t room;      // pointers in the ring: 0 or a power of two
+    std::uint64_t capacity;  // pointers in the ring: 0 or a power of two
     std::uint64_t first;     // position of the first element
     std::uint64_t end;       // position after the last element
     std::uint64_t reserved;  // position after the last allocated element: the end of a block
@@ -73,12 +73,12 @@ struct BlockQueue {
     }
 
   private:
-    T*& block(std::uint64_t position) noexcept { return blocks[position / BLOCK & (room - 1)]; }
-    T* block(std::uint64_t position) const noexcept { return blocks[position / BLOCK & (room - 1)]; }
+    T*& block(std::uint64_t position) noexcept { return blocks[position / BLOCK & (capacity - 1)]; }
+    T* block(std::uint64_t position) const noexcept { return blocks[position / BLOCK & (capacity - 1)]; }
 
     bool add_block() noexcept {
         static_assert(std::is_trivially_copyable<T>::value, "elements are copied as bytes");
-        if (reserved / BLOCK - first / BLOCK == room && !widen()) return false;
+        if (reserved / BLOCK - first / BLOCK == capacity && !widen()) return false;
         T* added = static_cast<T*>(std::malloc(BLOCK * sizeof(T)));
         if (added == nullptr) return false;
         block(reserved) = added;
@@ -87,14 +87,14 @@ struct BlockQueue {
     }
 
     bool widen() noexcept {
-        const std::uint64_t wider = room ? room * 2 : 4;
+        const std::uint64_t wider = capacity ? capacity * 2 : 4;
         T** moved = static_cast<T**>(std::malloc(wider * sizeof(T*)));
         if (moved == nullptr) return false;
         for (std::uint64_t number = first / BLOCK; number < reserved / BLOCK; number++)
-            moved[number & (wider - 1)] = blocks[number & (room - 1)];
+            moved[number & (wider - 1)] = blocks[number & (capacity - 1)];
         std::free(blocks);
         blocks = moved;
-        room = wider;
+        capacity = wider;
         return true;
     }
 };

@@ -44,7 +44,7 @@ NOTHING.size = 0
 
 # ------------------------------------------------------------------------------------------------------------ writing
 
-cdef inline bint room_for(Head* h, uint64_t bytes) noexcept nogil:
+cdef inline bint reserve_entry(Head* h, uint64_t bytes) noexcept nogil:
     return h.written == NULL or h.written.reserve(h.written.size + BLOB_HEADER_BYTES + bytes + 8 * NUMBER_BYTES)
 
 
@@ -79,7 +79,7 @@ cdef bint may_have(Head* h, uint32_t database, uint64_t size, uint64_t before) n
 
 cdef inline bint ready(Head* h, uint64_t bytes, uint32_t steps) noexcept nogil:
     """Reserve room in the store and in the entry, so that the effect cannot fail afterwards."""
-    if not versions_ready(h.versions, bytes + 4096, steps + FIELD_ENDS_STEPS) or not room_for(h, bytes):
+    if not versions_ready(h.versions, bytes + 4096, steps + FIELD_ENDS_STEPS) or not reserve_entry(h, bytes):
         return False
     if not h.begun:
         begin_atomic_write(h)
@@ -608,21 +608,21 @@ cdef bint keep_field_end(Head* h, uint32_t database, Key key, Key field, int64_t
     cdef const Item* ends
     cdef Vec[char] member
     cdef Key first
-    cdef bint room
+    cdef bint fits
     h.written = NULL
     if end_ms == NEVER:
-        room = drop_element(h, field_ends_of(database), key, field)
+        fits = drop_element(h, field_ends_of(database), key, field)
     else:
         memset(&member, 0, sizeof(member))
-        room = member.append(&front, FRONT_BYTES) and member.append(field.bytes, field.size)
-        if room:
-            room = put_element(
+        fits = member.append(&front, FRONT_BYTES) and member.append(field.bytes, field.size)
+        if fits:
+            fits = put_element(
                 h, field_ends_of(database), key, TYPE_SORTED_SET, Key(member.data, FRONT_BYTES + field.size), NOTHING)
         member.release()
     ends = field_ends_find(h.versions.base, &h.versions.head, database, key)
-    room = room and (ends == NULL or set_end(h, field_ends_of(database), key, first_field_end(h.versions.base, ends, &first)))
+    fits = fits and (ends == NULL or set_end(h, field_ends_of(database), key, first_field_end(h.versions.base, ends, &first)))
     h.written = written
-    return room
+    return fits
 
 
 cdef bint set_field_end(Head* h, uint32_t database, Key key, Key field, int64_t end_ms) noexcept nogil:
@@ -646,18 +646,18 @@ cdef bint set_field_end(Head* h, uint32_t database, Key key, Key field, int64_t 
 cdef bint carry_field_ends(Head* h, uint32_t database, Key key, uint32_t to_database, Key to, bint copies) noexcept nogil:
     """After a key was moved or copied."""
     cdef Vec[char]* written = h.written
-    cdef bint room
+    cdef bint fits
     if database >= OWN_DATABASE or field_ends_find(h.versions.base, &h.versions.head, database, key) == NULL:
         return True
     h.written = NULL
     if to_database == OWN_DATABASE:         # its fields have no TTLs
-        room = copies or drop_key(h, field_ends_of(database), key)
+        fits = copies or drop_key(h, field_ends_of(database), key)
     elif copies:
-        room = copy_key(h, field_ends_of(database), key, field_ends_of(to_database), to)
+        fits = copy_key(h, field_ends_of(database), key, field_ends_of(to_database), to)
     else:
-        room = move_key(h, field_ends_of(database), key, field_ends_of(to_database), to)
+        fits = move_key(h, field_ends_of(database), key, field_ends_of(to_database), to)
     h.written = written
-    return room
+    return fits
 
 
 # ------------------------------------------------------------------------------------------------- keys and databases
@@ -695,9 +695,9 @@ cdef bint copy_key(Head* h, uint32_t database, Key key, uint32_t to_database, Ke
         return carry_field_ends(h, database, key, to_database, to, True)
     # trees belong to one key: the elements are copied
     memset(&trees, 0, sizeof(trees))
-    cdef bint room = copy_elements(h, item, 0, elements_count(v.base, item), &trees)
+    cdef bint fits = copy_elements(h, item, 0, elements_count(v.base, item), &trees)
     put_trees(h, to_database, to, item, &trees)
-    return room and carry_field_ends(h, database, key, to_database, to, True)
+    return fits and carry_field_ends(h, database, key, to_database, to, True)
 
 
 cdef void empty_keyspace(Versions* v, uint32_t keyspace) noexcept nogil:

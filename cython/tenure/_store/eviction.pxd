@@ -10,7 +10,7 @@ from tenure._store.memory_settings cimport Eviction
 from tenure._store.node cimport Root
 from tenure._store.store cimport Store
 
-# On the leader, between requests: evicts a bounded number of keys, and sets `Store.makes_room`. True: it has more to evict.
+# On the leader, between requests: evicts a bounded number of keys, and sets `Store.can_evict`. True: it has more to evict.
 cdef bint evict(Store* store, int64_t now_ms) noexcept nogil
 cdef bint has_to_evict(const Store* store) noexcept nogil
 # After a request has changed the settings, so that its further writes are not refused while something can be evicted.

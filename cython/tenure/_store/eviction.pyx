@@ -14,7 +14,7 @@ from tenure._store.node cimport (
 )
 from tenure._store.read_log cimport READ_SLOTS, read_log_drain, use_hash
 from tenure._store.settings_in_use cimport has_settings_in_use, is_setting_in_use
-from tenure._store.space cimport block_room, fetch
+from tenure._store.space cimport allocated_bytes, fetch
 from tenure._store.store cimport store_atomic_write, store_entry_bytes, store_limit
 from tenure._store.tree cimport Cursor, cursor_item, cursor_next, cursor_select, tree_count, tree_rank
 from tenure._store.uses cimport MAX_FREQUENCY, next_random, uses_idle_ms, uses_look_up, uses_prefetch, uses_read, uses_set_clock
@@ -70,7 +70,7 @@ cdef Key BEHIND_OWN_RECORDS = Key(b"tenure;", 7)
 # ------------------------------------------------------------------------------------------------------------- memory
 
 cdef uint64_t state_bytes(const Root* root) noexcept nogil:
-    cdef uint64_t bytes = block_room(sizeof(Shared)) + 2 * block_room(sizeof(Root))
+    cdef uint64_t bytes = allocated_bytes(sizeof(Shared)) + 2 * allocated_bytes(sizeof(Root))
     cdef uint32_t i
     for i in range(<uint32_t>KEYSPACES):
         bytes += root.databases[i].bytes
@@ -88,7 +88,7 @@ cdef inline bint is_above_limit(const Store* s) noexcept nogil:
 
 
 cdef bint has_to_evict(const Store* s) noexcept nogil:
-    return s.makes_room and is_above_limit(s)
+    return s.can_evict and is_above_limit(s)
 
 
 cdef double evictable_share(const Root* root, uint32_t database, bint needs_ttl) noexcept nogil:
@@ -113,7 +113,7 @@ cdef uint64_t evictable_bytes(const Root* root, Eviction eviction) noexcept nogi
 
 
 cdef void expect_eviction(Store* s) noexcept nogil:
-    s.makes_room = evictable_bytes(&s.versions.head, s.eviction) != 0
+    s.can_evict = evictable_bytes(&s.versions.head, s.eviction) != 0
 
 
 # ----------------------------------------------------------------------------------------------------------- sampling
@@ -243,9 +243,9 @@ cdef bint evict(Store* s, int64_t now_ms) noexcept nogil:
     cdef uint32_t count, victims, _round
     cdef bint goes_on
     cdef uint64_t max_entry_bytes, written = s.entry.size - min(s.write_begins_at, s.entry.size)
-    if not s.makes_room and s.eviction.databases:       # a new leader may have loaded far more than its limit
+    if not s.can_evict and s.eviction.databases:        # a new leader may have loaded far more than its limit
         store_word(&s.former_bytes, max(s.former_bytes, head_bytes(s)), RELAXED)       # relaxed: others read a statistic
-    s.makes_room = s.eviction.databases != 0
+    s.can_evict = s.eviction.databases != 0
     if not has_to_evict(s):
         return False
     store_atomic_write(s, now_ms, NULL)
@@ -254,7 +254,7 @@ cdef bint evict(Store* s, int64_t now_ms) noexcept nogil:
     for _round in range(<uint32_t>min(ROUNDS + written // BYTES_PER_ROUND, <uint64_t>MAX_ROUNDS)):
         count = sample(s, samples)
         if count == 0:
-            s.makes_room = False
+            s.can_evict = False
             return False
         rank_samples(s, samples, count)
         victims = max(count * VICTIMS // SAMPLES, <uint32_t>1)

@@ -4,7 +4,7 @@ from libc.stdint cimport uint64_t
 from libc.string cimport memcpy
 
 from tenure._store.node cimport FORM_BLOB, FORM_TREES, Blob, Item, Trees, item_bytes, item_value
-from tenure._store.space cimport block_room
+from tenure._store.space cimport allocated_bytes
 from tenure._store.versions cimport Versions, blob_of_item
 
 
@@ -31,7 +31,7 @@ cdef inline uint64_t tree_bytes(const Versions* v) noexcept nogil:
 
 cdef inline uint64_t weight(const char* base, const Item* item) noexcept nogil:
     """The memory of an item with all that is in it."""
-    cdef uint64_t bytes = block_room(item_bytes(item))
+    cdef uint64_t bytes = allocated_bytes(item_bytes(item))
     if item.form == FORM_BLOB:
-        return bytes + block_room(sizeof(Blob) + <uint64_t>blob_of_item(base, item).size)
+        return bytes + allocated_bytes(sizeof(Blob) + <uint64_t>blob_of_item(base, item).size)
     return bytes + trees_in(item).bytes if item.form == FORM_TREES else bytes

@@ -129,15 +129,15 @@ cdef bint add_in_parts(Journal* j, uint64_t version, uint64_t behind, const char
     """Add each atomic write by itself, so that a small one is not lost for having shared its entry with a large one."""
     cdef char* part = <char*>malloc(8 * LARGEST_WORDS + SUMMARY_BYTES)
     cdef const char* at = entry + 1
-    cdef uint64_t room = LARGEST_WORDS, part_size, effects_size
+    cdef uint64_t available = LARGEST_WORDS, part_size, effects_size
     cdef bint is_watched
     while part != NULL and at < entry + size and version < behind:
         effects_size = atomic_write_bytes(at, entry + size, &is_watched)
-        if effects_size and words_of(1 + effects_size) <= room:
+        if effects_size and words_of(1 + effects_size) <= available:
             part_size = 1 + effects_size
             part[0] = EFFECTS
             memcpy(part + 1, at, effects_size)
-            room -= words_of(part_size)
+            available -= words_of(part_size)
         else:
             part_size = summarise(at, effects_size, part) if effects_size else 0
         if part_size == 0:

@@ -114,15 +114,15 @@ cdef inline bint continues(const KeyChange* change, const KeyChange* previous) n
 cdef bint put_change_events(Head* h, uint32_t event_class, const char* event) noexcept nogil:
     cdef Reader r = reader_of(h.changed.data, 0 if h.changed.failed else h.changed.size)
     cdef KeyChange change, previous
-    cdef bint room = True
+    cdef bint fits = True
     memset(&previous, 0, sizeof(previous))
-    while room and r.at < r.end:
+    while fits and r.at < r.end:
         change.effect = take_number(&r)
         change.existed = take_number(&r) != 0
         change.database = <uint32_t>take_number(&r)
         change.key = take_bytes(&r)
         if previous.effect == 0 or not continues(&change, &previous):
-            room = put_key_events(h, event_class, event, &change)
+            fits = put_key_events(h, event_class, event, &change)
         previous = change
     h.changed.clear()
-    return room
+    return fits

@@ -155,18 +155,18 @@ cdef bint mark_revoked(Store* s, Key key, const Item* item, Held held) noexcept 
 cdef int revoke(Store* s, Key key, uint64_t token, Vec[char]* answer) noexcept nogil:
     cdef const Item* item
     cdef Held held
-    cdef bint room
+    cdef bint fits
     if s.head.kinds < EFFECT_LOSE_MORE:         # no release up to 01a181e4 knows this kind
         put_answer(answer, 0, True)
         return EVALUATION_DONE
-    item = store_key(s, OWN_DATABASE, key, &room)
+    item = store_key(s, OWN_DATABASE, key, &fits)
     memset(&held, 0, sizeof(held))
     if item != NULL:
         memcpy(&held, value_bytes(s.versions.base, item).bytes, sizeof(held))
         if held.token == token and not is_revoked(value_bytes(s.versions.base, item)):
-            room = mark_revoked(s, key, item, held)
+            fits = mark_revoked(s, key, item, held)
     put_answer(answer, token if held.token == token else 0, False)
-    return EVALUATION_DONE if room else EVALUATION_NO_MEMORY
+    return EVALUATION_DONE if fits else EVALUATION_NO_MEMORY
 
 
 cdef int evaluate_lock(
@@ -181,7 +181,7 @@ cdef int evaluate_lock(
     cdef Reader r
     cdef Key key, note = Key(NULL, 0)
     cdef int code = EVALUATION_DONE
-    cdef bint room, padded, is_withdrawal, is_repetition, was_revoked, is_dismissed = False
+    cdef bint fits, padded, is_withdrawal, is_repetition, was_revoked, is_dismissed = False
     cdef Savepoint before
     r.at = request + 1
     r.end = request + size
@@ -215,7 +215,7 @@ cdef int evaluate_lock(
         put_answer(answer, 0 if is_withdrawal else token, is_dismissed and not is_withdrawal)
         return EVALUATION_DONE
     end_ms = s.head.now_ms + <int64_t>ttl_ms
-    item = store_key(s, OWN_DATABASE, key, &room)
+    item = store_key(s, OWN_DATABASE, key, &fits)
     memset(&held, 0, sizeof(held))
     if item != NULL:
         memcpy(&held, value_bytes(s.versions.base, item).bytes, sizeof(held))
@@ -224,18 +224,18 @@ cdef int evaluate_lock(
     if kind == LOCK_TAKE and (was_revoked or was_withdrawn(s, ticket)):
         is_dismissed = asks_again(note)
     elif item == NULL and kind == LOCK_TAKE:
-        room = room and take(s, key, holder, end_ms, note, &token)
+        fits = fits and take(s, key, holder, end_ms, note, &token)
     elif item != NULL and (held.holder == holder or (was_revoked and kind == LOCK_GIVE_BACK)):
         token = held.token
-        room = drop_key(&s.head, OWN_DATABASE, key) if kind == LOCK_GIVE_BACK else set_end(&s.head, OWN_DATABASE, key, end_ms)
+        fits = drop_key(&s.head, OWN_DATABASE, key) if kind == LOCK_GIVE_BACK else set_end(&s.head, OWN_DATABASE, key, end_ms)
     elif kind == LOCK_TAKE:
         code = wait_for(s, ticket, key, holder, patience_ms, note)
-    if is_repetition and code == EVALUATION_DONE and not (room and keep_answer(s, holder, token, is_dismissed)):
+    if is_repetition and code == EVALUATION_DONE and not (fits and keep_answer(s, holder, token, is_dismissed)):
         store_undo(s, &before)
         return EVALUATION_NO_MEMORY
     if code == EVALUATION_DONE:
         put_answer(answer, token, is_dismissed)
-    return code if room else EVALUATION_NO_MEMORY
+    return code if fits else EVALUATION_NO_MEMORY
 
 
 cdef Language language

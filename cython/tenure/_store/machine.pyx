@@ -261,7 +261,7 @@ cdef int machine_evaluate(
         void* self, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil:
     cdef Store* s = <Store*>self
     cdef int code
-    if s.eviction.databases and not s.makes_room:
+    if s.eviction.databases and not s.can_evict:
         evict(s, now_ms)
     s.request_begins_at, s.can_withdraw = s.entry.size, False
     code = evaluate_in(s, ticket, request, size, now_ms, answer)

@@ -8,7 +8,7 @@ member of a sorted set is in one tree by member and in another by score. Both tr
 
 A *node* is an array of up to 32 entries after the common prefix of its keys:
 
-    node    birth u64, skip u32, level u8, room u8, count u8, shape u8, prefix (to 8 bytes),
+    node    birth u64, skip u32, level u8, capacity u8, count u8, shape u8, prefix (to 8 bytes),
             heads: of leaves u32, else u64; children u32 (inner nodes); items u32 (inner nodes: separators); counts u32 (inner)
 
 A *head* is the next bytes of a key after the prefix, as a number that orders like them, so that a search reads keys
@@ -71,7 +71,7 @@ cdef struct Node:
     uint64_t birth
     uint32_t skip
     uint8_t level               # 0 = leaf
-    uint8_t room
+    uint8_t capacity
     uint8_t count
     uint8_t shape
 
@@ -117,7 +117,7 @@ cdef inline Item* item_at(const char* base, uint32_t offset) noexcept nogil:
     return <Item*>space_at(base, offset)
 
 
-cdef inline uint32_t prefix_room(uint32_t skip) noexcept nogil:
+cdef inline uint32_t padded_prefix_bytes(uint32_t skip) noexcept nogil:
     return (skip + 7) & ~<uint32_t>7
 
 
@@ -126,27 +126,27 @@ cdef inline char* node_prefix(const Node* n) noexcept nogil:
 
 
 cdef inline uint64_t* inner_heads(const Node* n) noexcept nogil:
-    return <uint64_t*>(node_prefix(n) + prefix_room(n.skip))
+    return <uint64_t*>(node_prefix(n) + padded_prefix_bytes(n.skip))
 
 
 cdef inline uint32_t* leaf_heads(const Node* n) noexcept nogil:
-    return <uint32_t*>(node_prefix(n) + prefix_room(n.skip))
+    return <uint32_t*>(node_prefix(n) + padded_prefix_bytes(n.skip))
 
 
 cdef inline uint32_t* node_children(const Node* n) noexcept nogil:
-    return <uint32_t*>(inner_heads(n) + n.room)
+    return <uint32_t*>(inner_heads(n) + n.capacity)
 
 
 cdef inline uint32_t* node_items(const Node* n) noexcept nogil:
-    return node_children(n) + n.room if n.level else leaf_heads(n) + n.room
+    return node_children(n) + n.capacity if n.level else leaf_heads(n) + n.capacity
 
 
 cdef inline uint32_t* node_counts(const Node* n) noexcept nogil:
-    return node_children(n) + 2 * n.room
+    return node_children(n) + 2 * n.capacity
 
 
-cdef inline uint64_t node_bytes(uint32_t level, uint32_t room, uint32_t skip) noexcept nogil:
-    return sizeof(Node) + prefix_room(skip) + room * (20 if level else 8)
+cdef inline uint64_t node_bytes(uint32_t level, uint32_t capacity, uint32_t skip) noexcept nogil:
+    return sizeof(Node) + padded_prefix_bytes(skip) + capacity * (20 if level else 8)
 
 
 cdef inline char* item_content(const Item* item) noexcept nogil:

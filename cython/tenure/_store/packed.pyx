@@ -71,12 +71,12 @@ cdef bint packed_change(
         uint32_t value_size, uint64_t digest) noexcept nogil:
     cdef uint16_t count = (packed_count(source) if source_size else 0) + (key != NULL) - (without != NULL)
     cdef uint32_t at = PACKED_HEAD, copied = PACKED_HEAD
-    cdef uint64_t room = max(source_size, <uint32_t>PACKED_HEAD)
+    cdef uint64_t needed = max(source_size, <uint32_t>PACKED_HEAD)
     cdef ElementSpan span
     if key != NULL:
-        room += 6 + <uint64_t>key.size + value_size
+        needed += 6 + <uint64_t>key.size + value_size
     out.clear()
-    if not out.reserve(room):
+    if not out.reserve(needed):
         return False
     out.put(&digest, 8)
     out.put(&count, 2)

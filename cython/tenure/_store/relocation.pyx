@@ -57,7 +57,7 @@ cdef void renew_path(Relocation* r, Versions* v, uint32_t* link, Cursor* c) noex
     for depth in range(c.depth):
         node = <Node*>c.nodes[depth]
         if not is_fresh(v, node.birth) or space_is_draining(v.space, node):
-            node = <Node*>copy_block(r, v, node, node_bytes(node.level, node.room, node.skip))
+            node = <Node*>copy_block(r, v, node, node_bytes(node.level, node.capacity, node.skip))
             retire_node(v, <Node*>c.nodes[depth])
             c.nodes[depth] = node
             link[0] = space_offset(v.base, node)

@@ -49,7 +49,7 @@ cdef struct Space:
     char* base                      # the region's
     Slab* slabs
     Region* region
-    uint32_t with_room[SIZES]       # head of the list of slabs, by size; 0: of the draining slabs of all sizes
+    uint32_t partial_slabs[SIZES]   # head of the list of slabs, by size; 0: of the draining slabs of all sizes
     uint32_t emptied                # head of the list of empty slabs, which may be returned to the system or reused
     uint64_t in_use                 # bytes handed out, in full blocks
     uint64_t taken                  # blocks that it has ever handed out
@@ -86,7 +86,7 @@ cdef void space_give(Space* space, void* block, uint64_t bytes) noexcept nogil
 # Returns the memory of up to `limit` empty slabs to the system. True if there are more.
 cdef bint space_tidy(Space* space, uint32_t limit) noexcept nogil
 # The memory that a block of `bytes` really takes.
-cdef uint64_t space_room(uint64_t bytes) noexcept nogil
+cdef uint64_t space_allocated_bytes(uint64_t bytes) noexcept nogil
 
 # ---- for compaction.pxd
 
@@ -102,6 +102,6 @@ cdef inline bint space_is_draining(const Space* space, const void* block) noexce
     return space.slabs[<uint64_t>(<const char*>block - space.base) // SLAB_BYTES].draining
 
 
-cdef inline uint64_t block_room(uint64_t bytes) noexcept nogil:
-    """`space_room` for a block that is not empty, without a call if it is small."""
-    return (bytes + 15) & ~<uint64_t>15 if bytes <= EVEN_BYTES else space_room(bytes)
+cdef inline uint64_t allocated_bytes(uint64_t bytes) noexcept nogil:
+    """`space_allocated_bytes` for a block that is not empty, without a call if it is small."""
+    return (bytes + 15) & ~<uint64_t>15 if bytes <= EVEN_BYTES else space_allocated_bytes(bytes)

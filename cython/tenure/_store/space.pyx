@@ -81,7 +81,7 @@ cdef inline uint64_t bytes_of(uint32_t size) noexcept nogil:
     return (<uint64_t>(9 + (above & 7)) << (7 + (above >> 3))) + HEADER_BYTES
 
 
-cdef uint64_t space_room(uint64_t bytes) noexcept nogil:
+cdef uint64_t space_allocated_bytes(uint64_t bytes) noexcept nogil:
     if bytes > LARGEST_SHARED:
         return (bytes + PAGE_BYTES - 1) // PAGE_BYTES * PAGE_BYTES
     return bytes_of(size_of(bytes))
@@ -97,10 +97,10 @@ cdef inline void list_slab(Space* s, uint32_t number) noexcept nogil:
     cdef Slab* slab = &s.slabs[number]
     slab.listed = True
     slab.previous = 0
-    slab.next = s.with_room[list_of(slab)]
+    slab.next = s.partial_slabs[list_of(slab)]
     if slab.next:
         s.slabs[slab.next].previous = number
-    s.with_room[list_of(slab)] = number
+    s.partial_slabs[list_of(slab)] = number
 
 
 cdef inline void unlist_slab(Space* s, uint32_t number) noexcept nogil:
@@ -109,7 +109,7 @@ cdef inline void unlist_slab(Space* s, uint32_t number) noexcept nogil:
     if slab.previous:
         s.slabs[slab.previous].next = slab.next
     else:
-        s.with_room[list_of(slab)] = slab.next
+        s.partial_slabs[list_of(slab)] = slab.next
     if slab.next:
         s.slabs[slab.next].previous = slab.previous
 
@@ -244,7 +244,7 @@ cdef bint space_ready(const Space* s, uint64_t bytes) noexcept nogil:
 cdef void* take_slabs(Space* s, uint64_t bytes) noexcept nogil:
     cdef uint32_t count = <uint32_t>((bytes + SLAB_BYTES - 1) // SLAB_BYTES)
     cdef uint32_t first = take_emptied_run(s, count), i
-    cdef uint64_t counted = space_room(bytes), kept
+    cdef uint64_t counted = space_allocated_bytes(bytes), kept
     if first == 0:
         first = find_slabs(s.region, count, 0)
     for i in range(count):
@@ -259,7 +259,7 @@ cdef void* take_slabs(Space* s, uint64_t bytes) noexcept nogil:
 
 cdef void give_slabs(Space* s, uint32_t first, uint64_t bytes) noexcept nogil:
     cdef uint32_t count = s.slabs[first].used
-    cdef uint64_t counted = space_room(bytes)
+    cdef uint64_t counted = space_allocated_bytes(bytes)
     s.resident -= counted
     set_relaxed(&s.in_use, s.in_use - counted)
     set_relaxed(&s.unusable, s.unusable - (<uint64_t>count * SLAB_BYTES - counted))
@@ -296,37 +296,37 @@ cdef void take_memory(Space* s, uint32_t number, uint64_t block_bytes) noexcept 
 
 cdef void* space_take(Space* s, uint64_t bytes) noexcept nogil:
     cdef uint32_t size, number
-    cdef uint64_t room
+    cdef uint64_t block_bytes
     cdef Slab* slab
     cdef char* block
     s.taken += 1
     if bytes > LARGEST_SHARED:
         return take_slabs(s, bytes)
     size = size_of(bytes)
-    room = bytes_of(size)
-    number = s.with_room[size]
+    block_bytes = bytes_of(size)
+    number = s.partial_slabs[size]
     if number == 0:
         number = begin_slab(s, size)
     slab = &s.slabs[number]
-    set_relaxed(&s.in_use, s.in_use + room)
+    set_relaxed(&s.in_use, s.in_use + block_bytes)
     slab.used += 1
     if slab.free == 0 and slab.hole_bytes:
         s.resident += slab.hole_bytes
-        slab_fill_hole(slab, s.base, number, <uint32_t>room)
+        slab_fill_hole(slab, s.base, number, <uint32_t>block_bytes)
         s.resident -= slab.hole_bytes
     if slab.free:
         block = <char*>space_at(s.base, slab.free)
-        block_taken(block, room)
+        block_taken(block, block_bytes)
         slab.free = (<uint32_t*>block)[0]
         if slab.free:
             fetch_to_write(space_at(s.base, slab.free))     # it is the next to be written
     else:
         block = s.base + <uint64_t>number * SLAB_BYTES + slab.cut
-        if slab.cut + room > slab.touched:
-            take_memory(s, number, room)
-        slab.cut += <uint32_t>room
-        block_taken(block, room)
-    if slab.free == 0 and slab.cut + room > SLAB_BYTES and slab.hole_bytes == 0:
+        if slab.cut + block_bytes > slab.touched:
+            take_memory(s, number, block_bytes)
+        slab.cut += <uint32_t>block_bytes
+        block_taken(block, block_bytes)
+    if slab.free == 0 and slab.cut + block_bytes > SLAB_BYTES and slab.hole_bytes == 0:
         unlist_slab(s, number)
     return block
 
@@ -334,13 +334,13 @@ cdef void* space_take(Space* s, uint64_t bytes) noexcept nogil:
 cdef void space_give(Space* s, void* block, uint64_t bytes) noexcept nogil:
     cdef uint32_t number = <uint32_t>(<uint64_t>(<char*>block - s.base) // SLAB_BYTES)
     cdef Slab* slab = &s.slabs[number]
-    cdef uint64_t room
+    cdef uint64_t block_bytes
     s.given += 1
     if bytes > LARGEST_SHARED:
         give_slabs(s, number, bytes)
         return
-    room = bytes_of(slab.size)
-    set_relaxed(&s.in_use, s.in_use - room)
+    block_bytes = bytes_of(slab.size)
+    set_relaxed(&s.in_use, s.in_use - block_bytes)
     slab.used -= 1
     if not slab.listed:
         list_slab(s, number)
@@ -349,7 +349,7 @@ cdef void space_give(Space* s, void* block, uint64_t bytes) noexcept nogil:
         return
     (<uint32_t*>block)[0] = slab.free
     slab.free = space_offset(s.base, block)
-    block_given(block, room)
+    block_given(block, block_bytes)
 
 
 # -------------------------------------------------------------------------------------------------------- compaction
@@ -455,8 +455,8 @@ cdef Space* space_new_sibling(Space* space) noexcept nogil:
 cdef void space_merge(Space* s, Space* other) noexcept nogil:
     cdef uint32_t size, number
     for size in range(<uint32_t>SIZES):
-        while other.with_room[size]:
-            number = other.with_room[size]
+        while other.partial_slabs[size]:
+            number = other.partial_slabs[size]
             unlist_slab(other, number)
             list_slab(s, number)
     while other.emptied:
@@ -471,11 +471,11 @@ cdef void leave_region(Space* s) noexcept nogil:
     """Returns the empty slabs, and leaves no slab listed that the remaining space could take for its own."""
     cdef uint32_t size
     for size in range(<uint32_t>SIZES):
-        while s.with_room[size]:
-            if s.slabs[s.with_room[size]].used:
-                unlist_slab(s, s.with_room[size])
+        while s.partial_slabs[size]:
+            if s.slabs[s.partial_slabs[size]].used:
+                unlist_slab(s, s.partial_slabs[size])
             else:
-                end_slab(s, s.with_room[size])
+                end_slab(s, s.partial_slabs[size])
     space_tidy(s, s.region.slabs_count)
 
 

@@ -62,7 +62,7 @@ cdef struct Store:
     MemorySettings started      # constant once the store is in use
     uint64_t max_bytes          # the limit in force; see `store_is_full`
     Eviction eviction           # in force
-    bint makes_room             # when eviction last ran, it met the limit or had keys left
+    bint can_evict              # when eviction last ran, it met the limit or had keys left
     uint64_t former_bytes       # the store's size when the limit took effect; it shrinks with the memory in use
     ReadLog* reads              # of this process
     Vec[uint64_t] unshared_reads    # its records that the other members have not been sent

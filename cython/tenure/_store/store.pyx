@@ -112,7 +112,7 @@ cdef bint store_follow_settings(Store* s) noexcept nogil:
         set_limit(&s.former_bytes, s.space.in_use)
         set_limit(&s.max_bytes, limit)
         s.eviction = eviction
-        s.makes_room = False
+        s.can_evict = False
         uses_track(&s.uses, eviction.databases, eviction.policy == ALL_KEYS_LFU or eviction.policy == VOLATILE_LFU)
         s.head.uses = &s.uses if eviction.databases else NULL
         read_log_follow(s.reads, eviction.databases)
@@ -127,7 +127,7 @@ cdef bint store_is_full(const Store* s) noexcept nogil:
     cdef uint64_t in_use = s.space.in_use
     if in_use + s.space.unusable <= s.max_bytes or in_use <= store_limit(s):
         return False
-    return not s.makes_room or in_use > kept_states_limit(s.max_bytes, s.former_bytes)
+    return not s.can_evict or in_use > kept_states_limit(s.max_bytes, s.former_bytes)
 
 
 cdef bint store_tidy(Store* s, uint32_t limit) noexcept nogil:
@@ -139,7 +139,7 @@ cdef bint store_tidy(Store* s, uint32_t limit) noexcept nogil:
 
 cdef inline bint seal(Store* s, uint64_t index) noexcept nogil:
     if s.compaction.relocates:
-        compaction_relocate(&s.compaction, s.versions, UINT64_MAX if s.makes_room or s.term == 0 else store_limit(s))
+        compaction_relocate(&s.compaction, s.versions, UINT64_MAX if s.can_evict or s.term == 0 else store_limit(s))
     return versions_seal(s.versions, index)
 
 
@@ -295,7 +295,7 @@ cdef void store_lead(Store* s, uint64_t term, uint64_t applied) noexcept nogil:
     s.head.written = &s.entry
     s.head.event_flags = event_flags_in(s.versions.base, &s.versions.head)
     s.entry.clear()
-    s.makes_room = False
+    s.can_evict = False
     store_follow_settings(s)
 
 
@@ -431,10 +431,10 @@ cdef bint store_expire(Store* s, uint32_t database, Key key) noexcept nogil:
     cdef size_t noted = s.head.changed.size
     if database == OWN_DATABASE and s.head.blocked.waiters.size:
         dismiss_waiters(s, key)
-    cdef bint room = put_expiry_event(s, NOTIFY_EXPIRED, b"expired", database, key, 0) and drop_key(&s.head, database, key)
+    cdef bint fits = put_expiry_event(s, NOTIFY_EXPIRED, b"expired", database, key, 0) and drop_key(&s.head, database, key)
     s.head.changed.size = min(noted, s.head.changed.size)       # these changes already have their events
-    s.expired_keys += room and database != OWN_DATABASE
-    return room
+    s.expired_keys += fits and database != OWN_DATABASE
+    return fits
 
 
 cdef uint64_t store_entry_bytes(const Store* s) noexcept nogil:

@@ -95,7 +95,7 @@ cdef uint64_t count_unchanged(const char* base, const Root* root, uint32_t datab
 
 # -------------------------------------------------------------------------------------------------- what is to be written
 
-cdef bint frees_room(const Store* s, Reader r, uint32_t database) noexcept nogil:
+cdef bint frees_memory(const Store* s, Reader r, uint32_t database) noexcept nogil:
     """Whether the writes at `r` take no more room than they free, so that a full store can accept them."""
     cdef const char* base = s.versions.base
     cdef uint64_t count = take_number(&r), taken = 0, freed = 0
@@ -114,31 +114,31 @@ cdef bint frees_room(const Store* s, Reader r, uint32_t database) noexcept nogil
     return taken <= freed
 
 
-cdef bint write_all(Store* s, Reader* r, uint32_t database, bint* room) noexcept nogil:
+cdef bint write_all(Store* s, Reader* r, uint32_t database, bint* fits) noexcept nogil:
     """False: the request is damaged."""
     cdef bint may_grow = s.space.in_use + MARGIN_BYTES + 2 * <uint64_t>(r.end - r.at) < s.max_bytes
-    cdef bint frees = not may_grow and frees_room(s, r[0], database)
+    cdef bint frees = not may_grow and frees_memory(s, r[0], database)
     cdef uint64_t count = take_number(r), ttl_ms
     cdef bint has_expired_keys = expired_count(s.versions.base, &s.versions.head, database, s.head.now_ms) != 0
     cdef Key key, value
     for _ in range(count):
         key = take_bytes(r)
-        if has_expired_keys and store_key(s, database, key, room) == NULL and not room[0]:
+        if has_expired_keys and store_key(s, database, key, fits) == NULL and not fits[0]:
             return True
         if take_number(r) == GOES:
             if r.bad:
                 return False
-            room[0] = drop_key(&s.head, database, key)
+            fits[0] = drop_key(&s.head, database, key)
         else:
             value = take_bytes(r)
             ttl_ms = take_number(r)
             if r.bad or ttl_ms > LONGEST_TTL_MS:
                 return False
-            room[0] = (frees or not store_is_full(s)) and put_string(
+            fits[0] = (frees or not store_is_full(s)) and put_string(
                 &s.head, database, key, s.head.now_ms + <int64_t>ttl_ms if ttl_ms else <int64_t>NEVER, value)
-        if room[0] and s.head.changed.size:
-            room[0] = put_change_events(&s.head, NOTIFY_STRING, b"set")
-        if not room[0]:
+        if fits[0] and s.head.changed.size:
+            fits[0] = put_change_events(&s.head, NOTIFY_STRING, b"set")
+        if not fits[0]:
             return True
     return not r.bad and r.at == r.end
 
@@ -156,7 +156,7 @@ cdef int evaluate_transaction(
     cdef Savepoint savepoint
     cdef Reader r
     cdef uint64_t database, unchanged
-    cdef bint room, changed = False, done
+    cdef bint fits, changed = False, done
     r.at = request + 1
     r.end = request + size
     r.bad = False
@@ -165,15 +165,15 @@ cdef int evaluate_transaction(
         return EVALUATION_MALFORMED
     store_atomic_write(s, now_ms, &savepoint)
     s.head.too_large = 0
-    room = store_confirm_expiries(s, <uint32_t>database)
+    fits = store_confirm_expiries(s, <uint32_t>database)
     unchanged = count_unchanged(s.versions.base, &s.versions.head, <uint32_t>database, &r, &changed)
     if r.bad:
         store_undo(s, &savepoint)
         return EVALUATION_MALFORMED
-    if room and not changed and not write_all(s, &r, <uint32_t>database, &room):
+    if fits and not changed and not write_all(s, &r, <uint32_t>database, &fits):
         store_undo(s, &savepoint)
         return EVALUATION_MALFORMED
-    if not room:
+    if not fits:
         store_undo(s, &savepoint)
         if s.head.too_large:
             return EVALUATION_TOO_LARGE

@@ -352,12 +352,12 @@ cdef inline int32_t fitting(int32_t count) noexcept nogil:
     return (count + STEP - 1) // STEP * STEP
 
 
-cdef Node* node_new(Versions* v, uint32_t level, int32_t room, uint32_t skip, uint32_t shape) noexcept nogil:
-    cdef Node* n = <Node*>space_take(v.space, node_bytes(level, room, skip))
+cdef Node* node_new(Versions* v, uint32_t level, int32_t capacity, uint32_t skip, uint32_t shape) noexcept nogil:
+    cdef Node* n = <Node*>space_take(v.space, node_bytes(level, capacity, skip))
     n.birth = v.head.version
     n.skip = skip
     n.level = <uint8_t>level
-    n.room = <uint8_t>room
+    n.capacity = <uint8_t>capacity
     n.count = 0
     n.shape = <uint8_t>shape
     return n
@@ -372,11 +372,11 @@ cdef void copy_entries(Node* to, int32_t at, const Node* source, int32_t low, in
         memcpy(node_counts(to) + at, node_counts(source) + low, bytes)
 
 
-cdef Node* copy_part(Versions* v, const Node* source, int32_t low, int32_t high, int32_t room) noexcept nogil:
-    cdef Node* n = node_new(v, source.level, room, source.skip, source.shape)
+cdef Node* copy_part(Versions* v, const Node* source, int32_t low, int32_t high, int32_t capacity) noexcept nogil:
+    cdef Node* n = node_new(v, source.level, capacity, source.skip, source.shape)
     n.count = <uint8_t>(high - low)
-    if room == source.room and low == 0:        # as it is, in one go
-        memcpy(n + 1, source + 1, node_bytes(source.level, source.room, source.skip) - sizeof(Node))
+    if capacity == source.capacity and low == 0:        # as it is, in one go
+        memcpy(n + 1, source + 1, node_bytes(source.level, source.capacity, source.skip) - sizeof(Node))
         return n
     if source.level:
         memcpy(inner_heads(n), inner_heads(source) + low, (high - low) * 8)
@@ -391,15 +391,15 @@ cdef Node* own(Versions* v, uint32_t* link, int32_t more) noexcept nogil:
     """Make the node at `link` writable, with room for `more` entries unless it is full."""
     cdef Node* n = node_at(v.base, link[0])
     cdef Node* mine
-    cdef int32_t room
+    cdef int32_t capacity
     if is_fresh(v, n.birth):
         n.birth = v.head.version
         return n
-    if n.count + more <= n.room and n.count + STEP > n.room:
-        room = n.room
+    if n.count + more <= n.capacity and n.count + STEP > n.capacity:
+        capacity = n.capacity
     else:
-        room = min(fitting(n.count + more), max(<int32_t>ENTRIES, <int32_t>n.count))
-    mine = copy_part(v, n, 0, n.count, room)
+        capacity = min(fitting(n.count + more), max(<int32_t>ENTRIES, <int32_t>n.count))
+    mine = copy_part(v, n, 0, n.count, capacity)
     retire_node(v, n)
     link[0] = space_offset(v.base, mine)
     return mine
@@ -411,7 +411,7 @@ cdef inline int32_t first_key(const Node* n) noexcept nogil:
 
 cdef Node* reskip(Versions* v, Node* n, uint32_t skip) noexcept nogil:
     """Replace and retire `n`. The new node's heads begin after `skip` bytes that all its keys share."""
-    cdef Node* m = node_new(v, n.level, n.room, skip, n.shape)
+    cdef Node* m = node_new(v, n.level, n.capacity, skip, n.shape)
     cdef int32_t i, begin = first_key(n)
     m.count = n.count
     copy_entries(m, 0, n, 0, n.count)
@@ -531,7 +531,7 @@ cdef void add(Versions* v, uint32_t* link, Turn* way, int32_t depth, int32_t at,
     cdef Key k
     while True:
         n = node_at(v.base, link[0])
-        if n.count < n.room:
+        if n.count < n.capacity:
             insert_at(n, at, head, item, child, child_count)
             if depth == 0 and n.level:      # only a split tightens the other nodes, and a root may never split again
                 link[0] = space_offset(v.base, tighten(v, n))

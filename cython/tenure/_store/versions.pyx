@@ -19,7 +19,7 @@ from tenure._store.node cimport (
     node_children, node_items,
 )
 from tenure._store.space cimport (
-    block_room, fetch_to_write, space_at, space_give, space_offset, space_ready, space_take, space_tidy,
+    allocated_bytes, fetch_to_write, space_at, space_give, space_offset, space_ready, space_take, space_tidy,
 )
 
 
@@ -62,7 +62,7 @@ cdef Blob* blob_of_item(const char* base, const Item* item) noexcept nogil:
 
 
 cdef void free_node(Versions* v, Node* n) noexcept nogil:
-    space_give(v.space, n, node_bytes(n.level, n.room, n.skip))
+    space_give(v.space, n, node_bytes(n.level, n.capacity, n.skip))
 
 
 cdef void free_item(Versions* v, Item* item) noexcept nogil:
@@ -298,7 +298,7 @@ cdef void retire_node(Versions* v, Node* node) noexcept nogil:
     if is_fresh(v, node.birth):
         free_node(v, node)
     else:
-        v.buried_bytes += block_room(node_bytes(node.level, node.room, node.skip))
+        v.buried_bytes += allocated_bytes(node_bytes(node.level, node.capacity, node.skip))
         bury(v, buried_of(v, node, NODE))
 
 
@@ -308,7 +308,7 @@ cdef void retire_item(Versions* v, Item* item, bint inside) noexcept nogil:
     elif is_fresh(v, item.birth):
         free_item(v, item)
     else:
-        v.buried_bytes += block_room(item_bytes(item))
+        v.buried_bytes += allocated_bytes(item_bytes(item))
         bury(v, buried_of(v, item, ITEM))
 
 

@@ -87,14 +87,14 @@ cdef JournalCode pass_summary(Watch* w) noexcept nogil:
 
 cdef JournalCode take_record(Watch* w) noexcept nogil:
     cdef Reader r = Reader(w.record.entry.data + 1, w.record.entry.data + w.record.size, False)
-    cdef bint room = True
+    cdef bint fits = True
     cdef KeyChange one
     cdef Change c
     memset(&c, 0, sizeof(c))
     c.kind = EFFECT_ATOMIC_WRITE
     one.version = w.record.before
     one.number = 0
-    while r.at < r.end and room:
+    while r.at < r.end and fits:
         take_change(&r, &c)
         one.number += 1
         one.value = c.value
@@ -104,14 +104,14 @@ cdef JournalCode take_record(Watch* w) noexcept nogil:
             one.version += 1
             one.number = 0
         elif c.kind == EFFECT_MOVE:
-            room = note(w, &one, EFFECT_DROP, c.database, c.key)
+            fits = note(w, &one, EFFECT_DROP, c.database, c.key)
             one.number += 1
-            room = room and note(w, &one, c.kind, c.other, c.second)
+            fits = fits and note(w, &one, c.kind, c.other, c.second)
         elif c.kind == EFFECT_COPY:
-            room = note(w, &one, c.kind, c.other, c.second)
+            fits = note(w, &one, c.kind, c.other, c.second)
         elif c.kind == EFFECT_STRING or c.kind == EFFECT_DROP or c.kind == EFFECT_SPLICE or c.kind == EFFECT_END:
-            room = note(w, &one, c.kind, c.database, c.key)
-    if not room:
+            fits = note(w, &one, c.kind, c.database, c.key)
+    if not fits:
         return JOURNAL_NO_MEMORY
     if one.version >= w.version:        # else this member has not come as far as the watcher yet
         w.version = one.version

@@ -116,7 +116,7 @@ MOVED: dict[str, str | tuple[str, ...]] = RECORDED | {
     "tenure.engine.lifecycle": "tenure.engine._runtime.lifecycle",
     "tenure.engine.membership": "tenure.engine._membership.changes",
     "tenure.engine.membership_status": "tenure.engine._membership.status",
-    "tenure.engine.memory_limit": "tenure.engine._runtime.memory_limit",
+    "tenure.engine.memory_limit": ("tenure.engine._runtime.memory_limit",),
     "tenure.engine.newcomers": "tenure.engine._membership.identity_check",
     "tenure.engine.outcome": "tenure.engine._runtime.outcome",
     "tenure.engine.ports": "tenure.engine._network.ports",
@@ -140,4 +140,5 @@ RENAMED: dict[str, dict[str, str]] = {
         "written": "format_address",
     },
     "tenure.engine.greenlets": {"suited": "gevent_aware"},
+    "tenure.engine.memory_limit": {"Room": "MemoryMonitor"},
 }

@@ -99,8 +99,8 @@ def receive_descriptors(connection: socket.socket) -> tuple[bytes, list[Descript
     numbers = array.array("i")
     connection.recv(1, socket.MSG_PEEK)  # waits here, where it does not delay forks
     with descriptors.opening.get():
-        room = socket.CMSG_SPACE(MAX_DESCRIPTORS * numbers.itemsize)
-        first, rights, flags, _ = connection.recvmsg(SIZE_BYTES, room, socket.MSG_CMSG_CLOEXEC)
+        capacity = socket.CMSG_SPACE(MAX_DESCRIPTORS * numbers.itemsize)
+        first, rights, flags, _ = connection.recvmsg(SIZE_BYTES, capacity, socket.MSG_CMSG_CLOEXEC)
         for _, _, data in rights:
             numbers.frombytes(data)
         received = [private(partial(Descriptor, number)) for number in numbers]

@@ -202,7 +202,7 @@ class BoundedServer(ThreadingHTTPServer):
     def process_request(self, request: Any, client_address: Any) -> None:
         """Wait for a free slot, unless the server is stopping. Every request frees its slot within its time limit."""
         while not self._slots.acquire(timeout=0 if self._silent else POLL_S):
-            self.make_room()
+            self.free_slot()
             if self.closing:
                 self.shutdown_request(request)
                 return
@@ -241,7 +241,7 @@ class BoundedServer(ThreadingHTTPServer):
         """Note that the request is complete or has failed. Called by the thread that serves it."""
         self._silent.pop(request, None)
 
-    def make_room(self) -> None:
+    def free_slot(self) -> None:
         """Close the connection that has been silent longest, to free its slot."""
         oldest = next(iter(self._silent.copy()), None)
         if oldest is not None:

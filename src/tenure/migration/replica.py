@@ -24,7 +24,7 @@ CHUNK_BYTES = 1 << 16
 ACKNOWLEDGE_S = 0.1
 
 
-def no_room(what: str, error: OSError) -> MigrationError:
+def no_space(what: str, error: OSError) -> MigrationError:
     """The error for a temporary file that cannot be written."""
     return MigrationError(
         f"cannot store {what} in {tempfile.gettempdir()} ({error.strerror}): set TMPDIR to a folder with more room"
@@ -156,7 +156,7 @@ class Replica:
                 file.flush()
                 stack.pop_all()
         except OSError as error:
-            raise no_room("the source's dump", error) from error
+            raise no_space("the source's dump", error) from error
         return file
 
     def _write_dump(self, file: IO[bytes], progress: Progress) -> None:
@@ -229,4 +229,4 @@ class Replica:
         except Interrupted as error:
             self._spool.fail(error)
         except OSError as error:
-            self._spool.fail(no_room("the source's writes", error))
+            self._spool.fail(no_space("the source's writes", error))

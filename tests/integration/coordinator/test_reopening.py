@@ -55,7 +55,7 @@ def obstacles(monkeypatch):
             found.append(check.__name__)
         return has_passed
 
-    for check in (passing_failures.has_files, passing_failures.has_room):
+    for check in (passing_failures.has_files, passing_failures.has_disk_space):
         monkeypatch.setattr(passing_failures, check.__name__, partial(noting, check))
     return found
 
@@ -105,7 +105,7 @@ def test_a_full_disk_is_forgiven_once_it_has_room(small_disk, shared, obstacles,
         with contextlib.suppress(OutcomeUnknown, MemberFailed):
             for written in range(1000):
                 store[f"page/{written}"] = bytes(10_000)
-        wait_until(lambda: obstacles.count("has_room") >= 2)
+        wait_until(lambda: obstacles.count("has_disk_space") >= 2)
         with pytest.raises(MemberFailed, match="make room on its disk") as refusal:
             store["refused"] = b"x"
         assert refusal.value.cause == "disk_full"

@@ -598,9 +598,12 @@ def test_a_disk_that_is_full_is_named_and_the_old_version_can_go_on(tmp_path):
     disk = tmp_path / "disk"
     disk.mkdir()
     pristine = large_directory(tmp_path / "pristine")
-    room = sum(map(len, files(pristine).values())) * 5 // 4
+    capacity = sum(map(len, files(pristine).values())) * 5 // 4
     mounted = subprocess.run(
-        ["mount", "-t", "tmpfs", "-o", f"size={room}", "tmpfs", str(disk)], capture_output=True, text=True, check=False
+        ["mount", "-t", "tmpfs", "-o", f"size={capacity}", "tmpfs", str(disk)],
+        capture_output=True,
+        text=True,
+        check=False,
     )
     if mounted.returncode:
         pytest.skip(f"no tmpfs can be mounted here: {mounted.stderr.strip()}")
@@ -613,7 +616,7 @@ def test_a_disk_that_is_full_is_named_and_the_old_version_can_go_on(tmp_path):
             "nothing was changed\n"
         )
         assert files(directory) == files(pristine)
-        subprocess.run(["mount", "-o", f"remount,size={3 * room}", str(disk)], check=True)
+        subprocess.run(["mount", "-o", f"remount,size={3 * capacity}", str(disk)], check=True)
         assert finish_upgrade(directory)[0] == 0
         assert len(state_of(directory).committed()) == 5000
     finally:

@@ -181,10 +181,10 @@ def test_a_message_may_be_as_large_as_a_frame_and_no_larger() -> None:
     limit = 1 << 20
     one, two = endpoint(1, max_frame_bytes=limit), endpoint(2, max_frame_bytes=limit)
     mesh(one, two)
-    room = limit - HEADER_BYTES - len(encode_message(append(1, 2, b"")))
-    assert not one.send(append(1, 2, bytes(room + 1)))
+    available = limit - HEADER_BYTES - len(encode_message(append(1, 2, b"")))
+    assert not one.send(append(1, 2, bytes(available + 1)))
     assert one.statistics(2)["dropped_messages"] == 1
-    payload = os.urandom(room)
+    payload = os.urandom(available)
     assert one.send(append(1, 2, payload))
     got: list = []
     pump_until(lambda: got.extend(two.received()) or got, one, two)

@@ -120,11 +120,11 @@ def reseal(str name not None, bytes data not None, uint64_t seed=1) -> bytes:
     """Repair most checksums of a mutated input, as the engine does before it runs the input."""
     cdef const Description* description = find(name)
     cdef bytearray copy = bytearray(data)
-    cdef size_t size = len(copy), room = size + 64
+    cdef size_t size = len(copy), capacity = size + 64
     if description.reseal == NULL:
         return data
     copy.extend(bytes(64))
-    size = description.reseal(<char*> copy, size, room, <unsigned int> (seed & UINT32_MAX))
+    size = description.reseal(<char*> copy, size, capacity, <unsigned int> (seed & UINT32_MAX))
     return bytes(copy[:size])
 
 

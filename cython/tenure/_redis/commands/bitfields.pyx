@@ -220,7 +220,7 @@ cdef void run_on_copy(Call* c, const Vec[Field]* fields) noexcept nogil:
     copy.release()
 
 
-cdef bint make_room(Call* c, const Vec[Field]* fields, const Item* item) noexcept nogil:
+cdef bint extend_string(Call* c, const Vec[Field]* fields, const Item* item) noexcept nogil:
     """Extend the string to the end of every field that may be written."""
     cdef uint64_t bytes = 0, i
     cdef Key zero
@@ -253,7 +253,7 @@ cdef void run(Call* c, bint only_reads) noexcept nogil:
         item = find_typed(c, c.arguments[1], TYPE_STRING, &refused)
     else:
         item = read_typed(c, c.arguments[1], TYPE_STRING, &refused)
-    if not refused and make_room(c, &fields, item):
+    if not refused and extend_string(c, &fields, item):
         reply_array(c, fields.size)
         if writes > FEW_WRITES:
             run_on_copy(c, &fields)

@@ -174,9 +174,9 @@ cdef bint put_timed_field(Reading* r, Restoring* t, Key field, Key value, uint64
 cdef bint read_timed_hash(Reading* r, Restoring* t, Value kind) noexcept nogil:
     """Redis has a field's date before it, as `write_timed_hash` has. Valkey has it after the value; -1 without a TTL."""
     cdef uint64_t first_ms = read_little(r, 8) if kind == VALUE_TIMED_HASH else 0, count = read_length(r), date_ms = 0
-    cdef bint room = True
+    cdef bint fits = True
     cdef Key field, value
-    while room and count and not r.bad:
+    while fits and count and not r.bad:
         if kind == VALUE_TIMED_HASH:
             date_ms = read_length(r)
             date_ms = first_ms + date_ms - 1 if date_ms else 0
@@ -184,35 +184,35 @@ cdef bint read_timed_hash(Reading* r, Restoring* t, Value kind) noexcept nogil:
         value = read_string(r)
         if kind == VALUE_VALKEY_TIMED_HASH:
             date_ms = read_little(r, 8)
-        room = put_timed_field(r, t, field, value, 0 if date_ms == UINT64_MAX else date_ms)
+        fits = put_timed_field(r, t, field, value, 0 if date_ms == UINT64_MAX else date_ms)
         count -= 1
-    return room
+    return fits
 
 
 cdef bint read_plain(Reading* r, Restoring* t, Value kind) noexcept nogil:
     """Elements one after the other."""
     cdef uint64_t count = read_length(r), bits
-    cdef bint room = True
+    cdef bint fits = True
     cdef double score
     cdef Key one
-    while room and count and not r.bad:
+    while fits and count and not r.bad:
         one = read_string(r)
         if kind == VALUE_SCORES:
             bits = read_little(r, 8)
             memcpy(&score, &bits, 8)
-            room = put_score(r, t, one, score)
+            fits = put_score(r, t, one, score)
         elif kind == VALUE_HASH:
-            room = put_one(t, TYPE_HASH, one, read_string(r))
+            fits = put_one(t, TYPE_HASH, one, read_string(r))
         else:
-            room = put_one(t, TYPE_LIST if kind == VALUE_LIST else TYPE_SET, one, NOTHING)
+            fits = put_one(t, TYPE_LIST if kind == VALUE_LIST else TYPE_SET, one, NOTHING)
         count -= 1
-    return room
+    return fits
 
 
 cdef bint read_integers(Reading* r, Restoring* t) noexcept nogil:
     cdef Key bytes = read_string(r), one
     cdef uint32_t width, count
-    cdef bint room = True
+    cdef bint fits = True
     cdef char text[24]
     cdef Reading all
     reading_begin(&all, bytes)
@@ -220,52 +220,52 @@ cdef bint read_integers(Reading* r, Restoring* t) noexcept nogil:
     count = <uint32_t>read_little(&all, 4)
     all.bad = all.bad or (width != 2 and width != 4 and width != 8)
     one.bytes = text
-    while room and count and not all.bad:
+    while fits and count and not all.bad:
         one.size = spell_integer(<int64_t>(read_little(&all, width) << (64 - 8 * width)) >> (64 - 8 * width), text)
-        room = all.bad or put_one(t, TYPE_SET, one, NOTHING)
+        fits = all.bad or put_one(t, TYPE_SET, one, NOTHING)
         count -= 1
     r.bad = r.bad or all.bad
-    return room
+    return fits
 
 
 cdef bint read_listpack(Reading* r, Restoring* t, Value kind) noexcept nogil:
     cdef Key bytes = read_string(r), one
     cdef Piece piece, other
-    cdef bint room = True
+    cdef bint fits = True
     cdef double score = 0
     cdef Reading all
     listpack_begin(&all, bytes)
-    while room and listpack_next(&all, &piece):
+    while fits and listpack_next(&all, &piece):
         one = piece_bytes(&piece)
         if kind == VALUE_LIST_PACKED or kind == VALUE_SET_PACKED:
-            room = put_one(t, TYPE_LIST if kind == VALUE_LIST_PACKED else TYPE_SET, one, NOTHING)
+            fits = put_one(t, TYPE_LIST if kind == VALUE_LIST_PACKED else TYPE_SET, one, NOTHING)
         elif not listpack_next(&all, &other):
             all.bad = True
         elif kind == VALUE_HASH_PACKED:
-            room = put_one(t, TYPE_HASH, one, piece_bytes(&other))
+            fits = put_one(t, TYPE_HASH, one, piece_bytes(&other))
         elif kind == VALUE_TIMED_HASH_PACKED:
-            room = put_timed_field(&all, t, one, piece_bytes(&other), <uint64_t>listpack_number(&all))
+            fits = put_timed_field(&all, t, one, piece_bytes(&other), <uint64_t>listpack_number(&all))
         elif parse_float(piece_bytes(&other), &score):
-            room = put_score(r, t, one, score)
+            fits = put_score(r, t, one, score)
         else:
             all.bad = True
     r.bad = r.bad or all.bad
-    return room
+    return fits
 
 
 cdef bint read_list_nodes(Reading* r, Restoring* t) noexcept nogil:
     cdef uint64_t count = read_length(r), form
-    cdef bint room = True
-    while room and count and not r.bad:
+    cdef bint fits = True
+    while fits and count and not r.bad:
         form = read_length(r)
         if form == 1:           # one long element
-            room = put_one(t, TYPE_LIST, read_string(r), NOTHING)
+            fits = put_one(t, TYPE_LIST, read_string(r), NOTHING)
         elif form == 2:
-            room = read_listpack(r, t, VALUE_LIST_PACKED)
+            fits = read_listpack(r, t, VALUE_LIST_PACKED)
         else:
             r.bad = True
         count -= 1
-    return room
+    return fits
 
 
 cdef bint read_value(Reading* r, Restoring* t) noexcept nogil:

@@ -75,7 +75,7 @@ cdef bint take_conditions(Call* c, bint* nx, bint* xx, bint* gt, bint* lt) noexc
 
 
 cdef extern from "<cstdio>" namespace "std" nogil:
-    int snprintf(char* into, size_t room, const char* format, ...) noexcept
+    int snprintf(char* into, size_t capacity, const char* format, ...) noexcept
 
 
 cdef void reply_unsupported_option(Call* c, Key word) noexcept nogil:

@@ -29,7 +29,7 @@ from tenure._store.node cimport BY_ALL, BY_FRONT, BY_KEY, Item, Key, item_key
 from tenure._store.tree cimport Cursor, cursor_first, cursor_item, cursor_next, cursor_select, tree_count, tree_select
 
 cdef extern from "<cstdio>" namespace "std" nogil:
-    int snprintf(char* into, size_t room, const char* format, ...) noexcept
+    int snprintf(char* into, size_t capacity, const char* format, ...) noexcept
 
 cdef enum:
     RANDOM_ATTEMPTS = 100

@@ -70,7 +70,7 @@ cdef bint adding_fits(Call* c, const Adding* how, uint32_t begin) noexcept nogil
 cdef enum Outcome:
     LEFT_ALONE, SAME, UPDATED, ADDED
     NO_NUMBER                   # the sum is NaN
-    NO_ROOM
+    STORE_FULL
 
 
 cdef Outcome add_member(Call* c, const Adding* how, Key member, double* score) noexcept nogil:
@@ -82,7 +82,7 @@ cdef Outcome add_member(Call* c, const Adding* how, Key member, double* score) n
     if item == NULL or not element_find(c.base, item, member, &element):
         if how.xx:
             return LEFT_ALONE
-        return ADDED if put_scored(c, c.arguments[1], member, score[0]) else NO_ROOM
+        return ADDED if put_scored(c, c.arguments[1], member, score[0]) else STORE_FULL
     if how.nx:
         return LEFT_ALONE
     old = score_of(&element)
@@ -94,7 +94,7 @@ cdef Outcome add_member(Call* c, const Adding* how, Key member, double* score) n
         return LEFT_ALONE
     if score[0] == old:
         return SAME
-    return UPDATED if put_scored(c, c.arguments[1], member, score[0]) else NO_ROOM
+    return UPDATED if put_scored(c, c.arguments[1], member, score[0]) else STORE_FULL
 
 
 cdef void add_all(Call* c, const Adding* how, const Vec[Scored]* members) noexcept nogil:

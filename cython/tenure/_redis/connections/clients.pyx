@@ -334,7 +334,7 @@ cdef void side_learn_addresses(ClientSide* s, Blob* table) noexcept nogil:
 
 # ---- input
 
-cdef char* input_room(Client* c, size_t wanted) noexcept nogil:
+cdef char* reserve_input(Client* c, size_t wanted) noexcept nogil:
     """Reserve `wanted` more bytes of input. Consumed bytes are dropped if that avoids growing."""
     if c.input_head == c.input.size:
         c.input_head = c.input.size = 0
@@ -349,18 +349,18 @@ cdef char* input_room(Client* c, size_t wanted) noexcept nogil:
 
 cdef size_t receive(ClientSide* s, Client* c) noexcept nogil:
     """One recv. Returns the byte count. At the end of input or without memory, the client is marked or closed."""
-    cdef size_t pending = c.input.size - c.input_head, wanted = resp_wanted(&c.parser, pending), room
+    cdef size_t pending = c.input.size - c.input_head, wanted = resp_wanted(&c.parser, pending), available
     cdef char* into
     cdef ssize_t count
     # A large argument gets room as it comes, never at once for what was merely announced.
     wanted = max(<size_t>READ_BYTES, min(wanted, <size_t>READ_BYTES_MOST))
-    into = input_room(c, wanted)
+    into = reserve_input(c, wanted)
     if into == NULL:
         client_close(s, c)
         return 0
-    room = c.input.capacity - c.input.size
+    available = c.input.capacity - c.input.size
     while True:
-        count = stream_receive(c.fd, c.tls, into, room)
+        count = stream_receive(c.fd, c.tls, into, available)
         if count >= 0 or errno != EINTR:
             break
     if c.shaking and c.tls.state >= TLS_SECURE:
@@ -369,7 +369,7 @@ cdef size_t receive(ClientSide* s, Client* c) noexcept nogil:
     if count > 0:
         c.input.size += count
         count_up(&s.gauges.input_bytes, count)
-        c.readable = not stream_drained(c.tls, count, room)
+        c.readable = not stream_drained(c.tls, count, available)
         return count
     c.readable = False
     if count == 0:

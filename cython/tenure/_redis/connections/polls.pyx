@@ -288,7 +288,7 @@ cdef JournalCode gather(Front* f, Op* op) noexcept nogil:
 
 cdef bint poll_park(Front* f, Op* op) noexcept nogil:
     cdef int64_t until_ns = f.pass_ns + op.deadline_ns
-    cdef bint has_room
+    cdef bint has_capacity
     cdef Parked parked
     cdef uint32_t i
     cdef Polls* p
@@ -303,12 +303,12 @@ cdef bint poll_park(Front* f, Op* op) noexcept nogil:
     parked.op = op
     parked.refresh_at = journal_end(f) + REFRESH_WORDS
     parked.prefixes = <Prefix**>malloc(op.arguments * sizeof(Prefix*))
-    has_room = parked.prefixes != NULL
+    has_capacity = parked.prefixes != NULL
     for i in range(op.arguments):
-        if has_room:
+        if has_capacity:
             parked.prefixes[i] = keep_prefix(p, (<const Key*>op.request)[i], until_ns + KEPT_NS)
-            has_room = parked.prefixes[i] != NULL
-    if not has_room:
+            has_capacity = parked.prefixes[i] != NULL
+    if not has_capacity:
         op.code = ERR_MEMORY
     elif op.version <= p.watch.version and gather(f, op) == JOURNAL_END and op.found == 0 and until_ns > f.pass_ns:
         if skip_if_untouched(p, op) and not count_abandoned(&op.abandoned) and p.parked.push(parked):

@@ -356,7 +356,7 @@ cdef const char* check_modes(const Tracking* present, const Tracking* wanted) no
     return NULL
 
 
-cdef const char* check_prefixes(const Tracking* present, const Tracking* wanted, char* text, size_t room) noexcept nogil:
+cdef const char* check_prefixes(const Tracking* present, const Tracking* wanted, char* text, size_t capacity) noexcept nogil:
     """Returns an error, written into `text`, or null."""
     cdef size_t i, k, old = present.prefixes.size
     cdef const char* which
@@ -368,7 +368,7 @@ cdef const char* check_prefixes(const Tracking* present, const Tracking* wanted,
             if k != old + i and (starts_with(one, other) or starts_with(other, one)):
                 which = b"an existing" if k < old else b"another provided"
                 snprintf(
-                    text, room, b"ERR Prefix '%.*s' overlaps with %s prefix '%.*s'. Prefixes for a single client must not "
+                    text, capacity, b"ERR Prefix '%.*s' overlaps with %s prefix '%.*s'. Prefixes for a single client must not "
                     b"overlap.", <int>min(one.size, <uint32_t>128), one.bytes, which, <int>min(other.size, <uint32_t>128),
                     other.bytes)
                 return text

@@ -63,11 +63,11 @@ cdef bint is_passed_on(const Command* command, const Key* arguments, uint32_t co
 
 
 cdef bint enqueue(ClientSide* s, Transaction* t, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
-    cdef size_t room = 2 * NUMBER_BYTES
+    cdef size_t needed = 2 * NUMBER_BYTES
     cdef uint32_t i
     for i in range(count):
-        room += arguments[i].size + NUMBER_BYTES
-    if not t.queued.reserve(t.queued.size + room):
+        needed += arguments[i].size + NUMBER_BYTES
+    if not t.queued.reserve(t.queued.size + needed):
         return False
     put_number(&t.queued, command - s.commands)
     put_number(&t.queued, count)

@@ -99,7 +99,7 @@ cdef uint64_t read_length(Reading* r) noexcept nogil:
     return read_length_after(r, <uint8_t>read_little(r, 1))
 
 
-cdef char* room_for(Reading* r, uint64_t size) noexcept nogil:
+cdef char* allocate(Reading* r, uint64_t size) noexcept nogil:
     cdef char* bytes = <char*>malloc(size + 1) if size <= r.most else NULL
     if size > r.most:
         r.too_large = size
@@ -148,7 +148,7 @@ cdef bint unpack(const uint8_t* at, const uint8_t* end, char* into, uint64_t siz
 cdef Key read_packed(Reading* r) noexcept nogil:
     cdef uint64_t packed = read_length(r), size = read_length(r)
     cdef const uint8_t* bytes = read_bytes(r, packed)
-    cdef char* into = room_for(r, size) if bytes != NULL else NULL
+    cdef char* into = allocate(r, size) if bytes != NULL else NULL
     cdef Key string
     if into == NULL or not unpack(bytes, bytes + packed, into, size):
         r.bad = True
@@ -159,7 +159,7 @@ cdef Key read_packed(Reading* r) noexcept nogil:
 
 
 cdef Key read_number(Reading* r, uint8_t kind) noexcept nogil:
-    cdef char* into = room_for(r, 24)
+    cdef char* into = allocate(r, 24)
     cdef uint64_t bits = read_little(r, 1 << kind)
     cdef int64_t value = <int8_t>bits if kind == 0 else <int16_t>bits if kind == 1 else <int32_t>bits
     cdef Key string

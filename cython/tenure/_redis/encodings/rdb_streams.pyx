@@ -204,7 +204,7 @@ cdef bint read_node(Reading* r, Stream* s, bint applies) noexcept nogil:
     cdef Vec[Key] fields
     cdef Reading node, id
     cdef int64_t count
-    cdef bint room = True
+    cdef bint fits = True
     cdef Id begin
     id.at = <const unsigned char*>first.bytes
     id.end = id.at + first.size
@@ -218,14 +218,14 @@ cdef bint read_node(Reading* r, Stream* s, bint applies) noexcept nogil:
     count += listpack_number(&node)
     take_pieces(&node, &shared, <uint64_t>max(listpack_number(&node), <int64_t>0))
     listpack_number(&node)
-    while room and count > 0 and not node.bad:
-        room = read_entry(&node, s, begin, &shared, &own, &fields, applies)
+    while fits and count > 0 and not node.bad:
+        fits = read_entry(&node, s, begin, &shared, &own, &fields, applies)
         count -= 1
     r.bad = r.bad or node.bad or id.bad
     shared.release()
     own.release()
     fields.release()
-    return room
+    return fits
 
 
 cdef struct Delivery:
@@ -288,7 +288,7 @@ cdef bint read_group(Reading* r, Stream* s, Value kind, bint applies) noexcept n
     cdef Vec[Delivery] all
     cdef Group group
     cdef uint64_t count
-    cdef bint room = True
+    cdef bint fits = True
     memset(&all, 0, sizeof(all))
     memset(&group, 0, sizeof(group))
     group.last = read_id(r)
@@ -297,13 +297,13 @@ cdef bint read_group(Reading* r, Stream* s, Value kind, bint applies) noexcept n
     s.head.groups += 1
     read_deliveries(r, s, &all)
     count = read_length(r)
-    while room and count and not r.bad:
-        room = read_consumer(r, s, &group, &all, kind, applies)
+    while fits and count and not r.bad:
+        fits = read_consumer(r, s, &group, &all, kind, applies)
         count -= 1
-    if room and kind >= VALUE_STREAM_5 and read_length(r) != 0:
+    if fits and kind >= VALUE_STREAM_5 and read_length(r) != 0:
         r.bad = True            # pending entries without a consumer (XNACK), which the store cannot represent
     all.release()
-    return room and (not applies or group_put(s, name, &group))
+    return fits and (not applies or group_put(s, name, &group))
 
 
 cdef void skip_producers(Reading* r) noexcept nogil:
@@ -327,10 +327,10 @@ cdef void skip_producers(Reading* r) noexcept nogil:
 cdef bint stream_read(Reading* r, Stream* s, Value kind, bint applies) noexcept nogil:
     cdef uint64_t count = read_length(r)
     cdef Element top
-    cdef bint room = True
+    cdef bint fits = True
     memset(&s.head, 0, sizeof(s.head))
-    while room and count and not r.bad:
-        room = read_node(r, s, applies)
+    while fits and count and not r.bad:
+        fits = read_node(r, s, applies)
         count -= 1
     s.head.added = read_length(r)
     s.head.last = read_id(r)
@@ -341,9 +341,9 @@ cdef bint stream_read(Reading* r, Stream* s, Value kind, bint applies) noexcept 
     if applies and entry_at_end(s, True, &top) and id_compare(id_in(&top), s.head.last) > 0:
         s.head.last = id_in(&top)       # new entries must follow all others, whatever the dump says
     count = read_length(r)
-    while room and count and not r.bad:
-        room = read_group(r, s, kind, applies)
+    while fits and count and not r.bad:
+        fits = read_group(r, s, kind, applies)
         count -= 1
-    if room and kind >= VALUE_STREAM_4:
+    if fits and kind >= VALUE_STREAM_4:
         skip_producers(r)
-    return room and (not applies or head_put(s))
+    return fits and (not applies or head_put(s))

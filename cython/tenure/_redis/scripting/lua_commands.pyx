@@ -13,7 +13,7 @@ from libc.string cimport memchr, strcmp, strlen
 from tenure._redis.blocked cimport asks_to_wait
 from tenure._redis.call cimport (
     FLAG_GROWS, FLAG_MANY, FLAG_NO_SCRIPT, FLAG_READ, FLAG_SESSION, FLAG_WRITE, GROUP_STREAM, Call, Command, date_of_time,
-    is_word, parse_integer, reply_array, reply_bulk, reply_error, reply_no_room, reply_ok, reply_simple, spell_integer,
+    is_word, parse_integer, reply_array, reply_bulk, reply_error, reply_ok, reply_simple, reply_store_full, spell_integer,
 )
 from tenure._redis.encodings.sha1 cimport sha1_text
 from tenure._redis.keyspace_events cimport announce_command
@@ -229,7 +229,7 @@ cdef int command_from(State* L, bint raises) noexcept nogil:
         return leave(L, i, OUTCOME_FULL)        # some of it may be changed already
     if c.full:
         i.reply.clear()
-        reply_no_room(c)
+        reply_store_full(c)
     return finish_call(L, i, raises)
 
 

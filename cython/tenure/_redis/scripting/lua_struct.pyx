@@ -122,7 +122,7 @@ cdef void reverse(char* bytes, size_t size) noexcept nogil:
 
 # ------------------------------------------------------------------------------------------------------------ packing
 
-cdef char* room(State* L, Interpreter* i, size_t size) noexcept nogil:
+cdef char* append_space(State* L, Interpreter* i, size_t size) noexcept nogil:
     """Append room to the packed bytes, for the caller to fill."""
     cdef char* added = i.text.extend(size) if i.text.size + size <= MAX_BYTES else NULL
     if added == NULL:
@@ -171,15 +171,15 @@ cdef int pack(State* L) noexcept nogil:
     i.text.clear()
     while take_kind(L, &f, i.text.size):
         while f.gap:
-            room(L, i, 1)[0] = 0
+            append_space(L, i, 1)[0] = 0
             f.gap -= 1
         if f.kind == c"x":
-            room(L, i, 1)[0] = 0
+            append_space(L, i, 1)[0] = 0
             continue
         if is_number(f.kind):
-            pack_integer(number_at(L, argument), &f, room(L, i, f.size))
+            pack_integer(number_at(L, argument), &f, append_space(L, i, f.size))
         elif f.kind == c"f" or f.kind == c"d":
-            pack_float(number_at(L, argument), &f, room(L, i, f.size))
+            pack_float(number_at(L, argument), &f, append_space(L, i, f.size))
         else:
             if lua.type(L, argument) != LUA_STRING and lua.type(L, argument) != LUA_NUMBER:
                 lua.argument_error(L, argument, b"string expected")
@@ -188,9 +188,9 @@ cdef int pack(State* L) noexcept nogil:
                 lua.argument_error(L, argument + 1, b"string too short")
             if f.size:
                 size = f.size
-            memcpy(room(L, i, size), text, size)
+            memcpy(append_space(L, i, size), text, size)
             if f.kind == c"s":
-                room(L, i, 1)[0] = 0
+                append_space(L, i, 1)[0] = 0
         argument += 1
     lua.pushlstring(L, i.text.data, i.text.size)
     return 1

@@ -117,9 +117,9 @@ class Subscription:
             except Exception as error:  # noqa: BLE001 - its caller raises it
                 self.fail(error)
                 return
-            has_room = self.receive(change for change in page.changes if change.key.startswith(self.prefix))
+            has_capacity = self.receive(change for change in page.changes if change.key.startswith(self.prefix))
             self.position = max(self.position, page.position)
-            if not has_room:
+            if not has_capacity:
                 self.pause()
                 return
             if not page.more:

@@ -14,7 +14,7 @@ import time
 from typing import TYPE_CHECKING
 
 from tenure._process.mutex import new_mutex
-from tenure.engine._runtime.memory_limit import Room
+from tenure.engine._runtime.memory_limit import MemoryMonitor
 from tenure.engine._runtime.outcome import (
     Code,
     command_raised,
@@ -218,7 +218,7 @@ class EventPump(Leadership):
         super().__init__(core, lifecycle, follow)
         self._host = core
         self._groups = (self, *other_groups)
-        self._room = Room(core.member_id)
+        self._memory_monitor = MemoryMonitor(core.member_id)
         self._explain = explain
         self._check = check
 
@@ -232,7 +232,7 @@ class EventPump(Leadership):
                     self._groups[group].handle(*what)
                 except Exception:
                     logger.exception("an event could not be handled")
-            self._room.check()
+            self._memory_monitor.check()
             self._check()
             if not self._lifecycle.closing.is_set():
                 self._explain(self._seen[2] != 0)

@@ -14,7 +14,7 @@ import resource
 import time
 from pathlib import Path
 
-__all__ = ["Room", "limit_bytes", "resident_bytes"]
+__all__ = ["MemoryMonitor", "limit_bytes", "resident_bytes"]
 
 logger = logging.getLogger("tenure.engine")
 
@@ -64,7 +64,7 @@ def group_folders(mount: Path, path: str) -> list[Path]:
     return [mount.joinpath(*names[:depth]) for depth in range(len(names) + 1)]
 
 
-class Room:
+class MemoryMonitor:
     """Checks memory use periodically and logs a warning. Not thread-safe."""
 
     def __init__(self, member: int, groups: Path = GROUPS) -> None:

@@ -39,7 +39,7 @@ def has_files(engine: NativeEngine) -> bool:
     return os.path.exists(os.path.join(engine.directory, "identity"))  # noqa: PTH110, PTH118 - these never raise
 
 
-def has_room(engine: NativeEngine) -> bool:
+def has_disk_space(engine: NativeEngine) -> bool:
     """Whether the next file of the log would fit. A quota does not show here."""
     try:
         disk = os.statvfs(engine.directory)
@@ -64,7 +64,7 @@ class Reopening:
             if now - self._attempt_s > CALM_S:
                 self._pause_s = FIRST_PAUSE_S
             self._due_s = now + self._pause_s
-        if now < self._due_s or not has_files(engine) or (cause == DiskFull.code and not has_room(engine)):
+        if now < self._due_s or not has_files(engine) or (cause == DiskFull.code and not has_disk_space(engine)):
             return False
         self._attempt_s, self._due_s = now, None
         self._pause_s = min(2 * self._pause_s, LONGEST_PAUSE_S)
