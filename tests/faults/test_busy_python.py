@@ -57,10 +57,10 @@ class Probe:
         self.socket.sendall(self.request)
         reply = b""
         while len(reply) < len(self.expected):
-            piece = self.socket.recv(4096)
-            if not piece:
+            chunk = self.socket.recv(4096)
+            if not chunk:
                 break
-            reply += piece
+            reply += chunk
         self.spent_s.append(time.monotonic() - began)
         if reply != self.expected:
             self.wrong.append(reply)

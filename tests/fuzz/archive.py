@@ -10,13 +10,13 @@ ALIGNMENT = 64
 
 
 def pack(folder: Path) -> bytes:
-    pieces = []
+    chunks = []
     for path in sorted(folder.iterdir()):
         content = path.read_bytes()
         stored = content.rstrip(b"\0")
         stored = content[: len(stored) + -len(stored) % ALIGNMENT]  # the last record is padded with zeros
         if path.name == "wal.new":
-            pieces.append(HEAD.pack(1, 0, len(content), len(stored)) + stored)
+            chunks.append(HEAD.pack(1, 0, len(content), len(stored)) + stored)
         elif path.name.startswith("wal-"):
-            pieces.append(HEAD.pack(0, int(path.stem[4:], 16), len(content), len(stored)) + stored)
-    return b"".join(pieces)
+            chunks.append(HEAD.pack(0, int(path.stem[4:], 16), len(content), len(stored)) + stored)
+    return b"".join(chunks)

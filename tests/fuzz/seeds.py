@@ -278,10 +278,10 @@ def snapshots() -> dict[str, bytes]:
         "joint": (records.Snapshot(2**40, 9, (1, 2, 3), (1, 2), (4,), (5,), True), [b"a" * 100, b"b", bytes(300)]),
     }
     with tempfile.TemporaryDirectory() as root:
-        for name, (snapshot, pieces) in shapes.items():
+        for name, (snapshot, chunks) in shapes.items():
             folder = Path(root) / name
             folder.mkdir()
-            SnapshotFolder(folder, CLUSTER, sync=False).write(GROUP, snapshot, pieces)
+            SnapshotFolder(folder, CLUSTER, sync=False).write(GROUP, snapshot, chunks)
             (path,) = folder.iterdir()
             found[name] = path.read_bytes()
     return found

@@ -35,9 +35,9 @@ def run_logged(command: Sequence[str], environment: dict[str, str], log: Path) -
         subprocess.Popen(command, cwd=ROOT, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as child,
     ):
         file.write(f"$ {' '.join(command)}\n".encode())
-        while piece := child.stdout.read1():
-            file.write(piece)
-            sys.stdout.buffer.write(piece)
+        while chunk := child.stdout.read1():
+            file.write(chunk)
+            sys.stdout.buffer.write(chunk)
             sys.stdout.buffer.flush()
     return child.returncode
 

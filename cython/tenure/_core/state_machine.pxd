@@ -35,7 +35,7 @@ cdef struct StateMachine:
     # `dump_close` may run on any one thread, concurrently with apply.
     int (*dump_read)(void* dump, Vec[char]* out, size_t goal_bytes) noexcept nogil
     void (*dump_close)(void* dump) noexcept nogil
-    # A load builds a dump's state separately from the machine, on any one thread. Pieces arrive in order and may be split
+    # A load builds a dump's state separately from the machine, on any one thread. Chunks arrive in order and may be split
     # anywhere. Null without memory.
     void* (*load_begin)(void* self) noexcept nogil
     int (*load_feed)(void* load, const char* bytes, size_t size) noexcept nogil

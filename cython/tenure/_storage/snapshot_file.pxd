@@ -82,7 +82,7 @@ cdef SnapshotSink* snapshot_receive(
 # Lists a group's partly received files, lowest index first, from their names alone. A StorageCode.
 cdef int snapshot_list_received(
     const Directory* directory, uint32_t group, Vec[ReceivedName]* names, StorageError* error) noexcept nogil
-# Opens a partial file to find its valid length: `offset` after the last piece that `snapshot_read` returned.
+# Opens a partial file to find its valid length: `offset` after the last chunk that `snapshot_read` returned.
 cdef SnapshotSource* snapshot_open_received(
     const Directory* directory, uint32_t group, const ReceivedName* received, StorageError* error) noexcept nogil
 cdef int snapshot_drop_received(const Directory* directory, uint32_t group, StorageError* error) noexcept nogil
@@ -96,7 +96,7 @@ cdef int snapshot_publish(SnapshotSink* sink) noexcept nogil            # durabl
 # Null with `error` filled in: STORAGE_CORRUPT and the offset for damage.
 cdef SnapshotSource* snapshot_open(
     const Directory* directory, uint32_t group, const SnapshotName* name, StorageError* error) noexcept nogil
-# Replaces `chunk` with the next piece; empty at the end, which is reported only if the whole file is valid. A
+# Replaces `chunk` with the next chunk; empty at the end, which is reported only if the whole file is valid. A
 # StorageCode.
 cdef int snapshot_read(SnapshotSource* source, Vec[char]* chunk) noexcept nogil
 # Appends up to `size` bytes of the file as it stands, from `offset` on; nothing is checked but the header. A StorageCode.

@@ -295,11 +295,11 @@ cdef int append_chunk(SnapshotSink* sink, const char* bytes, uint32_t size) noex
 
 
 cdef int snapshot_append(SnapshotSink* sink, const char* bytes, size_t size) noexcept nogil:
-    cdef size_t at = 0, piece
+    cdef size_t at = 0, chunk_size
     while at < size and sink.error.code == 0:
-        piece = min(size - at, <size_t> SNAPSHOT_CHUNK_BYTES)
-        append_chunk(sink, bytes + at, <uint32_t> piece)
-        at += piece
+        chunk_size = min(size - at, <size_t> SNAPSHOT_CHUNK_BYTES)
+        append_chunk(sink, bytes + at, <uint32_t> chunk_size)
+        at += chunk_size
     return sink.error.code
 
 
@@ -737,12 +737,12 @@ cdef class SnapshotFolder:
             snapshot_source_close(source)
             snapshot_sink_close(sink)
 
-    def write(self, uint32_t group, snapshot, pieces) -> None:
-        """Write a whole file from `pieces` of bytes; nothing is left of one that fails."""
+    def write(self, uint32_t group, snapshot, chunks) -> None:
+        """Write a whole file from `chunks` of bytes; nothing is left of one that fails."""
         cdef Snapshot what
         cdef StorageError error
         cdef SnapshotSink* sink
-        cdef bytes piece
+        cdef bytes chunk
         cdef const char* data
         cdef size_t size
         cdef int code = STORAGE_OK
@@ -752,9 +752,9 @@ cdef class SnapshotFolder:
         if sink == NULL:
             raise storage_exception(&error)
         try:
-            for piece in pieces:
-                data = piece
-                size = len(piece)
+            for chunk in chunks:
+                data = chunk
+                size = len(chunk)
                 with nogil:
                     code = snapshot_append(sink, data, size)
                 if code != STORAGE_OK:

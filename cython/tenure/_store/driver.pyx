@@ -24,13 +24,13 @@ from tenure._store.changes cimport (
     ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_FLUSH, EFFECT_KINDS, EFFECT_MESSAGE, EFFECT_MOVE,
     EFFECT_SWAP, EFFECT_TIME, Change, take_change,
 )
+from tenure._store.chunks cimport Chunks, Loading, chunks_of, loading_into
 from tenure._store.codec cimport Reader, reader_of
 from tenure._store.effects cimport effects_check, end_of, move_date
 from tenure._store.freshness cimport MAX_PREFIXES, Freshness, Instant
 from tenure._store.journal cimport journal_restart
 from tenure._store.machine cimport KeyValueMachine, journal_of
 from tenure._store.node cimport BY_KEY, Item, Key, field_ends_of, item_key
-from tenure._store.pieces cimport Loading, Pieces, loading_into, pieces_of
 from tenure._store.reading cimport View, is_ours, key_of
 from tenure._store.space cimport space_offset, space_ready, space_take
 from tenure._store.store cimport Store, store_atomic_write, store_entry_bytes, store_follow, store_lead, store_set_clock
@@ -38,7 +38,7 @@ from tenure._store.tree cimport Cursor, cursor_item, cursor_next, cursor_seek
 from tenure._store.versions cimport versions_commit, versions_ready, versions_seal
 
 cdef enum:
-    PIECE_BYTES = 1 << 20
+    CHUNK_BYTES = 1 << 20
 
 DONE = <int>EVALUATION_DONE
 BLOCKED = <int>EVALUATION_BLOCKED
@@ -222,12 +222,12 @@ cdef class Driver:
         """Free some of what no reader needs. Returns whether there is more."""
         return self.machine.evaluation.tidy(self.store)
 
-    def dump(self, index: int | None = None) -> Pieces:
-        """The committed state, in pieces of about a megabyte. It may be given another index."""
-        cdef Pieces pieces = pieces_of(self.store, PIECE_BYTES)
+    def dump(self, index: int | None = None) -> Chunks:
+        """The committed state, in chunks of about a megabyte. It may be given another index."""
+        cdef Chunks chunks = chunks_of(self.store, CHUNK_BYTES)
         if index is not None:
-            pieces.dump.hold.root.index = index
-        return pieces
+            chunks.dump.hold.root.index = index
+        return chunks
 
     def loading(self) -> Loading:
         """Begin to build a state for `adopt`."""

@@ -1,7 +1,7 @@
 """Serialises a held state, and builds a state from such bytes. `dump.pxd` has the format.
 
 A load makes the same changes that applying would, key after key in order, and compares the digest at the end. Bytes come
-in pieces that are cut anywhere: an incomplete record waits for the next.
+in chunks that are cut anywhere: an incomplete record waits for the next.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t, uint8_t

@@ -17,7 +17,7 @@ from tenure._store.host_by_hand import HostByHand
 
 cdef enum:
     COUNTER_BITS = 16           # of a timestamp, below its milliseconds
-    PIECE_BYTES = 1 << 16
+    CHUNK_BYTES = 1 << 16
     SETTLED = 2                 # the last basis of a read: a lease, a quorum, a command of the reader's own
 
 
@@ -121,7 +121,7 @@ cdef class EarlierMachine(NativeMachine):
         self.dumped = self.dump()
         self.dumped_to = 0
 
-    def read_dump(self, size_t goal_bytes=PIECE_BYTES) -> bytes:
+    def read_dump(self, size_t goal_bytes=CHUNK_BYTES) -> bytes:
         """The next piece of the dump; empty at its end, which closes it."""
         if self.dumped is None:
             raise RuntimeError("no dump is open")
@@ -148,7 +148,7 @@ cdef class EarlierMachine(NativeMachine):
         try:
             with nogil:
                 while code == MACHINE_OK:
-                    code = self.machine.dump_read(dump, &out, PIECE_BYTES)
+                    code = self.machine.dump_read(dump, &out, CHUNK_BYTES)
             if code != MACHINE_END:
                 raise MemoryError("no memory for a dump")
             return PyBytes_FromStringAndSize(out.data, out.size)

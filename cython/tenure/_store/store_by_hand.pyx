@@ -7,6 +7,7 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.evaluation cimport MAX_TOGETHER, Committed
+from tenure._store.chunks cimport Chunks, Loading, chunks_of, loading_into
 from tenure._store.dump cimport load_adopt
 from tenure._store.effects cimport (
     copy_key, drop_element, drop_key, effects_check, end_of, flush_database, move_date, move_key, put_element, put_message,
@@ -15,7 +16,6 @@ from tenure._store.effects cimport (
 from tenure._store.elements cimport TYPE_STRING, Element, Walk, value_bytes, walk_element, walk_first, walk_next
 from tenure._store.machine cimport KeyValueMachine
 from tenure._store.node cimport BY_KEY, DATABASES, Item, Key, Root, item_key
-from tenure._store.pieces cimport Loading, Pieces, loading_into, pieces_of
 from tenure._store.store cimport (
     Store, store_apply, store_apply_together, store_atomic_write, store_changed, store_digest, store_entry, store_follow,
     store_key, store_lead, store_logged, store_new, store_refused, store_release, store_retain, store_tidy, store_undo,
@@ -189,15 +189,15 @@ cdef class StoreByHand:
         """Free what was dropped as a whole, in steps; whether more is left."""
         return store_tidy(self.store, limit)
 
-    def dump(self, size_t goal_bytes=65536) -> Pieces:
+    def dump(self, size_t goal_bytes=65536) -> Chunks:
         """The committed state as it is now."""
-        return pieces_of(self.store, goal_bytes)
+        return chunks_of(self.store, goal_bytes)
 
-    def load(self, pieces) -> None:
+    def load(self, chunks) -> None:
         """Load a dump. Raises ValueError if it is invalid."""
         cdef Loading loading = loading_into(self.store)
-        for piece in pieces:
-            loading.feed(piece)
+        for chunk in chunks:
+            loading.feed(chunk)
         loading.end()
         self.check(load_adopt(loading.load, self.store.versions))
 

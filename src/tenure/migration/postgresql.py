@@ -29,7 +29,7 @@ from tenure.migration.unfinished import is_unfinished
 if TYPE_CHECKING:
     from tenure._postgresql.address import Address
     from tenure._postgresql.instance import Terms
-    from tenure._store.pieces import Pieces
+    from tenure._store.chunks import Chunks
 
 __all__ = ["restore", "write_backup"]
 
@@ -45,7 +45,7 @@ def write_backup(terms: Terms, output: IO[bytes], timeout_s: float) -> None:
         is_import = is_unfinished(store._backend.fence(None))
         instance = store._backend.instance
 
-        async def dump() -> Pieces:
+        async def dump() -> Chunks:
             return instance.copy.shown.dump(INDEX)
 
         snapshots = SnapshotFolder(folder, cluster_uuid(UNNAMED).bytes, sync=False)

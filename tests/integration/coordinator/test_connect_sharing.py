@@ -285,7 +285,7 @@ def test_in_other_hosts(member, program):
 
 
 @given(st.lists(st.integers(0, 90), max_size=12))
-def test_replies_may_arrive_in_any_pieces(cuts):
+def test_replies_may_arrive_in_any_chunks(cuts):
     data = b"*3\r\n$4\r\na\r\nb\r\n*2\r\n_\r\n*0\r\n:-7\r\n>2\r\n:1\r\n*1\r\n_\r\n"
     data += b"$0\r\n\r\n=6\r\ntxt:hi\r\n%1\r\n+a\r\n$-1\r\n_\r\n"
     parser, ends = Replies(), [0, *sorted(cuts), len(data)]

@@ -222,7 +222,7 @@ def command_line() -> str:
         if shared:
             text += "\nThese commands share the following options:\n" + option_list(shared)
         for one in members:
-            arguments = [piece for piece in found[one].collect_usage_pieces(one) if piece != "[OPTIONS]"]
+            arguments = [chunk for chunk in found[one].collect_usage_pieces(one) if chunk != "[OPTIONS]"]
             text += f"\n### `{' '.join([one.command_path, *arguments])}`\n\n{inspect.cleandoc(found[one].help or '')}\n"
             text += option_list([option for option in options(one) if option not in shared])
     return text

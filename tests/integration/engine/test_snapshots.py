@@ -217,7 +217,7 @@ def test_a_member_that_was_away_for_long_is_sent_a_snapshot(clusters):
     assert len({machine.state_hash for machine in cluster.machines.values()}) == 1
 
 
-def test_a_snapshot_of_many_pieces_arrives_while_writes_go_on(clusters):
+def test_a_snapshot_of_many_chunks_arrives_while_writes_go_on(clusters):
     cluster = clusters(3, config=SMALL, machine=KeyValueMachine)
     gone, last = away_and_back(cluster, writes=6000, keys=6000, size=4000)
     for round_ in range(6):

@@ -21,7 +21,7 @@ from .test_snapshots import EVERY, await_snapshots, counters, files, write
 BEHIND = 3
 KEYS = 3000
 SIZE = 2000
-PIECE = 1 << 16
+CHUNK = 1 << 16
 
 
 class Link:
@@ -78,7 +78,7 @@ def linked(tmp_path):
     with contextlib.ExitStack() as stack:
 
         def make(**changes):
-            config = replace(STABLE, **{"snapshot_every": EVERY, "max_message_bytes": PIECE} | changes)
+            config = replace(STABLE, **{"snapshot_every": EVERY, "max_message_bytes": CHUNK} | changes)
             network = stack.enter_context(Network(buffer_bytes=1 << 15))
             cluster = stack.enter_context(LocalCluster(3, config=config, directory=tmp_path, network=network))
             cluster.converge()
@@ -146,7 +146,7 @@ def test_a_beginning_that_is_damaged_meanwhile_is_used_as_far_as_it_is_sound(lin
     assert seen["snapshots_resumed"] == (damage != "header")
 
 
-def test_a_connection_that_breaks_costs_a_piece(linked):
+def test_a_connection_that_breaks_costs_a_chunk(linked):
     cluster, link = linked()
     _, last = run_ahead(cluster, 6000, keys=KEYS, size=SIZE)
     for part in (0.2, 0.4, 0.6):
@@ -159,7 +159,7 @@ def test_a_connection_that_breaks_costs_a_piece(linked):
 
 
 def test_over_a_slow_link_nothing_is_sent_over_and_over(linked):
-    """A piece takes longer than it takes to ask again. The log no longer reaches back to the member: it is not sent."""
+    """A chunk takes longer than it takes to ask again. The log no longer reaches back to the member: it is not sent."""
     cluster, link = linked(max_message_bytes=1 << 20, segment_bytes=(2 << 20) + (64 << 10))
     leader, last = run_ahead(cluster, 12_000, keys=KEYS, size=600)
     (*_, size) = [path.stat().st_size for path in sorted((cluster.directory / str(leader.member_id)).glob("snap-*"))]

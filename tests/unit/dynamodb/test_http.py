@@ -188,8 +188,8 @@ def test_a_line_is_refused_before_it_ends(server, beginning):
 
 def test_only_the_head_counts_against_its_limit(server):
     body = b"{" + b" " * 1_000_000 + b"}"
-    pieces = (body[at : at + 50] for at in range(0, len(body), 50))
-    for sent in (body, pieces):
+    chunks = (body[at : at + 50] for at in range(0, len(body), 50))
+    for sent in (body, chunks):
         assert ask(server, body=sent, headers={"long": "x" * 60_000})[0] == 200
 
 

@@ -362,7 +362,7 @@ def test_a_directory_is_converted_once(directory, monkeypatch):
     check_new(directory)
 
 
-def test_a_long_log_is_written_in_pieces(tmp_path, monkeypatch):
+def test_a_long_log_is_written_in_chunks(tmp_path, monkeypatch):
     monkeypatch.setattr(upgrade_module(), "BATCH_BYTES", 1000)
     seen = []
     folder = old_directory(tmp_path / "member", [b"", *(put(b"%d" % i, bytes(100)) for i in range(100))])

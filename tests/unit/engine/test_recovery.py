@@ -259,7 +259,7 @@ def test_writes_after_an_attempt_that_was_cut_off_are_not_lost(directory, monkey
     assert contents(directory, made.cluster_id).entries[-1].data == b"eleven"
 
 
-def test_a_long_log_is_copied_in_pieces(tmp_path, monkeypatch):
+def test_a_long_log_is_copied_in_chunks(tmp_path, monkeypatch):
     monkeypatch.setattr(recovery, "BATCH_BYTES", 1000)
     folder = tmp_path / "long"
     with WriteAheadLog(folder, OLD.bytes, 2, segment_bytes=1 << 16) as log:

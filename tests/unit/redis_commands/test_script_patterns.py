@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 # LuaJIT and Lua 5.1 word the errors for invalid patterns differently.
 MALFORMED = re.compile(rb"-ERR .*")
-PIECES = (
+PARTS = (
     "a b ab . %a %A %d %s %w %x %z %p [ab] [^a] [a-c] [%d_] []] [^]] "
     "(a) (.) () (a*) ( ) %1 %2 %bab %b() %f[%w] %f[%W] %% ^ $ - ["
 )
@@ -25,7 +25,7 @@ REPEATS = ["", "", "", "*", "+", "-", "?"]
 
 
 def pattern(rng: random.Random) -> str:
-    parts = [rng.choice(PIECES.split()) + rng.choice(REPEATS) for _ in range(rng.randrange(1, 6))]
+    parts = [rng.choice(PARTS.split()) + rng.choice(REPEATS) for _ in range(rng.randrange(1, 6))]
     return rng.choice(["", "", "^"]) + "".join(parts) + rng.choice(["", "", "$"])
 
 

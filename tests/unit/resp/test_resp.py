@@ -17,7 +17,7 @@ def encode(request: list[bytes]) -> bytes:
     return b"*%d\r\n" % len(request) + b"".join(b"$%d\r\n%s\r\n" % (len(a), a) for a in request)
 
 
-def feed_in_pieces(parser: RequestParser, data: bytes, cuts: list[int]) -> list[list[bytes]]:
+def feed_in_chunks(parser: RequestParser, data: bytes, cuts: list[int]) -> list[list[bytes]]:
     found, begin = [], 0
     for end in [*sorted(c % (len(data) + 1) for c in cuts), len(data)]:
         found += parser.feed(data[begin:end])
@@ -28,7 +28,7 @@ def feed_in_pieces(parser: RequestParser, data: bytes, cuts: list[int]) -> list[
 @given(requests, st.lists(st.integers(0, 10000), max_size=8))
 def test_what_was_encoded_is_parsed_however_it_is_cut(wanted: list[list[bytes]], cuts: list[int]) -> None:
     data = b"".join(map(encode, wanted))
-    assert feed_in_pieces(RequestParser(), data, cuts) == wanted
+    assert feed_in_chunks(RequestParser(), data, cuts) == wanted
 
 
 @given(requests)
@@ -91,7 +91,7 @@ def test_lines(line: bytes, wanted: list[list[bytes]]) -> None:
 def test_faults(data: bytes, error: str) -> None:
     for cuts in ([], [1], [len(data) // 2], list(range(min(len(data), 40)))):
         with pytest.raises(ProtocolError) as caught:
-            feed_in_pieces(RequestParser(), data, cuts)
+            feed_in_chunks(RequestParser(), data, cuts)
         assert str(caught.value) == f"Protocol error: {error}"
 
 
@@ -102,7 +102,7 @@ def test_a_line_is_too_long_however_it_is_cut(begin: bytes, end: bytes, size: in
     answers = set()
     for cut in range(len(data) - 4, len(data) + 1):
         try:
-            answers.add(repr(feed_in_pieces(RequestParser(), data, [cut])))
+            answers.add(repr(feed_in_chunks(RequestParser(), data, [cut])))
         except ProtocolError as error:
             answers.add(str(error))
     assert len(answers) == 1
@@ -139,7 +139,7 @@ def test_an_unauthenticated_client_has_tighter_limits() -> None:
 @example([b"*1\r\n$3\r\nab"])
 @example([b'"\\x4', b'1"\r\n'])
 @example([b"*1\r", b"\n$1\r", b"\na\r", b"\n"])
-def test_any_bytes_give_the_same_requests_however_they_come(pieces: list[bytes]) -> None:
+def test_any_bytes_give_the_same_requests_however_they_come(chunks: list[bytes]) -> None:
     def run(chunks: list[bytes]) -> tuple[list[list[bytes]], str | None]:
         parser, found = RequestParser(), []
         for chunk in chunks:
@@ -149,8 +149,8 @@ def test_any_bytes_give_the_same_requests_however_they_come(pieces: list[bytes])
                 return found + error.requests, str(error)
         return found, None
 
-    data = b"".join(pieces)
-    assert run([data]) == run(pieces) == run([bytes([b]) for b in data])
+    data = b"".join(chunks)
+    assert run([data]) == run(chunks) == run([bytes([b]) for b in data])
 
 
 @given(st.text(st.sampled_from("*$0123456789-\r\n \"'\\xab"), max_size=60))

@@ -19,7 +19,7 @@ from tenure.errors import CorruptLog, DiskFull, ForeignCluster, NewerFormat, Sto
 CLUSTER = bytes(range(16))
 GROUP = 3
 SNAPSHOT = Snapshot(700, 4, (1, 2, 3), (1, 2), (9,), (3,), True)
-PIECES = [b"a" * 10, b"bc" * 70_000, b"d", bytes(3_000_000)]
+CHUNKS = [b"a" * 10, b"bc" * 70_000, b"d", bytes(3_000_000)]
 
 
 @pytest.fixture(autouse=True)
@@ -42,9 +42,9 @@ def read(folder, snapshot=SNAPSHOT):
 
 
 def test_what_was_written_is_read(folder):
-    folder.write(GROUP, SNAPSHOT, PIECES)
+    folder.write(GROUP, SNAPSHOT, CHUNKS)
     assert folder.list(GROUP) == [(700, 4)]
-    assert read(folder) == (SNAPSHOT, b"".join(PIECES))
+    assert read(folder) == (SNAPSHOT, b"".join(CHUNKS))
 
 
 def test_a_snapshot_of_nothing(folder):
@@ -140,46 +140,46 @@ def test_a_file_that_is_not_there(folder):
 def test_a_full_disk_leaves_nothing_behind(folder, tmp_path, fault):
     file_faults.configure(fault)
     with pytest.raises(DiskFull):
-        folder.write(GROUP, SNAPSHOT, PIECES)
+        folder.write(GROUP, SNAPSHOT, CHUNKS)
     file_faults.clear()
     assert list(tmp_path.iterdir()) == []
-    folder.write(GROUP, SNAPSHOT, PIECES)
-    assert read(folder) == (SNAPSHOT, b"".join(PIECES))
+    folder.write(GROUP, SNAPSHOT, CHUNKS)
+    assert read(folder) == (SNAPSHOT, b"".join(CHUNKS))
 
 
 @pytest.mark.parametrize("fault", ["fail_write=2:EIO", "fail_sync=2:EIO", "fail_rename=1:EIO", "short_write=1000"])
 def test_a_failing_disk_never_leaves_a_file_that_looks_whole_and_is_not(folder, fault):
     file_faults.configure(fault)
     if fault.startswith("short"):
-        folder.write(GROUP, SNAPSHOT, PIECES)
+        folder.write(GROUP, SNAPSHOT, CHUNKS)
     else:
         with pytest.raises(StorageError):
-            folder.write(GROUP, SNAPSHOT, PIECES)
+            folder.write(GROUP, SNAPSHOT, CHUNKS)
     file_faults.clear()
     for index, term in folder.list(GROUP):
-        assert folder.read(GROUP, index, term) == (SNAPSHOT, b"".join(PIECES))
+        assert folder.read(GROUP, index, term) == (SNAPSHOT, b"".join(CHUNKS))
 
 
 def test_power_lost_after_the_end_loses_nothing(folder):
     file_faults.configure("hold_unsynced")
-    folder.write(GROUP, SNAPSHOT, PIECES)
+    folder.write(GROUP, SNAPSHOT, CHUNKS)
     file_faults.lose_power()
-    assert read(folder) == (SNAPSHOT, b"".join(PIECES))
+    assert read(folder) == (SNAPSHOT, b"".join(CHUNKS))
 
 
 def test_power_lost_on_the_way_leaves_what_the_start_removes(folder, tmp_path):
     class PowerLost(Exception):
         pass
 
-    def pieces():
-        yield from PIECES * 3
+    def chunks():
+        yield from CHUNKS * 3
         file_faults.lose_power()
         raise PowerLost
 
     folder.write(GROUP, Snapshot(600, 4), [b"older"])
     file_faults.configure("hold_unsynced")
     with pytest.raises(PowerLost):
-        folder.write(GROUP, SNAPSHOT, pieces())
+        folder.write(GROUP, SNAPSHOT, chunks())
     file_faults.clear()
     folder.sweep()
     assert [path.name for path in tmp_path.iterdir()] == [file_of(tmp_path, Snapshot(600, 4)).name]
@@ -197,9 +197,9 @@ def test_the_sweep_takes_only_what_is_unfinished(folder, tmp_path):
 
 
 @settings(max_examples=40, deadline=None)
-@given(pieces=st.lists(st.binary(max_size=300), max_size=12), voters=st.lists(st.integers(1, 2**64 - 1), max_size=32))
-def test_any_pieces_and_members_come_back(tmp_path_factory, pieces, voters):
+@given(chunks=st.lists(st.binary(max_size=300), max_size=12), voters=st.lists(st.integers(1, 2**64 - 1), max_size=32))
+def test_any_chunks_and_members_come_back(tmp_path_factory, chunks, voters):
     folder = SnapshotFolder(tmp_path_factory.mktemp("any"), CLUSTER, sync=False)
     snapshot = Snapshot(2**64 - 1, 2**63, tuple(voters))
-    folder.write(GROUP, snapshot, pieces)
-    assert read(folder, snapshot) == (snapshot, b"".join(pieces))
+    folder.write(GROUP, snapshot, chunks)
+    assert read(folder, snapshot) == (snapshot, b"".join(chunks))

@@ -168,7 +168,7 @@ def test_moves_among_writes_rollbacks_snapshots_and_loads_lose_and_leak_nothing(
                 assert len({b"".join(one) for one in snapshots.pop(rng.randrange(len(snapshots)))}) == 1
         group.stores = (group.leader, group.control)
         group.commit()
-        group.follower.load(piece for piece in group.leader.dump() if group.follower.tidy() in (True, False))
+        group.follower.load(chunk for chunk in group.leader.dump() if group.follower.tidy() in (True, False))
         group.stores += (group.follower,)
         group.check_equal()
     assert min(group.leader.moved_bytes, group.follower.moved_bytes) > MIB

@@ -112,12 +112,12 @@ def test_other_members_follow_the_offset_by_entries_and_by_snapshots(offset_ms: 
     leader.logged(1)
     for store in (leader, follower):
         assert store.apply(1, 1, entry) == 0
-    pieces = list(leader.dump())
-    newcomer.load(pieces)
+    chunks = list(leader.dump())
+    newcomer.load(chunks)
     assert follower.offset_ms == newcomer.offset_ms == offset_ms
     assert leader.digest == follower.digest == newcomer.digest
     # members that know no offset read a snapshot without one
-    assert pieces[0][8] == (2 if offset_ms else 1)
+    assert chunks[0][8] == (2 if offset_ms else 1)
 
 
 def test_a_member_of_an_older_build_comes_to_the_same_hash() -> None:

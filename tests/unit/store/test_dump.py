@@ -35,9 +35,9 @@ class Member:
         self.commit()
 
 
-def loaded(pieces) -> StoreByHand:
+def loaded(chunks) -> StoreByHand:
     store = StoreByHand()
-    store.load(pieces)
+    store.load(chunks)
     return store
 
 
@@ -52,13 +52,13 @@ def test_a_dump_taken_during_changes_has_the_state_at_the_cut(seed):
         for _ in range(rng.randrange(40)):
             member.change(rng.randrange(5))
             member.store.tidy(rng.randrange(300))
-            for dump, pieces, _, _ in cuts:
+            for dump, chunks, _, _ in cuts:
                 if rng.random() < 0.3:
-                    pieces.extend(piece for piece in [next(dump, None)] if piece is not None)
+                    chunks.extend(chunk for chunk in [next(dump, None)] if chunk is not None)
     given_up = cuts.pop(rng.randrange(3))
     del given_up
-    for dump, pieces, wanted, digest in cuts:
-        copy = loaded([*pieces, *dump])
+    for dump, chunks, wanted, digest in cuts:
+        copy = loaded([*chunks, *dump])
         assert copy.committed() == wanted
         assert copy.digest == digest
     member.change(1)
@@ -72,8 +72,8 @@ def test_a_dump_is_read_by_another_thread_while_entries_are_applied():
         store.begin_atomic_write()
         store.string(0, b"%d" % number, b"old%d" % number)
     member.commit()
-    wanted, dump, pieces = store.digest, store.dump(4096), []
-    reader = threading.Thread(target=lambda: pieces.extend(dump))
+    wanted, dump, chunks = store.digest, store.dump(4096), []
+    reader = threading.Thread(target=lambda: chunks.extend(dump))
     reader.start()
     number = 0
     while reader.is_alive() or number < 1000:
@@ -84,7 +84,7 @@ def test_a_dump_is_read_by_another_thread_while_entries_are_applied():
         member.commit()
         store.tidy()
     reader.join()
-    copy = loaded(pieces)
+    copy = loaded(chunks)
     assert copy.digest == wanted
     assert copy.committed()[0, b"7"] == (1, 0, b"old7")
 
@@ -95,16 +95,16 @@ def test_a_dump_goes_on_although_another_state_is_adopted():
     member.change(200)
     other.change(200)
     wanted, dump = dict(member.model.keys), member.store.dump(50)
-    pieces = [next(dump)]
+    chunks = [next(dump)]
     member.store.follow()
     member.store.load(other.store.dump())
     assert member.store.committed() == other.model.keys
     while member.store.tidy():
         pass
-    assert loaded([*pieces, *dump]).committed() == wanted
+    assert loaded([*chunks, *dump]).committed() == wanted
 
 
-def test_pieces_may_be_cut_anywhere_and_a_copy_goes_on_as_the_original():
+def test_chunks_may_be_cut_anywhere_and_a_copy_goes_on_as_the_original():
     member = Member(random.Random(5))
     member.change(100)
     whole = b"".join(member.store.dump())

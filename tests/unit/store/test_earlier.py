@@ -93,16 +93,16 @@ def test_a_store_is_carried_over_by_a_dump():
     machine.apply(commands.delete((b"a",)))
     with pytest.raises(RuntimeError, match="open"):
         machine.begin_dump()
-    pieces = list(iter(lambda: machine.read_dump(10), b""))
-    assert len(pieces) > 5
-    copy.load(pieces)
+    chunks = list(iter(lambda: machine.read_dump(10), b""))
+    assert len(chunks) > 5
+    copy.load(chunks)
     assert copy.get(b"a") == b"1"
     with pytest.raises(RuntimeError, match="no dump is open"):
         machine.read_dump()
     with pytest.raises(ValueError, match="incomplete or damaged"):
         copy.load([b"no dump at all, whatever it may be"])
     with pytest.raises(ValueError, match="incomplete or damaged"):
-        copy.load(pieces[:-1])
+        copy.load(chunks[:-1])
     assert copy.get(b"a") == b"1"
 
 

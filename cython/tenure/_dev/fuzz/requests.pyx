@@ -1,7 +1,7 @@
 """Target: what a client sends.
 
 `resp`   the first byte says whether the client is known, how tight the limits are and how the rest of the input is cut into
-         pieces. The same requests and the same end come out whatever the pieces; what is incomplete is not written to;
+         chunks. The same requests and the same end come out whatever the chunks; what is incomplete is not written to;
          what came out, sent again as arrays, comes out again; numbers mean the same to both parsers of numbers.
 """
 
@@ -78,28 +78,28 @@ cdef const char* take_request(RespParser* p, const char* data, size_t size, Outc
 
 
 cdef const char* run_parser(
-        const char* data, size_t size, const RespLimits* limits, bint authenticated, uint32_t pieces, Outcome* outcome,
+        const char* data, size_t size, const RespLimits* limits, bint authenticated, uint32_t chunking, Outcome* outcome,
         Vec[char]* again) noexcept nogil:
-    """Feed the input in pieces: 0 all at once, 1 byte by byte, any other number is the seed of their lengths."""
+    """Feed the input in chunks: 0 all at once, 1 byte by byte, any other number is the seed of their lengths."""
     cdef RespParser p
     cdef Vec[char] kept
     cdef const char* violation = NULL
     cdef char* copy
-    cdef size_t fed = 0, piece, wanted = 0, count
-    cdef uint32_t random = pieces
+    cdef size_t fed = 0, chunk_size, wanted = 0, count
+    cdef uint32_t random = chunking
     cdef RespState state = RESP_MORE
     memset(&p, 0, sizeof(p))
     memset(&kept, 0, sizeof(kept))
     memset(outcome, 0, sizeof(Outcome))
     resp_next(&p)
     while violation == NULL and state == RESP_MORE and fed < size:
-        piece = size - fed if pieces == 0 else 1 if pieces == 1 else 1 + next_random(&random) % 24
-        piece = min(piece, size - fed)
-        if not kept.reserve(kept.size + piece):
+        chunk_size = size - fed if chunking == 0 else 1 if chunking == 1 else 1 + next_random(&random) % 24
+        chunk_size = min(chunk_size, size - fed)
+        if not kept.reserve(kept.size + chunk_size):
             break
-        memcpy(kept.data + kept.size, data + fed, piece)
-        kept.size += piece
-        fed += piece
+        memcpy(kept.data + kept.size, data + fed, chunk_size)
+        kept.size += chunk_size
+        fed += chunk_size
         while violation == NULL:
             count = kept.size
             copy = exact_copy(kept.data, count)
@@ -107,7 +107,7 @@ cdef const char* run_parser(
                 break
             state = resp_parse(&p, copy, count, limits, authenticated)
             if state == RESP_REQUEST:
-                if wanted > piece:
+                if wanted > chunk_size:
                     violation = b"a request is whole though the parser asked for more"
                 else:
                     violation = take_request(&p, copy, count, outcome, again)
@@ -125,7 +125,7 @@ cdef const char* run_parser(
             free(copy)
             if state != RESP_REQUEST:
                 break
-            piece = 0
+            chunk_size = 0
     outcome.state = state
     if state == RESP_ERROR:
         memcpy(outcome.error, p.error, sizeof(p.error))

@@ -1,7 +1,7 @@
 """Target `snapshot`: the bytes are a snapshot file.
 
-Reading refuses it, says what and where and changes nothing; or hands out all of it. A copy that came in pieces is checked like
-the original. What was handed out, written again in the same pieces, is handed out again. And the bytes, taken for a state
+Reading refuses it, says what and where and changes nothing; or hands out all of it. A copy that came in chunks is checked like
+the original. What was handed out, written again in the same chunks, is handed out again. And the bytes, taken for a state
 machine's dump, survive a file.
 """
 
@@ -28,7 +28,7 @@ from tenure._storage.snapshot_file cimport (
 
 cdef enum:
     GROUP = 3
-    RAW_PIECE_BYTES = 1000
+    RAW_CHUNK_BYTES = 1000
 
 cdef struct Reading:
     int code
@@ -93,7 +93,7 @@ cdef const char* check_refusal(MemoryFolder* folder, const Reading* reading, uin
 cdef const char* check_transfer(
         MemoryFolder* folder, Directory* directory, const SnapshotName* name, const Reading* original, uint64_t size
 ) noexcept nogil:
-    """Copy the file as one that comes from a peer: raw pieces, a check, and only then its name."""
+    """Copy the file as one that comes from a peer: raw chunks, a check, and only then its name."""
     cdef SnapshotSource* source
     cdef SnapshotSource* check
     cdef SnapshotSink* sink
@@ -114,7 +114,7 @@ cdef const char* check_transfer(
     memset(&reading, 0, sizeof(reading))
     while sink != NULL and violation == NULL:
         before = raw.size
-        if snapshot_read_raw(source, before, RAW_PIECE_BYTES, &raw) != STORAGE_OK:
+        if snapshot_read_raw(source, before, RAW_CHUNK_BYTES, &raw) != STORAGE_OK:
             violation = b"a snapshot file cannot be read in pieces"
         elif raw.size == before:
             break

@@ -57,25 +57,25 @@ cdef const char* dump_all(Store* store, size_t goal, Vec[char]* out) noexcept no
     return NULL
 
 
-cdef int load_all(Store* target, const char* data, size_t size, uint32_t pieces, Load** loaded) noexcept nogil:
-    """0: at once; else the seed of the pieces' lengths.
+cdef int load_all(Store* target, const char* data, size_t size, uint32_t chunking, Load** loaded) noexcept nogil:
+    """0: at once; else the seed of the chunks' lengths.
 
     `loaded` is the caller's to free. DUMP_MORE: it is complete and valid.
     """
-    cdef size_t at = 0, piece
+    cdef size_t at = 0, chunk_size
     cdef int code = DUMP_MORE
     cdef char* copy
     loaded[0] = load_new(target.versions)
     if loaded[0] == NULL:
         return DUMP_NO_MEMORY
     while at < size and code == DUMP_MORE:
-        piece = size - at if pieces == 0 else min(size - at, <size_t> (1 + next_random(&pieces) % (40 + size // 64)))
-        copy = exact_copy(data + at, piece)
+        chunk_size = size - at if chunking == 0 else min(size - at, <size_t> (1 + next_random(&chunking) % (40 + size // 64)))
+        copy = exact_copy(data + at, chunk_size)
         if copy == NULL:
             return DUMP_NO_MEMORY
-        code = load_feed(loaded[0], copy, piece)
+        code = load_feed(loaded[0], copy, chunk_size)
         free(copy)
-        at += piece
+        at += chunk_size
     return load_end(loaded[0]) if code == DUMP_MORE else code
 
 

@@ -15,10 +15,10 @@ cdef enum:
 
 cdef enum SnapshotJobKind:
     JOB_WRITE = 1               # `dump` becomes the file of `snapshot`; files below `keep_from` go
-    # Reads up to `wanted` bytes at `offset` of `snapshot`'s file into `piece`, for `peer`. `bytes_of` identifies the
+    # Reads up to `wanted` bytes at `offset` of `snapshot`'s file into `chunk`, for `peer`. `bytes_of` identifies the
     # peer's partial file, and is set to this file's identity. If they differ, `offset` becomes 0.
     JOB_SERVE = 2
-    # Writes `piece` at `offset` of the file that `bytes_of` identifies. After the last piece, loads it into `load`.
+    # Writes `chunk` at `offset` of the file that `bytes_of` identifies. After the last chunk, loads it into `load`.
     JOB_STORE = 3
     JOB_DISCARD = 4             # `load` is not needed after all. Not given back
     # Finds a partly received file above `snapshot.index`. `snapshot` and `bytes_of` identify it, and `offset` is its
@@ -31,7 +31,7 @@ cdef enum SnapshotJobKind:
 cdef struct SnapshotJob:
     int32_t kind                # SnapshotJobKind
     uint32_t group
-    Snapshot snapshot           # its index and term name the file; JOB_STORE fills in the rest with the last piece
+    Snapshot snapshot           # its index and term name the file; JOB_STORE fills in the rest with the last chunk
     StateMachine machine        # for its functions; `self` only to begin a load
     int32_t code                # StorageCode, MachineCode or SNAPSHOT_STOPPED, filled in by the thread
     void* dump                  # owned until the thread has read it
@@ -41,7 +41,7 @@ cdef struct SnapshotJob:
     SnapshotBytes bytes_of
     bint in_full                # the peer's request had a `bytes_of`, so the answer has one too
     size_t wanted
-    Vec[char] piece
+    Vec[char] chunk
     void* load                  # owned; complete and verified, and its file is durable
     uint64_t bytes
     uint64_t member_id

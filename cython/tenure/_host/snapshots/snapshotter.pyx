@@ -2,8 +2,8 @@
 
 The loop fixes what is dumped by `dump_begin`, between two entries, and hands the dump over; from then on this thread
 alone reads and closes it, while the loop applies. So the loop never waits for a snapshot and no two threads share one.
-For members that are sent a snapshot the thread reads pieces of the file, and on their side writes them, checks the whole,
-builds the state separately from the machine and makes the file durable; the loop carries the pieces and adopts the state.
+For members that are sent a snapshot the thread reads chunks of the file, and on their side writes them, checks the whole,
+builds the state separately from the machine and makes the file durable; the loop carries the chunks and adopts the state.
 
 Jobs run one at a time, in order. A failed job leaves no file, except for a partly received one, which survives restarts
 and is resumed. The loop decides whether a failure stops the member. A file is verified before it is first served, so that
@@ -37,7 +37,7 @@ from tenure._storage.time_note cimport time_note_write
 
 cdef enum:
     MAX_JOBS = 1024                 # in flight at once, so that neither queue is ever full
-    PIECE_BYTES = 256 << 10
+    CHUNK_BYTES = 256 << 10
     SERVED_FOR_NS = 30000000000     # a file that is not requested for this long is closed
 
 cdef struct Served:
@@ -64,7 +64,7 @@ cdef void snapshot_job_free(SnapshotJob* job) noexcept nogil:
             job.machine.dump_close(job.dump)
         if job.load != NULL:
             job.machine.load_close(job.load)
-        job.piece.release()
+        job.chunk.release()
         free(job)
 
 
@@ -73,21 +73,21 @@ cdef bint stopping(Snapshotter* snapshotter) noexcept nogil:
     return snapshotter.stopping.load(memory_order_acquire) != 0
 
 
-cdef int write_pieces(Snapshotter* snapshotter, SnapshotJob* job, SnapshotSink* sink) noexcept nogil:
-    cdef Vec[char] piece
+cdef int write_chunks(Snapshotter* snapshotter, SnapshotJob* job, SnapshotSink* sink) noexcept nogil:
+    cdef Vec[char] chunk
     cdef int code = MACHINE_OK
-    memset(&piece, 0, sizeof(piece))
+    memset(&chunk, 0, sizeof(chunk))
     while code == MACHINE_OK:
         if stopping(snapshotter):
             code = SNAPSHOT_STOPPED
             break
-        piece.clear()
-        code = job.machine.dump_read(job.dump, &piece, PIECE_BYTES)
+        chunk.clear()
+        code = job.machine.dump_read(job.dump, &chunk, CHUNK_BYTES)
         if code == MACHINE_OK or code == MACHINE_END:
-            job.bytes += piece.size
-            if snapshot_append(sink, piece.data, piece.size) != STORAGE_OK:
+            job.bytes += chunk.size
+            if snapshot_append(sink, chunk.data, chunk.size) != STORAGE_OK:
                 code = sink.error.code
-    piece.release()
+    chunk.release()
     job.machine.dump_close(job.dump)    # before the sync, so that the memory that it holds can be freed
     job.dump = NULL
     return STORAGE_OK if code == MACHINE_END else code
@@ -100,7 +100,7 @@ cdef int write_file(Snapshotter* snapshotter, SnapshotJob* job) noexcept nogil:
     cdef int code
     if sink == NULL:
         return error.code
-    code = write_pieces(snapshotter, job, sink)
+    code = write_chunks(snapshotter, job, sink)
     if code == STORAGE_OK:
         code = snapshot_finish(sink)
     snapshot_sink_close(sink)
@@ -132,11 +132,11 @@ cdef void close_unused(Archive* archive, int64_t now_ns) noexcept nogil:
             archive.served.remove(i)
 
 
-cdef int read_through(Snapshotter* snapshotter, SnapshotSource* source, Vec[char]* piece) noexcept nogil:
+cdef int read_through(Snapshotter* snapshotter, SnapshotSource* source, Vec[char]* chunk) noexcept nogil:
     cdef int code
     while True:
-        code = SNAPSHOT_STOPPED if stopping(snapshotter) else snapshot_read(source, piece)
-        if code != STORAGE_OK or piece.size == 0:
+        code = SNAPSHOT_STOPPED if stopping(snapshotter) else snapshot_read(source, chunk)
+        if code != STORAGE_OK or chunk.size == 0:
             return code
 
 
@@ -158,7 +158,7 @@ cdef int open_served(
     added.source = snapshot_open(directory, job.group, &added.name, &error)
     if added.source == NULL:
         return error.code
-    code = read_through(snapshotter, added.source, &job.piece)
+    code = read_through(snapshotter, added.source, &job.chunk)
     if code == STORAGE_OK:
         code = snapshot_bytes(added.source, &added.bytes)
     if code == STORAGE_OK and not archive.served.push(added):
@@ -173,14 +173,14 @@ cdef int open_served(
 cdef int serve(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) noexcept nogil:
     cdef Served* found = NULL
     cdef int code = open_served(snapshotter, archive, job, &found)
-    job.piece.clear()
+    job.chunk.clear()
     if code != STORAGE_OK:
         return code
     found.used_ns = clock_monotonic_ns()
     if job.in_full and not same_bytes(&job.bytes_of, &found.bytes):
         job.offset = 0
     job.bytes_of = found.bytes
-    return snapshot_read_raw(found.source, job.offset, job.wanted, &job.piece)
+    return snapshot_read_raw(found.source, job.offset, job.wanted, &job.chunk)
 
 
 cdef void drop_incoming(Archive* archive, uint32_t group) noexcept nogil:
@@ -216,7 +216,7 @@ cdef int receive(
 
 
 cdef SnapshotSink* incoming(Archive* archive, const SnapshotJob* job) noexcept nogil:
-    """The file that the piece goes into; null if none is open at that offset."""
+    """The file that the chunk goes into; null if none is open at that offset."""
     cdef Incoming* found
     cdef size_t i
     for i in range(archive.incoming.size):
@@ -230,7 +230,7 @@ cdef SnapshotSink* incoming(Archive* archive, const SnapshotJob* job) noexcept n
 
 cdef int sound_bytes(
         Snapshotter* snapshotter, SnapshotJob* job, const ReceivedName* received, uint64_t* offset) noexcept nogil:
-    """Find how much of a partly received file is usable: whole pieces, never the footer. A StorageCode."""
+    """Find how much of a partly received file is usable: whole chunks, never the footer. A StorageCode."""
     cdef StorageError error
     cdef SnapshotSource* source = snapshot_open_received(
         <const Directory*>snapshotter.directory, job.group, received, &error)
@@ -240,8 +240,8 @@ cdef int sound_bytes(
         return error.code
     while code == STORAGE_OK:
         offset[0] = source.offset
-        code = SNAPSHOT_STOPPED if stopping(snapshotter) else snapshot_read(source, &job.piece)
-        if job.piece.size == 0:
+        code = SNAPSHOT_STOPPED if stopping(snapshotter) else snapshot_read(source, &job.chunk)
+        if job.chunk.size == 0:
             break
     snapshot_source_close(source)
     return STORAGE_OK if code == STORAGE_CORRUPT else code     # a partial file always ends with this error
@@ -269,7 +269,7 @@ cdef int resume(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) no
             job.bytes_of = best.bytes
             job.offset = offset
     names.release()
-    job.piece.clear()
+    job.chunk.clear()
     if job.snapshot.index == 0 and code != SNAPSHOT_STOPPED:
         forget(archive, directory, job.group)   # several files, an old one or no valid one: start again
     return SNAPSHOT_STOPPED if code == SNAPSHOT_STOPPED else STORAGE_OK
@@ -299,13 +299,13 @@ cdef int load_received(
     if job.load == NULL:
         machine = MACHINE_NO_MEMORY
     while machine == MACHINE_OK:
-        code = SNAPSHOT_STOPPED if stopping(snapshotter) else snapshot_read(source, &job.piece)
+        code = SNAPSHOT_STOPPED if stopping(snapshotter) else snapshot_read(source, &job.chunk)
         if code != STORAGE_OK:
             break
-        if job.piece.size == 0:
+        if job.chunk.size == 0:
             machine = job.machine.load_end(job.load)
             break
-        machine = job.machine.load_feed(job.load, job.piece.data, job.piece.size)
+        machine = job.machine.load_feed(job.load, job.chunk.data, job.chunk.size)
     snapshot_source_close(source)
     if machine != MACHINE_OK:
         code = STORAGE_CORRUPT if machine == MACHINE_MALFORMED else STORAGE_MEMORY
@@ -327,8 +327,8 @@ cdef int store(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) noe
     sink = incoming(archive, job)
     if sink == NULL:
         return STORAGE_MISUSE
-    job.bytes = job.piece.size
-    code = snapshot_append_raw(sink, job.piece.data, job.piece.size)
+    job.bytes = job.chunk.size
+    code = snapshot_append_raw(sink, job.chunk.data, job.chunk.size)
     if code == STORAGE_OK and sink.offset < job.bytes_of.size:
         return code
     if code == STORAGE_OK:

@@ -7,15 +7,15 @@ from tenure._host.snapshots.snapshotter cimport SnapshotJob
 from tenure._raft.types cimport Message, Snapshot
 
 cdef enum:
-    DATA_SNAPSHOT = 16          # the kind of data frame that carries the following, followed by a piece of a file
+    DATA_SNAPSHOT = 16          # the kind of data frame that carries the following, followed by a chunk of a file
 
 cdef enum SnapshotDataKind:
     # Requests `size` bytes from `offset`; size 0 is a keep-alive. A SnapshotBytes follows, which identifies the file
-    # received so far. Older builds send none, and are answered with DATA_PIECE.
+    # received so far. Older builds send none, and are answered with DATA_CHUNK.
     DATA_ASK = 1
-    DATA_PIECE = 2              # bytes from `offset` of a file of `size` bytes
+    DATA_CHUNK = 2              # bytes from `offset` of a file of `size` bytes
     DATA_GONE = 3               # there is no such file, or it is no longer useful
-    DATA_PIECE_OF = 4           # like DATA_PIECE, but a SnapshotBytes precedes the bytes and identifies the file
+    DATA_CHUNK_OF = 4           # like DATA_CHUNK, but a SnapshotBytes precedes the bytes and identifies the file
 
 cdef struct SnapshotData:
     uint32_t what               # SnapshotDataKind

@@ -1,7 +1,7 @@
 """How a member that is far behind gets a snapshot.
 
 When the entries that a member needs are compacted, the core sends it a message that names the latest snapshot. The
-receiving host holds the message and fetches the file, one piece at a time. Once the file is verified, loaded and durable,
+receiving host holds the message and fetches the file, one chunk at a time. Once the file is verified, loaded and durable,
 the host passes the message to its core, which decides as if it had just arrived. The machine adopts the loaded state on
 the loop thread. The core acknowledges once the log has recorded the snapshot too.
 
@@ -11,8 +11,8 @@ snapshot, since any snapshot is a committed state. A leader with different bytes
 start. A leader that lacks the file, or the log after it, says so, and the receiver switches to the snapshot that was
 named.
 
-**Losses and slow links.** A piece is requested again after twice the time that the last one took, with backoff, because a
-repeated request means a repeated piece on a slow link. The leader prepares one piece at a time for each member, and none
+**Losses and slow links.** A chunk is requested again after twice the time that the last one took, with backoff, because a
+repeated request means a repeated chunk on a slow link. The leader prepares one chunk at a time for each member, and none
 while that much output is still queued.
 
 **What the leader keeps.** It keeps the entries after the snapshot being fetched until the member has caught up. It gives
@@ -43,7 +43,7 @@ from tenure._storage.error cimport STORAGE_CORRUPT, STORAGE_OK
 from tenure._storage.snapshot_file cimport SnapshotBytes
 
 cdef enum:
-    PIECE_BYTES = 256 << 10
+    CHUNK_BYTES = 256 << 10
     ASK_AGAIN_NS = 500000000
     MAX_PATIENCE_NS = 10000000000
     SILENT_NS = 3000000000
@@ -125,16 +125,16 @@ cdef void watch_peers(Member* m, int64_t now_ns, int64_t monotonic_ns) noexcept 
 
 
 cdef void send_data(
-        Member* m, uint64_t to, const SnapshotData* head, const SnapshotBytes* bytes_of, const Vec[char]* piece) noexcept nogil:
-    """Best effort: a dropped piece is requested again."""
+        Member* m, uint64_t to, const SnapshotData* head, const SnapshotBytes* bytes_of, const Vec[char]* chunk) noexcept nogil:
+    """Best effort: a dropped chunk is requested again."""
     cdef Heads heads
     cdef uint32_t size = sizeof(SnapshotData)
     heads.head = head[0]
     if bytes_of != NULL:
         heads.bytes_of = bytes_of[0]
         size = sizeof(heads)
-    if piece != NULL:
-        transport_send_data(m.transport, to, DATA_SNAPSHOT, <const char*>&heads, size, piece.data, <uint32_t>piece.size)
+    if chunk != NULL:
+        transport_send_data(m.transport, to, DATA_SNAPSHOT, <const char*>&heads, size, chunk.data, <uint32_t>chunk.size)
     else:
         transport_send_data(m.transport, to, DATA_SNAPSHOT, <const char*>&heads, size, NULL, 0)
 
@@ -149,7 +149,7 @@ cdef void reply_gone(Member* m, uint64_t to, uint64_t index, uint64_t term) noex
     send_data(m, to, &head, NULL, NULL)
 
 
-cdef void send_piece(Member* m, const SnapshotJob* job) noexcept nogil:
+cdef void send_chunk(Member* m, const SnapshotJob* job) noexcept nogil:
     cdef SnapshotPeer* peer = peer_of(m, job.peer)
     cdef SnapshotData head
     if peer != NULL:
@@ -157,28 +157,28 @@ cdef void send_piece(Member* m, const SnapshotJob* job) noexcept nogil:
     if job.code == STORAGE_CORRUPT and job.snapshot.index == m.snapshots.latest.index:
         m.snapshots.renew = True
         gauge_add(&m.gauges.snapshots_damaged, 1)
-    if job.code != STORAGE_OK or job.piece.size == 0:
+    if job.code != STORAGE_OK or job.chunk.size == 0:
         reply_gone(m, job.peer, job.snapshot.index, job.snapshot.term)
         return
-    head.what = DATA_PIECE_OF if job.in_full else DATA_PIECE
+    head.what = DATA_CHUNK_OF if job.in_full else DATA_CHUNK
     head.group = m.group
     head.index = job.snapshot.index
     head.term = job.snapshot.term
     head.offset = job.offset
     head.size = job.bytes_of.size
-    send_data(m, job.peer, &head, &job.bytes_of if job.in_full else NULL, &job.piece)
+    send_data(m, job.peer, &head, &job.bytes_of if job.in_full else NULL, &job.chunk)
 
 
 cdef bint may_serve(Member* m, const SnapshotPeer* peer) noexcept nogil:
-    """Serve one piece at a time, and none while the previous one is still queued."""
+    """Serve one chunk at a time, and none while the previous one is still queued."""
     cdef PeerStatistics statistics
     return (
         not peer.serving and transport_statistics(m.transport, peer.id, &statistics)
-        and statistics.queued_bytes < PIECE_BYTES
+        and statistics.queued_bytes < CHUNK_BYTES
     )
 
 
-cdef void serve_piece(
+cdef void serve_chunk(
         Member* m, uint64_t to, const SnapshotData* head, const SnapshotBytes* bytes_of, int64_t monotonic_ns) noexcept nogil:
     """`bytes_of` identifies the peer's partial file; null from a member of an older build."""
     cdef Progress* p = progress_of(m.raft, to)
@@ -213,7 +213,7 @@ cdef void serve_piece(
         job.bytes_of = bytes_of[0]
         job.in_full = True
     # a frame holds two messages of the largest size
-    job.wanted = min(min(head.size, <uint64_t>PIECE_BYTES), max(m.raft.config.max_message_bytes, <uint64_t>4096))
+    job.wanted = min(min(head.size, <uint64_t>CHUNK_BYTES), max(m.raft.config.max_message_bytes, <uint64_t>4096))
     if snapshotter_push(m.snapshots.snapshotter, job):
         peer.serving = True
     else:
@@ -266,8 +266,8 @@ cdef void find_partial_download(Member* m) noexcept nogil:
         snapshot_job_free(job)
 
 
-cdef void ask(Member* m, bint for_a_piece, int64_t monotonic_ns) noexcept nogil:
-    """Request the next piece, or send a keep-alive."""
+cdef void ask(Member* m, bint for_a_chunk, int64_t monotonic_ns) noexcept nogil:
+    """Request the next chunk, or send a keep-alive."""
     cdef Transfer* t = &m.transfer
     cdef SnapshotData head
     head.what = DATA_ASK
@@ -275,10 +275,10 @@ cdef void ask(Member* m, bint for_a_piece, int64_t monotonic_ns) noexcept nogil:
     head.index = t.held.snapshot.index if t.resuming else t.download.index
     head.term = t.held.snapshot.term if t.resuming else t.download.term
     head.offset = t.download.received
-    head.size = PIECE_BYTES if for_a_piece else 0
+    head.size = CHUNK_BYTES if for_a_chunk else 0
     send_data(m, t.held.from_, &head, &t.download.bytes_of, NULL)
     t.told_ns = monotonic_ns
-    if for_a_piece:
+    if for_a_chunk:
         t.asked_ns = monotonic_ns
 
 
@@ -335,7 +335,7 @@ cdef bint same_bytes(const SnapshotBytes* one, const SnapshotBytes* other) noexc
 
 
 cdef bint begins_or_continues(Member* m, const SnapshotData* head, const SnapshotBytes* bytes_of) noexcept nogil:
-    """Whether a piece is the next one of the file that is received; its first piece says which file that is."""
+    """Whether a chunk is the next one of the file that is received; its first chunk says which file that is."""
     cdef Download* d = &m.transfer.download
     if head.offset == 0:
         if d.bytes_of.size == 0 or not same_bytes(&d.bytes_of, bytes_of):
@@ -351,8 +351,8 @@ cdef bint begins_or_continues(Member* m, const SnapshotData* head, const Snapsho
     return head.offset == d.received
 
 
-cdef void store_piece(
-        Member* m, uint64_t from_, const SnapshotData* head, const SnapshotBytes* bytes_of, const char* piece, size_t size,
+cdef void store_chunk(
+        Member* m, uint64_t from_, const SnapshotData* head, const SnapshotBytes* bytes_of, const char* chunk, size_t size,
         int64_t monotonic_ns) noexcept nogil:
     cdef Transfer* t = &m.transfer
     cdef SnapshotJob* job
@@ -360,7 +360,7 @@ cdef void store_piece(
             not t.receiving or t.storing or from_ != t.held.from_ or head.index != t.download.index
             or head.term != t.download.term or head.size != bytes_of.size or head.offset >= head.size or size == 0
             or size > head.size - head.offset or not begins_or_continues(m, head, bytes_of)):
-        return                  # late or duplicate: the right piece is on its way or will be requested again
+        return                  # late or duplicate: the right chunk is on its way or will be requested again
     job = <SnapshotJob*>calloc(1, sizeof(SnapshotJob))
     if job == NULL:
         return
@@ -371,13 +371,13 @@ cdef void store_piece(
     job.snapshot.term = head.term
     job.offset = head.offset
     job.bytes_of = t.download.bytes_of
-    if not job.piece.append(piece, size):
+    if not job.chunk.append(chunk, size):
         snapshot_job_free(job)
         return
     if snapshotter_push(m.snapshots.snapshotter, job):
         t.storing = True
-        # A piece that was requested twice took longer than the time since the last request, and its second copy delays
-        # the next piece. So the timeout must shrink by less than the repetition has added, or every piece is sent twice.
+        # A chunk that was requested twice took longer than the time since the last request, and its second copy delays
+        # the next chunk. So the timeout must shrink by less than the repetition has added, or every chunk is sent twice.
         t.patience_ns = max(2 * (monotonic_ns - t.asked_ns), t.patience_ns * 3 // 4)
         t.patience_ns = min(max(t.patience_ns, <int64_t>ASK_AGAIN_NS), <int64_t>MAX_PATIENCE_NS)
     else:
@@ -389,7 +389,7 @@ cdef bint is_of_download(const Download* d, const SnapshotJob* job, uint64_t ind
 
 
 cdef int stored(Member* m, SnapshotJob* job, int64_t now_ns, int64_t monotonic_ns) noexcept nogil:
-    """A piece is on disk; after the last one the state is loaded and the file durable. Takes over the job."""
+    """A chunk is on disk; after the last one the state is loaded and the file durable. Takes over the job."""
     cdef Transfer* t = &m.transfer
     cdef int code = job.code
     t.storing = False
@@ -512,7 +512,7 @@ cdef int transfer_done(Member* m, SnapshotJob* job, int64_t now_ns, int64_t mono
             return stored(m, job, now_ns, monotonic_ns)
         if job.kind == JOB_RESUME:
             return resumed(m, job, monotonic_ns)
-        send_piece(m, job)
+        send_chunk(m, job)
     snapshot_job_free(job)
     return OK
 
@@ -547,7 +547,7 @@ cdef void transfer_data(Member* m, uint64_t peer, const char* bytes, uint32_t si
         return
     bytes += sizeof(head)
     size -= sizeof(head)
-    in_full = (head.what == DATA_ASK or head.what == DATA_PIECE_OF) and size >= sizeof(bytes_of)
+    in_full = (head.what == DATA_ASK or head.what == DATA_CHUNK_OF) and size >= sizeof(bytes_of)
     memset(&bytes_of, 0, sizeof(bytes_of))
     bytes_of.size = head.size
     if in_full:
@@ -555,9 +555,9 @@ cdef void transfer_data(Member* m, uint64_t peer, const char* bytes, uint32_t si
         bytes += sizeof(bytes_of)
         size -= sizeof(bytes_of)
     if head.what == DATA_ASK:
-        serve_piece(m, peer, &head, &bytes_of if in_full else NULL, monotonic_ns)
-    elif head.what == DATA_PIECE or (head.what == DATA_PIECE_OF and in_full):
-        store_piece(m, peer, &head, &bytes_of, bytes, size, monotonic_ns)
+        serve_chunk(m, peer, &head, &bytes_of if in_full else NULL, monotonic_ns)
+    elif head.what == DATA_CHUNK or (head.what == DATA_CHUNK_OF and in_full):
+        store_chunk(m, peer, &head, &bytes_of, bytes, size, monotonic_ns)
     elif head.what == DATA_GONE:
         on_gone(m, peer, &head, monotonic_ns)
 

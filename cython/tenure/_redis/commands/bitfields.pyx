@@ -147,14 +147,14 @@ cdef void put_bits(uint8_t* bytes, uint64_t offset, uint32_t width, uint64_t bit
 cdef bint write_field(Call* c, const Field* f, uint64_t bits) noexcept nogil:
     """The string must be long enough."""
     cdef bint refused
-    cdef Key value = string_of(c, find_typed(c, c.arguments[1], TYPE_STRING, &refused)), piece
+    cdef Key value = string_of(c, find_typed(c, c.arguments[1], TYPE_STRING, &refused)), chunk
     cdef uint64_t first = f.offset // 8, last = (f.offset + f.width - 1) // 8
     cdef uint8_t bytes[9]
     memcpy(bytes, value.bytes + first, last - first + 1)
     put_bits(bytes, f.offset % 8, f.width, bits)
-    piece.bytes = <const char*>bytes
-    piece.size = <uint32_t>(last - first + 1)
-    return changed(c, splice_string(&c.store.head, c.database, c.arguments[1], first, piece.size, piece))
+    chunk.bytes = <const char*>bytes
+    chunk.size = <uint32_t>(last - first + 1)
+    return changed(c, splice_string(&c.store.head, c.database, c.arguments[1], first, chunk.size, chunk))
 
 
 cdef bint fit(const Field* f, Wide* number) noexcept nogil:

@@ -12,7 +12,7 @@ from tenure._redis.call cimport (
 from tenure._redis.commands.field_expiry cimport latest_field_date, may_expire_fields
 from tenure._redis.commands.lists cimport push_one
 from tenure._redis.commands.live_fields cimport LiveFields, list_live_fields, live_fields_of
-from tenure._redis.encodings.listpacks cimport Piece, listpack_begin, listpack_next, listpack_number, piece_bytes
+from tenure._redis.encodings.listpacks cimport ListpackItem, listpack_begin, listpack_bytes, listpack_next, listpack_number
 from tenure._redis.encodings.rdb cimport (
     FIRST_VALKEY_VERSION, FOOT_BYTES, PAYLOAD_VERSION, TIMED_HASH_VERSION, VALUE_HASH, VALUE_HASH_PACKED, VALUE_INTEGERS,
     VALUE_LIST, VALUE_LIST_PACKED, VALUE_SCORES, VALUE_SCORES_PACKED, VALUE_SET, VALUE_SET_PACKED, VALUE_STREAM,
@@ -230,22 +230,22 @@ cdef bint read_integers(Reading* r, Restoring* t) noexcept nogil:
 
 cdef bint read_listpack(Reading* r, Restoring* t, Value kind) noexcept nogil:
     cdef Key bytes = read_string(r), one
-    cdef Piece piece, other
+    cdef ListpackItem item, other
     cdef bint fits = True
     cdef double score = 0
     cdef Reading all
     listpack_begin(&all, bytes)
-    while fits and listpack_next(&all, &piece):
-        one = piece_bytes(&piece)
+    while fits and listpack_next(&all, &item):
+        one = listpack_bytes(&item)
         if kind == VALUE_LIST_PACKED or kind == VALUE_SET_PACKED:
             fits = put_one(t, TYPE_LIST if kind == VALUE_LIST_PACKED else TYPE_SET, one, NOTHING)
         elif not listpack_next(&all, &other):
             all.bad = True
         elif kind == VALUE_HASH_PACKED:
-            fits = put_one(t, TYPE_HASH, one, piece_bytes(&other))
+            fits = put_one(t, TYPE_HASH, one, listpack_bytes(&other))
         elif kind == VALUE_TIMED_HASH_PACKED:
-            fits = put_timed_field(&all, t, one, piece_bytes(&other), <uint64_t>listpack_number(&all))
-        elif parse_float(piece_bytes(&other), &score):
+            fits = put_timed_field(&all, t, one, listpack_bytes(&other), <uint64_t>listpack_number(&all))
+        elif parse_float(listpack_bytes(&other), &score):
             fits = put_score(r, t, one, score)
         else:
             all.bad = True

@@ -57,14 +57,14 @@ cdef bint put_registers(Call* c, const Item* item, const uint8_t* registers) noe
 cdef bint put_groups(Call* c, const uint8_t* registers, const uint32_t* positions, uint32_t count) noexcept nogil:
     """Update a few registers of a dense string, so that the log gets only those and not all 12 KB."""
     cdef char bytes[3]
-    cdef Key piece
+    cdef Key chunk
     cdef uint32_t i
-    piece.bytes = bytes
-    piece.size = sizeof(bytes)
+    chunk.bytes = bytes
+    chunk.size = sizeof(bytes)
     for i in range(count):
         hyperloglog_group(registers, positions[i] // 4, bytes)
         if not changed(c, splice_string(
-                &c.store.head, c.database, c.arguments[1], SKETCH_HEAD + 3 * (positions[i] // 4), piece.size, piece)):
+                &c.store.head, c.database, c.arguments[1], SKETCH_HEAD + 3 * (positions[i] // 4), chunk.size, chunk)):
             return False
     return True
 

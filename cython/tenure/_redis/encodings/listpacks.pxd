@@ -10,15 +10,15 @@ from libc.stdint cimport int64_t, uint32_t
 from tenure._redis.encodings.rdb cimport Reading, Writing
 from tenure._store.node cimport Key
 
-cdef struct Piece:
+cdef struct ListpackItem:
     Key bytes                   # null: it is the number
     int64_t number
     char text[24]               # ... spelled
 
 cdef void listpack_begin(Reading* r, Key bytes) noexcept nogil
-cdef bint listpack_next(Reading* r, Piece* piece) noexcept nogil    # False at the end, or if it is damaged
-cdef int64_t listpack_number(Reading* r) noexcept nogil             # the next element, which must be a number
-cdef Key piece_bytes(Piece* piece) noexcept nogil                   # valid while the piece stays where it is
+cdef bint listpack_next(Reading* r, ListpackItem* item) noexcept nogil  # False at the end, or if it is damaged
+cdef int64_t listpack_number(Reading* r) noexcept nogil                 # the next element, which must be a number
+cdef Key listpack_bytes(ListpackItem* item) noexcept nogil              # valid while the item stays where it is
 
 # Writing: elements first, then `listpack_end` puts the head in front.
 cdef void listpack_put(Writing* w, Key bytes) noexcept nogil

@@ -27,7 +27,7 @@ cdef inline uint32_t size_bytes(uint64_t size) noexcept nogil:
     return 1 if size < 128 else 2 if size < 16383 else 3 if size < 2097151 else 4 if size < 268435455 else 5
 
 
-cdef bint listpack_next(Reading* r, Piece* piece) noexcept nogil:
+cdef bint listpack_next(Reading* r, ListpackItem* item) noexcept nogil:
     cdef const uint8_t* begin = r.at
     cdef uint8_t code = <uint8_t>read_little(r, 1)
     cdef uint64_t size = 0
@@ -36,12 +36,12 @@ cdef bint listpack_next(Reading* r, Piece* piece) noexcept nogil:
         return False
     if code < 0x80:
         is_text = False
-        piece.number = code
+        item.number = code
     elif code < 0xC0:
         size = code & 63
     elif code < 0xE0:
         is_text = False
-        piece.number = signed(<uint64_t>(code & 31) << 8 | read_little(r, 1), 13)
+        item.number = signed(<uint64_t>(code & 31) << 8 | read_little(r, 1), 13)
     elif code < 0xF0:
         size = <uint64_t>(code & 15) << 8 | read_little(r, 1)
     elif code == 0xF0:
@@ -49,44 +49,44 @@ cdef bint listpack_next(Reading* r, Piece* piece) noexcept nogil:
     elif code <= 0xF4:
         is_text = False
         size = 8 if code == 0xF4 else code - 0xF0 + 1
-        piece.number = signed(read_little(r, <uint32_t>size), <uint32_t>size * 8)
+        item.number = signed(read_little(r, <uint32_t>size), <uint32_t>size * 8)
     else:
         r.bad = True
-    piece.bytes.bytes = <const char*>read_bytes(r, size) if is_text else NULL
-    piece.bytes.size = <uint32_t>size if is_text else 0
+    item.bytes.bytes = <const char*>read_bytes(r, size) if is_text else NULL
+    item.bytes.size = <uint32_t>size if is_text else 0
     read_bytes(r, size_bytes(<uint64_t>(r.at - begin)))
     return not r.bad
 
 
 cdef int64_t listpack_number(Reading* r) noexcept nogil:
-    cdef Piece piece
-    if not listpack_next(r, &piece):
+    cdef ListpackItem item
+    if not listpack_next(r, &item):
         r.bad = True
         return 0
-    if piece.bytes.bytes != NULL and not parse_integer(piece.bytes, &piece.number):
+    if item.bytes.bytes != NULL and not parse_integer(item.bytes, &item.number):
         r.bad = True
-    return piece.number
+    return item.number
 
 
-cdef Key piece_bytes(Piece* piece) noexcept nogil:
-    cdef Key bytes = piece.bytes
+cdef Key listpack_bytes(ListpackItem* item) noexcept nogil:
+    cdef Key bytes = item.bytes
     if bytes.bytes == NULL:
-        bytes.size = spell_integer(piece.number, piece.text)
-        bytes.bytes = piece.text
+        bytes.size = spell_integer(item.number, item.text)
+        bytes.bytes = item.text
     return bytes
 
 
 def elements_of(bytes listpack not None) -> list[bytes]:
     """All elements, with numbers as text. Raises ValueError if the listpack is damaged."""
     cdef Key whole, element
-    cdef Piece piece
+    cdef ListpackItem item
     cdef Reading r
     whole.bytes = listpack
     whole.size = <uint32_t>len(listpack)
     elements = []
     listpack_begin(&r, whole)
-    while listpack_next(&r, &piece):
-        element = piece_bytes(&piece)
+    while listpack_next(&r, &item):
+        element = listpack_bytes(&item)
         elements.append(element.bytes[:element.size])
     if r.bad or r.at != r.end:
         raise ValueError("a listpack is damaged")

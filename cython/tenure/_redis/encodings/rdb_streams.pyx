@@ -6,7 +6,8 @@ from libc.string cimport memcpy, memset
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport date_of_time, time_of_date
 from tenure._redis.encodings.listpacks cimport (
-    Piece, listpack_begin, listpack_end, listpack_next, listpack_number, listpack_put, listpack_put_number, piece_bytes,
+    ListpackItem, listpack_begin, listpack_bytes, listpack_end, listpack_next, listpack_number, listpack_put,
+    listpack_put_number,
 )
 from tenure._redis.encodings.rdb cimport (
     VALUE_STREAM, VALUE_STREAM_3, VALUE_STREAM_4, VALUE_STREAM_5, read_length, read_little, read_string, write_bytes,
@@ -165,17 +166,18 @@ cdef Id read_id(Reading* r) noexcept nogil:
     return id_of(ms, read_length(r))
 
 
-cdef bint take_pieces(Reading* node, Vec[Piece]* pieces, uint64_t count) noexcept nogil:
-    cdef Piece piece
+cdef bint take_items(Reading* node, Vec[ListpackItem]* items, uint64_t count) noexcept nogil:
+    cdef ListpackItem item
     while count:
-        if not listpack_next(node, &piece) or not pieces.push(piece):
+        if not listpack_next(node, &item) or not items.push(item):
             node.bad = True
             return False
         count -= 1
     return True
 
 
-cdef bint read_entry(Reading* node, Stream* s, Id id, Vec[Piece]* shared, Vec[Piece]* own, Vec[Key]* fields, bint applies) \
+cdef bint read_entry(
+        Reading* node, Stream* s, Id id, Vec[ListpackItem]* shared, Vec[ListpackItem]* own, Vec[Key]* fields, bint applies) \
         noexcept nogil:
     cdef int64_t flags = listpack_number(node), count
     cdef bint same = (flags & SAME_FIELDS) != 0
@@ -185,14 +187,14 @@ cdef bint read_entry(Reading* node, Stream* s, Id id, Vec[Piece]* shared, Vec[Pi
     own.clear()
     fields.clear()
     count = <int64_t>shared.size if same else 2 * min(listpack_number(node), <int64_t>1 << 30)
-    if count < 0 or not take_pieces(node, own, <uint64_t>count):
+    if count < 0 or not take_items(node, own, <uint64_t>count):
         node.bad = True
         return True
     listpack_number(node)       # for reading backwards
     if node.bad or flags & DELETED or not applies:
         return True
-    for i in range(own.size):   # from here on the pieces stay where they are
-        if (same and not fields.push(piece_bytes(&shared.data[i]))) or not fields.push(piece_bytes(&own.data[i])):
+    for i in range(own.size):   # from here on the items stay where they are
+        if (same and not fields.push(listpack_bytes(&shared.data[i]))) or not fields.push(listpack_bytes(&own.data[i])):
             s.call.full = True
             return False
     return entry_put(s, id, fields.data, <uint32_t>fields.size)
@@ -200,7 +202,7 @@ cdef bint read_entry(Reading* node, Stream* s, Id id, Vec[Piece]* shared, Vec[Pi
 
 cdef bint read_node(Reading* r, Stream* s, bint applies) noexcept nogil:
     cdef Key first = read_string(r), bytes = read_string(r)
-    cdef Vec[Piece] shared, own
+    cdef Vec[ListpackItem] shared, own
     cdef Vec[Key] fields
     cdef Reading node, id
     cdef int64_t count
@@ -216,7 +218,7 @@ cdef bint read_node(Reading* r, Stream* s, bint applies) noexcept nogil:
     listpack_begin(&node, bytes)
     count = listpack_number(&node)
     count += listpack_number(&node)
-    take_pieces(&node, &shared, <uint64_t>max(listpack_number(&node), <int64_t>0))
+    take_items(&node, &shared, <uint64_t>max(listpack_number(&node), <int64_t>0))
     listpack_number(&node)
     while fits and count > 0 and not node.bad:
         fits = read_entry(&node, s, begin, &shared, &own, &fields, applies)

@@ -443,14 +443,14 @@ cdef int gmatch(State* L) noexcept nogil:
 # ----------------------------------------------------------------------------------------------------------------- gsub
 
 cdef void put(Match* m, const char* bytes, size_t size) noexcept nogil:
-    """Append to gsub's result, which is kept in pieces: see `keep_piece`."""
+    """Append to gsub's result, which is kept in parts: see `keep_part`."""
     if m.interpreter.text.size + size > MAX_BYTES or not m.interpreter.text.append(bytes, size):
         lua.raise_(m.state, b"not enough memory")
 
 
 cdef void put_replaced(Match* m, const char* s, const char* e) noexcept nogil:
     """Expand the replacement string: `%1` is a capture, and `%0` the whole match."""
-    cdef size_t size, i = 0, piece
+    cdef size_t size, i = 0, part
     cdef const char* text = lua.tolstring(m.state, 3, &size)
     cdef const char* bytes
     while i < size:
@@ -464,8 +464,8 @@ cdef void put_replaced(Match* m, const char* s, const char* e) noexcept nogil:
                 put(m, s, e - s)
             else:
                 push_capture(m, text[i] - c"1", s, e)
-                bytes = lua.tolstring(m.state, -1, &piece)
-                put(m, bytes, piece)
+                bytes = lua.tolstring(m.state, -1, &part)
+                put(m, bytes, part)
                 pop(m.state, 1)
         i += 1
 
@@ -488,13 +488,13 @@ cdef bint push_asked(Match* m, int type, const char* s, const char* e) noexcept 
 
 
 cdef int substitute(State* L) noexcept nogil:
-    cdef size_t size, pattern_size, piece
+    cdef size_t size, pattern_size, part
     cdef const char* text = string_at(L, 1, &size)
     cdef const char* p = string_at(L, 2, &pattern_size)
     cdef const char* s = text
     cdef const char* e
     cdef const char* bytes
-    cdef int type = lua.type(L, 3), pieces = 0
+    cdef int type = lua.type(L, 3), parts = 0
     cdef double most = number_at(L, 4, <double>size + 1)
     cdef int64_t count = 0
     cdef bint anchored
@@ -516,11 +516,11 @@ cdef int substitute(State* L) noexcept nogil:
             if type == LUA_STRING or type == LUA_NUMBER:
                 put_replaced(&m, s, e)
             else:
-                pieces = keep_piece(&m, pieces)
+                parts = keep_part(&m, parts)
                 if push_asked(&m, type, s, e):
-                    bytes = lua.tolstring(L, -1, &piece)
+                    bytes = lua.tolstring(L, -1, &part)
                     m.interpreter.text.clear()
-                    put(&m, bytes, piece)
+                    put(&m, bytes, part)
                     pop(L, 1)
                 else:
                     m.interpreter.text.clear()
@@ -535,29 +535,29 @@ cdef int substitute(State* L) noexcept nogil:
         if anchored:
             break
     put(&m, s, m.end - s)
-    if pieces == 0:
+    if parts == 0:
         lua.pushlstring(L, m.interpreter.text.data, m.interpreter.text.size)
     else:
-        join_pieces(&m, keep_piece(&m, pieces))
+        join_parts(&m, keep_part(&m, parts))
     lua.pushnumber(L, <double>count)
     return 2
 
 
-cdef int keep_piece(Match* m, int pieces) noexcept nogil:
+cdef int keep_part(Match* m, int parts) noexcept nogil:
     """Moves the scratch into the table at 4."""
     if m.interpreter.text.size == 0:
-        return pieces
+        return parts
     lua.pushlstring(m.state, m.interpreter.text.data, m.interpreter.text.size)
-    lua.rawseti(m.state, 4, pieces + 1)
+    lua.rawseti(m.state, 4, parts + 1)
     m.interpreter.text.clear()
-    return pieces + 1
+    return parts + 1
 
 
-cdef void join_pieces(Match* m, int pieces) noexcept nogil:
+cdef void join_parts(Match* m, int parts) noexcept nogil:
     cdef const char* bytes
     cdef size_t size
     cdef int i
-    for i in range(pieces):
+    for i in range(parts):
         lua.rawgeti(m.state, 4, i + 1)
         bytes = lua.tolstring(m.state, -1, &size)
         put(m, bytes, size)

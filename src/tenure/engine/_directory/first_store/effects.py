@@ -14,7 +14,7 @@ __all__ = ["Effects", "dump", "entry"]
 
 ENTRY_FORMAT = b"\x01"
 UNIT, TIME, STRING, DROP, END, SPLICE, FLUSH = b"\x01", b"\x02", b"\x03\0", b"\x04\0", b"\x05\0", b"\x06\0", b"\x0b\0"
-PIECE_BYTES = 4 << 20
+CHUNK_BYTES = 4 << 20
 UNITS_AT_ONCE = 16 << 20
 
 
@@ -61,7 +61,7 @@ def entry(units: int, time_ms: int | None, changes: bytes) -> bytes:
     return ENTRY_FORMAT + UNIT * units + (b"" if time_ms is None else TIME + encode_varint(time_ms)) + changes
 
 
-def pieces(items: Iterable[tuple[bytes, bytes, int]], least_bytes: int) -> Iterator[bytes]:
+def chunks(items: Iterable[tuple[bytes, bytes, int]], least_bytes: int) -> Iterator[bytes]:
     """Yield the effects that create these keys, in chunks of about `least_bytes`."""
     effects = Effects()
     for key, value, end in items:
@@ -73,10 +73,10 @@ def pieces(items: Iterable[tuple[bytes, bytes, int]], least_bytes: int) -> Itera
 
 
 def dump(items: Iterable[tuple[bytes, bytes, int]], size: int, *, version: int, time_ms: int) -> Iterator[bytes]:
-    """The state with these keys, about `size` bytes, at this version, in pieces."""
+    """The state with these keys, about `size` bytes, at this version, in chunks."""
     store = StoreByHand()
     time: int | None = time_ms
-    for changes in pieces(items, max(PIECE_BYTES, size // max(version, 1) + 1)):
+    for changes in chunks(items, max(CHUNK_BYTES, size // max(version, 1) + 1)):
         apply(store, version, entry(1, time, changes))
         time = None
     while store.version < version:

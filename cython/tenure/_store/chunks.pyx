@@ -1,4 +1,4 @@
-"""`Pieces` reads a committed state as a dump, and `Loading` builds one from a dump. The store may change meanwhile."""
+"""`Chunks` reads a committed state as a dump, and `Loading` builds one from a dump. The store may change meanwhile."""
 
 cimport cython
 from libc.string cimport memset
@@ -24,7 +24,7 @@ cdef class OfStore:
 
 
 @cython.final
-cdef class Pieces(OfStore):
+cdef class Chunks(OfStore):
     """An iterator of bytes, for one thread at a time."""
 
     def __dealloc__(self):
@@ -51,14 +51,14 @@ cdef class Pieces(OfStore):
             out.release()
 
 
-cdef Pieces pieces_of(Store* store, size_t goal_bytes):
-    cdef Pieces pieces = Pieces.__new__(Pieces)
-    pieces.dump = dump_new(store.versions)
-    if pieces.dump == NULL:
+cdef Chunks chunks_of(Store* store, size_t goal_bytes):
+    cdef Chunks chunks = Chunks.__new__(Chunks)
+    chunks.dump = dump_new(store.versions)
+    if chunks.dump == NULL:
         raise MemoryError("no memory for a dump")
-    pieces.store = store_retain(store)
-    pieces.goal_bytes = goal_bytes
-    return pieces
+    chunks.store = store_retain(store)
+    chunks.goal_bytes = goal_bytes
+    return chunks
 
 
 cdef int check(int code, str otherwise) except -1:
@@ -77,10 +77,10 @@ cdef class Loading(OfStore):
         if self.pid == getpid():
             load_free(self.load)
 
-    def feed(self, bytes piece not None) -> None:
+    def feed(self, bytes chunk not None) -> None:
         """Take the next bytes."""
-        cdef const char* data = piece
-        cdef size_t size = len(piece)
+        cdef const char* data = chunk
+        cdef size_t size = len(chunk)
         cdef int code
         with nogil:
             code = load_feed(self.load, data, size)

@@ -1,4 +1,4 @@
-"""Dumps for Python, a piece at a time. See `pieces.pyx`."""
+"""Dumps for Python, a chunk at a time. See `chunks.pyx`."""
 
 from tenure._store.dump cimport Dump, Load
 from tenure._store.store cimport Store
@@ -9,7 +9,7 @@ cdef class OfStore:
     cdef int pid                # a forked child does not have the store's memory
 
 
-cdef class Pieces(OfStore):
+cdef class Chunks(OfStore):
     cdef Dump* dump
     cdef size_t goal_bytes
     cdef bint over
@@ -19,5 +19,5 @@ cdef class Loading(OfStore):
     cdef Load* load
 
 
-cdef Pieces pieces_of(Store* store, size_t goal_bytes)
+cdef Chunks chunks_of(Store* store, size_t goal_bytes)
 cdef Loading loading_into(Store* store)
