@@ -61,7 +61,7 @@ cdef enum:
 cdef struct Greeting:
     int listener
     int to_python
-    int door
+    int channel_listener
     void* export                # null: the store cannot be shared
     const char* welcome
     size_t welcome_bytes
@@ -74,7 +74,7 @@ cdef void greet(const Greeting* g, int connection) noexcept nogil:
     cdef Admission memory
     cdef int fds[3]
     cdef int failure = ESRCH if g.export == NULL else export_admit(g.export, &memory)
-    fds[0] = g.door
+    fds[0] = g.channel_listener
     if failure == ESRCH:
         send_with_descriptors(connection, g.welcome, g.welcome_bytes, fds, 1)
     elif failure == 0:
@@ -120,12 +120,12 @@ cdef class Greeter:
     cdef int pid
     cdef tuple kept
 
-    def __cinit__(self, int listener, int to_python, int door, exporter, bytes welcome not None):
+    def __cinit__(self, int listener, int to_python, int channel_listener, exporter, bytes welcome not None):
         """
         Args:
             listener: the socket.
             to_python: a datagram socket, which gets one message for each connection that Python serves.
-            door: that of the `LocalFrontEnd`.
+            channel_listener: that of the `LocalFrontEnd`.
             exporter: the store's `Exporter`, or None.
             welcome: the bytes of the message.
         """
@@ -134,7 +134,7 @@ cdef class Greeter:
         cdef int failure
         if g == NULL:
             raise MemoryError("no memory to accept attached processes")
-        g[0] = Greeting(listener, to_python, door, export, welcome, len(welcome))
+        g[0] = Greeting(listener, to_python, channel_listener, export, welcome, len(welcome))
         self.kept = (exporter, welcome)
         self.pid = getpid()
         failure = thread_start(&self.thread, b"tenure-greeter", 0, greeter_body, g)

@@ -1,7 +1,7 @@
 """The front end for attached processes: their writes and fences reach the host's loop without Python.
 
-A process makes a socket pair and sends one end through the *door*, a datagram socket that it got in its handshake. So only
-processes that may read the whole store can connect. A connection carries any number of requests at once:
+A process makes a socket pair and sends one end through the *channel listener*, a datagram socket that it got in its handshake.
+So only processes that may read the whole store can connect. A connection carries any number of requests at once:
 
     request    RequestHead, then `size` bytes: a request to the store that may be repeated (`_store/deduplication.pxd`)
     reply      ReplyHead, then `size` bytes: the store's answer
@@ -11,7 +11,7 @@ request may still take effect. The end of a connection gives up all its requests
 except for `exchange`, which is the client's.
 
 A connection that would take a reserved descriptor (`_core/reserve.pxd`) is refused, by a reply to the tag 1. The byte that
-accompanies it through the door is 1 if its process cannot do without it.
+accompanies it through the channel listener is 1 if its process cannot do without it.
 """
 
 cimport cython
@@ -58,7 +58,7 @@ cdef extern from * nogil:
     }
     """
     const int MSG_DONTWAIT
-    int receive_descriptor(int door, char* byte) noexcept       # -1: none has arrived, or this process has too many
+    int receive_descriptor(int channel_listener, char* byte) noexcept       # -1: none has arrived, or this process has too many
 
 
 cdef extern from "<poll.h>" nogil:
@@ -114,7 +114,7 @@ cdef struct Client:
 
 cdef struct Local:
     HostContext context
-    int door
+    int channel_listener
     Vec[Client*] clients        # by descriptor
     Client* due
     bint stopping
@@ -232,7 +232,7 @@ cdef void refuse(int fd) noexcept nogil:
 
 cdef void admit(Local* local) noexcept nogil:
     cdef char is_vital = 0
-    cdef int fd = receive_descriptor(local.door, &is_vital)
+    cdef int fd = receive_descriptor(local.channel_listener, &is_vital)
     cdef Client* c
     if fd < 0:
         return
@@ -317,7 +317,7 @@ cdef void on_event(void* self, uint64_t token, uint32_t events) noexcept nogil:
     cdef Local* local = <Local*>self
     cdef int fd = <int><uint32_t>token
     cdef Client* c
-    if fd == local.door:
+    if fd == local.channel_listener:
         admit(local)
         return
     c = local.clients.data[fd]
@@ -366,11 +366,11 @@ cdef void release(void* self) noexcept nogil:
 
 @cython.final
 cdef class LocalFrontEnd(FrontEnd):
-    """Serves the connections that arrive on the descriptor `door`. The caller keeps that open until the host has stopped."""
-    cdef int door
+    """Serves the connections that arrive on `channel_listener`. The caller keeps that open until the host has stopped."""
+    cdef int channel_listener
 
-    def __cinit__(self, int door):
-        self.door = door
+    def __cinit__(self, int channel_listener):
+        self.channel_listener = channel_listener
 
     cdef int open(self, const HostContext* context, FrontCalls* calls) except -1:
         cdef Local* local = <Local*>calloc(1, sizeof(Local))
@@ -378,8 +378,8 @@ cdef class LocalFrontEnd(FrontEnd):
         if local == NULL:
             raise MemoryError("no memory for a front end")
         local.context = context[0]
-        local.door = self.door
-        if not watch(local, EPOLL_CTL_ADD, self.door, EPOLLIN):
+        local.channel_listener = self.channel_listener
+        if not watch(local, EPOLL_CTL_ADD, self.channel_listener, EPOLLIN):
             failure = errno
             free(local)
             raise OSError(failure, "the host cannot watch the socket for attached processes")

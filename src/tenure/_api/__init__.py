@@ -12,7 +12,7 @@ Terms that its modules share:
 - To *pin* a state is to keep it readable while later writes are applied. A *version* numbers these states.
 - `UNDECIDED` is the result of a read from memory that cannot be answered without waiting.
 - The *background thread* is the one thread of a process that runs tenure's own tasks. See `Background`.
-- A *notifier* (`Bell`) wakes the threads and tasks that wait for a condition.
+- A *notifier* (`Notifier`) wakes the threads and tasks that wait for a condition.
 - `here[0]` is true in the process that made an object, and false in a forked child.
 - A *deadline* is an instant of `now_s`. Releases are named by their commits, such as 3757888 and 01a181e4.
 """

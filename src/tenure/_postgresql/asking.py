@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from tenure._postgresql.calls import Call, late_error
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
-from tenure._process.waiting import Bell
+from tenure._process.waiting import Notifier
 from tenure.errors import TenureError, Timeout
 
 if TYPE_CHECKING:
@@ -29,13 +29,13 @@ def ask(instance: Instance, request: bytes, limit_s: float, *, is_read: bool) ->
 
     An empty request is a *fence*: it only waits until the local copy of the store is up to date.
     """
-    bell, helper = Bell(), background()
-    call = Call(request, bell.ring, is_read=is_read)
+    notifier, helper = Notifier(), background()
+    call = Call(request, notifier.notify, is_read=is_read)
     try:
         helper.post(instance.add, call)
-        if not helper.wait_for(bell, call.is_over, limit_s) and not call.withdraw():
+        if not helper.wait_for(notifier, call.is_over, limit_s) and not call.withdraw():
             helper.post(instance.forsake, call)
-            helper.wait_for(bell, call.is_over, GRACE_S)
+            helper.wait_for(notifier, call.is_over, GRACE_S)
         return result_of(call, instance)
     finally:
         if not call.is_over():
@@ -45,13 +45,13 @@ def ask(instance: Instance, request: bytes, limit_s: float, *, is_read: bool) ->
 
 async def ask_async(instance: Instance, request: bytes, limit_s: float, *, is_read: bool, leases: int = 0) -> bytes:
     """The asyncio form of `ask`. `leases` is a bit mask of the `read_mostly` prefixes to request read leases for."""
-    bell, helper = Bell(), background()
-    call = Call(request, bell.ring, is_read=is_read, leases=leases)
+    notifier, helper = Notifier(), background()
+    call = Call(request, notifier.notify, is_read=is_read, leases=leases)
     try:
         helper.post(instance.add, call)
-        if not await helper.wait_for_async(bell, call.is_over, limit_s) and not call.withdraw():
+        if not await helper.wait_for_async(notifier, call.is_over, limit_s) and not call.withdraw():
             helper.post(instance.forsake, call)
-            await helper.wait_for_async(bell, call.is_over, GRACE_S)
+            await helper.wait_for_async(notifier, call.is_over, GRACE_S)
         return result_of(call, instance)
     finally:
         if not call.is_over():
@@ -72,12 +72,12 @@ def await_first_copy(instance: Instance) -> None:
 
     An outage raises nothing. A configuration error, such as a wrong password, is raised.
     """
-    bell, helper = Bell(), background()
-    call = Call(b"", bell.ring, is_read=True)
+    notifier, helper = Notifier(), background()
+    call = Call(b"", notifier.notify, is_read=True)
     progress, deadline = -1, now_s()
     try:
         helper.post(instance.add, call)
-        while not helper.wait_for(bell, call.is_over, 0.01) and instance.last_error is None:
+        while not helper.wait_for(notifier, call.is_over, 0.01) and instance.last_error is None:
             if progress != (progress := instance.tables.statements):
                 deadline = now_s() + OPENING_S
             elif now_s() > deadline:

@@ -32,7 +32,7 @@ from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess, this_process
 from tenure._process.greenlets import start_like_the_host, unpatched
 from tenure._process.hosts import block_uwsgi_signals, may_keep_threads, stack_of, unblock_signals
-from tenure._process.waiting import Bell, new_lock, thread_id
+from tenure._process.waiting import Notifier, new_lock, thread_id
 
 if TYPE_CHECKING:
     import threading
@@ -57,7 +57,7 @@ class Overdue(Exception):
     """The work of `Background.run` has not ended in time, and is being cancelled."""
 
 
-class Doorbell(_socket.socket):
+class UnpatchedSocket(_socket.socket):
     """A socket that gevent does not know. It stays open until the process ends, so it warns of nothing."""
 
     def __del__(self) -> None:
@@ -88,13 +88,13 @@ def new_loop(turn: threading.Lock, awake: threading.Lock) -> asyncio.AbstractEve
     return asyncio.SelectorEventLoop(Selector())
 
 
-class Errand(Generic[T]):
+class BackgroundCall(Generic[T]):
     """A coroutine that runs in the background while its caller waits."""
 
     def __init__(self, work: Callable[[], Coroutine[Any, Any, T]]) -> None:
         self.work = work
         self.task: asyncio.Task[T] | None = None
-        self.bell = Bell()
+        self.notifier = Notifier()
 
     def begin(self, owner: Background) -> None:
         self.task = owner.create_task(self.work())
@@ -103,7 +103,7 @@ class Errand(Generic[T]):
     def _end(self, task: asyncio.Task[T]) -> None:
         if not task.cancelled():
             task.exception()  # its caller may have gone
-        self.bell.ring()
+        self.notifier.notify()
 
     def is_done(self) -> bool:
         return self.task is not None and self.task.done()
@@ -128,7 +128,7 @@ class Background:
     def __init__(self) -> None:
         process = this_process()
         self.here = process.here
-        self._heard, self._rung = (Doorbell(fileno=one.detach()) for one in socket.socketpair())
+        self._heard, self._rung = (UnpatchedSocket(fileno=one.detach()) for one in socket.socketpair())
         for one in (self._heard, self._rung):
             one.setblocking(False)
             process.close_in_children(one)
@@ -171,43 +171,45 @@ class Background:
             Overdue: it has not ended within `limit_s` seconds.
             RuntimeError: no thread can be started.
         """
-        errand = Errand(work)
+        call = BackgroundCall(work)
         try:
-            self._notes.append((errand.begin, (self,)))
-            self.wait_for(errand.bell, errand.is_done, limit_s)
-            return errand.result()
+            self._notes.append((call.begin, (self,)))
+            self.wait_for(call.notifier, call.is_done, limit_s)
+            return call.result()
         finally:
-            if not errand.is_done():
-                self.post(errand.cancel)
+            if not call.is_done():
+                self.post(call.cancel)
 
     async def run_async(self, work: Callable[[], Coroutine[Any, Any, T]], limit_s: float = math.inf) -> T:
         """`run` for the application's event loops."""
-        errand = Errand(work)
+        call = BackgroundCall(work)
         try:
-            self._notes.append((errand.begin, (self,)))
-            await self.wait_for_async(errand.bell, errand.is_done, limit_s)
-            return errand.result()
+            self._notes.append((call.begin, (self,)))
+            await self.wait_for_async(call.notifier, call.is_done, limit_s)
+            return call.result()
         finally:
-            if not errand.is_done():
-                self.post(errand.cancel)
+            if not call.is_done():
+                self.post(call.cancel)
 
-    def wait_for(self, bell: Bell, condition: Callable[[], object], limit_s: float = math.inf) -> bool:
-        """`Bell.wait_for`, for a condition that a task makes true. It returns early after a signal handler's fork."""
+    def wait_for(self, notifier: Notifier, condition: Callable[[], object], limit_s: float = math.inf) -> bool:
+        """`Notifier.wait_for`, for a condition that a task makes true. Returns early after a signal handler's fork."""
         if self.is_current_thread():
             raise RuntimeError(ON_ITS_OWN_THREAD)
         reason = object()
         try:
             self.need(reason)
-            return bell.wait_for(lambda: condition() or not self.here[0], limit_s)
+            return notifier.wait_for(lambda: condition() or not self.here[0], limit_s)
         finally:
             self.need_no_more(reason)
 
-    async def wait_for_async(self, bell: Bell, condition: Callable[[], object], limit_s: float = math.inf) -> bool:
+    async def wait_for_async(
+        self, notifier: Notifier, condition: Callable[[], object], limit_s: float = math.inf
+    ) -> bool:
         """See `wait_for`."""
         reason = object()
         try:
             self.need(reason)
-            return await bell.wait_for_async(condition, limit_s)
+            return await notifier.wait_for_async(condition, limit_s)
         finally:
             self.need_no_more(reason)
 
@@ -383,7 +385,7 @@ class Background:
 
     def _end_if_idle(self) -> None:
         loop = asyncio.get_running_loop()
-        self._take_notes()  # of a caller that was interrupted before it could ring
+        self._take_notes()  # of a caller that was interrupted before it could notify
         if not self._tasks and not self._was_used and not self._needs:
             loop.stop()
         self._was_used = False

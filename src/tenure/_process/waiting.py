@@ -1,8 +1,8 @@
-"""`Bell`: threads, greenlets and tasks wait for a condition that another thread makes true.
+"""`Notifier`: threads, greenlets and tasks wait for a condition that another thread makes true.
 
 `threading.Event` and its kin guard their state by a lock. A signal handler that raises at the wrong instruction leaves
 that lock held, and all other users hang. Here each wait has a lock of its own, and all shared state changes in single
-operations. So callers may be interrupted anywhere, and signal handlers and finalisers may ring.
+operations. So callers may be interrupted anywhere, and signal handlers and finalisers may notify.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from tenure._process.greenlets import gevent_monkey, unpatched
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-__all__ = ["Bell", "Flag", "new_lock", "thread_id"]
+__all__ = ["Flag", "Notifier", "new_lock", "thread_id"]
 
 # The operating system's timeouts ignore a suspend, and a signal need not interrupt the main thread's wait.
 STEP_S = 0.5
@@ -29,7 +29,7 @@ new_lock: Callable[[], threading.Lock] = unpatched("_thread", "allocate_lock")
 thread_id: Callable[[], int] = unpatched("_thread", "get_ident")  # of the OS thread, also under gevent
 
 
-class Bell:
+class Notifier:
     """Wakes all that wait, so that they check their conditions again. Any thread."""
 
     __slots__ = ("_wakers",)
@@ -37,7 +37,7 @@ class Bell:
     def __init__(self) -> None:
         self._wakers: set[Callable[[], object]] = set()
 
-    def ring(self) -> None:
+    def notify(self) -> None:
         """Call this after changing what a condition looks at."""
         for wake in self._wakers.copy():
             try:
@@ -118,7 +118,7 @@ class Flag(threading.Event):
     def __init__(self) -> None:
         super().__init__()
         self._is_set = False
-        self._bell = Bell()
+        self._notifier = Notifier()
 
     def is_set(self) -> bool:
         """See `threading.Event`."""
@@ -127,7 +127,7 @@ class Flag(threading.Event):
     def set(self) -> None:
         """See `threading.Event`."""
         self._is_set = True
-        self._bell.ring()
+        self._notifier.notify()
 
     def clear(self) -> None:
         """See `threading.Event`."""
@@ -135,7 +135,7 @@ class Flag(threading.Event):
 
     def wait(self, timeout: float | None = None) -> bool:
         """See `threading.Event`."""
-        return self._bell.wait_for(self.is_set, math.inf if timeout is None else timeout)
+        return self._notifier.wait_for(self.is_set, math.inf if timeout is None else timeout)
 
     def __repr__(self) -> str:
         return f"<Event: {'set' if self.is_set() else 'unset'}>"

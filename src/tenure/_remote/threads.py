@@ -14,7 +14,7 @@ from weakref import WeakValueDictionary
 from tenure._api.commands import left_of
 from tenure._process.forks import PerProcess, is_uwsgi_master
 from tenure._process.time_limits import time_limit
-from tenure._process.waiting import Bell
+from tenure._process.waiting import Notifier
 from tenure._remote.backend import has_gone
 from tenure.errors import Timeout
 
@@ -38,7 +38,7 @@ async def in_thread(function: Callable[[], T], deadline: float | None) -> T:
     """
     results: list[T] = []
     errors: list[BaseException] = []
-    bell, is_over = Bell(), False
+    notifier, is_over = Notifier(), False
 
     def carry_out() -> None:
         has_gone.set(lambda: is_over)
@@ -46,7 +46,7 @@ async def in_thread(function: Callable[[], T], deadline: float | None) -> T:
             results.append(function())
         except BaseException as error:  # noqa: BLE001 - the caller gets it
             errors.append(error)
-        bell.ring()
+        notifier.notify()
 
     thread = threading.Thread(target=carry_out, name="tenure-connect", daemon=True)
     turn = turns.get().setdefault(id(asyncio.get_running_loop()), asyncio.Semaphore(MAX_THREADS))
@@ -57,7 +57,7 @@ async def in_thread(function: Callable[[], T], deadline: float | None) -> T:
         raise Timeout(f"{MAX_THREADS} other transactions of this event loop have not ended in time") from None
     try:
         thread.start()
-        await bell.wait_for_async(lambda: results or errors)
+        await notifier.wait_for_async(lambda: results or errors)
     finally:
         is_over = True
         turn.release()

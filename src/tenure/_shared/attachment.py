@@ -62,8 +62,8 @@ class Attachment:
         self._cells: WeakSet[ReaderCell | CopyCell] = WeakSet()
         self.connection = connection
         self.releases = deaths.ReleaseSender(connection) if handshake.get(deaths.FEATURE) else None
-        self._door = private(lambda: socket.socket(fileno=os.dup(descriptors[0].fileno())))
-        self._door.setblocking(False)
+        self._channel_listener = private(lambda: socket.socket(fileno=os.dup(descriptors[0].fileno())))
+        self._channel_listener.setblocking(False)
         self._lock = new_mutex()
         self._sockets: WeakSet[socket.socket] = WeakSet()
         self._channels: WeakSet[Channel] = WeakSet()
@@ -121,7 +121,7 @@ class Attachment:
             self._reader = None
             for cell in self._cells:
                 cell.reader = None
-            self._door.close()
+            self._channel_listener.close()
             for one in list(self._sockets):
                 hang_up(one)
             self._idle.clear()
@@ -183,13 +183,13 @@ class Attachment:
 
     def _connect(self, *, vital: bool = True) -> socket.socket:
         """Open a connection to the compiled front end. Short of descriptors, that takes only vital ones."""
-        return under_lock(self._lock, self._send_through_door, vital)
+        return under_lock(self._lock, self._send_to_listener, vital)
 
-    def _send_through_door(self, vital: bool) -> socket.socket:
+    def _send_to_listener(self, vital: bool) -> socket.socket:
         ours, theirs = private_pair()
         with theirs:
             try:
-                send_descriptors(self._door, bytes([vital]), [theirs.fileno()])
+                send_descriptors(self._channel_listener, bytes([vital]), [theirs.fileno()])
             except OSError:
                 ours.close()
                 raise

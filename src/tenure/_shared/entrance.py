@@ -25,11 +25,11 @@ class Entrance:
     """Listens from its construction until `close`. For the holder's accepting thread, except for `wake`."""
 
     def __init__(
-        self, directory: SharedDirectory, door: socket.socket, exporter: Exporter | None, handshake: bytes
+        self, directory: SharedDirectory, channel_listener: socket.socket, exporter: Exporter | None, handshake: bytes
     ) -> None:
         """The last three are the `Greeter`'s."""
         self._directory = directory
-        self._greeting = (door.fileno(), exporter, handshake)
+        self._greeting = (channel_listener.fileno(), exporter, handshake)
         with contextlib.ExitStack() as stack:
             self._arrivals, self._from_greeter = map(stack.enter_context, private_pair(socket.SOCK_DGRAM))
             stack.callback(directory.remove_socket)

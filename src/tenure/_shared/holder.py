@@ -48,12 +48,12 @@ RETRY_S = 0.02
 CHECK_MS = 1000  # between two checks of the socket's file, and of the reasons for a hand-over
 
 
-def tenant_for(directory: SharedDirectory, arguments: Mapping[str, Any], door: int) -> Tenant:
+def tenant_for(directory: SharedDirectory, arguments: Mapping[str, Any], channel_listener: int) -> Tenant:
     if "postgresql" not in arguments:
-        return MemberTenant(directory.path, arguments, door)
+        return MemberTenant(directory.path, arguments, channel_listener)
     from tenure._shared.postgresql.tenant import CopyTenant
 
-    return CopyTenant(arguments, door)
+    return CopyTenant(arguments, channel_listener)
 
 
 class Holder:
@@ -104,10 +104,12 @@ class Holder:
     def _start(self, running: Plan) -> None:
         self._running = running
         with contextlib.ExitStack() as stack:
-            self._door, self._inside = map(stack.enter_context, private_pair(socket.SOCK_DGRAM))
+            self._channel_listener, self._inside = map(stack.enter_context, private_pair(socket.SOCK_DGRAM))
             self.tenant = tenant_for(self._directory, running.arguments, self._inside.fileno())
             stack.callback(self.tenant.close, graceful=False)
-            self._entrance = Entrance(self._directory, self._door, self.tenant.exporter, framed(self._introduction()))
+            self._entrance = Entrance(
+                self._directory, self._channel_listener, self.tenant.exporter, framed(self._introduction())
+            )
             stack.callback(self._entrance.close)
             self._acceptor = threading.Thread(target=self._accept, name="tenure-holder", daemon=True)
             self._acceptor.start()
@@ -218,7 +220,7 @@ class Holder:
                     raise self._crowded() from error
                 handshake["not_exported"] = f"the holder cannot share it: {error}"
         try:
-            send(connection, handshake, [self._door.fileno(), *(one.fileno() for one in memory)])
+            send(connection, handshake, [self._channel_listener.fileno(), *(one.fileno() for one in memory)])
         finally:
             for one in memory:
                 one.close()

@@ -47,7 +47,7 @@ LAST_WORD_S = 0.25  # the longest that the end of a holder waits for the group
 
 
 class Tenant(Protocol):
-    """It serves the channels that come through the holder's door, from its construction until `close`. Any thread.
+    """It serves the channels that come through the holder's listener, from its construction until `close`. Any thread.
 
     Attributes:
         exporter: shares its store's memory, if that is possible.
@@ -91,11 +91,11 @@ def exporter_of(machine: KeyValueMachine) -> tuple[Exporter | None, str]:
 class MemberTenant:
     """See `Tenant`."""
 
-    def __init__(self, directory: Path, arguments: Mapping[str, Any], door: int) -> None:
+    def __init__(self, directory: Path, arguments: Mapping[str, Any], channel_listener: int) -> None:
         given = MemberArguments.from_plain(arguments)
         self.exporter: Exporter | None = None
         self.not_exported = "the member is not running"
-        self.engine = self._open(directory, given, door)
+        self.engine = self._open(directory, given, channel_listener)
         self.machine = cast("KeyValueMachine", self.engine.state_machine)
         self._report: MemberReport | None = None
         self._reopening = Reopening()
@@ -110,11 +110,11 @@ class MemberTenant:
             self.engine.close(graceful=False)
             raise
 
-    def _open(self, directory: Path, arguments: MemberArguments, door: int) -> NativeEngine:
+    def _open(self, directory: Path, arguments: MemberArguments, channel_listener: int) -> NativeEngine:
         deadline = time.monotonic() + RELEASE_S
         while True:
             try:
-                return open_engine(directory, arguments, [lambda _: LocalFrontEnd(door), self._export])
+                return open_engine(directory, arguments, [lambda _: LocalFrontEnd(channel_listener), self._export])
             except DirectoryLocked:
                 if time.monotonic() > deadline:
                     raise

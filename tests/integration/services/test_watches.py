@@ -56,7 +56,7 @@ def test_closing_or_dropping_the_last_watch_ends_the_reader(store):
     wait_until(lambda: closed._subscription.watchers and dropped[0]._subscription.watchers, "both are live")
     with ThreadPoolExecutor(1) as pool:
         waiting = pool.submit(list, closed)
-        wait_until(lambda: closed._subscription.bell._wakers, "the thread waits")
+        wait_until(lambda: closed._subscription.notifier._wakers, "the thread waits")
         closed.close()
         assert waiting.result(HANG_S) == []
     dropped = None

@@ -66,7 +66,7 @@ def test_closing_one_store_ends_only_its_own_reads_and_watchers(store, directory
     store["k"] = b"v"
     with ThreadPoolExecutor() as pool, tenure.open(directory, shared=True) as other:
         waiting = pool.submit(next, changes := other.watch())
-        wait_until(lambda: changes._subscription.bell._wakers, "the thread waits")
+        wait_until(lambda: changes._subscription.notifier._wakers, "the thread waits")
         wait_until(lambda: other.get("k") == other._get_now("k", None, None))
     assert isinstance(waiting.exception(), Closed)
     with pytest.raises(Closed):

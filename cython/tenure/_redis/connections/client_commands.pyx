@@ -11,11 +11,11 @@ from tenure._net.resp cimport emit_bulk, emit_integer, emit_nil, emit_raw, emit_
 from tenure._net.socket cimport SHUT_RDWR, shutdown
 from tenure._redis.commands.pubsub cimport TO_CHANNEL, TO_PATTERN, TO_SHARD
 from tenure._redis.connections.pauses cimport pause, unpause
-from tenure._redis.connections.replies cimport op_abandon, op_errand, op_new
+from tenure._redis.connections.replies cimport op_abandon, op_fanout, op_new
 from tenure._redis.connections.wording cimport error, is_word, put_number, put_text, unknown_subcommand, wrong_arity
 from tenure._redis.connections.tracking cimport choose_caching, track, tracking_info
 from tenure._redis.connections.types cimport (
-    ERRAND_KILL, ERRAND_LIST, ERRAND_UNBLOCK, HEARS_ALL, HEARS_BUT_NEXT, HEARS_NOTHING, NAME_BYTES, OP_IS_ERRAND,
+    FANOUT_KILL, FANOUT_LIST, FANOUT_UNBLOCK, HEARS_ALL, HEARS_BUT_NEXT, HEARS_NOTHING, NAME_BYTES, OP_IS_FANOUT,
     TRACKING_BCAST, TRACKING_BROKEN, UNBLOCK_ERROR, UNBLOCK_TIMEOUT,
 )
 
@@ -142,7 +142,7 @@ cdef bint describe_client(Client* c) noexcept nogil:
     return enough
 
 
-# ------------------------------------------------------------------------------------------------------------- errands
+# ------------------------------------------------------------------------------------------------------------ fan-outs
 
 cdef inline bint is_number(Key argument, uint64_t number) noexcept nogil:
     cdef int64_t value
@@ -175,7 +175,7 @@ cdef bint is_older(const Client* c, Key seconds) noexcept nogil:
 cdef bint fits(const Client* c, const Op* op) noexcept nogil:
     """Whether the client passes all filters, which are pairs of a name and a value. Of several ids, one has to match."""
     cdef const Key* all = <const Key*>op.request
-    cdef bint by_id = False, has_id = False, skips_caller = op.errand == ERRAND_KILL
+    cdef bint by_id = False, has_id = False, skips_caller = op.fanout == FANOUT_KILL
     cdef uint32_t i
     for i in range(0, op.arguments, 2):
         if is_word(&all[i], b"id"):
@@ -216,12 +216,12 @@ cdef void visit_side(ClientSide* s, Op* op) noexcept nogil:
         c = s.clients.data[i]
         if c == NULL or c.fd < 0 or not fits(c, op):
             continue
-        if op.errand == ERRAND_LIST:
+        if op.fanout == FANOUT_LIST:
             put_client(&op.reply, c)            # without memory the list is short
-        elif op.errand == ERRAND_KILL and c.id == op.number:
+        elif op.fanout == FANOUT_KILL and c.id == op.number:
             c.closing = True                    # the caller gets its reply first
             c.request_waits = False             # ... and its later commands are dropped
-        elif op.errand == ERRAND_KILL:
+        elif op.fanout == FANOUT_KILL:
             end_client(s, c)
         elif not c.blocked:
             continue
@@ -232,14 +232,14 @@ cdef void visit_side(ClientSide* s, Op* op) noexcept nogil:
 
 
 cdef bint send_out(
-        ClientSide* s, Client* c, uint8_t errand, uint8_t how, const Key* filters, uint32_t count) noexcept nogil:
-    cdef Op* op = op_new(s, c, OP_IS_ERRAND, NULL)
+        ClientSide* s, Client* c, uint8_t fanout, uint8_t how, const Key* filters, uint32_t count) noexcept nogil:
+    cdef Op* op = op_new(s, c, OP_IS_FANOUT, NULL)
     if op == NULL:
         return False
-    op.errand = errand
+    op.fanout = fanout
     op.how = how
     op.number = c.id
-    if not op_errand(op, filters, count):
+    if not op_fanout(op, filters, count):
         return False
     if s.thread == NULL:
         visit_side(s, op)                       # without I/O threads, the loop has all clients
@@ -248,7 +248,7 @@ cdef bint send_out(
 
 # -------------------------------------------------------------------------------------------------------- the subcommands
 
-cdef bint ask_for_ids(ClientSide* s, Client* c, uint8_t errand, const Key* ids, uint32_t count) noexcept nogil:
+cdef bint ask_for_ids(ClientSide* s, Client* c, uint8_t fanout, const Key* ids, uint32_t count) noexcept nogil:
     cdef Vec[Key] filters
     cdef Key word
     cdef int64_t id
@@ -264,7 +264,7 @@ cdef bint ask_for_ids(ClientSide* s, Client* c, uint8_t errand, const Key* ids, 
         if not filters.push(word) or not filters.push(ids[i]):
             filters.release()
             return False
-    enough = send_out(s, c, errand, 0, filters.data, <uint32_t>filters.size)
+    enough = send_out(s, c, fanout, 0, filters.data, <uint32_t>filters.size)
     filters.release()
     return enough
 
@@ -278,14 +278,14 @@ cdef bint is_type(const Key* type) noexcept nogil:
 cdef bint list_clients(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
     """CLIENT LIST [TYPE normal | master | replica | pubsub] [ID id ...], of which Redis takes one."""
     if count == 2:
-        return send_out(s, c, ERRAND_LIST, 0, NULL, 0)
+        return send_out(s, c, FANOUT_LIST, 0, NULL, 0)
     if is_word(&arguments[2], b"type") and count == 4:
         if not is_type(&arguments[3]):
             return error(&c.output, b"ERR Unknown client type")
-        return send_out(s, c, ERRAND_LIST, 0, arguments + 2, 2)
+        return send_out(s, c, FANOUT_LIST, 0, arguments + 2, 2)
     if not is_word(&arguments[2], b"id") or count < 4:
         return error(&c.output, b"ERR syntax error")
-    return ask_for_ids(s, c, ERRAND_LIST, arguments + 3, count - 3)
+    return ask_for_ids(s, c, FANOUT_LIST, arguments + 3, count - 3)
 
 
 cdef bint kill_clients(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
@@ -298,7 +298,7 @@ cdef bint kill_clients(ClientSide* s, Client* c, const Key* arguments, uint32_t 
         filters[1] = arguments[2]
         filters[2].bytes, filters[2].size = b"skipme", 6
         filters[3].bytes, filters[3].size = b"no", 2
-        return send_out(s, c, ERRAND_KILL, 1, filters, 4)
+        return send_out(s, c, FANOUT_KILL, 1, filters, 4)
     if count % 2:
         return error(&c.output, b"ERR syntax error")
     for i in range(2, count, 2):
@@ -318,7 +318,7 @@ cdef bint kill_clients(ClientSide* s, Client* c, const Key* arguments, uint32_t 
                 return error(&c.output, b"ERR syntax error")
         elif not (is_word(&arguments[i], b"addr") or is_word(&arguments[i], b"laddr") or is_word(&arguments[i], b"user")):
             return error(&c.output, b"ERR syntax error")
-    return send_out(s, c, ERRAND_KILL, 0, arguments + 2, count - 2)
+    return send_out(s, c, FANOUT_KILL, 0, arguments + 2, count - 2)
 
 
 cdef bint unblock(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
@@ -333,7 +333,7 @@ cdef bint unblock(ClientSide* s, Client* c, const Key* arguments, uint32_t count
         return error(&c.output, b"ERR value is not an integer or out of range")
     filters[0].bytes, filters[0].size = b"id", 2
     filters[1] = arguments[2]
-    return send_out(s, c, ERRAND_UNBLOCK, how, filters, 2)
+    return send_out(s, c, FANOUT_UNBLOCK, how, filters, 2)
 
 
 cdef bint reply_or_not(Client* c, const Key* how) noexcept nogil:

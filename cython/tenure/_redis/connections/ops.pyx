@@ -34,7 +34,7 @@ from tenure._raft.types cimport (
 from tenure._redis.call cimport FLAG_DEDUPLICATED, FLAG_SHOWS_USE
 from tenure._redis.connections.polls cimport poll_finish, poll_park, polls_release, polls_step
 from tenure._redis.connections.types cimport (
-    OP_IS_ERRAND, OP_IS_POLL, OP_IS_WRITE, OP_LISTED, Client, OpChain, OpList, ReadBatch, chain_add, count_abandoned,
+    OP_IS_FANOUT, OP_IS_POLL, OP_IS_WRITE, OP_LISTED, Client, OpChain, OpList, ReadBatch, chain_add, count_abandoned,
     op_last_holder,
 )
 
@@ -145,7 +145,7 @@ cdef bint op_returned(Op* op) noexcept nogil:
 
 
 cdef void op_begin(Front* f, Op* op) noexcept nogil:
-    if op.kind == OP_IS_ERRAND:
+    if op.kind == OP_IS_FANOUT:
         send_on(f, op)
         return
     op.settled = False
@@ -165,7 +165,7 @@ cdef void op_begin(Front* f, Op* op) noexcept nogil:
 
 
 cdef void send_on(Front* f, Op* op) noexcept nogil:
-    """Send an errand to the next thread with clients, or back to its own. It needs no deadline: each step is short."""
+    """Send a fan-out to the next thread with clients, or back to its own. It needs no deadline: each step is short."""
     if op.visited + 1 >= f.sides_count or f.ending:
         op.code = <int32_t>OUTCOME_CLOSED if f.ending else <int32_t>OP_LISTED
         op.settled = True

@@ -22,8 +22,8 @@ cdef void op_write(Op* op, Blob* request, uint64_t reply_bytes) noexcept nogil
 cdef bint begin_atomic_write(ClientSide* s, Client* client, const Key* words, uint32_t count) noexcept nogil
 # Copies the request. The read runs when its turn comes and a quorum has confirmed it.
 cdef void op_read(Op* op, const Key* arguments, uint32_t count) noexcept nogil
-# An errand to the clients of all threads; where there are none, the caller does it at once. False without memory.
-cdef bint op_errand(Op* op, const Key* filters, uint32_t count) noexcept nogil
+# A fan-out to the clients of all threads; where there are none, the caller does it at once. False without memory.
+cdef bint op_fanout(Op* op, const Key* filters, uint32_t count) noexcept nogil
 # Cancels a blocked command, because its client is gone or was unblocked.
 cdef void op_abandon(Op* op) noexcept nogil
 # Appends the replies of what is answered at the head of the client's queue, as far as its output has room; False: no memory.

@@ -31,7 +31,7 @@ from tenure._redis.connections.slowlog cimport SLOW_NS, note_slow
 from tenure._redis.connections.statistics cimport COUNT_FAILED, COUNT_NS, count_command, count_error
 from tenure._redis.connections.tracking cimport release_invalidations, track_leader_read, track_read
 from tenure._redis.connections.types cimport (
-    ERRAND_KILL, ERRAND_LIST, HEARS_ALL, OP_IS_READ, OP_IS_WRITE, OP_LISTED, OP_REFUSED, UNBLOCK_ERROR, Front, Transaction,
+    FANOUT_KILL, FANOUT_LIST, HEARS_ALL, OP_IS_READ, OP_IS_WRITE, OP_LISTED, OP_REFUSED, UNBLOCK_ERROR, Front, Transaction,
     chain_add, note_abandoned,
 )
 from tenure._redis.request cimport request_new
@@ -130,7 +130,7 @@ cdef void op_read(Op* op, const Key* arguments, uint32_t count) noexcept nogil:
         op.answered = True
 
 
-cdef bint op_errand(Op* op, const Key* filters, uint32_t count) noexcept nogil:
+cdef bint op_fanout(Op* op, const Key* filters, uint32_t count) noexcept nogil:
     if not copy_request(op, filters, count):
         return False
     if op.side.thread != NULL:
@@ -166,9 +166,9 @@ cdef bint copy_request(Op* op, const Key* arguments, uint32_t count) noexcept no
 # ---- and back
 
 cdef bint append_found(Op* op, Vec[char]* out, int32_t protocol) noexcept nogil:
-    if op.errand == ERRAND_LIST:
+    if op.fanout == FANOUT_LIST:
         return emit_text(out, op.reply.data, op.reply.size, protocol)
-    if op.errand == ERRAND_KILL and op.how:
+    if op.fanout == FANOUT_KILL and op.how:
         return emit_raw(out, b"+OK\r\n", 5) if op.found else error(out, b"ERR No such client")
     return emit_integer(out, op.found)
 

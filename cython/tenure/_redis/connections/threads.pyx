@@ -97,7 +97,7 @@ cdef void take_answers(ClientSide* s) noexcept nogil:
                 s.away -= 1
                 op_answered(op)
             else:
-                visit_side(s, op)                         # an errand on its way through the threads
+                visit_side(s, op)                         # a fan-out on its way through the threads
                 chain_add(&s.outbox, op)
             op = following
 
@@ -317,7 +317,7 @@ cdef bint all_quiet(Front* f) noexcept nogil:
 
 cdef void threads_end(Front* f) noexcept nogil:
     cdef bint quiet, left
-    # Including errands in transit, so that none is sent to a thread that has ended.
+    # Including fan-outs in transit, so that none is sent to a thread that has ended.
     while threads_answer(f):
         usleep(END_LOOK_US)
     tell_all_to_stop(f)

@@ -48,18 +48,18 @@ cdef enum:
 cdef enum OpKind:
     OP_IS_WRITE = 1                 # waits for apply, here or on the leader
     OP_IS_READ = 2                  # waits for a quorum, or for the removal of an expired key
-    OP_IS_ERRAND = 3                # goes from thread to thread, to the clients of each (client_commands.pxd)
+    OP_IS_FANOUT = 3                # goes from thread to thread, to the clients of each (client_commands.pxd)
     OP_IS_POLL = 4                  # waits for a change of keys, and then for a quorum (polls.pxd)
 
 cdef enum OpCode:
     # Results of a command in addition to Code and Outcome.
     OP_REFUSED = 201                # `reply` says why, or is the reply of a poll
-    OP_LISTED = 202                 # an errand has visited every thread
+    OP_LISTED = 202                 # a fan-out has visited every thread
 
-cdef enum Errand:
-    ERRAND_LIST = 0
-    ERRAND_KILL = 1                 # `how` 1: the old form of CLIENT KILL, by address
-    ERRAND_UNBLOCK = 2              # `how`: UnblockHow
+cdef enum Fanout:
+    FANOUT_LIST = 0
+    FANOUT_KILL = 1                 # `how` 1: the old form of CLIENT KILL, by address
+    FANOUT_UNBLOCK = 2              # `how`: UnblockHow
 
 cdef enum UnblockHow:
     UNBLOCK_TIMEOUT = 1             # as if its time was up
@@ -97,12 +97,12 @@ cdef struct Op:
     bint blocks                     # it may block without a deadline, and its client's later commands wait
     uint32_t abandoned              # ... its client is gone; set by the client side while the op side has it
     uint32_t seat                   # its client's slot, which identifies the requests of one connection
-    uint64_t number                 # of OP_IS_ERRAND: its client
+    uint64_t number                 # of OP_IS_FANOUT: its client
     int32_t code                    # Code or Outcome
-    uint8_t errand                  # of OP_IS_ERRAND
+    uint8_t fanout                  # of OP_IS_FANOUT
     uint8_t how                     # ...
     uint8_t unblocked               # for a blocked command: CLIENT UNBLOCK ended it (UnblockHow)
-    uint32_t found                  # of OP_IS_ERRAND: clients that matched; of OP_IS_POLL: changes
+    uint32_t found                  # of OP_IS_FANOUT: clients that matched; of OP_IS_POLL: changes
     uint32_t visited                # ... sides asked so far
     uint64_t version                # of OP_IS_POLL: its position in the journal
     uint64_t change                 # ...
@@ -111,7 +111,7 @@ cdef struct Op:
     Blob* payload                   # of a write: the request; owned
     Blob* value                     # ... and its reply; owned
     Blob* withdrawal                # for a command that waits for a lock: the request that releases it; owned
-    Vec[char] reply                 # of a request that was refused while others were under way, or of OP_IS_ERRAND
+    Vec[char] reply                 # of a request that was refused while others were under way, or of OP_IS_FANOUT
     const Command* command
     char* request                   # of a read: its slices and their bytes, one allocation; owned
     uint32_t arguments

@@ -295,7 +295,7 @@ class Limiter:
             while True:
                 question, until = next(waits)
                 if question.is_open:
-                    background().wait_for(question.bell, question.is_answered, until - now_s())
+                    background().wait_for(question.notifier, question.is_answered, until - now_s())
         except StopIteration as end:
             result = cast("T | None", end.value)
         finally:
@@ -311,7 +311,7 @@ class Limiter:
             while True:
                 question, until = next(waits)
                 if question.is_open:
-                    await background().wait_for_async(question.bell, question.is_answered, until - now_s())
+                    await background().wait_for_async(question.notifier, question.is_answered, until - now_s())
         except StopIteration as end:
             result = cast("T | None", end.value)
         finally:

@@ -21,7 +21,7 @@ from tenure._api.codec import Tally
 from tenure._api.limits.credit import NO_GRANT
 from tenure._compat.pickles import pickled_as_part_of
 from tenure._process.clock import wall_ms
-from tenure._process.waiting import Bell
+from tenure._process.waiting import Notifier
 from tenure.config import as_seconds
 from tenure.errors import InvalidArgument
 
@@ -196,14 +196,14 @@ class Question:
         self.is_open = True
         self.has_passed = False
         self.outcome: Decision | Exception | None = None
-        self.bell = Bell()
+        self.notifier = Notifier()
 
     def answer(self, outcome: Decision | Exception | None) -> None:
         """Set the outcome and wake the caller, unless the question is closed already."""
         if self.is_open:
             self.outcome = outcome
             self.is_open = False
-            self.bell.ring()
+            self.notifier.notify()
 
     def is_answered(self) -> bool:
         """Whether the question is closed. The caller waits for this condition."""

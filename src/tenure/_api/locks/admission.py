@@ -176,7 +176,7 @@ class Admission:
 
     def _wait_as_first(self, turn: Claim) -> Steps[Claim | None]:
         """Poll for a permit while holding the queue lock `turn`. Returns None at the deadline, or if `turn` is lost."""
-        pause_s, bell = FIRST_POLL_S, turn.terms.bell
+        pause_s, notifier = FIRST_POLL_S, turn.terms.notifier
         while (permit := (yield from self._try((yield from self._list())))) is None and now_s() < self._deadline:
             if now_s() >= turn.renew_at:
                 turn.renew_at = now_s() + turn.terms.pause_s
@@ -185,7 +185,7 @@ class Admission:
                     if not locks.decode((yield self._backend.send, self._backend.send_async, renewal)):
                         break
             sleep_s = min(pause_s, turn.terms.pause_s, self._deadline - now_s())
-            if (yield bell.wait_for, bell.wait_for_async, (lambda: turn.is_unwanted, sleep_s)):
+            if (yield notifier.wait_for, notifier.wait_for_async, (lambda: turn.is_unwanted, sleep_s)):
                 raise renewals().refusal()
             pause_s = min(pause_s * POLL_GROWTH, MAX_POLL_S)
         return permit

@@ -23,7 +23,7 @@ from tenure._api.holders import own_note
 from tenure._api.repetitions import as_repetition
 from tenure._process.clock import now_s
 from tenure._process.forks import this_process
-from tenure._process.waiting import Bell, Flag
+from tenure._process.waiting import Flag, Notifier
 from tenure.config import refuse
 from tenure.errors import Closed, InvalidArgument, LockHeld, OutcomeUnknown, Refused, TenureError, Timeout
 
@@ -85,12 +85,12 @@ class Terms:
     """The validated arguments of a lock, and the renewal times that follow from its TTL.
 
     Attributes:
-        bell: the notifier that wakes waiters when a claim with these terms is lost or has ended.
+        notifier: the notifier that wakes waiters when a claim with these terms is lost or has ended.
         certain_s: how long the lock is certainly held after a successful request was sent.
         pause_s: the time between two renewals.
     """
 
-    __slots__ = ("backend", "bell", "certain_s", "name", "pause_s", "releases_on_death", "ttl_ms")
+    __slots__ = ("backend", "certain_s", "name", "notifier", "pause_s", "releases_on_death", "ttl_ms")
 
     def __init__(self, backend: Backend, name: bytes, ttl: Duration, *, release_on_death: bool = False) -> None:
         if not isinstance(release_on_death, bool):
@@ -104,7 +104,7 @@ class Terms:
         self.certain_s = self.ttl_ms / 1000 * CERTAIN
         self.pause_s = self.certain_s / RENEWALS
         self.releases_on_death = release_on_death
-        self.bell = Bell()
+        self.notifier = Notifier()
 
     def __str__(self) -> str:
         kind, name = described(self.name)
@@ -299,7 +299,7 @@ class Claim:
     def lose(self, cause: str | None) -> None:
         """Mark the lock as lost, and wake its holder. Only the first call logs and reports its `cause`, unless None."""
         self._lost = True
-        self.terms.bell.ring()
+        self.terms.notifier.notify()
         if self._unreported.pop(None, False) and cause is not None:
             count(activity_of(self.terms.backend).locks_lost)
             message = f"{self.terms} was lost while its block ran, so another client may have held it: {cause}"
@@ -316,7 +316,7 @@ class Claim:
         """Record that the claim's block has ended, so that renewals stop. This sends no release."""
         self.lose_if_late()
         self.until = 0.0
-        self.terms.bell.ring()
+        self.terms.notifier.notify()
 
     @property
     def leave_s(self) -> float:
@@ -347,7 +347,7 @@ class Loss(Flag):
 
     def __init__(self, terms: Terms, claim: Claim | None) -> None:
         super().__init__()
-        self._bell = terms.bell
+        self._notifier = terms.notifier
         self.claim = claim
 
     def is_set(self) -> bool:
@@ -357,7 +357,7 @@ class Loss(Flag):
     def wait(self, timeout: float | None = None) -> bool:
         """Wait until the lock may be lost."""
         deadline = math.inf if timeout is None else now_s() + timeout
-        while not self._bell.wait_for(self.is_set, min(deadline - now_s(), step_s(self.claim))):
+        while not self._notifier.wait_for(self.is_set, min(deadline - now_s(), step_s(self.claim))):
             if now_s() >= deadline:
                 return False
         return True
@@ -368,7 +368,7 @@ class AsyncLoss(asyncio.Event):
 
     def __init__(self, terms: Terms, claim: Claim | None) -> None:
         super().__init__()
-        self._bell = terms.bell
+        self._notifier = terms.notifier
         self.claim = claim
 
     def is_set(self) -> bool:
@@ -378,11 +378,11 @@ class AsyncLoss(asyncio.Event):
     def set(self) -> None:
         """Set the event, and wake its waiters on all event loops."""
         super().set()
-        self._bell.ring()
+        self._notifier.notify()
 
     async def wait(self) -> Literal[True]:
         """Wait until the lock may be lost."""
-        while not await self._bell.wait_for_async(self.is_set, step_s(self.claim)):
+        while not await self._notifier.wait_for_async(self.is_set, step_s(self.claim)):
             pass
         return True
 

@@ -297,7 +297,9 @@ class Lock(LockObject[Loss]):
             with Wait(self._terms):
                 claim.take(deadline)
             keeper.keep(claim)
-            if not self._admit(claim) and not self._terms.bell.wait_for(lambda: self._admit(claim), deadline - now_s()):
+            if not self._admit(claim) and not self._terms.notifier.wait_for(
+                lambda: self._admit(claim), deadline - now_s()
+            ):
                 raise self._terms.held()
         except BaseException as error:
             self._fail(claim, error)
@@ -378,7 +380,7 @@ class AsyncLock(LockObject[AsyncLoss]):
             with Wait(self._terms):
                 await claim.take_async(deadline)
             keeper.keep(claim)
-            if not await self._terms.bell.wait_for_async(lambda: self._admit(claim), deadline - now_s()):
+            if not await self._terms.notifier.wait_for_async(lambda: self._admit(claim), deadline - now_s()):
                 raise self._terms.held()
         except BaseException as error:
             self._fail(claim, error)

@@ -24,7 +24,7 @@ from tenure._process import ending
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
-from tenure._process.waiting import Bell
+from tenure._process.waiting import Notifier
 from tenure.errors import Closed, OutcomeUnknown, TenureError
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ class Renewals:
         self._closing: WeakSet[Backend] = WeakSet()
         self._last_thread: int | None = None  # the thread that ends the program
         self._ended: set[bytes] = set()  # the names released at exit; a daemon thread must not take them again
-        self._forgotten = Bell()
+        self._forgotten = Notifier()
         self._looks_at = math.inf
         self._was_used = False
         self._task: asyncio.Task[None] | None = None  # these three belong to the background thread
@@ -117,7 +117,7 @@ class Renewals:
         if not claim.block.is_open():  # else the process is ending, and its death may still release the lock
             claim.release_on_death(is_wanted=False)
         self.claims.pop(claim, None)
-        self._forgotten.ring()
+        self._forgotten.notify()
 
     def look_soon(self, _: object = None) -> None:
         """Wake the task for a look at all claims. The unused argument lets weak references use this as a callback."""
@@ -227,7 +227,7 @@ class Renewals:
     async def _give_back(self, claim: Claim) -> None:
         if not claim.is_unwanted:
             claim.until = 0.0
-            claim.terms.bell.ring()
+            claim.terms.notifier.notify()
         try:
             is_over = await self._release(claim)
             for pause_s in LATE_S:

@@ -36,7 +36,7 @@ from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
 from tenure._process.greenlets import gevent_monkey
 from tenure._process.hosts import is_main_process, still_runs
-from tenure._process.waiting import Bell, Flag
+from tenure._process.waiting import Flag, Notifier
 from tenure.errors import Closed, LockHeld, TenureError
 
 if TYPE_CHECKING:
@@ -85,7 +85,7 @@ class Runner:
         A server's worker passes the `settled_at` of its main process.
         """
         self.plan = plan
-        self.idle = Bell()
+        self.idle = Notifier()
         self._backend = backend
         self._call = call
         self._loop = loop
@@ -321,7 +321,7 @@ class Runner:
         finally:
             keeper.abandon(claim)
             self._is_competing = False
-            self.idle.ring()
+            self.idle.notify()
 
     async def _give_up(self, seen: bytes, wanted: Record) -> None:
         if await self._replace(seen, replace(wanted, attempt=wanted.attempt - 1).ended(INTERRUPTED, 0, None)):

@@ -487,4 +487,4 @@ async def wait_for_news(subscription: Subscription) -> None:
     """
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(ATTEMPT_S):
-            await subscription.bell.wait_for_async(subscription.has_news)
+            await subscription.notifier.wait_for_async(subscription.has_news)

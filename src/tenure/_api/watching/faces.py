@@ -119,7 +119,7 @@ class Watch(Subscriber):
             subscription = self._in_this_process(self._subscription)
             if (change := self._take(subscription)) is not None:
                 return change
-            if not background().wait_for(subscription.bell, subscription.has_news, deadline - now_s()):
+            if not background().wait_for(subscription.notifier, subscription.has_news, deadline - now_s()):
                 raise Timeout(NO_CHANGE)
         return None
 
@@ -164,7 +164,7 @@ class AsyncWatch(Subscriber):
             subscription = self._in_this_process(self._subscription or await self._begin(limit_s))
             if (change := self._take(subscription)) is not None:
                 return change
-            if not await background().wait_for_async(subscription.bell, subscription.has_news, deadline - now_s()):
+            if not await background().wait_for_async(subscription.notifier, subscription.has_news, deadline - now_s()):
                 raise Timeout(NO_CHANGE)
         return None
 

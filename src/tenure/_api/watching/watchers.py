@@ -26,7 +26,7 @@ from tenure._api.watching.prefixes import WatchedPrefixes
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess, this_process
-from tenure._process.waiting import Bell
+from tenure._process.waiting import Notifier
 from tenure.errors import Closed, Compacted, NotLeader, OutcomeUnknown, Overloaded, TenureError, Timeout
 
 if TYPE_CHECKING:
@@ -51,19 +51,19 @@ class Subscription:
 
     Attributes:
         queue: the changes that were not taken yet. Any thread may take from its left.
-        bell: the notifier that wakes the consumer when `has_news` may have become true.
+        notifier: the notifier that wakes the consumer when `has_news` may have become true.
         error: why the subscription has ended. The consumer raises it once the queue is empty.
         place: the cursor up to which the subscription has received all changes.
         watchers: the `Watchers` that fill the queue; None unless the subscription is live.
     """
 
-    def __init__(self, backend: Backend, prefix: bytes, after: Position, bell: Bell | None = None) -> None:
+    def __init__(self, backend: Backend, prefix: bytes, after: Position, notifier: Notifier | None = None) -> None:
         self.backend = backend
         self.prefix = prefix
         self.position = after
         self.here = this_process().here
         self.queue: collections.deque[Change] = collections.deque()
-        self.bell = bell or Bell()
+        self.notifier = notifier or Notifier()
         self.error: Exception | None = None
         self.watchers: Watchers | None = None
         self.is_closed = False
@@ -135,7 +135,7 @@ class Subscription:
             self.queue += fresh
             self.position = fresh[-1][2:]
             self._bytes += bytes_of(fresh)
-            self.bell.ring()
+            self.notifier.notify()
         if self._bytes < QUEUE_BYTES:
             return True
         self._bytes = bytes_of(self.queue.copy())
@@ -144,12 +144,12 @@ class Subscription:
     def pause(self) -> None:
         """Mark the subscription as paused. `has_news` resumes it once the consumer has emptied the queue."""
         self._paused[None] = True
-        self.bell.ring()
+        self.notifier.notify()
 
     def fail(self, error: Exception) -> None:
         """End the subscription with `error`, and wake its consumer."""
         self.error = error.with_traceback(None)  # the frames would keep a member's memory
-        self.bell.ring()
+        self.notifier.notify()
 
     def _leave(self) -> None:
         if self._catching_up is not None:
@@ -157,7 +157,7 @@ class Subscription:
         if self.watchers is not None:
             self.watchers.remove(self)
         self.queue.clear()
-        self.bell.ring()
+        self.notifier.notify()
 
 
 def bytes_of(changes: Iterable[Change]) -> int:

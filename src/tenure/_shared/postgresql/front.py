@@ -17,7 +17,7 @@ from tenure._api.locks.claims import DISMISSED
 from tenure._core.reserve import must_refuse
 from tenure._host.local_front import CALL, FENCE, GIVE_UP
 from tenure._postgresql.calls import Call
-from tenure._process.background import Doorbell
+from tenure._process.background import UnpatchedSocket
 from tenure._process.forks import this_process
 from tenure._shared.channels import REPLY, REQUEST
 from tenure._shared.messages import ERROR, framed
@@ -37,21 +37,21 @@ CROWDED = b"the process that holds it has too many open files: raise its limit (
 
 
 class Front:
-    """Serves the connections that arrive on the socket `door`, which its caller keeps open until `close`."""
+    """Serves the connections that arrive on `channel_listener`, which its caller keeps open until `close`."""
 
-    def __init__(self, instance: Instance, door: int) -> None:
+    def __init__(self, instance: Instance, channel_listener: int) -> None:
         self._instance = instance
-        self._door = Doorbell(fileno=_socket.dup(door))
+        self._channel_listener = UnpatchedSocket(fileno=_socket.dup(channel_listener))
         self._clients: set[Client] = set()
         self._dismissals = Dismissals(instance.forsake)
-        this_process().close_in_children(self._door)
-        asyncio.get_running_loop().add_reader(self._door.fileno(), self._admit)
+        this_process().close_in_children(self._channel_listener)
+        asyncio.get_running_loop().add_reader(self._channel_listener.fileno(), self._admit)
 
     def _admit(self) -> None:
         numbers = array.array("i")
         with contextlib.suppress(OSError):
             flags = socket.MSG_DONTWAIT | socket.MSG_CMSG_CLOEXEC
-            is_vital, rights, _, _ = self._door.recvmsg(1, socket.CMSG_LEN(numbers.itemsize), flags)
+            is_vital, rights, _, _ = self._channel_listener.recvmsg(1, socket.CMSG_LEN(numbers.itemsize), flags)
             for _, _, data in rights:
                 numbers.frombytes(data)
         for number in numbers:
@@ -62,8 +62,8 @@ class Front:
 
     def close(self) -> None:
         """End all connections."""
-        asyncio.get_running_loop().remove_reader(self._door.fileno())
-        self._door.close()
+        asyncio.get_running_loop().remove_reader(self._channel_listener.fileno())
+        self._channel_listener.close()
         for client in list(self._clients):
             client.close()
         self._dismissals.close()
@@ -75,7 +75,7 @@ class Client:
     def __init__(self, instance: Instance, number: int, clients: set[Client], dismissals: Dismissals) -> None:
         self._instance, self._number, self._clients = instance, number, clients
         self._dismissals = dismissals
-        self._socket = Doorbell(fileno=number)
+        self._socket = UnpatchedSocket(fileno=number)
         self._input, self._output = bytearray(), bytearray()
         self._calls: dict[int, Call] = {}  # by their tags
         self._loop = asyncio.get_running_loop()

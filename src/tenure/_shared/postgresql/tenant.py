@@ -27,7 +27,7 @@ TEND_S = 1.0  # between two searches for processes that have gone
 class CopyTenant:
     """See `Tenant`."""
 
-    def __init__(self, arguments: Mapping[str, Any], door: int) -> None:
+    def __init__(self, arguments: Mapping[str, Any], channel_listener: int) -> None:
         terms, self._timeout_s = CopyArguments.from_plain(arguments)
         self.machine = KeyValueMachine()
         self.exporter, self.not_exported = exporter_of(self.machine)
@@ -35,17 +35,17 @@ class CopyTenant:
         self._serving: asyncio.Task[None] | None = None
         self._is_closed = False
         try:
-            background().run(lambda: self._begin(door))
+            background().run(lambda: self._begin(channel_listener))
             await_first_copy(self._instance)
         except BaseException:
             self.close(graceful=False)
             raise
 
-    async def _begin(self, door: int) -> None:
+    async def _begin(self, channel_listener: int) -> None:
         if self.exporter is not None:
             self.exporter.begin()
             self._instance.on_change = self._tend
-        self._serving = background().spawn(self._serve(Front(self._instance, door)))
+        self._serving = background().spawn(self._serve(Front(self._instance, channel_listener)))
         await asyncio.sleep(0)  # a task that is cancelled before it has begun would skip its `finally`
 
     def _tend(self) -> None:

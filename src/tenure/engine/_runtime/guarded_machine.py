@@ -18,7 +18,7 @@ from tenure._core.clock import now_ns
 from tenure._core.state_lock import StateLock
 from tenure._process.clock import now_s
 from tenure._process.greenlets import gevent_monkey, unpatched
-from tenure._process.waiting import Bell, thread_id
+from tenure._process.waiting import Notifier, thread_id
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -59,7 +59,7 @@ class GuardedMachine:
         self._member = member
         self._slowest_rate = float(1 - config.clock_rate_bound)
         self._sleep: Callable[[float], None] = unpatched("time", "sleep")
-        self._unlocked = Bell()
+        self._unlocked = Notifier()
         self._waiting_since_s = math.inf  # of a reader that has not entered since
         # Only the apply thread changes these:
         self._newest_index = index  # of all states so far
@@ -107,7 +107,7 @@ class GuardedMachine:
             self._newest_index = index
             self._is_locked = False
             self.lock.unlock(index)
-            self._unlocked.ring()
+            self._unlocked.notify()
 
     def _pause(self, index: int) -> None:
         self.unlock(index)
