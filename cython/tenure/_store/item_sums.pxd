@@ -26,7 +26,7 @@ cdef inline uint64_t digest_of_value(const char* base, const Item* item) noexcep
 
 cdef inline uint64_t tree_bytes(const Versions* v) noexcept nogil:
     """A number that a change of a tree changes by as much as the memory of that tree's nodes."""
-    return v.space.in_use - v.buried_bytes
+    return v.space.in_use - v.retired_bytes
 
 
 cdef inline uint64_t weight(const char* base, const Item* item) noexcept nogil:

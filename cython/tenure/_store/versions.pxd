@@ -5,11 +5,11 @@
     published   the newest committed state; readers see it, and nothing else
 
     floor: what was born at or after it belongs only to the head, so it is changed in place and freed at once.
-           Everything older is copied, and what the copy replaces is buried: kept until no state that has it can be read.
+           Everything older is copied, and what the copy replaces is retired: kept until no state that has it can be read.
 
 A reader *pins*: it writes the newest version into a slot and then takes the published root; nothing that this root or a
 later one has is freed meanwhile. Pins are short. A reader that takes longer *holds* a root that it has pinned: then what
-was buried and belongs to it is kept with the newest hold that has it, and later releases free it or hand it down to the
+was retired and belongs to it is kept with the newest hold that has it, and later releases free it or hand it down to the
 next older one (as file systems do with the blocks of snapshots). Only committed states are pinned and held.
 
 Version numbers are the same on all members. A leader that forgets its head reuses them for other atomic writes, after
@@ -60,24 +60,24 @@ cdef extern from "tenure/_store/versions.hpp" namespace "tenure" nogil:
 
 cdef struct Hold:
     Root root                   # the state; its trees may be read by any thread until `hold_end`
-    BlockQueue[uint64_t] kept   # blocks that were buried since, and are still a part of this state
+    BlockQueue[uint64_t] kept   # blocks that were retired since, and are still a part of this state
     bint known                  # the writer knows it, and may have given it blocks to keep
     bint over
 
 cdef struct Sealed:
     Root* record                # in the space: what readers will see
-    uint64_t buried_end         # of the ring, when it was sealed
+    uint64_t retired_end        # of the ring, when it was sealed
 
 cdef struct Replaced:
     uint32_t record             # a root that was published
     uint64_t version            # of the one that took its place
 
 cdef struct Mark:
-    uint64_t version            # what was buried up to `buried_end` is no part of this version
-    uint64_t buried_end
+    uint64_t version            # what was retired up to `retired_end` is no part of this version
+    uint64_t retired_end
 
-cdef struct Chore:
-    uint64_t buried
+cdef struct ReclamationTask:
+    uint64_t retired
     uint64_t gone               # the version that no longer had it
     uint64_t spare              # what was born up to here is left alone: it is a part of the head
 
@@ -94,12 +94,12 @@ cdef struct Versions:
     uint32_t changes            # the holds' change counter at the writer's last check
     Vec[Sealed] sealed          # from `sealed_from` on
     size_t sealed_from
-    BlockQueue[uint64_t] buried
-    uint64_t buried_bytes       # of all nodes and items that were ever buried one by one, without what is in them
+    BlockQueue[uint64_t] retired
+    uint64_t retired_bytes      # of all nodes and items that were ever retired one by one, without what is in them
     BlockQueue[Mark] marks
-    Vec[Chore] chores           # a stack: trees that were dropped, and how far they are taken apart
+    Vec[ReclamationTask] tasks  # a stack: trees that were dropped, and how far they are taken apart
     uint64_t committed          # version of the published root
-    uint64_t committed_buried   # its `buried_end`
+    uint64_t committed_retired  # its `retired_end`
     BlockQueue[Replaced] replaced
     uint64_t passed             # no pin was below this version at the last check
     uint64_t counted            # at the last commit: changes until then (`changes_made`)
@@ -112,7 +112,7 @@ cdef struct Versions:
 cdef struct Savepoint:
     Root root
     uint64_t floor
-    uint64_t buried_to
+    uint64_t retired_to
 
 
 cdef Versions* versions_new(Space* space) noexcept nogil       # an empty state, published; null without memory
@@ -124,9 +124,9 @@ cdef void versions_free(Versions* v) noexcept nogil            # once there are 
 cdef bint versions_ready(Versions* v, uint64_t bytes, uint32_t steps) noexcept nogil
 cdef inline bint is_fresh(const Versions* v, uint64_t birth) noexcept nogil:
     return birth >= v.floor
-# Everything that was taken or buried so far: each commit frees as much as has come since the last one.
+# Everything that was taken or retired so far: each commit frees as much as has come since the last one.
 cdef inline uint64_t changes_made(const Versions* v) noexcept nogil:
-    return v.space.taken + v.buried.end
+    return v.space.taken + v.retired.end
 # Retires what the head no longer uses. For an item, `inside` also retires the contents of its trees.
 cdef void retire_node(Versions* v, Node* node) noexcept nogil
 cdef void retire_item(Versions* v, Item* item, bint inside) noexcept nogil

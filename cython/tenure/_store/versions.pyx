@@ -1,10 +1,10 @@
 """Frees the nodes and items of old versions once no reader needs them. `versions.pxd` defines the terms.
 
-Each node and item belongs to the newest state that has it; only when that state is replaced is it buried, by itself (what
-replaced it has its children now) or as a whole tree (nothing replaced it). So nothing is buried twice, and a tree is
-walked by one chore alone.
+Each node and item belongs to the newest state that has it; only when that state is replaced is it retired, by itself (what
+replaced it has its children now) or as a whole tree (nothing replaced it). So nothing is retired twice, and a tree is
+walked by one task alone.
 
-A buried thing of birth b that is gone from version g on is a part of the versions [b, g). It is disposed of once no pin
+A retired thing of birth b that is gone from version g on is a part of the versions [b, g). It is disposed of once no pin
 is below g: then only holds can have it, and the newest hold below g decides. That may be late: a hold that begins
 meanwhile is of a newer version, and one that ends hands on whatever it was given.
 """
@@ -35,21 +35,21 @@ cdef extern from "tenure/_store/versions.hpp" namespace "tenure" nogil:
 
 
 cdef enum Kind:
-    # What a buried number means, above the 32 bits of its offset.
+    # What a retired number means, above the 32 bits of its offset.
     NODE = 0
     ITEM = 1
     ITEM_INSIDE = 2             # and the trees in it
     TREE = 3
-    COPY = 4                    # not buried: an item that is younger than its birth says
+    COPY = 4                    # not retired: an item that is younger than its birth says
 
 cdef enum:
     FREED_BESIDES = 64          # blocks that a commit frees in addition to as many as it changed
-    BURIED_PER_STEP = 160       # the most that a changed key buries: a path of 24 nodes, each copied, split and joined
+    RETIRED_PER_STEP = 160      # the most that a changed key retires: a path of 24 nodes, each copied, split and joined
     STEP_BYTES = 1 << 18        # ... and the most that it allocates, besides the item itself
     EMPTIED_AT_ONCE = 2         # slabs that go back to the machine in one step of tidying
 
 
-cdef inline uint64_t buried_of(const Versions* v, const void* at, uint64_t kind) noexcept nogil:
+cdef inline uint64_t retired_of(const Versions* v, const void* at, uint64_t kind) noexcept nogil:
     return space_offset(v.base, at) | kind << 32
 
 
@@ -75,24 +75,24 @@ cdef void free_item(Versions* v, Item* item) noexcept nogil:
     space_give(v.space, item, item_bytes(item))
 
 
-cdef void chore_add(Versions* v, uint64_t buried, uint64_t gone, uint64_t spare) noexcept nogil:
-    cdef Chore chore
-    chore.buried = buried
-    chore.gone = gone
-    chore.spare = spare
-    if not v.chores.push(chore):
+cdef void reclaim_later(Versions* v, uint64_t retired, uint64_t gone, uint64_t spare) noexcept nogil:
+    cdef ReclamationTask task
+    task.retired = retired
+    task.gone = gone
+    task.spare = spare
+    if not v.tasks.push(task):
         v.failed = True         # the block leaks, which is harmless
 
 
-cdef void chore_inside(Versions* v, const Item* item, uint64_t gone, uint64_t spare) noexcept nogil:
+cdef void reclaim_inside_later(Versions* v, const Item* item, uint64_t gone, uint64_t spare) noexcept nogil:
     cdef Trees trees
     if item.form != FORM_TREES:
         return
     memcpy(&trees, item_value(item), sizeof(Trees))
     if trees.root:
-        chore_add(v, trees.root | <uint64_t>TREE << 32, gone, spare)
+        reclaim_later(v, trees.root | <uint64_t>TREE << 32, gone, spare)
     if trees.by_front:
-        chore_add(v, trees.by_front | <uint64_t>TREE << 32, gone, spare)
+        reclaim_later(v, trees.by_front | <uint64_t>TREE << 32, gone, spare)
 
 
 cdef Hold* keeper_of(const Versions* v, uint64_t gone) noexcept nogil:
@@ -108,26 +108,26 @@ cdef Hold* keeper_of(const Versions* v, uint64_t gone) noexcept nogil:
 
 
 cdef void open_tree(Versions* v, Node* n, uint64_t gone, uint64_t spare) noexcept nogil:
-    """Its parts become chores, and the node is freed."""
+    """Its parts become tasks, and the node is freed."""
     cdef uint32_t* items = node_items(n)
     cdef uint32_t* children
     cdef uint32_t i
     if n.level:
         children = node_children(n)
         for i in range(n.count):
-            chore_add(v, children[i] | <uint64_t>TREE << 32, gone, spare)
+            reclaim_later(v, children[i] | <uint64_t>TREE << 32, gone, spare)
             if i:
-                chore_add(v, items[i] | <uint64_t>ITEM << 32, gone, spare)
+                reclaim_later(v, items[i] | <uint64_t>ITEM << 32, gone, spare)
     elif not n.shape & BORROWS:
         for i in range(n.count):
-            chore_add(v, items[i] | <uint64_t>ITEM_INSIDE << 32, gone, spare)
+            reclaim_later(v, items[i] | <uint64_t>ITEM_INSIDE << 32, gone, spare)
     free_node(v, n)
 
 
-cdef void dispose(Versions* v, uint64_t buried, uint64_t gone, uint64_t spare) noexcept nogil:
-    """Frees one node or item, or gives it to the hold that has it. What is inside becomes chores."""
-    cdef uint64_t kind = buried >> 32, birth
-    cdef void* at = space_at(v.base, <uint32_t>buried)
+cdef void dispose(Versions* v, uint64_t retired, uint64_t gone, uint64_t spare) noexcept nogil:
+    """Frees one node or item, or gives it to the hold that has it. What is inside becomes tasks."""
+    cdef uint64_t kind = retired >> 32, birth
+    cdef void* at = space_at(v.base, <uint32_t>retired)
     cdef Hold* keeper
     if at == v.base or kind == COPY:
         return                  # an empty tree, or only a note
@@ -136,7 +136,7 @@ cdef void dispose(Versions* v, uint64_t buried, uint64_t gone, uint64_t spare) n
         return
     keeper = keeper_of(v, gone)
     if keeper != NULL and birth <= keeper.root.version:
-        if not keeper.kept.push(buried):
+        if not keeper.kept.push(retired):
             v.failed = True
         return
     if kind == TREE:
@@ -145,22 +145,22 @@ cdef void dispose(Versions* v, uint64_t buried, uint64_t gone, uint64_t spare) n
         free_node(v, <Node*>at)
     else:
         if kind == ITEM_INSIDE:
-            chore_inside(v, <Item*>at, gone, spare)
+            reclaim_inside_later(v, <Item*>at, gone, spare)
         free_item(v, <Item*>at)
 
 
-cdef void do_chore(Versions* v) noexcept nogil:
-    cdef Chore chore
-    v.chores.size -= 1
-    chore = v.chores.data[v.chores.size]
-    if v.chores.size > 4:       # prefetch it: it is needed soon
-        fetch_to_write(space_at(v.base, <uint32_t>v.chores.data[v.chores.size - 4].buried))
-    dispose(v, chore.buried, chore.gone, chore.spare)
+cdef void run_task(Versions* v) noexcept nogil:
+    cdef ReclamationTask task
+    v.tasks.size -= 1
+    task = v.tasks.data[v.tasks.size]
+    if v.tasks.size > 4:        # prefetch it: it is needed soon
+        fetch_to_write(space_at(v.base, <uint32_t>v.tasks.data[v.tasks.size - 4].retired))
+    dispose(v, task.retired, task.gone, task.spare)
 
 
 cdef void do_all_above(Versions* v, size_t floor) noexcept nogil:
-    while v.chores.size > floor:
-        do_chore(v)
+    while v.tasks.size > floor:
+        run_task(v)
 
 
 # --------------------------------------------------------------------------------------------------- freeing in steps
@@ -212,23 +212,23 @@ cdef inline bint first_mark_has_passed(const Versions* v) noexcept nogil:
     return not v.marks.empty() and v.marks[v.marks.first].version <= min(v.passed, v.committed)
 
 
-cdef uint64_t free_buried(Versions* v, uint64_t limit) noexcept nogil:
+cdef uint64_t free_retired(Versions* v, uint64_t limit) noexcept nogil:
     """Free what only replaced states used. Returns what is left of `limit`, as the functions below do."""
-    cdef uint64_t buried
+    cdef uint64_t retired
     while limit and first_mark_has_passed(v) and not v.failed:
-        if v.buried.first == v.marks[v.marks.first].buried_end:
+        if v.retired.first == v.marks[v.marks.first].retired_end:
             v.marks.drop_first()
             continue
-        if v.buried.first + 12 < v.buried.end:
+        if v.retired.first + 12 < v.retired.end:
             # a descheduled reader holds back many blocks, which have left the caches by then
-            fetch_to_write(space_at(v.base, <uint32_t>v.buried[v.buried.first + 12]))
-        buried = v.buried[v.buried.first]
-        v.buried.drop_first()
-        if buried >> 32 == TREE:
+            fetch_to_write(space_at(v.base, <uint32_t>v.retired[v.retired.first + 12]))
+        retired = v.retired[v.retired.first]
+        v.retired.drop_first()
+        if retired >> 32 == TREE:
             # Deferred, so that memory that is still cached is reused first.
-            chore_add(v, buried, v.marks[v.marks.first].version, 0)
+            reclaim_later(v, retired, v.marks[v.marks.first].version, 0)
         else:
-            dispose(v, buried, v.marks[v.marks.first].version, 0)
+            dispose(v, retired, v.marks[v.marks.first].version, 0)
         limit -= 1
     return limit
 
@@ -244,7 +244,7 @@ cdef uint64_t free_replaced(Versions* v, uint64_t limit) noexcept nogil:
 cdef uint64_t free_kept(Versions* v, uint64_t limit) noexcept nogil:
     """Free the blocks that ended holds had kept."""
     cdef Hold* over
-    cdef uint64_t buried
+    cdef uint64_t retired
     while limit and v.ended.size and not v.failed:
         over = v.ended.data[v.ended.size - 1]
         limit -= 1
@@ -255,17 +255,17 @@ cdef uint64_t free_kept(Versions* v, uint64_t limit) noexcept nogil:
             continue
         if over.kept.first + 4 < over.kept.end:
             fetch_to_write(space_at(v.base, <uint32_t>over.kept[over.kept.end - 5]))
-        buried = over.kept[over.kept.end - 1]
+        retired = over.kept[over.kept.end - 1]
         over.kept.drop_last()
-        dispose(v, buried, over.root.version + 1, 0)
+        dispose(v, retired, over.root.version + 1, 0)
     return limit
 
 
 cdef void free_some(Versions* v, uint64_t limit) noexcept nogil:
-    limit = free_replaced(v, free_buried(v, limit))
-    while limit and (v.chores.size or v.ended.size) and not v.failed:
-        if v.chores.size:
-            do_chore(v)
+    limit = free_replaced(v, free_retired(v, limit))
+    while limit and (v.tasks.size or v.ended.size) and not v.failed:
+        if v.tasks.size:
+            run_task(v)
             limit -= 1
         else:
             limit = free_kept(v, limit)
@@ -273,7 +273,7 @@ cdef void free_some(Versions* v, uint64_t limit) noexcept nogil:
 
 cdef bint anything_to_free(const Versions* v) noexcept nogil:
     return not v.failed and (
-        v.chores.size != 0 or v.ended.size != 0
+        v.tasks.size != 0 or v.ended.size != 0
         or first_mark_has_passed(v)
         or (not v.replaced.empty() and v.replaced[v.replaced.first].version <= v.passed))
 
@@ -282,50 +282,50 @@ cdef bint versions_tidy(Versions* v, uint32_t limit) noexcept nogil:
     # relaxed: what is missed now is seen in the next pass
     if not v.marks.empty() or not v.replaced.empty() or v.gate.changes.load(memory_order_relaxed) != v.changes:
         scan_readers(v)
-    elif v.chores.size == 0 and v.ended.size == 0 and v.space.emptied == 0:
+    elif v.tasks.size == 0 and v.ended.size == 0 and v.space.emptied == 0:
         return False            # the usual case: the loop asks in every pass
     free_some(v, limit)
     return space_tidy(v.space, EMPTIED_AT_ONCE) or anything_to_free(v)
 
 
-# ----------------------------------------------------------------------------------------------------------- burying
+# ---------------------------------------------------------------------------------------------------------- retiring
 
-cdef inline void bury(Versions* v, uint64_t buried) noexcept nogil:
-    v.buried.add(buried)        # there is room: versions_ready
+cdef inline void retire(Versions* v, uint64_t retired) noexcept nogil:
+    v.retired.add(retired)      # there is room: versions_ready
 
 
 cdef void retire_node(Versions* v, Node* node) noexcept nogil:
     if is_fresh(v, node.birth):
         free_node(v, node)
     else:
-        v.buried_bytes += allocated_bytes(node_bytes(node.level, node.capacity, node.skip))
-        bury(v, buried_of(v, node, NODE))
+        v.retired_bytes += allocated_bytes(node_bytes(node.level, node.capacity, node.skip))
+        retire(v, retired_of(v, node, NODE))
 
 
 cdef void retire_item(Versions* v, Item* item, bint inside) noexcept nogil:
     if inside and item.form == FORM_TREES:
-        bury(v, buried_of(v, item, ITEM_INSIDE))        # what is inside may be older than the item
+        retire(v, retired_of(v, item, ITEM_INSIDE))     # what is inside may be older than the item
     elif is_fresh(v, item.birth):
         free_item(v, item)
     else:
-        v.buried_bytes += allocated_bytes(item_bytes(item))
-        bury(v, buried_of(v, item, ITEM))
+        v.retired_bytes += allocated_bytes(item_bytes(item))
+        retire(v, retired_of(v, item, ITEM))
 
 
 cdef void retire_tree(Versions* v, uint32_t root) noexcept nogil:
     if root:
-        bury(v, root | <uint64_t>TREE << 32)
+        retire(v, root | <uint64_t>TREE << 32)
 
 
 cdef void versions_note_copy(Versions* v, Item* copy) noexcept nogil:
     if not is_fresh(v, copy.birth):
-        bury(v, buried_of(v, copy, COPY))
+        retire(v, retired_of(v, copy, COPY))
 
 
 cdef bint versions_ready(Versions* v, uint64_t bytes, uint32_t steps) noexcept nogil:
     if v.failed or not space_ready(v.space, bytes + <uint64_t>steps * STEP_BYTES + sizeof(Root)):
         return False
-    return v.buried.reserve(<uint64_t>steps * BURIED_PER_STEP + KEYSPACES * 2 + 1)
+    return v.retired.reserve(<uint64_t>steps * RETIRED_PER_STEP + KEYSPACES * 2 + 1)
 
 
 # ------------------------------------------------------------------------------------------------------ back and forth
@@ -333,30 +333,30 @@ cdef bint versions_ready(Versions* v, uint64_t bytes, uint32_t steps) noexcept n
 cdef void versions_save(Versions* v, Savepoint* into) noexcept nogil:
     into.root = v.head
     into.floor = v.floor
-    into.buried_to = v.buried.end
+    into.retired_to = v.retired.end
     v.floor = v.head.version + 1
 
 
-cdef void go_back(Versions* v, const Root* to, uint64_t buried_to) noexcept nogil:
+cdef void go_back(Versions* v, const Root* to, uint64_t retired_to) noexcept nogil:
     """Frees what was born after `to`, at once: its numbers are used again, and what it refers to may be freed by
     others later."""
-    cdef size_t floor = v.chores.size
+    cdef size_t floor = v.tasks.size
     cdef const Database* now
     cdef int32_t d
     cdef uint64_t i
-    for i in range(buried_to, v.buried.end):
-        if v.buried[i] >> 32 == COPY:       # never fresh, so not freed yet; never published, so no reader sees this
-            (<Item*>space_at(v.base, <uint32_t>v.buried[i])).birth = v.head.version
+    for i in range(retired_to, v.retired.end):
+        if v.retired[i] >> 32 == COPY:      # never fresh, so not freed yet; never published, so no reader sees this
+            (<Item*>space_at(v.base, <uint32_t>v.retired[i])).birth = v.head.version
     for d in range(KEYSPACES):
         now = &v.head.databases[d]
         if now.keys:
-            chore_add(v, now.keys | <uint64_t>TREE << 32, NO_VERSION, to.version)
+            reclaim_later(v, now.keys | <uint64_t>TREE << 32, NO_VERSION, to.version)
         if now.ends:
-            chore_add(v, now.ends | <uint64_t>TREE << 32, NO_VERSION, to.version)
+            reclaim_later(v, now.ends | <uint64_t>TREE << 32, NO_VERSION, to.version)
     do_all_above(v, floor)
-    while v.buried.end != buried_to:
-        dispose(v, v.buried[v.buried.end - 1], NO_VERSION, to.version)
-        v.buried.drop_last()
+    while v.retired.end != retired_to:
+        dispose(v, v.retired[v.retired.end - 1], NO_VERSION, to.version)
+        v.retired.drop_last()
         do_all_above(v, floor)
     while not v.marks.empty() and v.marks[v.marks.end - 1].version > to.version:
         v.marks.drop_last()
@@ -364,7 +364,7 @@ cdef void go_back(Versions* v, const Root* to, uint64_t buried_to) noexcept nogi
 
 
 cdef void versions_return(Versions* v, const Savepoint* to) noexcept nogil:
-    go_back(v, &to.root, to.buried_to)
+    go_back(v, &to.root, to.retired_to)
     v.floor = to.floor
 
 
@@ -375,14 +375,14 @@ cdef bint versions_seal(Versions* v, uint64_t index) noexcept nogil:
     if not v.sealed.reserve(v.sealed.size + 1) or not v.marks.reserve(1):
         return False
     v.head.index = index
-    sealed.buried_end = v.buried.end
+    sealed.retired_end = v.retired.end
     sealed.record = <Root*>space_take(v.space, sizeof(Root))
     sealed.record[0] = v.head
     v.sealed.push(sealed)
-    before = v.buried.first if v.marks.empty() else v.marks[v.marks.end - 1].buried_end
-    if v.buried.end != before:
+    before = v.retired.first if v.marks.empty() else v.marks[v.marks.end - 1].retired_end
+    if v.retired.end != before:
         mark.version = v.head.version
-        mark.buried_end = v.buried.end
+        mark.retired_end = v.retired.end
         v.marks.add(mark)
     v.floor = v.head.version + 1
     return True
@@ -390,14 +390,14 @@ cdef bint versions_seal(Versions* v, uint64_t index) noexcept nogil:
 
 cdef void versions_forget(Versions* v, uint64_t index) noexcept nogil:
     cdef const Root* to = <const Root*>space_at(v.base, v.shared.published.load(memory_order_relaxed))  # relaxed: our own word
-    cdef uint64_t buried_to = v.committed_buried
+    cdef uint64_t retired_to = v.committed_retired
     while v.sealed.size > v.sealed_from and v.sealed.data[v.sealed.size - 1].record.index > index:
         v.sealed.size -= 1
         space_give(v.space, v.sealed.data[v.sealed.size].record, sizeof(Root))
     if v.sealed.size > v.sealed_from:
         to = v.sealed.data[v.sealed.size - 1].record
-        buried_to = v.sealed.data[v.sealed.size - 1].buried_end
-    go_back(v, to, buried_to)
+        retired_to = v.sealed.data[v.sealed.size - 1].retired_end
+    go_back(v, to, retired_to)
     v.floor = v.head.version + 1
 
 
@@ -411,7 +411,7 @@ cdef bint versions_commit(Versions* v, uint64_t index) noexcept nogil:
         if record != NULL:
             space_give(v.space, record, sizeof(Root))       # never published
         record = v.sealed.data[v.sealed_from].record
-        v.committed_buried = v.sealed.data[v.sealed_from].buried_end
+        v.committed_retired = v.sealed.data[v.sealed_from].retired_end
         v.sealed_from += 1
     if v.sealed_from == v.sealed.size:
         v.sealed.clear()
@@ -552,13 +552,13 @@ cdef void free_blocks(Versions* v) noexcept nogil:
     while v.ended.size:
         v.failed = False        # only the blocks that it had no memory for are leaked
         free_kept(v, NO_VERSION)
-    while not v.buried.empty():
-        dispose(v, v.buried[v.buried.end - 1], NO_VERSION, 0)
-        v.buried.drop_last()
+    while not v.retired.empty():
+        dispose(v, v.retired[v.retired.end - 1], NO_VERSION, 0)
+        v.retired.drop_last()
         do_all_above(v, 0)
     for i in range(<uint64_t>KEYSPACES):
-        chore_add(v, v.head.databases[i].keys | <uint64_t>TREE << 32, NO_VERSION, 0)
-        chore_add(v, v.head.databases[i].ends | <uint64_t>TREE << 32, NO_VERSION, 0)
+        reclaim_later(v, v.head.databases[i].keys | <uint64_t>TREE << 32, NO_VERSION, 0)
+        reclaim_later(v, v.head.databases[i].ends | <uint64_t>TREE << 32, NO_VERSION, 0)
     do_all_above(v, 0)
     v.passed = NO_VERSION
     free_replaced(v, NO_VERSION)
@@ -581,7 +581,7 @@ cdef void versions_free(Versions* v) noexcept nogil:
     v.ended.release()
     v.sealed.release()
     v.marks.release()
-    v.chores.release()
-    v.buried.release()
+    v.tasks.release()
+    v.retired.release()
     gate_free(v.gate)
     free(v)

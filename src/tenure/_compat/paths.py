@@ -59,6 +59,7 @@ MOVED: dict[str, str | tuple[str, ...]] = RECORDED | {
     "tenure._remote.prefixes": "tenure._api.watching.coarsening",
     "tenure._reopener": "tenure._open.reopener",
     "tenure._urls": "tenure.engine._network.urls",
+    "tenure.adapters.dynamodb.upkeep": ("tenure.adapters.dynamodb.maintenance",),
     "tenure.cli.settings": "tenure._configuration.settings_file",
     "tenure.coordinator.adapter_store": "tenure.adapters.space",
     "tenure.coordinator.alarm": ("tenure._api.watching.watchers",),
@@ -131,6 +132,7 @@ MOVED: dict[str, str | tuple[str, ...]] = RECORDED | {
 
 # The names that an old module exported, and what its successor calls them.
 RENAMED: dict[str, dict[str, str]] = {
+    "tenure.adapters.dynamodb.upkeep": {"Upkeep": "Maintenance"},
     "tenure.coordinator.alarm": {"Alarm": "Watchers"},
     "tenure.coordinator.instant": {"Draft": "WriteBuffer", "Instant": "ReadView"},
     "tenure.coordinator.watching": {"Place": "Cursor"},

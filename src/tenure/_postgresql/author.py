@@ -28,9 +28,9 @@ if TYPE_CHECKING:
     from tenure._postgresql.clock import GroupTime
     from tenure._postgresql.copy import Copy
     from tenure._postgresql.ledger import Ledger
+    from tenure._postgresql.maintenance import Maintenance
     from tenure._postgresql.rows import Server
     from tenure._postgresql.tables import Reply
-    from tenure._postgresql.upkeep import Upkeep
 
 __all__ = ["Author", "chance"]
 
@@ -56,9 +56,9 @@ class Author:
             can write (rule 24).
     """
 
-    def __init__(self, copy: Copy, calls: Calls, time: GroupTime, upkeep: Upkeep) -> None:
+    def __init__(self, copy: Copy, calls: Calls, time: GroupTime, maintenance: Maintenance) -> None:
         self.raises_kinds = False
-        self._copy, self._calls, self._time, self._upkeep = copy, calls, time, upkeep
+        self._copy, self._calls, self._time, self._maintenance = copy, calls, time, maintenance
         self._posts: list[Post] = []  # other instances' posts, from the last reply
         self._looked_at: frozenset[int] = frozenset()  # the topics whose posts the last statement fetched
         self._is_crowded = False
@@ -108,7 +108,7 @@ class Author:
     def offer(self, own: list[Call]) -> Offer | None:
         """Return the row and posts to send for this instance's writes, or None. Also sets each call's `due_at`."""
         now = now_s()
-        tends = now < self._heard_at + JUST_NOW_S or self._upkeep.is_snapshot_missing
+        tends = now < self._heard_at + JUST_NOW_S or self._maintenance.is_snapshot_missing
         if not own and not (tends and self._may_have_duty()):
             return None
         if self._yields_until is not None and own:
@@ -130,7 +130,7 @@ class Author:
         ]
         if not needs_row:
             return Offer(posts=sent) if sent else None
-        row.attempt = self._upkeep.attempt_for(ledger, self._copy.driver, row.time_ms)
+        row.attempt = self._maintenance.attempt_for(ledger, self._copy.driver, row.time_ms)
         answered = [request for request in row.answers if is_known.get(request, True)]
         heeded = (draft.heeded | {NO_LOCK}) - self._looked_at
         return self._offer(ledger, row, draft.size)._replace(
@@ -185,13 +185,13 @@ class Author:
         assert copy.ledger is not None
         skew_ms = copy.ledger.last.skew_ms
         is_timely = skew_ms == time.skew_ms and abs(skew_ms - copy.driver.offset_ms) <= DATE_TOLERANCE_MS
-        is_asked = self.raises_kinds or self._upkeep.is_snapshot_missing or copy.leases.lacks_any(copy.ledger)
+        is_asked = self.raises_kinds or self._maintenance.is_snapshot_missing or copy.leases.lacks_any(copy.ledger)
         return not is_timely or is_asked or copy.driver.due_ms <= time.clock_ms() - skew_ms - OVERDUE_MS
 
     def _has_duty(self, ledger: Ledger, row: Row) -> bool:
         if self.raises_kinds and ledger.kinds < KINDS:
             row.kinds = KINDS
-        return row.kinds is not None or row.skew_ms != ledger.last.skew_ms or self._upkeep.is_snapshot_missing
+        return row.kinds is not None or row.skew_ms != ledger.last.skew_ms or self._maintenance.is_snapshot_missing
 
     def _schedule(self, call: Call, draft: Draft, has_row: object) -> int | None:
         """Answer a call that needs no row, or set its `due_at`. Returns the topic to post it under now, or None."""

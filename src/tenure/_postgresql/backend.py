@@ -221,7 +221,7 @@ class InstanceMonitor(Monitor[InstanceBackend]):
 def finish_all() -> None:
     """At exit, let each instance finish its maintenance, since a short-lived process may be writing a snapshot."""
     for instance in list(instances()):
-        if instance.upkeep.is_busy:
+        if instance.maintenance.is_busy:
             with contextlib.suppress(Overdue, RuntimeError):
                 background().run(instance.finish, CLOSING_S)
 

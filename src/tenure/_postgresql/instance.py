@@ -22,11 +22,11 @@ from tenure._postgresql.calls import Calls, new_id
 from tenure._postgresql.copy import Copy
 from tenure._postgresql.errors import MISSING, READ_ONLY, STANDBY, ServerError
 from tenure._postgresql.installer import Installer
+from tenure._postgresql.maintenance import Maintenance
 from tenure._postgresql.naps import Nap
 from tenure._postgresql.rows import FORMAT, Epoch, Unknown
 from tenure._postgresql.servers import Servers
 from tenure._postgresql.tables import Tables
-from tenure._postgresql.upkeep import Upkeep
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import this_process
@@ -87,7 +87,7 @@ class Instance:
         self.copy = Copy(machine, terms.prefixes)
         self.tables = Tables(terms.address)
         self.installer = Installer(self.tables, terms.address, may_create=terms.may_create)
-        self.upkeep = Upkeep(self.tables)
+        self.maintenance = Maintenance(self.tables)
         self.calls = Calls()
         self.last_error: ServerError | None = None
         self.counts = collections.Counter[str]()
@@ -95,7 +95,7 @@ class Instance:
         self.confirmed_at = -math.inf
         self.index = self.copy_bytes = 0
         self._time = clock.GroupTime()
-        self.author = Author(self.copy, self.calls, self._time, self.upkeep)
+        self.author = Author(self.copy, self.calls, self._time, self.maintenance)
         self.servers = Servers()
         self._lost_row: int | None = None  # a missing row; reported unless the server proves to be a former primary
         self._id = new_id()
@@ -128,9 +128,9 @@ class Instance:
             raise self._end()
 
     def measure(self) -> None:
-        """Schedule a measurement of the tables' size (`Upkeep.size`), unless the server is failing."""
+        """Schedule a measurement of the tables' size (`Maintenance.size`), unless the server is failing."""
         if self._end is None and self.last_error is None and self.copy.ledger is not None:
-            self.upkeep.measure()
+            self.maintenance.measure()
             self._wake()
 
     def diagnosis(self) -> str:
@@ -151,7 +151,7 @@ class Instance:
     async def finish(self) -> None:
         """Wait for pending writes and maintenance, but not for lock waiters. Returns early if the server fails."""
         while self._task is not None and self.last_error is None:
-            if not self.upkeep.is_busy and all(call.waits_since != math.inf for call in self.calls.front()[0]):
+            if not self.maintenance.is_busy and all(call.waits_since != math.inf for call in self.calls.front()[0]):
                 return
             await asyncio.sleep(0.005)
 
@@ -166,7 +166,7 @@ class Instance:
     def _stop(self, error: Callable[[], TenureError]) -> None:
         self._end = error
         self.copy.doubt()
-        self.upkeep.give_up()
+        self.maintenance.give_up()
         for call in [*self.calls.reads, *self.calls.writes.values()]:
             self.calls.end(call, OutcomeUnknown(f"{error()}: {ANY_OUTCOME}") if call.is_sent else error())
 
@@ -229,7 +229,7 @@ class Instance:
         if now_s() < self._retry_at:
             return max(due_at, self._retry_at)
         if not self.tables.session.usable_for_s() or self.copy.ledger is None or self.installer.is_due:
-            if due_at > now_s() and not (self.upkeep.is_busy and self.copy.ledger is not None):
+            if due_at > now_s() and not (self.maintenance.is_busy and self.copy.ledger is not None):
                 return due_at
             await self._prepare()
             return 0.0
@@ -240,8 +240,8 @@ class Instance:
                 due_at = self.calls.front()[1]
         if is_due := offer is not None or due_at <= now_s():
             await self._exchange(offer)
-        if self.upkeep.is_busy and not self.installer.is_due:  # an unchecked connection may lead to a replica
-            await self.upkeep.step()
+        if self.maintenance.is_busy and not self.installer.is_due:  # an unchecked connection may lead to a replica
+            await self.maintenance.step()
             return 0.0
         return 0.0 if is_due else due_at
 
@@ -396,7 +396,7 @@ class Instance:
             if call.id not in posted and not (reply.has_won and call.id in offer.carried()):
                 call.mark_unsent()
         if posted:
-            self.upkeep.note_posts(len(posted), reply.clock_ms)
+            self.maintenance.note_posts(len(posted), reply.clock_ms)
         if offer.body:
             self.counts["appends" if reply.has_won else "conflicts"] += 1
             if reply.has_won or reply.offer_outcome == b"mistimed":
@@ -431,9 +431,9 @@ class Instance:
             for request in answers.keys() & self.calls.writes.keys():
                 self.calls.answer(self.calls.writes[request], answers[request])
         if reply.has_won and ledger.last.attempt:
-            self.upkeep.save(ledger, self.copy.driver)
+            self.maintenance.save(ledger, self.copy.driver)
         elif reply.has_won and attempt is not None and ledger.attempt is None:
-            self.upkeep.check(attempt[0])
+            self.maintenance.check(attempt[0])
         return reply.outcome == b"end"
 
     def _publish(self) -> None:

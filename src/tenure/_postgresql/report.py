@@ -41,16 +41,16 @@ GAUGES = {
 
 
 def values_of(instance: Instance) -> dict[str, float]:
-    ledger, upkeep = instance.copy.ledger, instance.upkeep
+    ledger, maintenance = instance.copy.ledger, instance.maintenance
     prefixes = [] if ledger is None else list(ledger.prefixes.copy().values())
     return {
         **instance.counts.copy(),
         "statements": instance.tables.statements,
-        "snapshots": upkeep.snapshots,
+        "snapshots": maintenance.snapshots,
         "copy_age_seconds": now_s() - instance.confirmed_at,
         "copy_bytes": instance.copy_bytes,
         "leased_prefixes": sum(one.is_leased for one in prefixes),
-        **({} if upkeep.size is None else dict(zip(("log_rows", "tables_bytes"), upkeep.size, strict=True))),
+        **({} if maintenance.size is None else dict(zip(("log_rows", "tables_bytes"), maintenance.size, strict=True))),
     }
 
 
@@ -69,7 +69,7 @@ def overview_of(instance: Instance) -> Overview:
     """Return the instance's status for operators. Waits up to `MEASURING_S` for a first measurement of the tables."""
     background().post(instance.measure)
     with contextlib.suppress(Overdue, RuntimeError):
-        background().run(instance.upkeep.measured, MEASURING_S)
+        background().run(instance.maintenance.measured, MEASURING_S)
     values, ledger, error = values_of(instance), instance.copy.ledger, instance.last_error
     facts = [("Store", str(instance.terms.address).removeprefix("the store "))]
     if ledger is not None and math.isfinite(values["copy_age_seconds"]):

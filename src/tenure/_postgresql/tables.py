@@ -34,7 +34,7 @@ CUT_ROWS = 5000  # the most rows that one statement deletes
 WRITING = b"SET TRANSACTION ISOLATION LEVEL READ COMMITTED;"
 # A statement that uses several tables times out first, so that a deadlock never aborts an administrator's statement.
 YIELDING = b"SET LOCAL lock_timeout = 500;"
-UPKEEP = WRITING + YIELDING + b"SET LOCAL synchronous_commit = local;"  # a wait for a standby has no timeout
+MAINTENANCE = WRITING + YIELDING + b"SET LOCAL synchronous_commit = local;"  # a wait for a standby has no timeout
 INSPECTION = (
     b"SELECT pg_is_in_recovery() OR EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = log), log IS NOT NULL,"
     b" EXISTS (SELECT FROM pg_index WHERE indrelid = log AND indisprimary),"
@@ -311,12 +311,12 @@ class Tables:
     async def add_piece(self, snapshot: Snapshot, piece: bytes) -> Snapshot:
         """Write the next chunk of a dump, and return the snapshot's metadata with that chunk counted."""
         values = b"%d, %d, %d, decode('%b', 'base64')" % (snapshot.id, snapshot.pieces, snapshot.number, text_of(piece))
-        await self._row(UPKEEP + unlogged(b"INSERT INTO @.pieces VALUES (%b)" % values), self._bulk)
+        await self._row(MAINTENANCE + unlogged(b"INSERT INTO @.pieces VALUES (%b)" % values), self._bulk)
         return snapshot._replace(pieces=snapshot.pieces + 1)
 
     async def add_snapshot(self, snapshot: Snapshot) -> None:
         """Register a finished snapshot, provided that its log row and all its chunks still exist."""
-        await self._row(UPKEEP + listing(snapshot), self._bulk)
+        await self._row(MAINTENANCE + listing(snapshot), self._bulk)
 
     async def begin_with(self, snapshot: Snapshot) -> None:
         """Replace an unused store's empty initial state with `snapshot`, as row 1 of the log."""
@@ -328,7 +328,7 @@ class Tables:
             self._bulk,
         )  # fmt: skip
 
-    # ---------------------------------------------------------------------------------------------------------- upkeep
+    # ----------------------------------------------------------------------------------------------------- maintenance
 
     async def drop_old_snapshots(self) -> None:
         """Delete the snapshots and chunks that are no longer needed (rule 22).
@@ -336,7 +336,8 @@ class Tables:
         Each deletion computes its own bounds, since the server may change between two statements.
         """
         await self._row(
-            UPKEEP + b"DELETE FROM @.snapshots WHERE n < (SELECT n FROM @.snapshots ORDER BY n DESC OFFSET 1 LIMIT 1)"
+            MAINTENANCE
+            + b"DELETE FROM @.snapshots WHERE n < (SELECT n FROM @.snapshots ORDER BY n DESC OFFSET 1 LIMIT 1)"
             b" AND n < (SELECT max(n) FROM @.snapshots WHERE abs(@.clock_ms() - made_ms) >= %d);"
             b"DELETE FROM @.pieces WHERE n < (SELECT max(n) FROM @.snapshots)"
             b" AND id NOT IN (SELECT id FROM @.snapshots)" % KEPT_MS,
@@ -346,7 +347,7 @@ class Tables:
     async def cut_log(self) -> bool:
         """Delete some rows before the oldest snapshot. Returns whether there may be more."""
         (count,) = await self._row(
-            UPKEEP + b"WITH gone AS (DELETE FROM @.log WHERE n < (SELECT min(n) FROM @.snapshots)"
+            MAINTENANCE + b"WITH gone AS (DELETE FROM @.log WHERE n < (SELECT min(n) FROM @.snapshots)"
             b" AND n < (SELECT min(n) + %d FROM @.log) RETURNING 1) SELECT count(*) FROM gone" % CUT_ROWS,
             self._bulk,
         )

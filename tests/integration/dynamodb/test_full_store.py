@@ -6,7 +6,7 @@ import pytest
 from tests.harness.dynamo import Database, Refusal, values
 
 import tenure
-from tenure.adapters.dynamodb.upkeep import Upkeep
+from tenure.adapters.dynamodb.maintenance import Maintenance
 from tenure.adapters.space import StoreSpace
 from tenure.config import Config
 
@@ -55,8 +55,8 @@ def test_a_full_store_takes_what_makes_it_smaller(db):
 def test_a_table_of_a_full_store_can_be_deleted(db):
     fill(db)
     db("DeleteTable", TableName="things")
-    upkeep = Upkeep(db.space)
-    while db.run(upkeep.round()):
+    maintenance = Maintenance(db.space)
+    while db.run(maintenance.round()):
         pass
     db.table()
     assert len(fill(db)) > 200
@@ -65,15 +65,15 @@ def test_a_table_of_a_full_store_can_be_deleted(db):
 @pytest.mark.parametrize("trimmed", [True, False])
 def test_streams_take_their_part_of_the_memory_and_no_more(db, trimmed):
     db.table("busy", StreamSpecification={"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"})
-    upkeep = Upkeep(db.space)
+    maintenance = Maintenance(db.space)
     for number in range(500):
         try:
             db.put("busy", p="a", n=number, a="x" * 10_000)
         except Refusal as refusal:
             if trimmed or refusal.name != FULL:
                 raise
-            return  # without upkeep the records are what fills the store
+            return  # without maintenance the records are what fills the store
         if trimmed and number % 20 == 0:
-            db.run(upkeep.round())
+            db.run(maintenance.round())
     assert trimmed
-    assert upkeep.streams.size < 1_500_000
+    assert maintenance.streams.size < 1_500_000

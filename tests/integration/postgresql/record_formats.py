@@ -10,7 +10,7 @@ from pathlib import Path
 from tests.harness.postgresql_server import Server
 from tests.integration.postgresql.sites import Site, await_lease
 
-from tenure._postgresql import upkeep
+from tenure._postgresql import maintenance
 
 RECORDED = Path(__file__).with_name("recorded")
 CENTURY_S = 100 * 365 * 86400
@@ -25,9 +25,9 @@ def main(name):
         store.set_many({"flags/colour": b"green", "prices/tea": b"3", "bytes": bytes(range(256))})
         store.set("lasting", b"", ex=CENTURY_S)
         await_lease(store, "flags/colour")
-        upkeep.Upkeep.attempt_for, attempt_for = lambda *_: True, upkeep.Upkeep.attempt_for
+        maintenance.Maintenance.attempt_for, attempt_for = lambda *_: True, maintenance.Maintenance.attempt_for
         store.increment("count")
-        upkeep.Upkeep.attempt_for = attempt_for
+        maintenance.Maintenance.attempt_for = attempt_for
         while site.count("snapshots") < 2:
             store.get("count")
         site.server.crash()

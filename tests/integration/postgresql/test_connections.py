@@ -17,7 +17,7 @@ from tenure.errors import DiskFull, InvalidArgument, Refused, Unauthorized
 
 psycopg = pytest.importorskip("psycopg")
 
-from tenure._postgresql import address, session, tables, upkeep  # noqa: E402
+from tenure._postgresql import address, maintenance, session, tables  # noqa: E402
 from tenure._postgresql.errors import ServerError, Silence  # noqa: E402
 
 SECRET = b"the-session-of-ada-lovelace"
@@ -73,7 +73,7 @@ def test_an_instance_keeps_its_place_in_a_pooler_s_queue(site, stack, monkeypatc
 
 
 def test_a_connection_that_goes_silent_under_a_snapshot_is_given_up_like_any_other(site, monkeypatch):
-    monkeypatch.setattr(upkeep, "SNAPSHOT_BYTES", 1000)
+    monkeypatch.setattr(maintenance, "SNAPSHOT_BYTES", 1000)
     network = site.network()
     store = site.open(network)
     monkeypatch.setattr(session, "SILENCE_S", 0.3)
@@ -126,12 +126,12 @@ def test_a_working_connection_serves_until_its_successor_is_there(site, monkeypa
     wait_until(lambda: backends(site) == 1)
 
 
-def test_upkeep_writes_nothing_through_a_connection_that_was_not_checked(site, monkeypatch):
+def test_maintenance_writes_nothing_through_a_connection_that_was_not_checked(site, monkeypatch):
     """A successor takes over at the end of any statement, and may lead to a logical subscriber."""
-    monkeypatch.setattr(upkeep, "SNAPSHOT_BYTES", 1000)
+    monkeypatch.setattr(maintenance, "SNAPSHOT_BYTES", 1000)
     store, unchecked = site.open(), []
     instance = store._backend.instance
-    exchange, step = instance.tables.exchange, instance.upkeep.step
+    exchange, step = instance.tables.exchange, instance.maintenance.step
 
     async def exchange_and_switch(*given):
         reply = await exchange(*given)
@@ -140,8 +140,8 @@ def test_upkeep_writes_nothing_through_a_connection_that_was_not_checked(site, m
         return reply
 
     monkeypatch.setattr(instance.tables, "exchange", exchange_and_switch)
-    monkeypatch.setattr(instance.upkeep, "step", lambda: unchecked.append(instance.installer.is_due) or step())
-    wait_until(lambda: store.set("key", bytes(5000)) or instance.upkeep.snapshots)
+    monkeypatch.setattr(instance.maintenance, "step", lambda: unchecked.append(instance.installer.is_due) or step())
+    wait_until(lambda: store.set("key", bytes(5000)) or instance.maintenance.snapshots)
     assert not any(unchecked)
 
 

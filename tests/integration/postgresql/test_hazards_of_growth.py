@@ -16,14 +16,14 @@ from tenure.errors import OutcomeUnknown
 psycopg = pytest.importorskip("psycopg")
 
 
-from tenure._postgresql import author, calls, tables, upkeep  # noqa: E402
+from tenure._postgresql import author, calls, maintenance, tables  # noqa: E402
 
 
 @pytest.fixture
 def hurried(monkeypatch):
     """A minute is a tenth of a second, and a few large writes make a snapshot."""
     monkeypatch.setattr(tables, "KEPT_MS", 100)
-    monkeypatch.setattr(upkeep, "SNAPSHOT_BYTES", 100_000)
+    monkeypatch.setattr(maintenance, "SNAPSHOT_BYTES", 100_000)
 
 
 def cut_log(site, store):
@@ -95,7 +95,7 @@ def test_a_program_that_ends_at_once_finishes_its_snapshot(site):
 @pytest.mark.usefixtures("hurried")
 def test_p18_steady_writes_leave_the_tables_bounded(site, monkeypatch, broken):
     if broken:
-        monkeypatch.setattr(upkeep.Upkeep, "attempt_for", lambda *_: None)
+        monkeypatch.setattr(maintenance.Maintenance, "attempt_for", lambda *_: None)
     store = site.open()
     for number in range(600):
         store[f"key/{number % 10}"] = bytes(5000)
@@ -109,9 +109,9 @@ def test_p18_so_does_a_waiter_that_stands_for_an_hour(site, monkeypatch, broken)
     """It posts a thousand times as fast."""
     monkeypatch.setattr(author, "REPOST_S", 0.0005)
     if broken:
-        monkeypatch.setattr(upkeep.Upkeep, "note_posts", lambda *_: None)
-    monkeypatch.setattr(upkeep, "SWEEP_POSTS", 100)
-    monkeypatch.setattr(upkeep, "SWEEP_S", ENDLESS_S)
+        monkeypatch.setattr(maintenance.Maintenance, "note_posts", lambda *_: None)
+    monkeypatch.setattr(maintenance, "SWEEP_POSTS", 100)
+    monkeypatch.setattr(maintenance, "SWEEP_S", ENDLESS_S)
     holder, waiter = site.open(), site.open()
 
     def ends_ms(which):

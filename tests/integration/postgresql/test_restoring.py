@@ -17,7 +17,7 @@ from tenure.errors import InvalidArgument, Timeout
 
 pytest.importorskip("psycopg")
 
-from tenure._postgresql import tables, upkeep
+from tenure._postgresql import maintenance, tables
 
 
 def test_no_append_wins_until_the_log_has_its_primary_key(site):
@@ -178,7 +178,7 @@ def test_a_former_primary_that_an_instance_had_never_met_does_not_replace_the_tr
 @pytest.mark.parametrize("by", ["snapshots", "backup"])
 def test_a_deleted_value_leaves_the_tables(site, monkeypatch, tmp_path, by):
     monkeypatch.setattr(tables, "KEPT_MS", 0)
-    monkeypatch.setattr(upkeep, "SNAPSHOT_BYTES", 100_000)
+    monkeypatch.setattr(maintenance, "SNAPSHOT_BYTES", 100_000)
 
     def is_stored():
         bodies = "SELECT body FROM @.log UNION ALL SELECT body FROM @.pieces"

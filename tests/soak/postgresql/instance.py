@@ -17,7 +17,7 @@ from tests.soak import cached_load
 from tests.soak.permits import use_permits
 
 import tenure
-from tenure._postgresql import session, tables, upkeep
+from tenure._postgresql import maintenance, session, tables
 from tenure.errors import InvalidArgument, OutcomeUnknown, Refused, Unauthorized
 
 TTL_S = 1.5
@@ -107,7 +107,7 @@ def open_store(url):
 
 
 def main(url, path, name):
-    tables.KEPT_MS, upkeep.SNAPSHOT_BYTES = 1500, 200_000  # so that frozen instances meet cuts
+    tables.KEPT_MS, maintenance.SNAPSHOT_BYTES = 1500, 200_000  # so that frozen instances meet cuts
     session.RENEWAL_S = 7
     store = open_store(url)
     diary = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND)

@@ -7,7 +7,7 @@ from tests.harness.dynamo import Database, values
 from tests.harness.memory_space import MemorySpace
 
 from tenure.adapters.dynamodb import deduplication
-from tenure.adapters.dynamodb.upkeep import Upkeep
+from tenure.adapters.dynamodb.maintenance import Maintenance
 
 THEN = 1_900_000_000
 
@@ -58,11 +58,11 @@ def dated(monkeypatch):
 def test_items_expire_by_the_groups_date(dated):
     dated("UpdateTimeToLive", TableName="things", TimeToLiveSpecification={"Enabled": True, "AttributeName": "ends"})
     dated.put(p="a", ends=THEN + 10)
-    upkeep = Upkeep(dated.space)
-    dated.run(upkeep.round())
+    maintenance = Maintenance(dated.space)
+    dated.run(maintenance.round())
     assert dated.get(p="a") is not None
     dated.space.now += 11
-    dated.run(upkeep.round())
+    dated.run(maintenance.round())
     assert dated.get(p="a") is None
 
 
@@ -74,10 +74,10 @@ def test_streams_have_the_groups_date_and_its_day(dated):
     (shard,) = dated("DescribeStream", StreamArn=arn)["StreamDescription"]["Shards"]
     asked = {"StreamArn": arn, "ShardId": shard["ShardId"], "ShardIteratorType": "TRIM_HORIZON"}
     at = dated("GetShardIterator", **asked)["ShardIterator"]
-    upkeep = Upkeep(dated.space)
+    maintenance = Maintenance(dated.space)
     for hours, left in ((0, 1), (23, 1), (25, 0)):
         dated.space.now = THEN + hours * 3600
-        dated.run(upkeep.round())
+        dated.run(maintenance.round())
         records = dated("GetRecords", ShardIterator=at)["Records"]
         assert [one["dynamodb"]["ApproximateCreationDateTime"] for one in records] == [THEN] * left
 
@@ -89,13 +89,13 @@ def test_a_record_with_a_date_that_was_wrong_holds_up_none(dated):
     dated.space.now = THEN
     for number in range(10, 50):
         dated.put(p="a", n=number)
-    upkeep = Upkeep(dated.space)
+    maintenance = Maintenance(dated.space)
     dated.space.now += 25 * 3600
     for number in range(50, 53):
         dated.put(p="a", n=number)
-    while dated.run(upkeep.round()):
+    while dated.run(maintenance.round()):
         pass
-    assert upkeep.streams.count == 3
+    assert maintenance.streams.count == 3
 
 
 def test_answers_are_kept_by_the_groups_date(dated, monkeypatch):
@@ -103,11 +103,11 @@ def test_answers_are_kept_by_the_groups_date(dated, monkeypatch):
     request |= {"ExpressionAttributeValues": {":one": {"N": "1"}}, "ReturnValues": "UPDATED_NEW"}
     first = dated("UpdateItem", b"id-1", **request)
     monkeypatch.setattr(time, "time", lambda: 0.0)  # the next member's clock
-    upkeep = Upkeep(dated.space)
-    dated.run(upkeep.round())
+    maintenance = Maintenance(dated.space)
+    dated.run(maintenance.round())
     assert dated("UpdateItem", b"id-1", **request) == first
     dated.space.now += 3 * deduplication.INVOCATIONS.period_s
-    dated.run(upkeep.round())
+    dated.run(maintenance.round())
     assert not any(key.startswith(deduplication.INVOCATIONS.start) for key in dated.kept_keys())
 
 

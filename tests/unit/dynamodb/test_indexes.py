@@ -3,7 +3,7 @@
 import pytest
 from tests.harness.dynamo import invalid, refused, values
 
-from tenure.adapters.dynamodb.upkeep import Upkeep
+from tenure.adapters.dynamodb.maintenance import Maintenance
 
 
 def index(name, partition, sort=None, projection="ALL", **more):
@@ -198,9 +198,9 @@ def test_an_index_of_a_large_table_is_backfilled_in_the_background(table):
     with invalid("Cannot read from backfilling global secondary index: late"):
         query(table, "late", "one")
     table.put(p="k5", g="two")
-    upkeep = Upkeep(table.space)
+    maintenance = Maintenance(table.space)
     for _ in range(10):
-        table.run(upkeep.round())
+        table.run(maintenance.round())
     assert query(table, "late", "one")["Count"] == 1099
     assert query(table, "late", "two")["Count"] == 1
 
@@ -255,7 +255,7 @@ def test_what_does_not_fit_can_be_deleted_in_every_way(table, value):
     keys = [values({"p": name}) for name in "abc"]
     table("BatchWriteItem", RequestItems={"things": [{"DeleteRequest": {"Key": keys[0]}}]})
     table("TransactWriteItems", TransactItems=[{"Delete": {"TableName": "things", "Key": keys[1]}}])
-    table.run(Upkeep(table.space, clock=lambda: 1_800_000_001).round())
+    table.run(Maintenance(table.space, clock=lambda: 1_800_000_001).round())
     assert table("Scan", TableName="things")["Count"] == 0
     assert [key for key in table.kept_keys() if key.startswith(b"D")] == []
 

@@ -10,8 +10,8 @@ from tests.harness.memory_space import MemorySpace
 
 from tenure import errors
 from tenure.adapters.dynamodb import deduplication
+from tenure.adapters.dynamodb.maintenance import Maintenance
 from tenure.adapters.dynamodb.service import Service
-from tenure.adapters.dynamodb.upkeep import Upkeep
 
 INCREMENT = {
     "TableName": "things",
@@ -51,11 +51,11 @@ def test_an_answer_is_found_by_another_member_and_dropped_in_time(table, monkeyp
     for seconds in (100, -100, 99):  # the other's clock, too
         now[0] = 1_000_000.0 + seconds
         assert other("UpdateItem", b"id-1", **INCREMENT)["Attributes"]["n"] == {"N": "1"}
-    upkeep = Upkeep(table.space, clock=lambda: now[0])
-    table.run(upkeep.round())
+    maintenance = Maintenance(table.space, clock=lambda: now[0])
+    table.run(maintenance.round())
     assert any(key.startswith(deduplication.INVOCATIONS.start) for key in table.kept_keys())
     now[0] += 3 * deduplication.INVOCATIONS.period_s
-    table.run(upkeep.round())
+    table.run(maintenance.round())
     assert not any(key.startswith(deduplication.INVOCATIONS.start) for key in table.kept_keys())
     other.close()
 

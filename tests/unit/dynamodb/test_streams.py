@@ -3,7 +3,7 @@
 import pytest
 from tests.harness.dynamo import invalid, refused, values
 
-from tenure.adapters.dynamodb.upkeep import Upkeep
+from tenure.adapters.dynamodb.maintenance import Maintenance
 
 
 @pytest.fixture
@@ -75,7 +75,7 @@ def test_a_stream_that_has_ended_has_no_next_iterator(streamed):
 def test_expired_items_are_recorded_as_removed_by_the_service(streamed):
     streamed("UpdateTimeToLive", TableName="things", TimeToLiveSpecification={"Enabled": True, "AttributeName": "ends"})
     streamed.put(p="a", ends=1_800_000_000)
-    streamed.run(Upkeep(streamed.space, clock=lambda: 1_800_000_001).round())
+    streamed.run(Maintenance(streamed.space, clock=lambda: 1_800_000_001).round())
     last = records(streamed)["Records"][-1]
     assert last["eventName"] == "REMOVE"
     assert last["userIdentity"] == {"Type": "Service", "PrincipalId": "dynamodb.amazonaws.com"}
@@ -85,9 +85,9 @@ def test_records_are_kept_for_a_day(streamed):
     import time
 
     streamed.put(p="a")
-    streamed.run(Upkeep(streamed.space, clock=lambda: time.time() + 23 * 3600).round())
+    streamed.run(Maintenance(streamed.space, clock=lambda: time.time() + 23 * 3600).round())
     assert len(records(streamed)["Records"]) == 1
-    streamed.run(Upkeep(streamed.space, clock=lambda: time.time() + 25 * 3600).round())
+    streamed.run(Maintenance(streamed.space, clock=lambda: time.time() + 25 * 3600).round())
     assert records(streamed)["Records"] == []
 
 
@@ -108,9 +108,9 @@ def change(db, count, table="things"):
         )
 
 
-def finish(db, upkeep):
+def finish(db, maintenance):
     """Do everything that is due."""
-    while db.run(upkeep.round()):
+    while db.run(maintenance.round()):
         pass
 
 
@@ -120,20 +120,20 @@ def kept(db, **more):
 
 
 def test_records_go_when_they_take_too_much(streamed):
-    upkeep = Upkeep(streamed.space, max_stream_bytes=20_000)
+    maintenance = Maintenance(streamed.space, max_stream_bytes=20_000)
     beginning = iterator(streamed)
     change(streamed, 10)
-    streamed.run(upkeep.round())
+    streamed.run(maintenance.round())
     assert kept(streamed) == list(range(1, 11))
     page = records(streamed, beginning, Limit=5)
     assert page["Records"][0]["eventName"] == "INSERT"
     fifth = page["Records"][4]["dynamodb"]["SequenceNumber"]
     change(streamed, 90)
-    finish(streamed, upkeep)
+    finish(streamed, maintenance)
     left = kept(streamed)
     assert left == list(range(101 - len(left), 101))
-    assert upkeep.streams.count == len(left)
-    assert 19_000 < upkeep.streams.size <= 20_000
+    assert maintenance.streams.count == len(left)
+    assert 19_000 < maintenance.streams.size <= 20_000
     # A reader of the oldest record gets the oldest one kept. A reader of a given record is told that it is gone.
     assert kept(streamed, at=beginning) == left
     for late in (
@@ -149,11 +149,11 @@ def test_records_go_when_they_take_too_much(streamed):
 
 
 def test_a_reader_that_found_nothing_yet_is_told_what_it_missed(streamed):
-    upkeep = Upkeep(streamed.space, max_stream_bytes=1)
+    maintenance = Maintenance(streamed.space, max_stream_bytes=1)
     at = records(streamed)["NextShardIterator"]
     assert records(streamed, at)["Records"] == []
     change(streamed, 1)
-    streamed.run(upkeep.round())
+    streamed.run(maintenance.round())
     with refused("TrimmedDataAccessException"):
         records(streamed, at)
     after = records(streamed)["NextShardIterator"]
@@ -163,11 +163,11 @@ def test_a_reader_that_found_nothing_yet_is_told_what_it_missed(streamed):
 
 def test_a_busy_stream_costs_a_quiet_one_nothing(streamed):
     streamed.table("quiet", StreamSpecification={"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"})
-    upkeep = Upkeep(streamed.space, max_stream_bytes=30_000)
+    maintenance = Maintenance(streamed.space, max_stream_bytes=30_000)
     change(streamed, 10, "quiet")
     change(streamed, 100)
-    finish(streamed, upkeep)
-    assert upkeep.streams.size <= 30_000
+    finish(streamed, maintenance)
+    assert maintenance.streams.size <= 30_000
     quiet = streamed("DescribeTable", TableName="quiet")["Table"]["LatestStreamArn"]
     (shard,) = streamed("DescribeStream", StreamArn=quiet)["StreamDescription"]["Shards"]
     asked = {"StreamArn": quiet, "ShardId": shard["ShardId"], "ShardIteratorType": "TRIM_HORIZON"}
@@ -175,8 +175,8 @@ def test_a_busy_stream_costs_a_quiet_one_nothing(streamed):
 
 
 def test_a_member_that_does_not_lead_measures_and_drops_nothing(streamed, monkeypatch):
-    upkeep = Upkeep(streamed.space, max_stream_bytes=1)
+    maintenance = Maintenance(streamed.space, max_stream_bytes=1)
     monkeypatch.setattr(type(streamed.space), "leads", False)
     change(streamed, 5)
-    streamed.run(upkeep.round())
-    assert upkeep.streams.count == len(kept(streamed)) == 5
+    streamed.run(maintenance.round())
+    assert maintenance.streams.count == len(kept(streamed)) == 5

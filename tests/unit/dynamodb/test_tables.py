@@ -6,8 +6,8 @@ import msgspec
 import pytest
 from tests.harness.dynamo import invalid, refused
 
+from tenure.adapters.dynamodb.maintenance import Maintenance
 from tenure.adapters.dynamodb.schema import TABLES
-from tenure.adapters.dynamodb.upkeep import Upkeep
 
 KEY = [{"AttributeName": "p", "KeyType": "HASH"}]
 BOTH = [*KEY, {"AttributeName": "s", "KeyType": "RANGE"}]
@@ -138,9 +138,9 @@ def test_a_dropped_table_is_gone_and_later_nothing_is_left_of_it(table):
     table.table()
     assert table("Scan", TableName="things")["Count"] == 0
     table("DeleteTable", TableName="things")
-    upkeep = Upkeep(table.space)
+    maintenance = Maintenance(table.space)
     for _ in range(5):
-        table.run(upkeep.round())
+        table.run(maintenance.round())
     assert sorted(key[:1] for key in table.kept_keys()) == [b"C"]
 
 
@@ -328,8 +328,8 @@ def test_items_expire_when_their_time_has_passed(table):
     table.put(p="renewed", ends=now - 10)
     table.put(p="renewed", ends=now + 10)
     clock = [now]
-    upkeep = Upkeep(table.space, clock=lambda: clock[0])
-    table.run(upkeep.round())
+    maintenance = Maintenance(table.space, clock=lambda: clock[0])
+    table.run(maintenance.round())
     assert {item["p"]["S"] for item in table("Scan", TableName="things")["Items"]} == {
         "young",
         "text",
@@ -337,25 +337,25 @@ def test_items_expire_when_their_time_has_passed(table):
         "renewed",
     }
     clock[0] += 61
-    table.run(upkeep.round())
+    table.run(maintenance.round())
     assert {item["p"]["S"] for item in table("Scan", TableName="things")["Items"]} == {"text", "ancient"}
 
 
-def test_the_leader_does_the_upkeep(table, monkeypatch):
-    upkeep = Upkeep(table.space)
+def test_the_leader_does_the_maintenance(table, monkeypatch):
+    maintenance = Maintenance(table.space)
     table("DeleteTable", TableName="things")
     with monkeypatch.context() as elsewhere:
         elsewhere.setattr(type(table.space), "leads", False)
-        assert not table.run(upkeep.round())
-    assert table.run(upkeep.round())
+        assert not table.run(maintenance.round())
+    assert table.run(maintenance.round())
 
 
 def test_a_large_table_is_counted_in_the_background(table):
     for number in range(2100):
         table.put(p=str(number))
     assert table("DescribeTable", TableName="things")["Table"]["ItemCount"] == 1001  # at least this many
-    upkeep = Upkeep(table.space)
-    while table.run(upkeep.round()):
+    maintenance = Maintenance(table.space)
+    while table.run(maintenance.round()):
         pass
     description = table("DescribeTable", TableName="things")["Table"]
     assert description["ItemCount"] == 2100

@@ -157,7 +157,7 @@ cdef void handle(World* w, Event* event) noexcept nogil:
         host_event(w, &w.members[event.member], event)
 
 
-cdef void bury_failed(World* w) noexcept nogil:
+cdef void crash_failed(World* w) noexcept nogil:
     """A core that failed takes its process down (with the monitor on, that is a violation already)."""
     cdef int32_t i
     for i in range(w.count):
@@ -184,7 +184,7 @@ cdef void loop(World* w, int64_t until_ns) noexcept nogil:
             w.counters[<int>COUNT_CALMS] += w.calm
         handle(w, &event)
         message_free(event.message)
-        bury_failed(w)
+        crash_failed(w)
         monitor_leases(w)
         if world_stuck(w):
             violate(w, VIOLATION_LIVENESS, NULL, 0, <uint64_t>w.finished_ns, 0)

@@ -12,9 +12,9 @@ from collections.abc import Awaitable, Callable, MutableMapping
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from tenure.adapters.dynamodb.front import MAX_BODY_BYTES, Front, Response, too_large
+from tenure.adapters.dynamodb.maintenance import Maintenance
 from tenure.adapters.dynamodb.service import Service, space_of
 from tenure.adapters.dynamodb.signature import Verifier
-from tenure.adapters.dynamodb.upkeep import Upkeep
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -58,7 +58,7 @@ class Application:
 
     async def upkeep(self) -> None:
         """Remove expired items and records, until cancelled."""
-        await Upkeep(self._space).run()
+        await Maintenance(self._space).run()
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
         """Handle one request, or the server's lifespan events. `scope`, `receive` and `send` are those of ASGI."""
@@ -77,12 +77,12 @@ class Application:
     async def _live(self, receive: Receive, send: Send) -> None:
         """Run the upkeep for the server's lifespan."""
         await receive()
-        chores = asyncio.create_task(self.upkeep())
+        task = asyncio.create_task(self.upkeep())
         await send({"type": "lifespan.startup.complete"})
         await receive()
-        chores.cancel()
+        task.cancel()
         with contextlib.suppress(asyncio.CancelledError):
-            await chores
+            await task
         await send({"type": "lifespan.shutdown.complete"})
 
 

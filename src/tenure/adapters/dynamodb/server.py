@@ -15,9 +15,9 @@ from tenure.adapters.dynamodb.access_keys import KeyFile
 from tenure.adapters.dynamodb.front import Front
 from tenure.adapters.dynamodb.http import Clients, Connection
 from tenure.adapters.dynamodb.listener import Listener
+from tenure.adapters.dynamodb.maintenance import Maintenance
 from tenure.adapters.dynamodb.service import Service, space_of
 from tenure.adapters.dynamodb.signature import Verifier
-from tenure.adapters.dynamodb.upkeep import Upkeep
 from tenure.config import check_listen_address
 from tenure.engine._network.addresses import format_address, resolve_listen_address
 from tenure.errors import AddressUnavailable
@@ -53,7 +53,7 @@ class Server:
         self.host, port = resolve_listen_address("dynamodb", address)
         self._front = front
         self._tls = tls
-        self._upkeep = Upkeep(space) if upkeep else None
+        self._maintenance = Maintenance(space) if upkeep else None
         self._key_file = key_file
         self._clients = Clients()
         self._here = this_process().here
@@ -81,9 +81,9 @@ class Server:
     @property
     def counts(self) -> dict[str, int]:
         """Return the streams' use of the store on this member; empty without `upkeep`."""
-        if self._upkeep is None:
+        if self._maintenance is None:
             return {}
-        streams = self._upkeep.streams
+        streams = self._maintenance.streams
         return {"stream_records": streams.count, "stream_bytes": streams.size}
 
     def close(self) -> None:
@@ -107,10 +107,10 @@ class Server:
     async def _listen(self, port: int) -> int:
         """Start listening. Returns the bound port."""
         self._listener = Listener(self.host, port, lambda: Connection(self._front, self._clients), self._tls)
-        chores = [self._clients.watch(), *([] if self._upkeep is None else [self._upkeep.run()])]
+        jobs = [self._clients.watch(), *([] if self._maintenance is None else [self._maintenance.run()])]
         if self._key_file is not None:
-            chores.append(self._follow(self._key_file))
-        self._chores = [self._loop.create_task(chore) for chore in chores]
+            jobs.append(self._follow(self._key_file))
+        self._tasks = [self._loop.create_task(job) for job in jobs]
         return self._listener.port
 
     async def _follow(self, key_file: KeyFile) -> None:
@@ -123,8 +123,8 @@ class Server:
     async def _finish(self) -> None:
         """Shut down gracefully."""
         await self._listener.close()
-        for chore in self._chores:
-            chore.cancel()
+        for job in self._tasks:
+            job.cancel()
         under_way = [one.answering for one in self._clients.connections if one.answering is not None]
         for connection in list(self._clients.connections):
             connection.finish()

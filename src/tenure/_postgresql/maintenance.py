@@ -1,4 +1,4 @@
-"""`Upkeep`: table maintenance. It writes snapshots, trims the log, and deletes expired posts (pending requests).
+"""`Maintenance`: table maintenance. It writes snapshots, trims the log, and deletes expired posts (pending requests).
 
 Maintenance sends one statement at a time, between the callers' statements. A process announces a snapshot in a row of
 the log (an *attempt*), and another process later checks that it exists. See rule 22 of
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from tenure._postgresql.tables import Tables
     from tenure._store.driver import Driver
 
-__all__ = ["Upkeep"]
+__all__ = ["Maintenance"]
 
 logger = logging.getLogger("tenure.postgresql")
 
@@ -36,7 +36,7 @@ MEASURE_S = 10.0
 ENDED_MS = 1000  # only posts that expired this long ago are swept; an append may still be deleting later ones
 
 
-class Upkeep:
+class Maintenance:
     """A queue of maintenance tasks, each of which is safe to abandon at any point. Background thread only.
 
     Attributes:
@@ -51,7 +51,7 @@ class Upkeep:
         self.size: tuple[int, int] | None = None
         self._tables = tables
         self._measured_at = -MEASURE_S
-        self._chores: collections.deque[AsyncIterator[None]] = collections.deque()
+        self._tasks: collections.deque[AsyncIterator[None]] = collections.deque()
         self._saving: AsyncIterator[None] | None = None
         self._posts = 0  # since the last sweep
         self._swept_at = -SWEEP_S
@@ -60,11 +60,11 @@ class Upkeep:
     @property
     def is_busy(self) -> bool:
         """Whether `step` has work."""
-        return bool(self._chores)
+        return bool(self._tasks)
 
     def attempt_for(self, ledger: Ledger, driver: Driver, now_ms: int) -> bool | None:
         """Return `Row.attempt` for the next row: True to write a snapshot, False to check the last attempt, or None."""
-        if self._saving in self._chores:
+        if self._saving in self._tasks:
             return None
         if self.is_snapshot_missing or ledger.unsaved_bytes > max(SNAPSHOT_BYTES, driver.bytes_in_use):
             return True
@@ -75,40 +75,40 @@ class Upkeep:
         self.is_snapshot_missing = False
         snapshot = Snapshot(ledger.number, ledger.hash, new_id(), 0, ledger.summary().encode())
         self._saving = self._save(snapshot, driver.dump())
-        self._chores += (self._saving, self._cut())
+        self._tasks += (self._saving, self._cut())
 
     def check(self, attempted: int) -> None:
         """Queue a check that the snapshot announced in row `attempted` exists, and then trimming the log."""
-        self._chores += (self._check(attempted), self._cut())
+        self._tasks += (self._check(attempted), self._cut())
 
     def note_posts(self, count: int, clock_ms: int) -> None:
         """Count the posts that this process has stored, and queue a deletion of expired posts when one is due."""
         self._posts += count
         if self._posts >= SWEEP_POSTS or now_s() > self._swept_at + SWEEP_S:
             to_ms = clock_ms - ENDED_MS
-            self._chores.append(self._sweep(self._swept_ms if self._swept_ms <= to_ms else 0, to_ms))
+            self._tasks.append(self._sweep(self._swept_ms if self._swept_ms <= to_ms else 0, to_ms))
             self._posts, self._swept_at, self._swept_ms = 0, now_s(), to_ms
 
     def measure(self) -> None:
         """Queue a measurement of `size`, unless the last one is recent."""
         if now_s() > self._measured_at + MEASURE_S:
             self._measured_at = now_s()
-            self._chores.append(self._measure())
+            self._tasks.append(self._measure())
 
     async def measured(self) -> None:
         """Wait until `size` has a value, or no task is left that could set it."""
-        while self.size is None and self._chores:  # noqa: ASYNC110 - only operators wait
+        while self.size is None and self._tasks:  # noqa: ASYNC110 - only operators wait
             await asyncio.sleep(0.005)
 
     async def step(self) -> None:
         """Send the next maintenance statement. A failed task is logged and dropped; some process repeats it later."""
-        chore = self._chores[0]
+        task = self._tasks[0]
         try:
-            await anext(chore)
+            await anext(task)
         except StopAsyncIteration:
-            self._chores.remove(chore)
+            self._tasks.remove(task)
         except ServerError as error:
-            self._chores.remove(chore)
+            self._tasks.remove(task)
             problems.log(
                 logger,
                 logging.WARNING,
@@ -118,7 +118,7 @@ class Upkeep:
 
     def give_up(self) -> None:
         """Drop all queued tasks."""
-        self._chores.clear()
+        self._tasks.clear()
         self._saving = None
 
     async def _save(self, snapshot: Snapshot, pieces: Iterable[bytes]) -> AsyncIterator[None]:
@@ -130,7 +130,7 @@ class Upkeep:
 
     async def _check(self, attempted: int) -> AsyncIterator[None]:
         newest = await self._tables.newest_snapshot()
-        self.is_snapshot_missing = newest.number < attempted and self._saving not in self._chores
+        self.is_snapshot_missing = newest.number < attempted and self._saving not in self._tasks
         yield
 
     async def _cut(self) -> AsyncIterator[None]:

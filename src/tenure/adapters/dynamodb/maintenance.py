@@ -28,9 +28,9 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.schema import Table
     from tenure.adapters.space import Reader, Space, Writer
 
-__all__ = ["Upkeep"]
+__all__ = ["Maintenance"]
 
-Chore: TypeAlias = "Callable[[Writer], Any]"
+MaintenanceTask: TypeAlias = "Callable[[Writer], Any]"
 Walk: TypeAlias = tuple[int, ...]
 
 logger = logging.getLogger("tenure.dynamodb")
@@ -54,7 +54,7 @@ class Count(NamedTuple):
     complete: bool = False
 
 
-class Upkeep:
+class Maintenance:
     """The background work of one member.
 
     Attributes:
@@ -90,16 +90,16 @@ class Upkeep:
         measuring = await self.space.read(partial(self.streams.follow, present), consistent=False)
         if not self.space.leads:
             return measuring
-        chores = await self.space.read(partial(self.due, present), consistent=False)
-        done = [await self.carry_out(chore) for chore in chores]
+        tasks = await self.space.read(partial(self.due, present), consistent=False)
+        done = [await self.carry_out(task) for task in tasks]
         entering = await self.enter(present)
         counting = await self.count(present)
         return any(done) or entering or counting or measuring
 
-    async def carry_out(self, chore: Chore, then: Callable[[Any], None] | None = None) -> bool:
-        """Run one chore and pass its result to `then`. Returns whether it succeeded."""
+    async def carry_out(self, task: MaintenanceTask, then: Callable[[Any], None] | None = None) -> bool:
+        """Run one task and pass its result to `then`. Returns whether it succeeded."""
         try:
-            outcome = await self.space.write(chore)
+            outcome = await self.space.write(task)
         except StoreFull as error:
             logger.debug("upkeep waits: %s", error)
             return False
@@ -112,17 +112,17 @@ class Upkeep:
             then(outcome)
         return True
 
-    def due(self, present: list[Table], reader: Reader) -> list[Chore]:
-        """Return the chores that are due. Those that only free memory come first."""
+    def due(self, present: list[Table], reader: Reader) -> list[MaintenanceTask]:
+        """Return the tasks that are due. Those that only free memory come first."""
         now = self.clock()
-        chores: list[Chore] = [partial(clear, key) for key, _ in reader.items(DROPPED, keys.after(DROPPED))]
-        chores += [partial(retention.drop, records) for records in self.streams.surplus(reader, now)]
+        tasks: list[MaintenanceTask] = [partial(clear, key) for key, _ in reader.items(DROPPED, keys.after(DROPPED))]
+        tasks += [partial(retention.drop, records) for records in self.streams.surplus(reader, now)]
         if any(True for _ in old_answers(reader, now)):
-            chores.append(self.forget_answers)
+            tasks.append(self.forget_answers)
         for table in present:
             if any(True for _ in expired(reader, table, now)):
-                chores.append(partial(self.expire, table.name))
-        return chores
+                tasks.append(partial(self.expire, table.name))
+        return tasks
 
     async def enter(self, present: list[Table]) -> bool:
         """Backfill some items into new indexes. Returns whether there may be more."""

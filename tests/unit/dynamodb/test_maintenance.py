@@ -1,7 +1,7 @@
 """Background work."""
 
 from tenure.adapters.dynamodb import indexing
-from tenure.adapters.dynamodb.upkeep import Upkeep
+from tenure.adapters.dynamodb.maintenance import Maintenance
 
 
 def test_large_items_expire_in_several_steps(db, monkeypatch):
@@ -9,11 +9,11 @@ def test_large_items_expire_in_several_steps(db, monkeypatch):
     for number in range(10):
         db.put(p=f"k{number}", a="x" * 1000, ends=1_800_000_000)
     db("UpdateTimeToLive", TableName="things", TimeToLiveSpecification={"Enabled": True, "AttributeName": "ends"})
-    upkeep = Upkeep(db.space, clock=lambda: 1_800_000_001)
+    maintenance = Maintenance(db.space, clock=lambda: 1_800_000_001)
     left = []
     for most in (4500, 500, 500, 20_000):
-        monkeypatch.setattr("tenure.adapters.dynamodb.upkeep.STEP_BYTES", most)
-        db.run(upkeep.round())
+        monkeypatch.setattr("tenure.adapters.dynamodb.maintenance.STEP_BYTES", most)
+        db.run(maintenance.round())
         left.append(db("Scan", TableName="things")["Count"])
     assert left == [5, 4, 3, 0]
 
@@ -31,8 +31,8 @@ def test_an_index_with_long_keys_is_backfilled_in_several_steps(db, monkeypatch)
         GlobalSecondaryIndexUpdates=[{"Create": {"IndexName": "late", **key}}],
     )["TableDescription"]
     assert description["GlobalSecondaryIndexes"][0]["IndexStatus"] == "CREATING"
-    upkeep = Upkeep(db.space)
-    while db.run(upkeep.round()):
+    maintenance = Maintenance(db.space)
+    while db.run(maintenance.round()):
         pass
     assert db("Scan", TableName="things", IndexName="late")["Count"] == 20
 
@@ -57,7 +57,7 @@ def test_a_table_that_cannot_be_backfilled_holds_up_no_other_one(db, monkeypatch
         return enter(writer, table, after)
 
     monkeypatch.setattr(indexing, "enter", failing)
-    upkeep = Upkeep(db.space)
-    while db.run(upkeep.round()):
+    maintenance = Maintenance(db.space)
+    while db.run(maintenance.round()):
         pass
     assert db("Scan", TableName="things", IndexName="late")["Count"] == 600
