@@ -36,7 +36,7 @@ BATCH = 1000 if QUICK else 200
 TURNS = 3 if QUICK else 201
 READS, WRITES = 4000, 16  # in each turn
 KILLS = 1 if QUICK else 7
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 REVOKED_AFTER_S = 0.15
 
 
@@ -52,7 +52,7 @@ def serve(directory: Path, ready: Any, reads: bool, arguments: dict[str, Any]) -
     logging.disable(logging.WARNING)  # members that wait for each other
     store = tenure.open(directory, shared=True, **arguments)
     ready.send(None)
-    end = time.monotonic() + 10 * PATIENCE_S
+    end = time.monotonic() + 10 * TIMEOUT_S
     while reads and time.monotonic() < end:
         store.get_many(KEYS)
     time.sleep(max(0, end - time.monotonic()))
@@ -76,7 +76,7 @@ def other_process(directory: Path, *, reads: bool = False, **arguments: Any) -> 
 
 def fill(store: Any, after_each: Callable[[], object] = lambda: None) -> None:
     for first in range(0, len(KEYS), BATCH):
-        store.set_many(dict.fromkeys(KEYS[first : first + BATCH], os.urandom(100)), timeout=PATIENCE_S)
+        store.set_many(dict.fromkeys(KEYS[first : first + BATCH], os.urandom(100)), timeout=TIMEOUT_S)
         after_each()
 
 
@@ -94,8 +94,8 @@ def pause_s(store: Any, pid: int) -> float:
     begin = time.monotonic()
     os.kill(pid, signal.SIGKILL)
     os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
-    store.set("after", b"1", timeout=PATIENCE_S)
-    assert store.get(KEYS[-1], timeout=PATIENCE_S)
+    store.set("after", b"1", timeout=TIMEOUT_S)
+    assert store.get(KEYS[-1], timeout=TIMEOUT_S)
     return time.monotonic() - begin
 
 

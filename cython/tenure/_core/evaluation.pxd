@@ -96,7 +96,7 @@ cdef struct Evaluation:
     # forgets it.
     uint64_t (*woken)(void* self, int64_t now_ms) noexcept nogil
     # When the next blocked request times out; INT64_MAX: never.
-    int64_t (*patience_ms)(const void* self) noexcept nogil
+    int64_t (*timeout_ms)(const void* self) noexcept nogil
     # The caller of this blocked request has given up.
     void (*forget)(void* self, uint64_t ticket) noexcept nogil
     # The changes since the last entry, for the log. Null if there are none, or (with `failed`) without memory.

@@ -664,5 +664,5 @@ cdef int64_t evaluator_due_ns(const Evaluator* e) noexcept nogil:
         return INT64_MAX
     due_ns = max(e.collect_at_ns, until_ns(e, e.machine.due_ms(e.member.machine.self)))
     if e.waiting.size:
-        due_ns = min(due_ns, min(e.check_at_ns, until_ns(e, e.machine.patience_ms(e.member.machine.self))))
+        due_ns = min(due_ns, min(e.check_at_ns, until_ns(e, e.machine.timeout_ms(e.member.machine.self))))
     return due_ns

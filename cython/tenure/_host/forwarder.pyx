@@ -21,7 +21,7 @@ A refusal applies to one send only. So a command with an earlier send of unknown
 unknown unless a leader evaluates it and reports the result.
 
 Nothing overtakes. Commands reach a leader in their order of arrival. After a change of leader, the former leader may
-still return some, and the others wait PATIENCE_NS for that. Then repeatable commands are resent ahead of them, because a
+still return some, and the others wait RETURN_TIMEOUT_NS for that. Then repeatable commands are resent ahead of them, because a
 dead machine's connections may still look open. A command returned after that is refused, because later ones of the same
 caller may have gone ahead. A peer's commands are never forwarded again, since they could travel in circles.
 """
@@ -52,7 +52,7 @@ from tenure._store.deduplication cimport (
 
 cdef enum:
     WAITING_BYTES = 64 << 20            # the limit for commands that were not sent yet
-    PATIENCE_NS = 200000000
+    RETURN_TIMEOUT_NS = 200000000
     ANSWER_LIMIT_NS = 60000000000       # for callers without a timeout: an answer can be lost on an open connection
     CHECK_EVERY_NS = 50000000            # how often to check for callers that gave up a blocked request
     MAX_LOST = 2
@@ -404,7 +404,7 @@ cdef bint may_hand_on(Forwarder* f) noexcept nogil:
         return True
     if f.held_up_ns == 0:
         f.held_up_ns = f.pass_ns
-    if f.pass_ns - f.held_up_ns < PATIENCE_NS:
+    if f.pass_ns - f.held_up_ns < RETURN_TIMEOUT_NS:
         return False
     make_again(f)
     return True

@@ -161,7 +161,7 @@ cdef struct Transfer:
     uint64_t left_index         # of a partial file that an earlier process left; 0 = none, or already checked
     int64_t told_ns             # CLOCK_MONOTONIC, like the next field: when the leader last heard of this member
     int64_t asked_ns            # when it was last asked for a piece
-    int64_t patience_ns         # after which it is asked again
+    int64_t retry_timeout_ns    # after which it is asked again
     void* load                  # the state loaded for `loaded`; null = none
     Snapshot loaded
     uint64_t installing         # adopted, and not yet durable in the log; 0 = none

@@ -228,7 +228,7 @@ cdef void dial(Transport* t, Peer* peer, int64_t monotonic_ns) noexcept nogil:
     step = route_next(&peer.route, t.resolver, peer.id, monotonic_ns, &address)
     if step != ROUTE_ADDRESS:
         if step == ROUTE_WAIT:
-            peer.dial_at_ns = peer.route.patience_ns
+            peer.dial_at_ns = peer.route.lookup_deadline_ns
         else:
             redial_later(t, peer)
         return
@@ -258,7 +258,7 @@ cdef void take_answers(Transport* t) noexcept nogil:
     cdef Peer* peer
     while lookup != NULL:
         peer = find_peer(t, lookup.peer)
-        if peer != NULL and route_answer(&peer.route, lookup) and peer.outbound == NULL and peer.route.patience_ns != 0:
+        if peer != NULL and route_answer(&peer.route, lookup) and peer.outbound == NULL and peer.route.lookup_deadline_ns != 0:
             dial(t, peer, monotonic_ns)
         free(lookup)
         lookup = resolver_take(t.resolver)

@@ -18,8 +18,8 @@ from tenure._core.wakeup cimport (
 from tenure._net.socket cimport SOCK_STREAM, addrinfo, freeaddrinfo, getaddrinfo, sockaddr_storage
 
 cdef enum:
-    LOOKUPS = 256               # under way at once; so neither queue is ever full
-    PATIENCE_NS = 200000000     # how long `resolver_stop` waits for the thread
+    LOOKUPS = 256                   # under way at once; so neither queue is ever full
+    STOP_TIMEOUT_NS = 200000000     # how long `resolver_stop` waits for the thread
 
 
 cdef void look_up(Lookup* lookup) noexcept nogil:
@@ -128,7 +128,7 @@ cdef void resolver_stop(Resolver* resolver) noexcept nogil:
     # release: pairs with the acquire in resolver_body
     resolver.stopping.store(1, memory_order_release)
     wakeup_notify(&resolver.wakeup)
-    if wakeup_wait(&resolver.ended, clock_monotonic_ns() + PATIENCE_NS):
+    if wakeup_wait(&resolver.ended, clock_monotonic_ns() + STOP_TIMEOUT_NS):
         pthread_join(resolver.thread, NULL)
     else:
         pthread_detach(resolver.thread)

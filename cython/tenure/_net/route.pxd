@@ -26,7 +26,7 @@ cdef enum DialError:
 
 cdef enum RouteStep:
     ROUTE_ADDRESS = 0           # try this one
-    ROUTE_WAIT = 1              # for an answer, or `patience_ns`
+    ROUTE_WAIT = 1              # for an answer, or `lookup_deadline_ns`
     ROUTE_END = 2               # everything was tried: the next call begins a new round
 
 cdef struct Destination:
@@ -52,7 +52,7 @@ cdef struct Route:
     SocketAddress dialled       # the last one that was handed out
     SocketAddress met_address   # where the peer was last reached; kept when the destinations change
     Destination met
-    int64_t patience_ns         # CLOCK_MONOTONIC: deadline of the current name lookup; 0: not started
+    int64_t lookup_deadline_ns  # CLOCK_MONOTONIC: deadline of the current name lookup; 0: not started
 
 # False when a host is empty or too long; the route is as it was.
 cdef bint route_set(Route* route, const Destination* destinations, uint32_t count) noexcept nogil

@@ -11,7 +11,7 @@ from tenure._net.socket cimport (
 from tenure._net.tcp cimport SocketAddress, tcp_resolve, tcp_set_port
 
 cdef enum:
-    PATIENCE_NS = 1000000000    # for a name, before the addresses of its last answer are tried
+    LOOKUP_TIMEOUT_NS = 1000000000    # for a name, before the addresses of its last answer are tried
 
 DIAL_ERRORS = {
     DIAL_ERROR_NAME: "name_unknown",
@@ -28,7 +28,7 @@ cdef void rewind(Route* route) noexcept nogil:
     route.tried = 0
     route.next_address = 0
     route.opened = False
-    route.patience_ns = 0
+    route.lookup_deadline_ns = 0
 
 
 cdef bint same_destination(const Destination* one, const Destination* other) noexcept nogil:
@@ -88,9 +88,9 @@ cdef bint is_ready(
     if destination.lookup == 0:
         destination.last_error = DIAL_ERROR_NAMES
         return True
-    if route.patience_ns == 0:
-        route.patience_ns = monotonic_ns + PATIENCE_NS
-    if monotonic_ns < route.patience_ns:
+    if route.lookup_deadline_ns == 0:
+        route.lookup_deadline_ns = monotonic_ns + LOOKUP_TIMEOUT_NS
+    if monotonic_ns < route.lookup_deadline_ns:
         return False
     destination.last_error = DIAL_ERROR_NAMES
     return True
@@ -115,7 +115,7 @@ cdef RouteStep route_next(
             return ROUTE_ADDRESS
         route.tried += 1
         route.opened = False
-        route.patience_ns = 0
+        route.lookup_deadline_ns = 0
     rewind(route)
     return ROUTE_END
 

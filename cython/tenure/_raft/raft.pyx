@@ -435,7 +435,7 @@ cdef int32_t raft_rest_ticks(const Raft* r) noexcept nogil:
     elif takes_turns(r) and not is_alone(r):
         left = ticks_until_turn(r)
     else:
-        left = patience(r) - r.election_elapsed
+        left = campaign_timeout(r) - r.election_elapsed
     return max(1, left)
 
 
@@ -464,7 +464,7 @@ cdef bint is_alone(const Raft* r) noexcept nogil:
     return True
 
 
-cdef int32_t patience(const Raft* r) noexcept nogil:
+cdef int32_t campaign_timeout(const Raft* r) noexcept nogil:
     """How many ticks without a leader are enough to campaign.
 
     Only one founder campaigns, so votes cannot split. It asks at the heartbeat rate, so that the group starts as soon as
@@ -492,7 +492,7 @@ cdef void tick_other(Raft* r) noexcept nogil:
             hup(r, 0)
             if r.lead == NO_MEMBER:     # else it has not campaigned, and must not begin to ignore other candidates
                 r.election_elapsed = 0
-    elif r.election_elapsed >= patience(r):
+    elif r.election_elapsed >= campaign_timeout(r):
         r.election_elapsed = 0
         hup(r, 0)
 

@@ -13,7 +13,7 @@ from tenure._store.node cimport Key
 # Whether this request may block.
 cdef bint asks_to_wait(const Command* command, const Key* arguments, uint32_t count) noexcept nogil
 # Parses a timeout in seconds. False: it is invalid, and the reply says so.
-cdef bint take_patience(Call* c, Key argument, int64_t* timeout_ms) noexcept nogil
+cdef bint take_timeout(Call* c, Key argument, int64_t* timeout_ms) noexcept nogil
 # Blocks the command. False: it may not block or has timed out, and must give its empty reply. `timeout_ms` 0: no limit.
 # `even_gone`: also wake when a key is deleted. `noted` returns `note` when the command runs again.
 cdef bint wait_for(

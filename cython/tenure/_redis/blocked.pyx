@@ -19,7 +19,7 @@ cdef bint asks_to_wait(const Command* command, const Key* arguments, uint32_t co
     return False
 
 
-cdef bint take_patience(Call* c, Key argument, int64_t* timeout_ms) noexcept nogil:
+cdef bint take_timeout(Call* c, Key argument, int64_t* timeout_ms) noexcept nogil:
     cdef double seconds
     if not parse_float(argument, &seconds) or not seconds < 1e15:
         reply_error(c, b"ERR timeout is not a float or out of range")

@@ -150,7 +150,7 @@ cdef void reply_integer(Call* c, int64_t value) noexcept nogil
 cdef void reply_bulk(Call* c, Key bytes) noexcept nogil
 cdef void reply_text(Call* c, const char* text) noexcept nogil       # as bulk
 cdef void reply_float(Call* c, double value) noexcept nogil          # RESP3: a double; RESP2: bulk
-cdef void reply_number(Call* c, Key spelled) noexcept nogil          # the same for a number that is already formatted
+cdef void reply_number(Call* c, Key encoded) noexcept nogil          # the same for a number that is already formatted
 cdef void reply_nil(Call* c) noexcept nogil
 cdef void reply_nil_array(Call* c) noexcept nogil                    # RESP2 has another nil where an array was expected
 cdef void reply_array(Call* c, uint64_t count) noexcept nogil
@@ -167,5 +167,5 @@ cdef void reply_wrong_type(Call* c) noexcept nogil
 cdef void reply_not_an_integer(Call* c) noexcept nogil
 
 # Format a number as Redis does, in at most 32 and 64 characters. Each returns the length.
-cdef uint32_t spell_integer(int64_t value, char* into) noexcept nogil
-cdef uint32_t spell_float(double value, char* into) noexcept nogil     # shortest that reads back the same (%.17g of Redis 7)
+cdef uint32_t encode_integer(int64_t value, char* into) noexcept nogil
+cdef uint32_t encode_float(double value, char* into) noexcept nogil    # shortest that reads back the same (%.17g of Redis 7)

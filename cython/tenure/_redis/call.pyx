@@ -266,11 +266,11 @@ cdef void reply_text(Call* c, const char* text) noexcept nogil:
     said(c, emit_bulk(c.reply, text, strlen(text)))
 
 
-cdef uint32_t spell_integer(int64_t value, char* into) noexcept nogil:
+cdef uint32_t encode_integer(int64_t value, char* into) noexcept nogil:
     return resp_format(value, into)
 
 
-cdef uint32_t spell_float(double value, char* into) noexcept nogil:
+cdef uint32_t encode_float(double value, char* into) noexcept nogil:
     cdef int64_t whole
     if isinf(value):
         memcpy(into, b"inf" if value > 0 else b"-inf", 3 if value > 0 else 4)
@@ -284,18 +284,18 @@ cdef uint32_t spell_float(double value, char* into) noexcept nogil:
 
 cdef void reply_float(Call* c, double value) noexcept nogil:
     cdef char text[64]
-    cdef Key spelled
-    spelled.bytes = text
-    spelled.size = spell_float(value, text)
-    reply_number(c, spelled)
+    cdef Key encoded
+    encoded.bytes = text
+    encoded.size = encode_float(value, text)
+    reply_number(c, encoded)
 
 
-cdef void reply_number(Call* c, Key spelled) noexcept nogil:
+cdef void reply_number(Call* c, Key encoded) noexcept nogil:
     if c.protocol != 3:
-        reply_bulk(c, spelled)
+        reply_bulk(c, encoded)
         return
     said(c, emit_raw(c.reply, b",", 1))
-    said(c, emit_raw(c.reply, spelled.bytes, spelled.size))
+    said(c, emit_raw(c.reply, encoded.bytes, encoded.size))
     said(c, emit_raw(c.reply, b"\r\n", 2))
 
 

@@ -60,7 +60,7 @@ cdef void put_answer(Vec[char]* answer, uint64_t token, bint is_dismissed) noexc
     put_number(answer, token)
 
 
-cdef int wait_for(Store* s, uint64_t ticket, Key key, uint64_t holder, uint64_t patience_ms, Key note) noexcept nogil:
+cdef int wait_for(Store* s, uint64_t ticket, Key key, uint64_t holder, uint64_t timeout_ms, Key note) noexcept nogil:
     """An EvaluationCode; EVALUATION_DONE: it has waited long enough.
 
     The lock's key wakes a request only while the lock is free. The holder's key wakes the copies of one request.
@@ -69,8 +69,8 @@ cdef int wait_for(Store* s, uint64_t ticket, Key key, uint64_t holder, uint64_t 
     cdef char name[ANSWER_KEY_BYTES]
     cdef Key keys[3]
     cdef const Waiter* waited = blocked_named(&s.head.blocked, ticket)
-    cdef int64_t until_ms = s.head.now_ms + <int64_t>patience_ms if patience_ms < LONGEST_MS else INT64_MAX
-    if patience_ms == 0 or (waited != NULL and s.head.blocked.over):
+    cdef int64_t until_ms = s.head.now_ms + <int64_t>timeout_ms if timeout_ms < LONGEST_MS else INT64_MAX
+    if timeout_ms == 0 or (waited != NULL and s.head.blocked.over):
         return EVALUATION_DONE
     if waited != NULL:
         until_ms = waited.until_ms
@@ -174,7 +174,7 @@ cdef int evaluate_lock(
     cdef char name[MAX_NAME + 4]
     cdef Vec[char] prefixed
     cdef char holder_name[ANSWER_KEY_BYTES]
-    cdef uint64_t kind, holder, ttl_ms, patience_ms, token = 0
+    cdef uint64_t kind, holder, ttl_ms, timeout_ms, token = 0
     cdef int64_t end_ms
     cdef const Item* item
     cdef Held held
@@ -190,7 +190,7 @@ cdef int evaluate_lock(
     key = take_bytes(&r)
     holder = take_number(&r)
     ttl_ms = take_number(&r)
-    patience_ms = take_number(&r)
+    timeout_ms = take_number(&r)
     if not r.bad and r.at != r.end:
         note = take_bytes(&r)
         r.bad = take_number(&r) != 0 or r.bad or note.size > MAX_NOTE
@@ -204,7 +204,7 @@ cdef int evaluate_lock(
     key = Key(prefixed.data, <uint32_t>prefixed.size)
     padded = is_padded(r.end)
     is_repetition = kind == LOCK_TAKE and padded
-    is_withdrawal = kind == LOCK_GIVE_BACK and (padded or patience_ms != 0)
+    is_withdrawal = kind == LOCK_GIVE_BACK and (padded or timeout_ms != 0)
     store_atomic_write(s, wall_ms, &before if is_repetition else NULL)
     if kind == LOCK_REVOKE:
         return revoke(s, key, holder, answer)
@@ -229,7 +229,7 @@ cdef int evaluate_lock(
         token = held.token
         fits = drop_key(&s.head, OWN_DATABASE, key) if kind == LOCK_GIVE_BACK else set_end(&s.head, OWN_DATABASE, key, end_ms)
     elif kind == LOCK_TAKE:
-        code = wait_for(s, ticket, key, holder, patience_ms, note)
+        code = wait_for(s, ticket, key, holder, timeout_ms, note)
     if is_repetition and code == EVALUATION_DONE and not (fits and keep_answer(s, holder, token, is_dismissed)):
         store_undo(s, &before)
         return EVALUATION_NO_MEMORY
@@ -253,7 +253,7 @@ REVOKE = LOCK_REVOKE
 FOR_EVER_MS = <uint64_t>LONGEST_MS
 
 
-def encode(int kind, bytes name not None, uint64_t holder, uint64_t ttl_ms=0, uint64_t patience_ms=0,
+def encode(int kind, bytes name not None, uint64_t holder, uint64_t ttl_ms=0, uint64_t timeout_ms=0,
            bytes note not None=b"") -> bytes:
     """A request. ValueError: the name or the note is too long."""
     cdef char head[MAX_NAME + MAX_NOTE + 8 * NUMBER_BYTES]
@@ -268,7 +268,7 @@ def encode(int kind, bytes name not None, uint64_t holder, uint64_t ttl_ms=0, ui
     put_bytes(&out, key)
     put_number(&out, holder)
     put_number(&out, ttl_ms)
-    put_number(&out, patience_ms)
+    put_number(&out, timeout_ms)
     if note:
         key_of(note, &key)
         put_bytes(&out, key)

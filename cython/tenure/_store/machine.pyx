@@ -324,7 +324,7 @@ cdef uint64_t machine_woken(void* self, int64_t now_ms) noexcept nogil:
     return ticket
 
 
-cdef int64_t machine_patience_ms(const void* self) noexcept nogil:
+cdef int64_t machine_timeout_ms(const void* self) noexcept nogil:
     cdef const BlockedRequests* blocked = &(<const Store*>self).head.blocked
     return blocked.earliest_ms if blocked.waiters.size else INT64_MAX
 
@@ -422,7 +422,7 @@ evaluation.withdraw = machine_withdraw
 evaluation.resume = machine_resume
 evaluation.while_paused = machine_while_paused
 evaluation.woken = machine_woken
-evaluation.patience_ms = machine_patience_ms
+evaluation.timeout_ms = machine_timeout_ms
 evaluation.forget = machine_forget
 evaluation.entry = machine_entry
 evaluation.entry_bytes = machine_entry_bytes

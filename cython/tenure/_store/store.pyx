@@ -56,7 +56,7 @@ cdef extern from *:
 cdef enum:
     LARGE_ENTRY_BYTES = 65536   # a smaller entry is copied faster than a new buffer grows
     DATE_TOLERANCE_MS = 200     # how far the median wall clock may differ before the date follows it
-    DATE_PATIENCE_MS = 60000    # ... and for how long, so that a clock that is soon corrected moves nothing
+    DATE_TIMEOUT_MS = 60000     # ... and for how long, so that a clock that is soon corrected moves nothing
     # `kept_states_limit` is this many times the limit, and these bytes.
     KEPT_STATES = 3
     KEPT_BYTES = 128 << 20
@@ -163,7 +163,7 @@ cdef void store_follow_date(Store* s, int64_t now_ms, int64_t wall_ms) noexcept 
         s.differs_ms = 0
     elif s.differs_ms == 0 or now_ms < s.differs_ms:
         s.differs_ms = now_ms
-    elif now_ms - s.differs_ms >= DATE_PATIENCE_MS:
+    elif now_ms - s.differs_ms >= DATE_TIMEOUT_MS:
         store_atomic_write(s, now_ms, NULL)
         if move_date(&s.head, s.versions.head.offset_ms + differs_ms):
             s.differs_ms = 0

@@ -30,7 +30,7 @@ __all__ = ["run"]
 COLOURS = ("green", "blue", "red")
 FLAG_S = 5.0  # between two changes of the flag
 FAIL_AFTER_S = 4.0
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 ROW = "{:>4}  {:<8}  {:<7}  {:<6}  {:>10}  {:>9}  {:>9}"
 
 
@@ -57,7 +57,7 @@ class Instance:
         """Renew `report`."""
         with contextlib.suppress(OSError, queue.Empty):
             print(order, file=self.process.stdin, flush=True)
-            if line := self._lines.get(timeout=PATIENCE_S):
+            if line := self._lines.get(timeout=TIMEOUT_S):
                 self.report = json.loads(line)
                 return
         raise TenureError(f"instance {self.number} has stopped answering: see its error above")
@@ -73,7 +73,7 @@ def run(url: PostgresqlUrl, seconds: float | None, rate: float, *, kills_chief: 
     url = dataclasses.replace(url, name=f"demo_{secrets.token_hex(4)}", read_mostly=())
     terms = terms_of(url)
     with contextlib.ExitStack() as stack:
-        store = PostgresStore(terms, PATIENCE_S)
+        store = PostgresStore(terms, TIMEOUT_S)
         stack.callback(store.close)
         store.set("flags/colour", COLOURS[0].encode(), timeout=5)
         stack.callback(lambda: background().run(lambda: drop(terms.address)))

@@ -328,7 +328,7 @@ class Joiner:
         if self._own.admin is not None:
             request["admin"] = self._own.admin
         try:
-            self._client.post("/v1/members", request, timeout=self._patience())
+            self._client.post("/v1/members", request, timeout=self._timeout())
         except AlreadyMember:  # added by an attempt with unknown outcome, or removed for good
             return self._is_told()
         return True
@@ -359,7 +359,7 @@ class Joiner:
 
     def _catch_up(self) -> bool:
         try:
-            self._engine.linearizable_read(timeout=self._patience())
+            self._engine.linearizable_read(timeout=self._timeout())
         except Timeout:
             self._is_told()
             raise
@@ -371,7 +371,7 @@ class Joiner:
             return True
         try:
             self._client.post(
-                "/v1/members", {"change": "promote", "id": self._engine.member_id}, timeout=self._patience()
+                "/v1/members", {"change": "promote", "id": self._engine.member_id}, timeout=self._timeout()
             )
         except NotALearner:
             pass
@@ -380,5 +380,5 @@ class Joiner:
     def _own_info(self) -> MemberInfo | None:
         return self._engine.configuration().member(self._engine.member_id)
 
-    def _patience(self) -> float:
+    def _timeout(self) -> float:
         return max(0.2, min(ASK_S, self._deadline - time.monotonic()))

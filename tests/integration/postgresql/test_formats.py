@@ -83,11 +83,11 @@ def test_damaged_bytes_raise_nothing_unexpected(at, gone, put):
     some.integers(0, 2**40),
     some.binary(max_size=5),
 )
-def test_an_adjusted_request_differs_only_in_its_durations(name, holder, ttl_ms, patience_ms, note):
+def test_an_adjusted_request_differs_only_in_its_durations(name, holder, ttl_ms, timeout_ms, note):
     from tenure._api.repetitions import as_repetition
 
     for mark in (bytes, as_repetition):
-        adjusted = lock_request(mark(locks.encode(locks.TAKE, name, holder, ttl_ms, patience_ms, note))).adjusted(
+        adjusted = lock_request(mark(locks.encode(locks.TAKE, name, holder, ttl_ms, timeout_ms, note))).adjusted(
             500, 200
         )
-        assert adjusted == mark(locks.encode(locks.TAKE, name, holder, ttl_ms + 500, max(0, patience_ms - 200), note))
+        assert adjusted == mark(locks.encode(locks.TAKE, name, holder, ttl_ms + 500, max(0, timeout_ms - 200), note))

@@ -155,7 +155,7 @@ class Refusing:
 
 
 @pytest.mark.parametrize(
-    ("error", "status", "name", "patience"),
+    ("error", "status", "name", "has_retry_after"),
     [
         (errors.Timeout(), 503, "ServiceUnavailable", True),
         (errors.NotLeader(), 503, "ServiceUnavailable", True),
@@ -165,7 +165,7 @@ class Refusing:
         (ZeroDivisionError(), 500, "InternalServerError", False),
     ],
 )
-def test_what_the_store_says_becomes_what_sdks_repeat(error, status, name, patience):
+def test_what_the_store_says_becomes_what_sdks_repeat(error, status, name, has_retry_after):
     body = b'{"TableName":"things","Key":{"p":{"S":"k"}}}'
 
     async def ask():
@@ -174,7 +174,7 @@ def test_what_the_store_says_becomes_what_sdks_repeat(error, status, name, patie
     reply = asyncio.run(ask())
     assert reply.status == status
     assert json.loads(reply.body)["__type"].endswith(f"#{name}")
-    assert (reply.retry_after_ms is not None) is patience
+    assert (reply.retry_after_ms is not None) is has_retry_after
 
 
 def large(**more):

@@ -52,7 +52,7 @@ def test_concurrent_closes_all_return_after_the_one_shutdown():
     assert len(core.closed_with) == 1
 
 
-def test_patience_that_runs_out_makes_the_end_come_at_once():
+def test_a_timeout_that_runs_out_makes_the_end_come_at_once():
     core = FakeCore(close_takes_s=FOR_EVER_S)
     lifecycle = Lifecycle(core, FOR_EVER_S)
     lifecycle.close(timeout=0.05)

@@ -130,7 +130,7 @@ def test_messages_to_an_unconnected_peer_are_dropped_counted_and_reported_once()
     assert one.statistics(2)["dropped_messages"] == 3
 
 
-def test_a_full_queue_drops_and_reports_once_for_each_spell() -> None:
+def test_a_full_queue_drops_and_reports_once_for_each_overflow() -> None:
     one, host = endpoint(1, max_queued_bytes=1 << 20), RawHost()
     one.add_peer(2, "127.0.0.1", host.port)
     peer = host.welcome(one)

@@ -262,7 +262,7 @@ NUMBERS = "0 -0 1 -1 1.5 0.1 1/3 1e15 1e16 1e17 1e20 -1e20 1e-7 2^53 2^63 1/0 0/
 
 
 @pytest.mark.parametrize("number", NUMBERS.split())
-def test_a_number_is_spelled_the_same_way(both: Comparison, number: str):
+def test_a_number_is_encoded_the_same_way(both: Comparison, number: str):
     both.call(b"EVAL", f"redis.call('set', 'n', {number}) return redis.call('get', 'n')".encode(), b"0")
 
 

@@ -15,7 +15,7 @@ from tenure._net.resp cimport (
     RESP_ERROR, RESP_MEMORY, RESP_MORE, RESP_REQUEST, RespArgument, RespLimits, RespParser, RespState, emit_array, emit_bulk,
     resp_format, resp_integer, resp_next, resp_parse, resp_release, resp_wanted,
 )
-from tenure._redis.call cimport parse_integer, spell_integer
+from tenure._redis.call cimport encode_integer, parse_integer
 from tenure._store.node cimport Key
 
 cdef enum:
@@ -49,7 +49,7 @@ cdef const char* check_number(const char* text, size_t size) noexcept nogil:
         return b"a request and the store read a number differently"
     if size and resp_integer(text, size, &one):
         count = resp_format(one, written)
-        if count != size or memcmp(written, text, size) != 0 or spell_integer(one, again) != count:
+        if count != size or memcmp(written, text, size) != 0 or encode_integer(one, again) != count:
             return b"a number is not written as it was read"
     return NULL
 

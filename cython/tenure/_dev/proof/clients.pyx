@@ -139,11 +139,11 @@ cdef bint choose(World* w, Client* client, bint reader, Call* call) noexcept nog
     if (call.kind != OP_GET and client.wrote_at != 0 and w.count > 1
             and random_below(rng, 100) < w.profile.probe_percent):
         call.target = (client.wrote_at + <int32_t>random_below(rng, w.count - 1)) % w.count     # any other member
-    call.deadline_ns = w.now_ns + patience(w, rng)
+    call.deadline_ns = w.now_ns + draw_timeout_ns(w, rng)
     return True
 
 
-cdef int64_t patience(const World* w, uint64_t* rng) noexcept nogil:
+cdef int64_t draw_timeout_ns(const World* w, uint64_t* rng) noexcept nogil:
     return random_between(rng, w.profile.client_timeout_ns // 4, w.profile.client_timeout_ns)
 
 
@@ -251,7 +251,7 @@ cdef bint try_again(World* w, int32_t at) noexcept nogil:
     client.attempts += 1
     client.target = <int32_t>random_below(&row.rng, w.count)
     send(w, client.operation, client.target)
-    client.deadline_ns = w.now_ns + patience(w, &row.rng)
+    client.deadline_ns = w.now_ns + draw_timeout_ns(w, &row.rng)
     watch(w, at)
     return True
 

@@ -35,7 +35,7 @@ cdef enum:
     REST = 0                    # what a holder is doing, or what it asks for
     HOLDS = 4
     FOR_EVER_MS = 0x10000000000000
-    PATIENCE_MS = 300
+    TIMEOUT_MS = 300
     MAX_HELD_NS = 20000000
     MAX_AT_ONCE = 64           # records that a watcher reads in a step
     BANK = 2                    # the bank's database
@@ -131,7 +131,7 @@ cdef Blob* lock_request(const Holder* mine) noexcept nogil:
         put_bytes(&out, name)
         put_number(&out, mine.name)
         put_number(&out, FOR_EVER_MS)
-        put_number(&out, PATIENCE_MS)
+        put_number(&out, TIMEOUT_MS)
         request = blob_new(out.data, <uint32_t>out.size)
     out.release()
     return request

@@ -45,7 +45,7 @@ from tenure._storage.snapshot_file cimport SnapshotBytes
 cdef enum:
     CHUNK_BYTES = 256 << 10
     ASK_AGAIN_NS = 500000000
-    MAX_PATIENCE_NS = 10000000000
+    MAX_RETRY_TIMEOUT_NS = 10000000000
     SILENT_NS = 3000000000
     KEEP_NS = 60000000000
 
@@ -302,7 +302,7 @@ cdef bint transfer_hold(Member* m, const Message* message, int64_t monotonic_ns)
     memset(&t.held.entries, 0, sizeof(t.held.entries))
     t.held.snapshot = copy
     t.receiving = True
-    t.patience_ns = ASK_AGAIN_NS
+    t.retry_timeout_ns = ASK_AGAIN_NS
     if not t.storing and t.left_index != 0:
         find_partial_download(m)
         t.left_index = 0
@@ -378,8 +378,8 @@ cdef void store_chunk(
         t.storing = True
         # A chunk that was requested twice took longer than the time since the last request, and its second copy delays
         # the next chunk. So the timeout must shrink by less than the repetition has added, or every chunk is sent twice.
-        t.patience_ns = max(2 * (monotonic_ns - t.asked_ns), t.patience_ns * 3 // 4)
-        t.patience_ns = min(max(t.patience_ns, <int64_t>ASK_AGAIN_NS), <int64_t>MAX_PATIENCE_NS)
+        t.retry_timeout_ns = max(2 * (monotonic_ns - t.asked_ns), t.retry_timeout_ns * 3 // 4)
+        t.retry_timeout_ns = min(max(t.retry_timeout_ns, <int64_t>ASK_AGAIN_NS), <int64_t>MAX_RETRY_TIMEOUT_NS)
     else:
         snapshot_job_free(job)
 
@@ -497,8 +497,8 @@ cdef void watch_download(Member* m, int64_t monotonic_ns) noexcept nogil:
     if committed >= t.held.snapshot.index:
         forget(m)               # the entries came after all
         free_held(t)
-    elif monotonic_ns - t.asked_ns > t.patience_ns:
-        t.patience_ns = min(2 * t.patience_ns, <int64_t>MAX_PATIENCE_NS)
+    elif monotonic_ns - t.asked_ns > t.retry_timeout_ns:
+        t.retry_timeout_ns = min(2 * t.retry_timeout_ns, <int64_t>MAX_RETRY_TIMEOUT_NS)
         ask(m, True, monotonic_ns)
     elif monotonic_ns - t.told_ns > ASK_AGAIN_NS:
         ask(m, False, monotonic_ns)

@@ -3,7 +3,7 @@
 from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport strlen
 
-from tenure._redis.blocked cimport still_lacks, take_patience, wait_for
+from tenure._redis.blocked cimport still_lacks, take_timeout, wait_for
 from tenure._redis.call cimport (
     FLAG_BLOCKING, FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_NO_SCRIPT, FLAG_WRITE, GROUP_LIST,
     GROUP_SORTED_SET, Call, find_typed, parse_integer, reply_array, reply_bulk, reply_nil, reply_nil_array,
@@ -55,7 +55,7 @@ cdef void pop(Call* c, Type type, const char* name) noexcept nogil:
     cdef int64_t timeout_ms
     cdef Key arguments[2]
     cdef size_t inside
-    if not take_patience(c, c.arguments[last], &timeout_ms):
+    if not take_timeout(c, c.arguments[last], &timeout_ms):
         return
     i = first_with_something(c, 1, last, type, &refused)
     if refused:
@@ -96,7 +96,7 @@ cdef void pop_several(Call* c, const char* name) noexcept nogil:
     """Its arguments are the timeout, followed by those of the non-blocking form."""
     cdef size_t before = c.reply.size
     cdef int64_t timeout_ms, keys
-    if not take_patience(c, c.arguments[1], &timeout_ms):
+    if not take_timeout(c, c.arguments[1], &timeout_ms):
         return
     make(c, name, c.arguments + 1, c.count - 1)
     if is_refused(c, before) or not parse_integer(c.arguments[2], &keys):
@@ -120,7 +120,7 @@ cdef void move(Call* c, const char* name) noexcept nogil:
     """Its arguments are those of the non-blocking form, followed by the timeout."""
     cdef bint refused = False
     cdef int64_t timeout_ms
-    if not take_patience(c, c.arguments[c.count - 1], &timeout_ms):
+    if not take_timeout(c, c.arguments[c.count - 1], &timeout_ms):
         return
     if first_with_something(c, 1, 2, TYPE_LIST, &refused) == 2:
         if not wait_for(c, c.arguments + 1, 1, timeout_ms, False, NO_NOTE):

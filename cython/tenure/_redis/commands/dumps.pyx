@@ -6,8 +6,8 @@ from libc.string cimport memcpy, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
-    FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, changed, date_of_time, find_key, is_word, parse_float,
-    reply_bulk, reply_error, reply_nil, reply_ok, reply_syntax, spell_integer, take_integer, time_of_date,
+    FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, changed, date_of_time, encode_integer, find_key,
+    is_word, parse_float, reply_bulk, reply_error, reply_nil, reply_ok, reply_syntax, take_integer, time_of_date,
 )
 from tenure._redis.commands.field_expiry cimport latest_field_date, may_expire_fields
 from tenure._redis.commands.lists cimport push_one
@@ -221,7 +221,7 @@ cdef bint read_integers(Reading* r, Restoring* t) noexcept nogil:
     all.bad = all.bad or (width != 2 and width != 4 and width != 8)
     one.bytes = text
     while fits and count and not all.bad:
-        one.size = spell_integer(<int64_t>(read_little(&all, width) << (64 - 8 * width)) >> (64 - 8 * width), text)
+        one.size = encode_integer(<int64_t>(read_little(&all, width) << (64 - 8 * width)) >> (64 - 8 * width), text)
         fits = all.bad or put_one(t, TYPE_SET, one, NOTHING)
         count -= 1
     r.bad = r.bad or all.bad

@@ -11,12 +11,12 @@ from tenure._redis.call cimport (
     take_float, take_integer,
 )
 from tenure._redis.commands.sorted_sets cimport Adding, add_all
-from tenure._redis.encodings.floats cimport FLOAT_BYTES, spell_long
+from tenure._redis.encodings.floats cimport FLOAT_BYTES, encode_long_double
 from tenure._redis.encodings.geohash cimport (
     MAX_CELLS, Cell, Point, cells_around, distance_between, is_on_the_map, latitude_distance, point_at, point_geohash,
     point_score,
 )
-from tenure._redis.encodings.scored cimport SCORE_BYTES, Scored, member_of, score_of, score_order, spell_order, store_scored
+from tenure._redis.encodings.scored cimport SCORE_BYTES, Scored, encode_order, member_of, score_of, score_order, store_scored
 from tenure._redis.table cimport declare
 from tenure._store.elements cimport TYPE_SORTED_SET, Element, Walk, element_find, walk_element, walk_next, walk_seek
 from tenure._store.node cimport Item, Key
@@ -102,10 +102,10 @@ cdef void geoadd(Call* c) noexcept nogil:
 
 cdef void reply_coordinate(Call* c, double degrees) noexcept nogil:
     cdef char text[FLOAT_BYTES]
-    cdef Key spelled
-    spelled.bytes = text
-    spelled.size = <uint32_t>spell_long(degrees, text)
-    reply_number(c, spelled)
+    cdef Key encoded
+    encoded.bytes = text
+    encoded.size = <uint32_t>encode_long_double(degrees, text)
+    reply_number(c, encoded)
 
 
 cdef void reply_point(Call* c, Point point) noexcept nogil:
@@ -116,10 +116,10 @@ cdef void reply_point(Call* c, Point point) noexcept nogil:
 
 cdef void reply_distance(Call* c, double distance) noexcept nogil:
     cdef char text[64]
-    cdef Key spelled
-    spelled.bytes = text
-    spelled.size = <uint32_t>snprintf(text, sizeof(text), b"%.4f", distance)
-    reply_bulk(c, spelled)
+    cdef Key encoded
+    encoded.bytes = text
+    encoded.size = <uint32_t>snprintf(text, sizeof(text), b"%.4f", distance)
+    reply_bulk(c, encoded)
 
 
 cdef void geopos(Call* c) noexcept nogil:
@@ -391,7 +391,7 @@ cdef bint search_cell(Call* c, const Search* s, Cell cell, Vec[Found]* found) no
     cdef Walk w
     begin.bytes = front
     begin.size = SCORE_BYTES
-    spell_order(score_order(<double>cell.first), front)
+    encode_order(score_order(<double>cell.first), front)
     walk_seek(&w, c.base, s.item, begin)
     while walk_element(&w, &element) and score_of(&element) < <double>cell.end:
         if s.any and found.size == <uint64_t>s.limit:

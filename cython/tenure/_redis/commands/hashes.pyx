@@ -4,8 +4,8 @@ from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_HASH, Call, changed, find_typed, parse_integer,
-    reply_array, reply_bulk, reply_error, reply_integer, reply_map, reply_nil, reply_ok, reply_wrong_arity, spell_integer,
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_HASH, Call, changed, encode_integer, find_typed,
+    parse_integer, reply_array, reply_bulk, reply_error, reply_integer, reply_map, reply_nil, reply_ok, reply_wrong_arity,
     take_integer,
 )
 from tenure._redis.commands.collections cimport remove_elements, reply_elements_count, reply_random_elements
@@ -177,7 +177,7 @@ cdef void hincrby(Call* c) noexcept nogil:
     cdef Element element
     cdef Item* item
     cdef int64_t by, value = 0
-    cdef Key spelled
+    cdef Key encoded
     if not take_integer(c, c.arguments[3], &by):
         return
     item = hash_of(c, &refused)
@@ -190,9 +190,9 @@ cdef void hincrby(Call* c) noexcept nogil:
         reply_error(c, b"ERR increment or decrement would overflow")
         return
     value += by
-    spelled.bytes = text
-    spelled.size = spell_integer(value, text)
-    if put_field(c, c.arguments[2], spelled):
+    encoded.bytes = text
+    encoded.size = encode_integer(value, text)
+    if put_field(c, c.arguments[2], encoded):
         reply_integer(c, value)
 
 
@@ -201,7 +201,7 @@ cdef void hincrbyfloat(Call* c) noexcept nogil:
     cdef bint refused
     cdef Element element
     cdef Item* item
-    cdef Key spelled
+    cdef Key encoded
     cdef int size = add_floats(NULL, 0, c.arguments[3].bytes, c.arguments[3].size, text)
     if size <= 0:
         reply_error(c, b"ERR value is not a valid float" if size == 0 else b"ERR value is NaN or Infinity")
@@ -215,10 +215,10 @@ cdef void hincrbyfloat(Call* c) noexcept nogil:
         if size <= 0:
             reply_error(c, b"ERR hash value is not a float" if size == 0 else b"ERR increment would produce NaN or Infinity")
             return
-    spelled.bytes = text
-    spelled.size = <uint32_t>size
-    if put_field(c, c.arguments[2], spelled):
-        reply_bulk(c, spelled)
+    encoded.bytes = text
+    encoded.size = <uint32_t>size
+    if put_field(c, c.arguments[2], encoded):
+        reply_bulk(c, encoded)
 
 
 cdef void hrandfield(Call* c) noexcept nogil:

@@ -6,8 +6,9 @@ OBJECT ENCODING names the encoding that Redis would choose with its defaults, si
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 
 from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_READ, FLAG_SHOWS_USE, GROUP_GENERIC, GROUP_SERVER, Call, date_of_time, is_word, parse_integer, peek_key,
-    reply_array, reply_bulk, reply_error, reply_integer, reply_nil, reply_syntax, reply_text, spell_integer, take_integer,
+    FLAG_FAST, FLAG_READ, FLAG_SHOWS_USE, GROUP_GENERIC, GROUP_SERVER, Call, date_of_time, encode_integer, is_word,
+    parse_integer, peek_key, reply_array, reply_bulk, reply_error, reply_integer, reply_nil, reply_syntax, reply_text,
+    take_integer,
 )
 from tenure._redis.table cimport declare, reply_help
 from tenure._store.elements cimport (
@@ -146,10 +147,10 @@ cdef enum:
 
 cdef void reply_digits(Call* c, int64_t number) noexcept nogil:
     cdef char digits[32]
-    cdef Key spelled
-    spelled.bytes = digits
-    spelled.size = spell_integer(number, digits)
-    reply_bulk(c, spelled)
+    cdef Key encoded
+    encoded.bytes = digits
+    encoded.size = encode_integer(number, digits)
+    reply_bulk(c, encoded)
 
 
 cdef void time(Call* c) noexcept nogil:

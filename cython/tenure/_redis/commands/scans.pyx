@@ -9,8 +9,8 @@ from libc.string cimport memcmp, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport (
-    FLAG_DANGEROUS, FLAG_READ, GROUP_GENERIC, GROUP_HASH, GROUP_SET, GROUP_SORTED_SET, Call, confirm_time, find_typed,
-    has_expired, is_word, parse_unsigned, reply_array, reply_bulk, reply_error, reply_nil, reply_syntax, spell_float,
+    FLAG_DANGEROUS, FLAG_READ, GROUP_GENERIC, GROUP_HASH, GROUP_SET, GROUP_SORTED_SET, Call, confirm_time, encode_float,
+    find_typed, has_expired, is_word, parse_unsigned, reply_array, reply_bulk, reply_error, reply_nil, reply_syntax,
     take_integer, type_name,
 )
 from tenure._redis.encodings.scan_cursors cimport scan_cursor, scan_seek
@@ -199,11 +199,11 @@ cdef bint take_options(Call* c, uint32_t i, bint keys, Scan* s) noexcept nogil:
 
 cdef void reply_cursor(Call* c, uint64_t cursor) noexcept nogil:
     cdef char text[24]
-    cdef Key spelled
-    spelled.bytes = text
-    spelled.size = <uint32_t>snprintf(text, sizeof(text), b"%llu", <unsigned long long>cursor)
+    cdef Key encoded
+    encoded.bytes = text
+    encoded.size = <uint32_t>snprintf(text, sizeof(text), b"%llu", <unsigned long long>cursor)
     reply_array(c, 2)
-    reply_bulk(c, spelled)
+    reply_bulk(c, encoded)
 
 
 cdef void scan(Call* c) noexcept nogil:
@@ -278,7 +278,7 @@ cdef void reply_elements(Call* c, const Item* item, const Vec[Element]* found, b
         if item.type == TYPE_HASH and not no_values:
             reply_bulk(c, found.data[i].value)
         elif item.type == TYPE_SORTED_SET:
-            score.size = spell_float(score_of(&found.data[i]), text)
+            score.size = encode_float(score_of(&found.data[i]), text)
             reply_bulk(c, score)
 
 

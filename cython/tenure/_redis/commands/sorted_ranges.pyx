@@ -9,7 +9,8 @@ from tenure._redis.call cimport (
     read_typed, reply_error, reply_integer, reply_syntax, take_integer,
 )
 from tenure._redis.encodings.scored cimport (
-    SCORE_BYTES, Scored, member_of, reply_scored, reply_scored_header, score_of, score_order, spell_order, store_scored,
+    SCORE_BYTES, Scored, encode_order, member_of, reply_scored, reply_scored_header, score_of, score_order,
+    store_scored,
 )
 from tenure._redis.table cimport declare
 from tenure._store.effects cimport drop_range
@@ -132,7 +133,7 @@ cdef uint64_t rank_of(Call* c, const Item* item, RangeBy by, const Bound* bound,
     cdef Key key
     if by == BY_MEMBER:
         return rank_of_member(c, item, bound, behind)
-    spell_order(score_order(bound.score) + behind, front)
+    encode_order(score_order(bound.score) + behind, front)
     key.bytes = front
     key.size = SCORE_BYTES
     return elements_below(c.base, item, key)

@@ -4,9 +4,9 @@ from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 
 from tenure._redis.call cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_STRING, Call, changed, find_key, find_typed, is_word,
-    parse_integer, peek_key, read_typed, reply_array, reply_bulk, reply_error, reply_integer, reply_nil,
-    reply_not_an_integer, reply_ok, reply_syntax, reply_wrong_arity, spell_integer, string_of, take_integer,
+    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_WRITE, GROUP_STRING, Call, changed, encode_integer, find_key,
+    find_typed, is_word, parse_integer, peek_key, read_typed, reply_array, reply_bulk, reply_error, reply_integer,
+    reply_nil, reply_not_an_integer, reply_ok, reply_syntax, reply_wrong_arity, string_of, take_integer,
 )
 from tenure._redis.commands.expiry cimport EXPIRY_EX, EXPIRY_NONE, EXPIRY_PX, ExpiryWord, expire_at, expiry_word, take_end
 from tenure._redis.encodings.floats cimport FLOAT_BYTES, add_floats
@@ -274,7 +274,7 @@ cdef bint add_to(Call* c, Key key, int64_t by, int64_t* total, int64_t* end_ms) 
     cdef bint refused
     cdef Item* item = find_typed(c, key, TYPE_STRING, &refused)
     cdef int64_t value = 0
-    cdef Key spelled
+    cdef Key encoded
     if refused:
         return False
     if item != NULL and not parse_integer(string_of(c, item), &value):
@@ -286,9 +286,9 @@ cdef bint add_to(Call* c, Key key, int64_t by, int64_t* total, int64_t* end_ms) 
     total[0] = value + by
     if item != NULL and end_of(item) != NEVER:
         end_ms[0] = end_of(item)
-    spelled.bytes = text
-    spelled.size = spell_integer(total[0], text)
-    return changed(c, put_string(&c.store.head, c.database, key, end_ms[0], spelled))
+    encoded.bytes = text
+    encoded.size = encode_integer(total[0], text)
+    return changed(c, put_string(&c.store.head, c.database, key, end_ms[0], encoded))
 
 
 cdef void add(Call* c, int64_t by) noexcept nogil:
@@ -344,7 +344,7 @@ cdef void incrbyfloat(Call* c) noexcept nogil:
     cdef char text[FLOAT_BYTES]
     cdef bint refused
     cdef Item* item = find_typed(c, c.arguments[1], TYPE_STRING, &refused)
-    cdef Key value = string_of(c, item), spelled
+    cdef Key value = string_of(c, item), encoded
     cdef int size
     if refused:
         return
@@ -353,10 +353,10 @@ cdef void incrbyfloat(Call* c) noexcept nogil:
     if size <= 0:
         reply_error(c, b"ERR value is not a valid float" if size == 0 else b"ERR increment would produce NaN or Infinity")
         return
-    spelled.bytes = text
-    spelled.size = <uint32_t>size
-    if changed(c, put_string(&c.store.head, c.database, c.arguments[1], end_of(item) if item != NULL else NEVER, spelled)):
-        reply_bulk(c, spelled)
+    encoded.bytes = text
+    encoded.size = <uint32_t>size
+    if changed(c, put_string(&c.store.head, c.database, c.arguments[1], end_of(item) if item != NULL else NEVER, encoded)):
+        reply_bulk(c, encoded)
 
 
 declare(b"append", append, 3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST, 1, 1, 1, GROUP_STRING, b"2.0.0", b"Appends to a string.")

@@ -31,13 +31,13 @@ from tenure._net.tls cimport (
     TLS_IN_THE_CLEAR, TLS_SECURE, stream_drained, stream_receive, stream_send, tls_free, tls_goodbye, tls_wants_writable,
 )
 from tenure._redis.connections.addresses cimport MemberAddress, addresses_in, addresses_leader
-from tenure._redis.connections.audience cimport listeners_free, listeners_new
 from tenure._redis.connections.authentication cimport forget_user, greet, notice_users
 from tenure._redis.connections.client_directory cimport directory_add, directory_remove
 from tenure._redis.connections.dispatch cimport handle_request
 from tenure._redis.connections.monitors cimport stop_monitoring, tell_monitor
 from tenure._redis.connections.pauses cimport resume_clients
 from tenure._redis.connections.replies cimport op_new, op_refuse, ops_drain, ops_drainable, ops_forget
+from tenure._redis.connections.subscribers cimport listeners_free, listeners_new
 from tenure._redis.connections.wording cimport error
 from tenure._redis.connections.statistics cimport COUNT_NS, count_command, count_up, statistics_free, statistics_new
 from tenure._redis.connections.subscriptions cimport tell_switch, unsubscribe_all

@@ -30,7 +30,6 @@ from tenure._redis.connections.addresses cimport (
     MemberAddress, addresses_equal, addresses_in, addresses_leader, addresses_new, book_data, book_greet, book_release,
     is_connected,
 )
-from tenure._redis.connections.audience cimport audience_free, audience_new, audience_news
 from tenure._redis.connections.authentication cimport notice_users
 from tenure._redis.connections.clients cimport (
     client_new, set_option, side_admit, side_close, side_flush, side_free, side_learn_addresses, side_new, side_on_event,
@@ -40,7 +39,8 @@ from tenure._redis.connections.client_directory cimport directory_free, director
 from tenure._redis.connections.monitor_lines cimport monitors_free, monitors_new
 from tenure._redis.connections.ops cimport ops_end, ops_release, ops_submit, ops_tick, ops_waiting, ops_wake_polls
 from tenure._redis.connections.slow_commands cimport slow_commands_free, slow_commands_new
-from tenure._redis.connections.subscriptions cimport front_listen, hear, learn_audience, tell_audience
+from tenure._redis.connections.subscribers cimport subscribers_free, subscribers_new, subscribers_news
+from tenure._redis.connections.subscriptions cimport front_listen, hear, learn_subscribers, report_subscribers
 from tenure._redis.connections.threads cimport (
     threads_admit, threads_answer, threads_close, threads_end, threads_free, threads_have_mail, threads_least_loaded,
     threads_note_news, threads_open, threads_start, threads_take, threads_tell_news, threads_tell_addresses, threads_wake,
@@ -194,10 +194,10 @@ cdef Front* front_open(
     f.groups = context.groups
     f.token_tag = FIRST_FRONT_TAG + context.number
     f.address_kind = front_data_kind(context, 0)
-    f.audience_kind = front_data_kind(context, 1)
+    f.subscribers_kind = front_data_kind(context, 1)
     f.member_id = context.member.raft.config.id
     f.store = store_retain(store)
-    f.audience = audience_new()
+    f.subscribers = subscribers_new()
     f.slow = slow_commands_new()
     f.monitors = monitors_new()
     f.orders = front_orders_new()
@@ -213,7 +213,7 @@ cdef Front* front_open(
         f.cluster_name = copy_of(config.name, strlen(config.name))
     f.config.name = f.cluster_name
     if (
-            f.audience != NULL and f.slow != NULL and f.monitors != NULL and f.orders != NULL and front_listen(f)
+            f.subscribers != NULL and f.slow != NULL and f.monitors != NULL and f.orders != NULL and front_listen(f)
             and f.directory != NULL and f.config.address != NULL
             and (config.password == NULL or f.password != NULL) and (config.name == NULL or f.cluster_name != NULL)):
         give_names(f)
@@ -254,7 +254,7 @@ cdef void front_free(void* self) noexcept nogil:
         side_free(f.sides[0])
     free(f.sides)
     front_gauges_free(f.noted)
-    audience_free(f.audience)
+    subscribers_free(f.subscribers)
     slow_commands_free(f.slow)
     monitors_free(f.monitors)
     front_orders_free(f.orders)
@@ -342,14 +342,14 @@ cdef void tell_addresses(Front* f) noexcept nogil:
 
 cdef bint tell_news(Front* f) noexcept nogil:
     """True: some must wait for room."""
-    cdef uint32_t news = audience_news(f.audience).load(memory_order_acquire)     # acquire: see audience_change
+    cdef uint32_t news = subscribers_news(f.subscribers).load(memory_order_acquire)     # acquire: see subscribers_change
     if f.news.size:
         hear(f.sides[0], f.news.data, f.news.size)
         threads_note_news(f)
         f.news.clear()
-    if news != f.audience_told:
-        f.audience_told = news
-        tell_audience(f, 0)
+    if news != f.subscribers_reported:
+        f.subscribers_reported = news
+        report_subscribers(f, 0)
     return has_threads(f) and threads_tell_news(f)
 
 
@@ -403,14 +403,14 @@ cdef void front_end(void* self) noexcept nogil:
 cdef void front_reached(void* self, uint64_t peer) noexcept nogil:
     cdef Front* f = <Front*>self
     book_greet(&f.book, f.transport, f.address_kind, peer)
-    tell_audience(f, peer)
+    report_subscribers(f, peer)
 
 
 cdef void front_data(void* self, uint64_t peer, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil:
     if kind == 0:
         book_data(&(<Front*>self).book, peer, bytes, size)
     elif kind == 1:
-        learn_audience(<Front*>self, peer, bytes, size)
+        learn_subscribers(<Front*>self, peer, bytes, size)
 
 
 cdef void front_let_go(void* self) noexcept nogil:

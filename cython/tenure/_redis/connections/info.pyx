@@ -17,8 +17,8 @@ from tenure._net.resp cimport emit_text
 from tenure._raft.types cimport LEADER
 from tenure._redis.commands.pubsub cimport TO_CHANNEL, TO_PATTERN, TO_SHARD
 from tenure._redis.connections.addresses cimport MemberAddress, AddressTable, addresses_in, addresses_leader, addresses_of
-from tenure._redis.connections.audience cimport audience_each, audience_trackers
 from tenure._redis.connections.operator_commands cimport resident_bytes
+from tenure._redis.connections.subscribers cimport subscribers_each, subscribers_trackers
 from tenure._redis.connections.wording cimport is_word, put_field, put_number, put_text
 from tenure._redis.connections.sentinel cimport role_of
 from tenure._redis.connections.statistics cimport (
@@ -94,7 +94,7 @@ cdef void count_name(void* context, const char* name, size_t size, uint64_t clie
 
 cdef int64_t subscribed_names(const Front* f, uint32_t kind) noexcept nogil:
     cdef int64_t count = 0
-    audience_each(f.audience, kind, NULL, 0, count_name, &count)
+    subscribers_each(f.subscribers, kind, NULL, 0, count_name, &count)
     return count
 
 
@@ -342,7 +342,7 @@ cdef bint put_info(ClientSide* s, Vec[char]* text, const Key* arguments, uint32_
             and put_field(text, b"maxclients", f.config.max_clients)
             # relaxed: statistics
             and put_field(text, b"blocked_clients", <int64_t>f.gauges.blocked.load(memory_order_relaxed))
-            and put_field(text, b"tracking_clients", audience_trackers(f.audience).load(memory_order_relaxed))
+            and put_field(text, b"tracking_clients", subscribers_trackers(f.subscribers).load(memory_order_relaxed))
         )
     if wanted(arguments, count, b"memory"):
         enough = enough and put_memory(text, f)

@@ -11,7 +11,7 @@ from libc.stdint cimport int32_t, uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
 from tenure._redis.connections.addresses cimport MemberAddress
-from tenure._redis.connections.types cimport Audience, Client, ClientSide, Front, Listeners
+from tenure._redis.connections.types cimport Client, ClientSide, Front, Listeners, Subscribers
 from tenure._store.node cimport Key
 
 # ---- the thread of the client's side. False without memory.
@@ -36,5 +36,5 @@ cdef void tell_switch(ClientSide* s, const MemberAddress* old, const MemberAddre
 
 cdef bint front_listen(Front* f) noexcept nogil                    # registers with the store; False without memory
 # peer 0: changes, to all peers; else everything, to that peer
-cdef void tell_audience(Front* f, uint64_t peer) noexcept nogil
-cdef void learn_audience(Front* f, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil
+cdef void report_subscribers(Front* f, uint64_t peer) noexcept nogil
+cdef void learn_subscribers(Front* f, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil

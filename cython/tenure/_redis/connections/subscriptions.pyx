@@ -9,9 +9,9 @@ from tenure._net.resp cimport emit_array, emit_bulk, emit_integer, emit_nil, emi
 from tenure._net.transport cimport transport_send_data
 from tenure._redis.commands.pubsub cimport TO_ALL_KEYS, TO_CHANNEL, TO_KEY, TO_PATTERN, TO_SHARD
 from tenure._redis.connections.addresses cimport MemberAddress, AddressTable, addresses_in, addresses_of
-from tenure._redis.connections.audience cimport (
-    audience_change, audience_each, audience_forget, audience_set, audience_tell, audience_trackers, listeners_add,
-    listeners_each, listeners_remove,
+from tenure._redis.connections.subscribers cimport (
+    listeners_add, listeners_each, listeners_remove, subscribers_change, subscribers_each, subscribers_forget,
+    subscribers_report, subscribers_set, subscribers_trackers,
 )
 from tenure._redis.connections.wording cimport bulk_text, error, is_word, keeps_up, pushed, unknown_subcommand, wrong_arity
 from tenure._redis.connections.tracking cimport invalidate_all_caches, invalidate_key, send_broadcasts, take_author_mark
@@ -83,8 +83,8 @@ cdef bint add(ClientSide* s, Client* c, const Key* name, uint32_t kind) noexcept
     if not c.subscriptions.push(one):
         free(copy)
         return False
-    return listeners_add(s.listeners, kind, copy, name.size, c) and audience_change(
-        s.front.audience, own_id(s), kind, copy, name.size, 1)
+    return listeners_add(s.listeners, kind, copy, name.size, c) and subscribers_change(
+        s.front.subscribers, own_id(s), kind, copy, name.size, 1)
 
 
 cdef Subscription take(ClientSide* s, Client* c, size_t at) noexcept nogil:
@@ -92,7 +92,7 @@ cdef Subscription take(ClientSide* s, Client* c, size_t at) noexcept nogil:
     cdef Subscription one = c.subscriptions.data[at]
     c.subscriptions.remove(at)
     listeners_remove(s.listeners, one.kind, one.name.bytes, one.name.size, c)
-    audience_change(s.front.audience, own_id(s), one.kind, one.name.bytes, one.name.size, -1)
+    subscribers_change(s.front.subscribers, own_id(s), one.kind, one.name.bytes, one.name.size, -1)
     return one
 
 
@@ -190,7 +190,7 @@ cdef bint list_channels(Front* f, Client* c, uint32_t kind, const Key* pattern) 
     memset(&n, 0, sizeof(n))
     n.pattern = pattern
     n.enough = True
-    audience_each(f.audience, kind, NULL, 0, name_one, &n)
+    subscribers_each(f.subscribers, kind, NULL, 0, name_one, &n)
     n.enough = n.enough and emit_array(&c.output, n.count) and emit_raw(&c.output, n.out.data, n.out.size)
     n.out.release()
     return n.enough
@@ -202,7 +202,7 @@ cdef bint count_channels(Front* f, Client* c, uint32_t kind, const Key* names, u
     cdef uint32_t i
     for i in range(count):
         clients = 0
-        audience_each(f.audience, kind, names[i].bytes, names[i].size, add_count, &clients)
+        subscribers_each(f.subscribers, kind, names[i].bytes, names[i].size, add_count, &clients)
         enough = enough and emit_bulk(&c.output, names[i].bytes, names[i].size) and emit_integer(&c.output, clients)
     return enough
 
@@ -225,7 +225,7 @@ cdef bint pubsub(ClientSide* s, Client* c, const Key* arguments, uint32_t count)
     if count > 2:
         return wrong_arity(&c.output, b"pubsub", what.bytes, what.size)
     memset(&n, 0, sizeof(n))
-    audience_each(s.front.audience, TO_PATTERN, NULL, 0, name_one, &n)
+    subscribers_each(s.front.subscribers, TO_PATTERN, NULL, 0, name_one, &n)
     n.out.release()
     return emit_integer(&c.output, n.count)
 
@@ -397,20 +397,20 @@ cdef void add_fitting(void* context, const char* name, size_t size, uint64_t cou
         fitting.count += count
 
 
-cdef uint64_t count_audience(void* self, uint32_t kind, Key channel) noexcept nogil:
+cdef uint64_t count_all_subscribers(void* self, uint32_t kind, Key channel) noexcept nogil:
     cdef Front* f = <Front*>self
     cdef Fitting fitting
     fitting.channel = channel
     fitting.count = 0
-    audience_each(f.audience, kind, channel.bytes, channel.size, add_count, &fitting.count)
+    subscribers_each(f.subscribers, kind, channel.bytes, channel.size, add_count, &fitting.count)
     if kind == TO_CHANNEL:
-        audience_each(f.audience, TO_PATTERN, NULL, 0, add_fitting, &fitting)
+        subscribers_each(f.subscribers, TO_PATTERN, NULL, 0, add_fitting, &fitting)
     return fitting.count
 
 
 cdef bint has_trackers(void* self) noexcept nogil:
     # relaxed: the fence behind every commit orders it (`versions_commit`); a client that is not seen here sees that state
-    return audience_trackers((<Front*>self).audience).load(memory_order_relaxed) != 0
+    return subscribers_trackers((<Front*>self).subscribers).load(memory_order_relaxed) != 0
 
 
 cdef void note_key(void* self, Key key, bint all) noexcept nogil:
@@ -435,7 +435,7 @@ cdef bint front_listen(Front* f) noexcept nogil:
         return False
     listener.self = f
     listener.tell = note_message
-    listener.count = count_audience
+    listener.count = count_all_subscribers
     listener.wants_keys = has_trackers
     listener.touch = note_key
     return store_listen(f.store, &listener)
@@ -451,20 +451,20 @@ cdef void send_counts(Front* f, uint64_t peer, const Vec[char]* counts, bint ane
             memcpy(head, counts.data + at, sizeof(head))
             at += sizeof(head) + head[2]
         transport_send_data(
-            f.transport, peer, f.audience_kind, &flag, 1, counts.data + begin, <uint32_t>(at - begin))
+            f.transport, peer, f.subscribers_kind, &flag, 1, counts.data + begin, <uint32_t>(at - begin))
         flag = FOLLOWS
         begin = at
         if at >= counts.size:
             return
 
 
-cdef void tell_audience(Front* f, uint64_t peer) noexcept nogil:
+cdef void report_subscribers(Front* f, uint64_t peer) noexcept nogil:
     cdef const AddressTable* table = addresses_in(f.sides[0].addresses)
     cdef const MemberAddress* all
     cdef Vec[char] counts
     cdef uint32_t i
     memset(&counts, 0, sizeof(counts))
-    if audience_tell(f.audience, f.member_id, peer != 0, &counts):
+    if subscribers_report(f.subscribers, f.member_id, peer != 0, &counts):
         if peer:
             send_counts(f, peer, &counts, True)
         elif table != NULL and counts.size:
@@ -475,17 +475,17 @@ cdef void tell_audience(Front* f, uint64_t peer) noexcept nogil:
     counts.release()
 
 
-cdef void learn_audience(Front* f, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil:
+cdef void learn_subscribers(Front* f, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil:
     cdef uint32_t head[3]
     cdef size_t at = 1
     if size == 0:
         return
     if bytes[0] == BEGINS_ANEW:
-        audience_forget(f.audience, peer)
+        subscribers_forget(f.subscribers, peer)
     while at + sizeof(head) <= size:
         memcpy(head, bytes + at, sizeof(head))
         at += sizeof(head)
         if head[0] > TO_PATTERN or head[2] > size - at:
             return
-        audience_set(f.audience, peer, head[0], bytes + at, head[2], head[1])
+        subscribers_set(f.subscribers, peer, head[0], bytes + at, head[2], head[1])
         at += head[2]

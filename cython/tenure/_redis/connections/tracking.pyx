@@ -15,10 +15,11 @@ from tenure._net.resp cimport (
     emit_array, emit_bulk, emit_integer, emit_map, emit_nil, emit_raw, emit_set, emit_simple, resp_integer,
 )
 from tenure._redis.commands.pubsub cimport TO_KEY
-from tenure._redis.connections.audience cimport (
-    audience_trackers, listeners_add, listeners_clear, listeners_each, listeners_forget, listeners_has, listeners_leave,
-)
 from tenure._redis.connections.client_directory cimport directory_find, directory_has_mail, directory_post, directory_take_mail
+from tenure._redis.connections.subscribers cimport (
+    listeners_add, listeners_clear, listeners_each, listeners_forget, listeners_has, listeners_leave,
+    subscribers_trackers,
+)
 from tenure._redis.connections.wording cimport bulk_text, error, is_word, keeps_up, pushed, put_text, text_key
 from tenure._redis.connections.types cimport (
     MAX_UNREAD_BYTES, TRACKING_BCAST, TRACKING_BROKEN, TRACKING_NOLOOP, TRACKING_ON, TRACKING_OPTOUT, Tracking,
@@ -296,7 +297,7 @@ cdef void stop_tracking(ClientSide* s, Client* c) noexcept nogil:
         s.tracked -= listeners_leave(s.listeners, TO_KEY, c)
     forget_prefixes(t)
     memset(t, 0, sizeof(Tracking))
-    audience_trackers(s.front.audience).fetch_sub(1, memory_order_relaxed)    # relaxed: a delay only costs work
+    subscribers_trackers(s.front.subscribers).fetch_sub(1, memory_order_relaxed)    # relaxed: a delay only costs work
 
 
 cdef const char* take_redirect(ClientSide* s, Key argument, Tracking* wanted) noexcept nogil:
@@ -395,7 +396,7 @@ cdef bint start_tracking(ClientSide* s, Client* c, Tracking* wanted) noexcept no
         if wanted.flags & TRACKING_BCAST and not s.broadcasts.push(c):
             return False
         # seq_cst: a thread that commits a change that this client does not see yet sees this (`has_trackers`)
-        audience_trackers(s.front.audience).fetch_add(1, memory_order_seq_cst)
+        subscribers_trackers(s.front.subscribers).fetch_add(1, memory_order_seq_cst)
     c.tracking.flags = wanted.flags | TRACKING_ON
     c.tracking.redirect = wanted.redirect
     for i in range(wanted.prefixes.size):

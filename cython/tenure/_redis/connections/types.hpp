@@ -15,7 +15,7 @@
 
 namespace tenure {
 
-struct Audience;
+struct Subscribers;
 struct Directory;
 struct Listeners;
 struct Monitors;

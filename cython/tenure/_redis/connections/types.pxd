@@ -334,7 +334,7 @@ cdef extern from "tenure/_redis/connections/types.hpp" namespace "tenure" nogil:
         Queue news
 
     # Opaque here: their headers are slow to compile, so only the modules that use them include them.
-    cdef cppclass Audience:
+    cdef cppclass Subscribers:
         pass
     cdef cppclass Directory:
         pass
@@ -443,15 +443,15 @@ cdef struct Front:
     OpChain* answered               # by side: on their way to its thread
     uint32_t answered_count         # sides with a chain that is not empty
     uint64_t member_id
-    Audience* audience              # any thread
+    Subscribers* subscribers        # any thread
     SlowCommands* slow              # any thread
     Monitors* monitors              # any thread
     FrontOrders* orders             # any thread
     Directory* directory            # any thread
     uint64_t mark_secret            # random: tells this front end's author marks from all others (tracking.pxd)
     uint64_t author                 # the client whose marked changes are being applied; 0: none of this front end's
-    uint32_t audience_kind          # the kind of data frame that carries subscriber counts
-    uint32_t audience_told          # `news` of it
+    uint32_t subscribers_kind       # the kind of data frame that carries subscriber counts
+    uint32_t subscribers_reported   # `news` of it
     Vec[char] news                  # messages of this pass (subscriptions.pyx)
     Vec[Blob*]* untold              # by side: news for which a thread's queue had no room yet
     AddressBook book                  # the Redis addresses of the other members

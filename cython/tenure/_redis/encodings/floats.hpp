@@ -23,7 +23,7 @@ inline bool read_float(const char* text, std::size_t size, long double* value) {
 }
 
 // How many characters the number takes in `into`, which has room for FLOAT_BYTES.
-inline int spell_long(long double value, char* into) {
+inline int encode_long_double(long double value, char* into) {
     int n = std::snprintf(into, FLOAT_BYTES, "%.17Lf", value);
     while (into[n - 1] == '0') n--;
     if (into[n - 1] == '.') n--;
@@ -36,7 +36,7 @@ inline int add_floats(const char* a, std::size_t a_size, const char* b, std::siz
     long double x = 0, y;
     if ((a_size != 0 && !read_float(a, a_size, &x)) || !read_float(b, b_size, &y)) return 0;
     if (std::isnan(x + y) || std::isinf(x + y)) return -1;
-    return spell_long(x + y, into);
+    return encode_long_double(x + y, into);
 }
 
 }  // namespace tenure

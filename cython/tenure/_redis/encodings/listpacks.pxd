@@ -13,7 +13,7 @@ from tenure._store.node cimport Key
 cdef struct ListpackItem:
     Key bytes                   # null: it is the number
     int64_t number
-    char text[24]               # ... spelled
+    char text[24]               # ... as text
 
 cdef void listpack_begin(Reading* r, Key bytes) noexcept nogil
 cdef bint listpack_next(Reading* r, ListpackItem* item) noexcept nogil  # False at the end, or if it is damaged

@@ -3,7 +3,7 @@
 from libc.stdint cimport uint16_t, uint64_t, uint8_t
 from libc.string cimport memcpy, memmove
 
-from tenure._redis.call cimport parse_integer, spell_integer
+from tenure._redis.call cimport encode_integer, parse_integer
 from tenure._redis.encodings.rdb cimport read_bytes, read_little, reading_begin, write_bytes
 
 cdef enum:
@@ -71,7 +71,7 @@ cdef int64_t listpack_number(Reading* r) noexcept nogil:
 cdef Key listpack_bytes(ListpackItem* item) noexcept nogil:
     cdef Key bytes = item.bytes
     if bytes.bytes == NULL:
-        bytes.size = spell_integer(item.number, item.text)
+        bytes.size = encode_integer(item.number, item.text)
         bytes.bytes = item.text
     return bytes
 

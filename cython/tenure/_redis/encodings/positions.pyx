@@ -18,7 +18,7 @@ cdef int64_t number_of(Key key) noexcept nogil:
     return <int64_t>value if size > 0 else -<int64_t>value
 
 
-cdef void spell(int64_t number, Position* into) noexcept nogil:
+cdef void encode_number(int64_t number, Position* into) noexcept nogil:
     cdef uint64_t value = <uint64_t>(number if number > 0 else -number)
     cdef uint32_t size = 0, i
     cdef uint8_t byte
@@ -32,7 +32,7 @@ cdef void spell(int64_t number, Position* into) noexcept nogil:
 
 
 cdef void position_step(Key key, int64_t step, Position* into) noexcept nogil:
-    spell(number_of(key) + step, into)
+    encode_number(number_of(key) + step, into)
 
 
 cdef inline uint8_t byte_at(Key key, uint32_t at) noexcept nogil:

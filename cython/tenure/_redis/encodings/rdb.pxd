@@ -1,7 +1,7 @@
 """The primitives of RDB, the format in which Redis dumps values.
 
     length     00nnnnnn; 01nnnnnn n8; 80 n32; 81 n64, the highest byte first
-    string     length, bytes; or C0 n8, C1 n16, C2 n32: the number, spelled; or C3, packed length, length, packed (LZF)
+    string     length, bytes; or C0 n8, C1 n16, C2 n32: the number, as text; or C3, packed length, length, packed (LZF)
 
 A reader stops at the end of what it was given, whatever the bytes are, and says `bad`.
 """

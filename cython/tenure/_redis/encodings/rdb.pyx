@@ -4,7 +4,7 @@ from libc.stdint cimport UINT32_MAX, int16_t, int32_t, int8_t
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, memset
 
-from tenure._redis.call cimport spell_integer
+from tenure._redis.call cimport encode_integer
 from tenure._store.changes cimport MAX_VALUE
 from tenure._store.space cimport swapped64
 
@@ -166,7 +166,7 @@ cdef Key read_number(Reading* r, uint8_t kind) noexcept nogil:
     if into == NULL:
         return NOTHING
     string.bytes = into
-    string.size = spell_integer(value, into)
+    string.size = encode_integer(value, into)
     return string
 
 

@@ -31,7 +31,7 @@ cdef inline Key member_of(const Element* element) noexcept nogil:
 cdef double score_of(const Element* element) noexcept nogil
 # A number that orders as scores do; `into`: the 8 bytes of one.
 cdef uint64_t score_order(double score) noexcept nogil
-cdef void spell_order(uint64_t order, char* into) noexcept nogil
+cdef void encode_order(uint64_t order, char* into) noexcept nogil
 
 # Puts a member into the sorted set of a key. False: there is no room.
 cdef bint put_scored(Call* c, Key key, Key member, double score) noexcept nogil

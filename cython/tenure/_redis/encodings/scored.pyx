@@ -29,7 +29,7 @@ cdef uint64_t score_order(double score) noexcept nogil:
     return ~bits if bits & SIGN else bits | SIGN
 
 
-cdef void spell_order(uint64_t order, char* into) noexcept nogil:
+cdef void encode_order(uint64_t order, char* into) noexcept nogil:
     order = swapped64(order)
     memcpy(into, &order, SCORE_BYTES)
 
@@ -53,7 +53,7 @@ cdef bint put_scored(Call* c, Key key, Key member, double score) noexcept nogil:
         memset(&element, 0, sizeof(element))
     else:
         element.borrow(short_one, sizeof(short_one))
-    spell_order(score_order(score), order)
+    encode_order(score_order(score), order)
     done = changed(c, element.append(order, SCORE_BYTES) and element.append(member.bytes, member.size) and put_element(
         &c.store.head, c.database, key, TYPE_SORTED_SET, Key(element.data, <uint32_t>element.size), NOTHING))
     element.release()

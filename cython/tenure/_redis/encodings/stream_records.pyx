@@ -36,11 +36,11 @@ cdef bint id_step(Id* id, bint back) noexcept nogil:
 
 cdef void reply_id(Call* c, Id id) noexcept nogil:
     cdef char text[48]
-    cdef Key spelled
-    spelled.bytes = text
-    spelled.size = <uint32_t>snprintf(
+    cdef Key encoded
+    encoded.bytes = text
+    encoded.size = <uint32_t>snprintf(
         text, sizeof(text), b"%llu-%llu", <unsigned long long>id.ms, <unsigned long long>id.sequence)
-    reply_bulk(c, spelled)
+    reply_bulk(c, encoded)
 
 
 cdef bint parse_id(Key text, uint64_t sequence, Id* id) noexcept nogil:

@@ -13,7 +13,8 @@ from libc.string cimport memchr, strcmp, strlen
 from tenure._redis.blocked cimport asks_to_wait
 from tenure._redis.call cimport (
     FLAG_GROWS, FLAG_MANY, FLAG_NO_SCRIPT, FLAG_READ, FLAG_SESSION, FLAG_WRITE, GROUP_STREAM, Call, Command, date_of_time,
-    is_word, parse_integer, reply_array, reply_bulk, reply_error, reply_ok, reply_simple, reply_store_full, spell_integer,
+    encode_integer, is_word, parse_integer, reply_array, reply_bulk, reply_error, reply_ok, reply_simple,
+    reply_store_full,
 )
 from tenure._redis.encodings.sha1 cimport sha1_text
 from tenure._redis.keyspace_events cimport announce_command
@@ -50,9 +51,9 @@ cdef void reply_time(Call* c) noexcept nogil:
     cdef Key number
     number.bytes = text
     reply_array(c, 2)
-    number.size = spell_integer(date_of_time(c, c.now_ms) // 1000, text)
+    number.size = encode_integer(date_of_time(c, c.now_ms) // 1000, text)
     reply_bulk(c, number)
-    number.size = spell_integer(date_of_time(c, c.now_ms) % 1000 * 1000, text)
+    number.size = encode_integer(date_of_time(c, c.now_ms) % 1000 * 1000, text)
     reply_bulk(c, number)
 
 
@@ -108,7 +109,7 @@ cdef const char* take_arguments(State* L, Interpreter* i, int count) noexcept no
             into = i.numbers.data + at * NUMBER_BYTES
             i.arguments.data[at].bytes = into
             if -1e15 < value < 1e15 and <double><int64_t>value == value and (value != 0 or 1 / value > 0):
-                i.arguments.data[at].size = spell_integer(<int64_t>value, into)
+                i.arguments.data[at].size = encode_integer(<int64_t>value, into)
             else:
                 i.arguments.data[at].size = <uint32_t>snprintf(into, NUMBER_BYTES, b"%.17g", value)
         else:

@@ -11,7 +11,7 @@ from libc.stdlib cimport strtod
 from libc.string cimport memcmp, strlen
 
 from tenure._core.vec cimport Vec
-from tenure._redis.call cimport spell_integer
+from tenure._redis.call cimport encode_integer
 from tenure._redis.scripting.lua cimport (
     LUA_BOOLEAN, LUA_FUNCTION, LUA_NIL, LUA_NUMBER, LUA_POINTER, LUA_STRING, LUA_TABLE, Function, State, lua, pop,
 )
@@ -97,7 +97,7 @@ cdef void put_number(State* L, Interpreter* i, int at) noexcept nogil:
             return
         snprintf(text, sizeof(text), b"%s", b"nan" if isnan(value) else b"inf" if value > 0 else b"-inf")
     elif -1e14 < value < 1e14 and <double><int64_t>value == value and i.json_precision == DEFAULT_PRECISION and value != 0:
-        put(L, i, text, spell_integer(<int64_t>value, text))        # the same text, but faster
+        put(L, i, text, encode_integer(<int64_t>value, text))       # the same text, but faster
         return
     else:
         snprintf(text, sizeof(text), b"%.*g", i.json_precision, value)

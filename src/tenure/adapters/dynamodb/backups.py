@@ -15,7 +15,7 @@ from tenure.adapters.dynamodb.schema import TABLES, description, save_table, tab
 
 if TYPE_CHECKING:
     from tenure.adapters.dynamodb import shapes
-    from tenure.adapters.dynamodb.operation import Circumstances
+    from tenure.adapters.dynamodb.operation import RequestContext
     from tenure.adapters.dynamodb.schema import Table
     from tenure.adapters.space import Reader, Writer
 
@@ -41,7 +41,7 @@ def described(table: Table) -> dict[str, Any]:
     return {"ContinuousBackupsStatus": status, "PointInTimeRecoveryDescription": recovery}
 
 
-def describe_continuous_backups(request: shapes.OfTable, _: Circumstances) -> Read:
+def describe_continuous_backups(request: shapes.OfTable, _: RequestContext) -> Read:
     """Report the point-in-time recovery setting."""
     name = table_name(request.table_name)
 
@@ -51,7 +51,7 @@ def describe_continuous_backups(request: shapes.OfTable, _: Circumstances) -> Re
     return Read(work)
 
 
-def update_continuous_backups(request: shapes.UpdateContinuousBackups, _: Circumstances) -> Write:
+def update_continuous_backups(request: shapes.UpdateContinuousBackups, _: RequestContext) -> Write:
     """Store the point-in-time recovery setting."""
     name = table_name(request.table_name)
     wanted = request.point_in_time_recovery_specification

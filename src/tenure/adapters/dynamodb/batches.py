@@ -18,7 +18,7 @@ from tenure.adapters.dynamodb.writes import Delete, Put
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from tenure.adapters.dynamodb.operation import Circumstances
+    from tenure.adapters.dynamodb.operation import RequestContext
     from tenure.adapters.dynamodb.shapes import BatchGetItem, BatchWriteItem, KeysAndAttributes, WriteRequest
     from tenure.adapters.dynamodb.writes import ItemWrite
     from tenure.adapters.space import Reader, Writer
@@ -38,7 +38,7 @@ def refuse_duplicates(store_keys: Iterable[bytes], message: str = DUPLICATES) ->
         raise invalid(message)
 
 
-def batch_get_item(request: BatchGetItem, _: Circumstances) -> Read:
+def batch_get_item(request: BatchGetItem, _: RequestContext) -> Read:
     """Read items of several tables. Keys that do not fit into the response are returned as unprocessed."""
     if not request.request_items:
         raise invalid("The requestItems parameter is required for BatchGetItem")
@@ -89,7 +89,7 @@ def remaining(asked: KeysAndAttributes, at: int) -> dict[str, Any]:
     return {name: value for name, value in told.items() if value is not None}
 
 
-def batch_write_item(request: BatchWriteItem, circumstances: Circumstances) -> Write:
+def batch_write_item(request: BatchWriteItem, context: RequestContext) -> Write:
     """Puts and deletes without conditions. Here they happen at one instant, which AWS does not promise."""
     if not request.request_items:
         raise invalid("The requestItems parameter is required for BatchWriteItem")
@@ -110,7 +110,7 @@ def batch_write_item(request: BatchWriteItem, circumstances: Circumstances) -> W
         pending = [write.prepare(writer, know_old=False) for write in writes]
         refuse_duplicates(one.store_key for one in pending)
         for one in pending:
-            one.carry_out(writer, circumstances.now)
+            one.carry_out(writer, context.now)
             bill.add_write(one.table, one.changed)
         return bill.on_many({"UnprocessedItems": {}})
 

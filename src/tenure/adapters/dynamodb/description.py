@@ -9,7 +9,7 @@ from tenure.adapters.dynamodb import keys, values
 from tenure.adapters.dynamodb.schema import few_at_a_time, prefix
 
 if TYPE_CHECKING:
-    from tenure.adapters.dynamodb.operation import Circumstances
+    from tenure.adapters.dynamodb.operation import RequestContext
     from tenure.adapters.dynamodb.schema import Index, KeyNames, Table
     from tenure.adapters.space import Reader
 
@@ -19,15 +19,15 @@ COUNTED = 1000  # the most items that are counted while a client waits
 COUNTS = b"N"
 
 
-def arn(table: str, circumstances: Circumstances) -> str:
+def arn(table: str, context: RequestContext) -> str:
     """A table's ARN."""
-    return f"arn:aws:dynamodb:{circumstances.region}:{circumstances.account}:table/{table}"
+    return f"arn:aws:dynamodb:{context.region}:{context.account}:table/{table}"
 
 
-def stream_arn(table: Table, circumstances: Circumstances) -> str:
+def stream_arn(table: Table, context: RequestContext) -> str:
     """The ARN of a table's stream."""
     assert table.stream is not None
-    return f"{arn(table.name, circumstances)}/stream/{table.stream.label}"
+    return f"{arn(table.name, context)}/stream/{table.stream.label}"
 
 
 def counted(reader: Reader, number: int) -> tuple[int, int]:
@@ -42,13 +42,13 @@ def counted(reader: Reader, number: int) -> tuple[int, int]:
     return len(sizes), sum(sizes)
 
 
-def described(reader: Reader, table: Table, circumstances: Circumstances) -> dict[str, Any]:
+def described(reader: Reader, table: Table, context: RequestContext) -> dict[str, Any]:
     """Return the full description of a table."""
     items, size = counted(reader, table.number)
     told: dict[str, Any] = {
         "TableName": table.name,
         "TableStatus": "ACTIVE",
-        "TableArn": arn(table.name, circumstances),
+        "TableArn": arn(table.name, context),
         "TableId": table.id,
         "CreationDateTime": table.created,
         "KeySchema": key_schema(table.key),
@@ -68,26 +68,26 @@ def described(reader: Reader, table: Table, circumstances: Circumstances) -> dic
             told["SSEDescription"]["KMSMasterKeyArn"] = table.encryption_key
     for kind, everywhere in (("LocalSecondaryIndexes", False), ("GlobalSecondaryIndexes", True)):
         indexes = [
-            described_index(table, index, items, size, circumstances)
+            described_index(table, index, items, size, context)
             for index in table.indexes
             if index.everywhere is everywhere
         ]
         if indexes:
             told[kind] = indexes
     if table.stream is not None:
-        told["LatestStreamArn"] = stream_arn(table, circumstances)
+        told["LatestStreamArn"] = stream_arn(table, context)
         told["LatestStreamLabel"] = table.stream.label
         if table.stream.enabled:
             told["StreamSpecification"] = {"StreamEnabled": True, "StreamViewType": table.stream.view}
     return told
 
 
-def described_as_deleted(table: Table, circumstances: Circumstances) -> dict[str, Any]:
+def described_as_deleted(table: Table, context: RequestContext) -> dict[str, Any]:
     """Return the response of DeleteTable."""
     return {
         "TableName": table.name,
         "TableStatus": "DELETING",
-        "TableArn": arn(table.name, circumstances),
+        "TableArn": arn(table.name, context),
         "TableId": table.id,
         "ProvisionedThroughput": throughput(table.units),
         "ItemCount": 0,
@@ -97,11 +97,11 @@ def described_as_deleted(table: Table, circumstances: Circumstances) -> dict[str
     }
 
 
-def described_index(table: Table, index: Index, items: int, size: int, circumstances: Circumstances) -> dict[str, Any]:
+def described_index(table: Table, index: Index, items: int, size: int, context: RequestContext) -> dict[str, Any]:
     """Describe one index. It reports the table's size, because its entries hold no items."""
     told: dict[str, Any] = {
         "IndexName": index.name,
-        "IndexArn": f"{arn(table.name, circumstances)}/index/{index.name}",
+        "IndexArn": f"{arn(table.name, context)}/index/{index.name}",
         "KeySchema": key_schema(index.key),
         "Projection": {"ProjectionType": index.projection},
         "ItemCount": items,

@@ -14,7 +14,7 @@ from tenure.adapters.dynamodb.values import MAX_ITEM_BYTES, item_size, settle_it
 from tenure.adapters.dynamodb.writes import Delete, Put, UpdateWithin
 
 if TYPE_CHECKING:
-    from tenure.adapters.dynamodb.operation import Circumstances
+    from tenure.adapters.dynamodb.operation import RequestContext
     from tenure.adapters.dynamodb.shapes import DeleteItem, GetItem, PutItem, SingleWrite, UpdateItem
     from tenure.adapters.dynamodb.values import Item
     from tenure.adapters.dynamodb.writes import ItemWrite, Pending
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 __all__ = ["delete_item", "get_item", "put_item", "update_item"]
 
 
-def get_item(request: GetItem, _: Circumstances) -> Read:
+def get_item(request: GetItem, _: RequestContext) -> Read:
     """Read one item, or a projection of it."""
     name = table_name(request.table_name)
     key = settle_item(request.key)
@@ -44,32 +44,30 @@ def get_item(request: GetItem, _: Circumstances) -> Read:
     return Read(work, consistent)
 
 
-def put_item(request: PutItem, circumstances: Circumstances) -> Write:
+def put_item(request: PutItem, context: RequestContext) -> Write:
     """Create or replace an item."""
     item = checked_item(request.item)
     check_returned(request)
     condition = clauses.single_condition(request)
     tell = request.return_values_on_condition_check_failure == "ALL_OLD"
-    return single(request, circumstances, Put(table_name(request.table_name), item, condition, tell))
+    return single(request, context, Put(table_name(request.table_name), item, condition, tell))
 
 
-def delete_item(request: DeleteItem, circumstances: Circumstances) -> Write:
+def delete_item(request: DeleteItem, context: RequestContext) -> Write:
     """Delete an item."""
     key = settle_item(request.key)
     check_returned(request)
     condition = clauses.single_condition(request)
     tell = request.return_values_on_condition_check_failure == "ALL_OLD"
-    return single(request, circumstances, Delete(table_name(request.table_name), key, condition, tell))
+    return single(request, context, Delete(table_name(request.table_name), key, condition, tell))
 
 
-def update_item(request: UpdateItem, circumstances: Circumstances) -> Write:
+def update_item(request: UpdateItem, context: RequestContext) -> Write:
     """Change attributes of an item."""
     key = settle_item(request.key)
     update, condition = clauses.update_and_condition(request)
     tell = request.return_values_on_condition_check_failure == "ALL_OLD"
-    return single(
-        request, circumstances, UpdateWithin(table_name(request.table_name), key, condition, tell, update=update)
-    )
+    return single(request, context, UpdateWithin(table_name(request.table_name), key, condition, tell, update=update))
 
 
 def checked_item(item: object) -> Item:
@@ -86,7 +84,7 @@ def check_returned(request: SingleWrite) -> None:
         raise invalid("ReturnValues can only be ALL_OLD or NONE")
 
 
-def single(request: SingleWrite, circumstances: Circumstances, write: ItemWrite) -> Write:
+def single(request: SingleWrite, context: RequestContext, write: ItemWrite) -> Write:
     """Build the operation for a write outside of a batch or transaction."""
     wanted = request.return_values or "NONE"
     bill_wanted = request.return_consumed_capacity
@@ -94,7 +92,7 @@ def single(request: SingleWrite, circumstances: Circumstances, write: ItemWrite)
 
     def work(writer: Writer) -> Answer:
         pending = write.prepare(writer, know_old=know_old)
-        pending.carry_out(writer, circumstances.now)
+        pending.carry_out(writer, context.now)
         answer: Answer = {}
         if wanted != "NONE" and (attributes := returned(wanted, write, pending)):
             answer["Attributes"] = attributes

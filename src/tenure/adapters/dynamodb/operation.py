@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from tenure.adapters.space import Reader, Writer
 
-__all__ = ["Answer", "Circumstances", "Read", "Write"]
+__all__ = ["Answer", "Read", "RequestContext", "Write"]
 
 Answer: TypeAlias = dict[str, Any]
 
@@ -31,7 +31,7 @@ class Write(NamedTuple):
     work: Callable[[Writer], Answer]
 
 
-class Circumstances(NamedTuple):
+class RequestContext(NamedTuple):
     """The context of an operation, besides its request."""
 
     now: float

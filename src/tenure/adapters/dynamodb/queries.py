@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from tenure.adapters.dynamodb.expressions.conditions import Predicate
     from tenure.adapters.dynamodb.expressions.path_tree import Branch
-    from tenure.adapters.dynamodb.operation import Circumstances
+    from tenure.adapters.dynamodb.operation import RequestContext
     from tenure.adapters.dynamodb.schema import Index, Table
     from tenure.adapters.dynamodb.shapes import Query, Reading, Scan
     from tenure.adapters.dynamodb.values import Item
@@ -41,7 +41,7 @@ OUTSIDE = "The provided starting key is outside query boundaries based on provid
 OTHER_SEGMENT = "Invalid ExclusiveStartKey. Please use ExclusiveStartKey with correct Segment"
 
 
-def query(request: Query, _: Circumstances) -> Read:
+def query(request: Query, _: RequestContext) -> Read:
     """Items of one partition, in the order of their sort keys."""
     old = {"KeyConditions": request.key_conditions, "QueryFilter": request.query_filter}
     asked = Asked(request, old, {"KeyConditionExpression": request.key_condition_expression})
@@ -74,7 +74,7 @@ def query(request: Query, _: Circumstances) -> Read:
     return asked.read(bounds, backwards=request.scan_index_forward is False)
 
 
-def scan(request: Scan, _: Circumstances) -> Read:
+def scan(request: Scan, _: RequestContext) -> Read:
     """Items of a table or of one of its segments; those of one partition stay together, in order."""
     asked = Asked(request, {"ScanFilter": request.scan_filter}, {})
     asked.filter(request.scan_filter)

@@ -18,7 +18,7 @@ from tenure import errors
 from tenure.adapters.dynamodb import backups, batches, items, queries, shapes, streams, tables, transactions
 from tenure.adapters.dynamodb.deduplication import Parts, answered_once, tokened_once
 from tenure.adapters.dynamodb.errors import ApiError
-from tenure.adapters.dynamodb.operation import Circumstances, Read, Write
+from tenure.adapters.dynamodb.operation import Read, RequestContext, Write
 from tenure.adapters.space import StoreSpace
 from tenure.store import Store
 
@@ -30,7 +30,7 @@ __all__ = ["STREAMS", "TARGET", "Reply", "Service", "date", "refusal", "space_of
 logger = logging.getLogger("tenure.dynamodb")
 
 T = TypeVar("T")
-Prepare = Callable[[Any, Circumstances], "Read | Write | dict[str, Any]"]
+Prepare = Callable[[Any, RequestContext], "Read | Write | dict[str, Any]"]
 
 TARGET = "DynamoDB_20120810"
 STREAMS = "DynamoDBStreams_20120810"
@@ -71,7 +71,7 @@ def operation(shape: type[Any], prepare: Prepare, *, answers: bool = True, large
     return Operation(msgspec.json.Decoder(shape), prepare, answers, large)
 
 
-def describe_limits(_: shapes.Nothing, __: Circumstances) -> dict[str, Any]:
+def describe_limits(_: shapes.Nothing, __: RequestContext) -> dict[str, Any]:
     """Report the account's capacity limits, which are not enforced."""
     return {
         "AccountMaxReadCapacityUnits": 80_000,
@@ -81,9 +81,9 @@ def describe_limits(_: shapes.Nothing, __: Circumstances) -> dict[str, Any]:
     }
 
 
-def describe_endpoints(_: shapes.Nothing, circumstances: Circumstances) -> dict[str, Any]:
+def describe_endpoints(_: shapes.Nothing, context: RequestContext) -> dict[str, Any]:
     """The address that the client has used."""
-    return {"Endpoints": [{"Address": circumstances.address, "CachePeriodInMinutes": 1440}]}
+    return {"Endpoints": [{"Address": context.address, "CachePeriodInMinutes": 1440}]}
 
 
 OPERATIONS = {
@@ -148,10 +148,10 @@ class Service:
                 name = target.rpartition(".")[2][:100]
                 raise ApiError("UnknownOperationException", f"The operation {name!r} is not supported by tenure")
             request = entry.read(body)
-            circumstances = Circumstances(date(self.space), self.region, self.account, address)
-            prepared = entry.prepare(request, circumstances)
+            context = RequestContext(date(self.space), self.region, self.account, address)
+            prepared = entry.prepare(request, context)
             if isinstance(prepared, Write):
-                work = self.once(prepared, request, circumstances, target, body, invocation)
+                work = self.once(prepared, request, context, target, body, invocation)
                 return self.waited_for(target, entry, self.space.write(work))
             if isinstance(prepared, Read):
                 reader = self.space.instant(consistent=prepared.consistent)
@@ -169,7 +169,7 @@ class Service:
         self,
         write: Write,
         request: Any,
-        circumstances: Circumstances,
+        context: RequestContext,
         target: str,
         body: bytes,
         invocation: bytes | None,
@@ -180,10 +180,10 @@ class Service:
             repeated = ENCODER.encode(transactions.repeated(request))
             expires = getattr(self.space, "expires", False)
             return tokened_once(
-                write.work, circumstances.now, request.client_request_token, content, repeated, expires=expires
+                write.work, context.now, request.client_request_token, content, repeated, expires=expires
             )
         if invocation is not None:
-            return answered_once(write.work, circumstances.now, invocation, target, body, self.parts)
+            return answered_once(write.work, context.now, invocation, target, body, self.parts)
         return answered(write)
 
     async def waited_for(self, target: str, entry: Operation, answer: Awaitable[bytes]) -> Reply:

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from tenure.adapters.dynamodb import shapes
-    from tenure.adapters.dynamodb.operation import Circumstances
+    from tenure.adapters.dynamodb.operation import RequestContext
     from tenure.adapters.dynamodb.values import Item
     from tenure.adapters.space import Reader, Writer
 
@@ -179,18 +179,18 @@ def streamed(reader: Reader, given: str) -> tuple[Table, Stream]:
     return table, table.stream
 
 
-def list_streams(request: shapes.ListStreams, circumstances: Circumstances) -> Read:
+def list_streams(request: shapes.ListStreams, context: RequestContext) -> Read:
     """The streams of all tables, or of one."""
 
     def work(reader: Reader) -> Answer:
         found = [
             {
-                "StreamArn": stream_arn(table, circumstances),
+                "StreamArn": stream_arn(table, context),
                 "TableName": table.name,
                 "StreamLabel": table.stream.label,
             }
             for table in tables(reader)
-            if table.stream is not None and request.table_name in {None, table.name, arn(table.name, circumstances)}
+            if table.stream is not None and request.table_name in {None, table.name, arn(table.name, context)}
         ]
         after = request.exclusive_start_stream_arn
         if after is not None:
@@ -203,7 +203,7 @@ def list_streams(request: shapes.ListStreams, circumstances: Circumstances) -> R
     return Read(work)
 
 
-def describe_stream(request: shapes.DescribeStream, _: Circumstances) -> Read:
+def describe_stream(request: shapes.DescribeStream, _: RequestContext) -> Read:
     """A stream and its one shard."""
 
     def work(reader: Reader) -> Answer:
@@ -228,7 +228,7 @@ def describe_stream(request: shapes.DescribeStream, _: Circumstances) -> Read:
     return Read(work)
 
 
-def get_shard_iterator(request: shapes.GetShardIterator, _: Circumstances) -> Read:
+def get_shard_iterator(request: shapes.GetShardIterator, _: RequestContext) -> Read:
     """Return an iterator for the requested position."""
     kind, given = request.shard_iterator_type, request.sequence_number
     if (given is not None) != kind.endswith("SEQUENCE_NUMBER"):
@@ -256,7 +256,7 @@ def written(bookmark: Bookmark) -> str:
     return urlsafe_b64encode(msgspec.json.encode(bookmark)).decode()
 
 
-def get_records(request: shapes.GetRecords, circumstances: Circumstances) -> Read:
+def get_records(request: shapes.GetRecords, context: RequestContext) -> Read:
     """Return records from an iterator, and the next iterator unless a disabled stream is exhausted."""
     try:
         at = msgspec.json.decode(urlsafe_b64decode(request.shard_iterator), type=Bookmark)
@@ -273,7 +273,7 @@ def get_records(request: shapes.GetRecords, circumstances: Circumstances) -> Rea
         found: list[Any] = []
         size, number = 0, at.number
         for number_of_record, record in islice(records(reader, stream, at.number), request.limit or 1000):
-            found.append(told(stream, number_of_record, record, circumstances))
+            found.append(told(stream, number_of_record, record, context))
             number = number_of_record + 1
             size += len(record)
             if size >= PAGE_BYTES:
@@ -288,7 +288,7 @@ def get_records(request: shapes.GetRecords, circumstances: Circumstances) -> Rea
     return Read(work)
 
 
-def told(stream: Stream, number: int, record: bytes, circumstances: Circumstances) -> dict[str, Any]:
+def told(stream: Stream, number: int, record: bytes, context: RequestContext) -> dict[str, Any]:
     """Format a record for clients."""
     kept = msgspec.json.decode(record, type=Record)
     change: dict[str, Any] = {
@@ -307,7 +307,7 @@ def told(stream: Stream, number: int, record: bytes, circumstances: Circumstance
         "eventName": kept.name,
         "eventVersion": "1.1",
         "eventSource": "aws:dynamodb",
-        "awsRegion": circumstances.region,
+        "awsRegion": context.region,
         "dynamodb": change,
     }
     if kept.expired:

@@ -28,7 +28,7 @@ from tenure.adapters.dynamodb.schema import (
 
 if TYPE_CHECKING:
     from tenure.adapters.dynamodb import shapes
-    from tenure.adapters.dynamodb.operation import Circumstances
+    from tenure.adapters.dynamodb.operation import RequestContext
     from tenure.adapters.space import Reader, Writer
 
 __all__ = [
@@ -82,7 +82,7 @@ def check_billing(mode: str | None, throughput: shapes.Throughput | None) -> boo
     return False
 
 
-def create_table(request: shapes.CreateTable, circumstances: Circumstances) -> Write:
+def create_table(request: shapes.CreateTable, context: RequestContext) -> Write:
     """A new table, ready at once."""
     name = table_name(request.table_name)
     refuse_unknown(request)
@@ -103,13 +103,13 @@ def create_table(request: shapes.CreateTable, circumstances: Circumstances) -> W
         table = Table(
             name=name,
             id=id,
-            created=circumstances.now,
+            created=context.now,
             number=new_number(writer),
             key=key,
             kinds=kinds,
             indexes=tuple(replace(index, number=new_number(writer)) for index in indexes),
             units=definitions.units_of(request.provisioned_throughput),
-            on_demand_since=circumstances.now if on_demand else None,
+            on_demand_since=context.now if on_demand else None,
             protected=bool(request.deletion_protection_enabled),
             table_class=request.table_class,
             tags=tags,
@@ -117,9 +117,9 @@ def create_table(request: shapes.CreateTable, circumstances: Circumstances) -> W
             warm_units=definitions.warm_units_of(request.warm_throughput),
         )
         table = encrypted(table, request.sse_specification)
-        table = streams.specified(writer, table, request.stream_specification, circumstances.now)
+        table = streams.specified(writer, table, request.stream_specification, context.now)
         save_table(writer, table)
-        return {"TableDescription": described(writer, table, circumstances)}
+        return {"TableDescription": described(writer, table, context)}
 
     return Write(work)
 
@@ -144,17 +144,17 @@ def encrypted(table: Table, specification: shapes.Encryption | None) -> Table:
     return replace(table, encrypted=enabled, encryption_key=specification.key if enabled else None)
 
 
-def describe_table(request: shapes.OfTable, circumstances: Circumstances) -> Read:
+def describe_table(request: shapes.OfTable, context: RequestContext) -> Read:
     """Describe a table."""
     name = table_name(request.table_name)
 
     def work(reader: Reader) -> Answer:
-        return {"Table": described(reader, find_table(reader, name, missing(name)), circumstances)}
+        return {"Table": described(reader, find_table(reader, name, missing(name)), context)}
 
     return Read(work)
 
 
-def list_tables(request: shapes.ListTables, _: Circumstances) -> Read:
+def list_tables(request: shapes.ListTables, _: RequestContext) -> Read:
     """Names of tables in their order, a page at a time."""
     limit = request.limit or MAX_NAMES
 
@@ -167,7 +167,7 @@ def list_tables(request: shapes.ListTables, _: Circumstances) -> Read:
     return Read(work)
 
 
-def delete_table(request: shapes.OfTable, circumstances: Circumstances) -> Write:
+def delete_table(request: shapes.OfTable, context: RequestContext) -> Write:
     """Delete a table. Its data is removed in the background."""
     name = table_name(request.table_name)
 
@@ -179,12 +179,12 @@ def delete_table(request: shapes.OfTable, circumstances: Circumstances) -> Write
                 "Disable deletion protection first."
             )
         drop_table(writer, table)
-        return {"TableDescription": described_as_deleted(table, circumstances)}
+        return {"TableDescription": described_as_deleted(table, context)}
 
     return Write(work)
 
 
-def update_table(request: shapes.UpdateTable, circumstances: Circumstances) -> Write:
+def update_table(request: shapes.UpdateTable, context: RequestContext) -> Write:
     """Change how a table is billed, its stream, its protection, or one of its global indexes."""
     name = table_name(request.table_name)
     refuse_unknown(request)
@@ -209,7 +209,7 @@ def update_table(request: shapes.UpdateTable, circumstances: Circumstances) -> W
             check_billing(request.billing_mode, request.provisioned_throughput)
         if request.billing_mode == "PAY_PER_REQUEST":
             indexes = tuple(replace(index, units=(0, 0)) for index in table.indexes)
-            since = table.on_demand_since or circumstances.now
+            since = table.on_demand_since or context.now
             table = replace(table, indexes=indexes, units=(0, 0), on_demand_since=since)
         elif request.provisioned_throughput is not None:
             units = definitions.units_of(request.provisioned_throughput)
@@ -226,13 +226,13 @@ def update_table(request: shapes.UpdateTable, circumstances: Circumstances) -> W
             warm_units=definitions.warm_units_of(request.warm_throughput, table.warm_units),
         )
         table = encrypted(table, request.sse_specification)
-        table = streams.specified(writer, table, request.stream_specification, circumstances.now)
+        table = streams.specified(writer, table, request.stream_specification, context.now)
         for update in request.global_secondary_index_updates or ():
             table = with_index_update(writer, table, request, update)
         save_table(writer, table)
         if any(not index.complete for index in table.indexes) and indexing.enter(writer, table, None) is None:
             table = indexing.complete(writer, table)  # a small table: its new index can be read at once
-        return {"TableDescription": described(writer, table, circumstances)}
+        return {"TableDescription": described(writer, table, context)}
 
     return Write(work)
 
@@ -297,7 +297,7 @@ def with_index_update(writer: Writer, table: Table, request: shapes.UpdateTable,
     return replace(table, indexes=tuple(changed if index is found else index for index in table.indexes))
 
 
-def update_time_to_live(request: shapes.UpdateTimeToLive, _: Circumstances) -> Write:
+def update_time_to_live(request: shapes.UpdateTimeToLive, _: RequestContext) -> Write:
     """Enable or disable the expiry of items."""
     name = table_name(request.table_name)
     wanted = request.time_to_live_specification
@@ -322,7 +322,7 @@ def update_time_to_live(request: shapes.UpdateTimeToLive, _: Circumstances) -> W
     return Write(work)
 
 
-def describe_time_to_live(request: shapes.OfTable, _: Circumstances) -> Read:
+def describe_time_to_live(request: shapes.OfTable, _: RequestContext) -> Read:
     """Report whether items expire."""
     name = table_name(request.table_name)
 
@@ -344,34 +344,34 @@ def named_by(resource: str) -> str:
     return table_name(match[1])
 
 
-def tagged(reader: Reader, resource: str, circumstances: Circumstances) -> Table:
+def tagged(reader: Reader, resource: str, context: RequestContext) -> Table:
     """Return the table that a tagging request refers to."""
     name = named_by(resource)
-    return find_table(reader, name, f"Requested resource not found: ResourcArn: {arn(name, circumstances)} not found")
+    return find_table(reader, name, f"Requested resource not found: ResourcArn: {arn(name, context)} not found")
 
 
-def tag(request: shapes.TagResource, circumstances: Circumstances) -> Write:
+def tag(request: shapes.TagResource, context: RequestContext) -> Write:
     """Add tags to a table."""
     if not request.tags:
         raise invalid("Atleast one Tag needs to be provided as Input.")
     named_by(request.resource_arn)
 
     def work(writer: Writer) -> Answer:
-        table = tagged(writer, request.resource_arn, circumstances)
+        table = tagged(writer, request.resource_arn, context)
         save_table(writer, replace(table, tags=definitions.tags_of(request.tags, table.tags)))
         return {}
 
     return Write(work)
 
 
-def untag(request: shapes.UntagResource, circumstances: Circumstances) -> Write:
+def untag(request: shapes.UntagResource, context: RequestContext) -> Write:
     """Remove tags from a table."""
     if not request.tag_keys:
         raise invalid("Atleast one Tag Key needs to be provided as Input.")
     named_by(request.resource_arn)
 
     def work(writer: Writer) -> Answer:
-        table = tagged(writer, request.resource_arn, circumstances)
+        table = tagged(writer, request.resource_arn, context)
         kept = {name: value for name, value in table.tags.items() if name not in request.tag_keys}
         save_table(writer, replace(table, tags=kept))
         return {}
@@ -379,12 +379,12 @@ def untag(request: shapes.UntagResource, circumstances: Circumstances) -> Write:
     return Write(work)
 
 
-def list_tags(request: shapes.ListTagsOfResource, circumstances: Circumstances) -> Read:
+def list_tags(request: shapes.ListTagsOfResource, context: RequestContext) -> Read:
     """List all tags of a table in one response."""
     named_by(request.resource_arn)
 
     def work(reader: Reader) -> Answer:
-        table = tagged(reader, request.resource_arn, circumstances)
+        table = tagged(reader, request.resource_arn, context)
         return {"Tags": [{"Key": name, "Value": value} for name, value in table.tags.items()]}
 
     return Read(work)

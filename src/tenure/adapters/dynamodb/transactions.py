@@ -17,7 +17,7 @@ from tenure.adapters.dynamodb.values import item_size, settle_item
 from tenure.adapters.dynamodb.writes import Check, Delete, Put, UpdateWithin
 
 if TYPE_CHECKING:
-    from tenure.adapters.dynamodb.operation import Circumstances
+    from tenure.adapters.dynamodb.operation import RequestContext
     from tenure.adapters.dynamodb.schema import Table
     from tenure.adapters.dynamodb.shapes import TransactGetItems, TransactWriteItem, TransactWriteItems
     from tenure.adapters.dynamodb.values import Item
@@ -31,7 +31,7 @@ REASONS = {"ConditionalCheckFailedException": "ConditionalCheckFailed", "Validat
 TWICE = "Transaction request cannot include multiple operations on one item"
 
 
-def transact_write_items(request: TransactWriteItems, circumstances: Circumstances) -> Write:
+def transact_write_items(request: TransactWriteItems, context: RequestContext) -> Write:
     """Changes of several items, if every condition is true."""
     writes = [write_of(one) for one in request.transact_items]
     if sum(item_size(write.key) for write in writes) > MAX_BYTES:
@@ -61,7 +61,7 @@ def transact_write_items(request: TransactWriteItems, circumstances: Circumstanc
             if isinstance(write, Check):
                 bill.add(one.table, write_units(one.changed.old_size), write=True)
             else:
-                one.carry_out(writer, circumstances.now)
+                one.carry_out(writer, context.now)
                 bill.add_write(one.table, one.changed)
         return bill.on_many({})
 
@@ -112,7 +112,7 @@ def write_of(one: TransactWriteItem) -> ItemWrite:
     return (Delete if one.delete is not None else Check)(name, key, condition, tell)
 
 
-def transact_get_items(request: TransactGetItems, _: Circumstances) -> Read:
+def transact_get_items(request: TransactGetItems, _: RequestContext) -> Read:
     """Several items as they are at one instant."""
     asked = [one.get for one in request.transact_items]
     wanted = []

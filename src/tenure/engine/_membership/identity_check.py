@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 __all__ = ["meet"]
 
-PATIENCE_NS = 5_000_000_000  # an unreachable host is detected sooner
+TIMEOUT_NS = 5_000_000_000  # an unreachable host is detected sooner
 TURNED_AWAY = "turned_away"  # the host is running, and the reason follows shortly
 
 
@@ -32,7 +32,7 @@ def meet(core: HostCore, id: int, address: str, pause: Callable[[int], None], de
         OtherGroup: it has a group of its own.
         InvalidArgument: it belongs to another cluster, is another member, or has another number of groups.
     """
-    end_ns = time.monotonic_ns() + PATIENCE_NS
+    end_ns = time.monotonic_ns() + TIMEOUT_NS
     if deadline_ns >= 0:
         end_ns = min(end_ns, deadline_ns)
     core.meet(id, address.encode(), end_ns)

@@ -117,7 +117,7 @@ inline void listeners_each(
 }
 
 // The subscriber counts of all members. Any thread: the lock is held briefly, and never on the path of a read.
-struct Audience {
+struct Subscribers {
     std::mutex lock;
     std::map<std::string, std::map<uint64_t, uint32_t>> names[LISTENING_KINDS];     // by member
     // This member's changes that were not sent yet.
@@ -126,13 +126,13 @@ struct Audience {
     std::atomic<uint32_t> trackers;     // local clients that track keys
 };
 
-inline Audience* audience_new() noexcept { return new (std::nothrow) Audience{}; }
-inline void audience_free(Audience* a) noexcept { delete a; }
-inline std::atomic<uint32_t>* audience_news(Audience* a) noexcept { return &a->news; }
-inline std::atomic<uint32_t>* audience_trackers(Audience* a) noexcept { return &a->trackers; }
+inline Subscribers* subscribers_new() noexcept { return new (std::nothrow) Subscribers{}; }
+inline void subscribers_free(Subscribers* a) noexcept { delete a; }
+inline std::atomic<uint32_t>* subscribers_news(Subscribers* a) noexcept { return &a->news; }
+inline std::atomic<uint32_t>* subscribers_trackers(Subscribers* a) noexcept { return &a->trackers; }
 
-inline bool audience_set(
-    Audience* a, uint64_t member, uint32_t kind, const char* name, size_t size, uint32_t count) noexcept {
+inline bool subscribers_set(
+    Subscribers* a, uint64_t member, uint32_t kind, const char* name, size_t size, uint32_t count) noexcept {
     try {
         const std::lock_guard<std::mutex> held(a->lock);
         const std::string key(name, size);
@@ -146,8 +146,8 @@ inline bool audience_set(
     }
 }
 
-inline bool audience_change(
-    Audience* a, uint64_t own, uint32_t kind, const char* name, size_t size, int32_t change) noexcept {
+inline bool subscribers_change(
+    Subscribers* a, uint64_t own, uint32_t kind, const char* name, size_t size, int32_t change) noexcept {
     try {
         // one lock for reading and writing the count: clients of several threads subscribe to the same channel
         const std::lock_guard<std::mutex> held(a->lock);
@@ -164,7 +164,7 @@ inline bool audience_change(
     return true;
 }
 
-inline void audience_forget(Audience* a, uint64_t member) noexcept {
+inline void subscribers_forget(Subscribers* a, uint64_t member) noexcept {
     const std::lock_guard<std::mutex> held(a->lock);
     for (auto& names : a->names)
         for (auto one = names.begin(); one != names.end();) {
@@ -173,10 +173,10 @@ inline void audience_forget(Audience* a, uint64_t member) noexcept {
         }
 }
 
-typedef void (*ForAudience)(void* context, const char* name, size_t size, uint64_t count);
+typedef void (*ForSubscribers)(void* context, const char* name, size_t size, uint64_t count);
 
-inline void audience_each(
-    Audience* a, uint32_t kind, const char* name, size_t size, ForAudience call, void* context) noexcept {
+inline void subscribers_each(
+    Subscribers* a, uint32_t kind, const char* name, size_t size, ForSubscribers call, void* context) noexcept {
     const std::lock_guard<std::mutex> held(a->lock);
     const auto tell = [&](const std::string& key, const std::map<uint64_t, uint32_t>& members) {
         uint64_t count = 0;
@@ -205,7 +205,7 @@ inline bool put_count(Vec<char>* out, uint32_t kind, const std::string& name, ui
 }
 
 // Encodes this member's counts, all or only the changed ones. Each is: kind u32, count u32, size u32, name.
-inline bool audience_tell(Audience* a, uint64_t own, bool all, Vec<char>* out) noexcept {
+inline bool subscribers_report(Subscribers* a, uint64_t own, bool all, Vec<char>* out) noexcept {
     const std::lock_guard<std::mutex> held(a->lock);
     if (all) {
         for (uint32_t kind = 0; kind < LISTENING_KINDS; kind++)
