@@ -97,7 +97,7 @@ RARELY_RUN = {
     "_redis/scripting": "lua",
     "_redis/users": "user_changes",
     "_storage": "directory error inspection time_note",
-    "_store": "first_release host_by_hand store_by_hand",
+    "_store": "first_release host_driver store_driver",
 }
 LITTLE_OPTIMIZATION = "-Og"  # compiles in little more than half the time
 SANITIZERS = {

@@ -24,7 +24,7 @@ from tenure._net import frame, handshake
 from tenure._redis.codec import decode, encode
 from tenure._store import deduplication, transaction
 from tenure._store.machine import KeyValueMachine
-from tenure._store.store_by_hand import StoreByHand
+from tenure._store.store_driver import StoreDriver
 from tenure.config import Config
 from tenure.engine.native import NativeEngine
 
@@ -69,7 +69,7 @@ def message(type: str, number: int) -> Message:
 
 def entries() -> dict[str, bytes]:
     """What the log carries: an entry with every kind of effect."""
-    store = StoreByHand()
+    store = StoreDriver()
     store.lead(1, 0)
     changes = {
         "string": lambda: store.string(0, b"key", b"value", MUCH_LATER_MS),

@@ -23,7 +23,7 @@ from tenure._net import frame, handshake
 from tenure._redis.codec import encode
 from tenure._storage.wal import crc32c
 from tenure._store.machine import KeyValueMachine
-from tenure._store.store_by_hand import HostByHand, StoreByHand
+from tenure._store.store_driver import HostDriver, StoreDriver
 from tenure.config import Config
 from tenure.engine.native import NativeEngine
 
@@ -87,7 +87,7 @@ def test_the_wire_of_a_former_build_is_understood(folder: Path) -> None:
         later = record_formats.LATER_SCALARS if version > 1 else ()
         for field in ("type", *record_formats.SCALARS, *later, "reject", "entries"):
             assert getattr(found, field) == getattr(meant, field), (name, field)
-    store, host = StoreByHand(), HostByHand(KeyValueMachine())
+    store, host = StoreDriver(), HostDriver(KeyValueMachine())
     for name, one in wire.items():
         if name.startswith("entry "):
             assert store.apply(store.version + 1, 1, one) == 0, name

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import struct
 
-from tenure._dev.redis_by_hand import RedisByHand
+from tenure._dev.redis_driver import RedisDriver
 from tenure._redis import codec
 from tenure._store import deduplication, locks, transaction
 
@@ -126,7 +126,7 @@ def payload_in(reply: bytes) -> bytes:
 
 def restores() -> dict[str, list[bytes]]:
     payloads = {name: value + struct.pack("<H8s", of, b"CHECKSUM") for name, (value, of) in FOREIGN_VALUES.items()}
-    store = RedisByHand()
+    store = RedisDriver()
     for name, session in {"hash": HASH, "list": LIST, "set": SET, "sorted-set": SORTED_SET, "stream": STREAM}.items():
         for request in inline(session.replace("...", "")):
             store.call(*request.split(), now_ms=1000)

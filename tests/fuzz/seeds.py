@@ -23,7 +23,7 @@ from tenure._net import frame, handshake
 from tenure._storage import records
 from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog
-from tenure._store.store_by_hand import StoreByHand
+from tenure._store.store_driver import StoreDriver
 
 CORPUS = Path(__file__).with_name("corpus")
 CLUSTER = bytes(range(16))
@@ -326,7 +326,7 @@ def programs() -> dict[str, bytes]:
 
 def dumps() -> dict[str, bytes]:
     found = {}
-    store = StoreByHand()
+    store = StoreDriver()
     found["empty"] = b"".join(store.dump())
     for index, (name, entry) in enumerate(record_formats.entries().items(), 1):
         store.apply(index, 1, entry)

@@ -13,7 +13,7 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from tenure._core.state_machine cimport MACHINE_END, MACHINE_MALFORMED, MACHINE_NO_MEMORY, MACHINE_OK
 from tenure._core.vec cimport Vec
 
-from tenure._store.host_by_hand import HostByHand
+from tenure._store.host_driver import HostDriver
 
 cdef enum:
     COUNTER_BITS = 16           # of a timestamp, below its milliseconds
@@ -102,7 +102,7 @@ cdef class EarlierMachine(NativeMachine):
     def apply(self, bytes command not None) -> bytes:
         """Execute a request of a `KeyValue`, and return the encoded answer. Raises ValueError for anything else."""
         self.check_ours()
-        return HostByHand(self, lent=True).propose(command) if command else b""
+        return HostDriver(self, lent=True).propose(command) if command else b""
 
     def lead(self, uint64_t term) -> None:
         """Tell the machine that its member leads."""

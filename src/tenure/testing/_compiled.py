@@ -10,7 +10,7 @@ from tenure._memory.backend import GroupBackend
 from tenure._memory.group import Group
 from tenure._process.forks import PerProcess
 from tenure._store.driver import KINDS
-from tenure._store.host_by_hand import HostByHand
+from tenure._store.host_driver import HostDriver
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 
@@ -25,7 +25,7 @@ class CompiledMachine:
 
     def __init__(self) -> None:
         self.store = KeyValueMachine()
-        self._host = HostByHand(self.store)
+        self._host = HostDriver(self.store)
         self._host.set_limit(Config().max_unit_bytes)
         self._host.agree(KINDS)
         self._waiting: dict[int, bytes] = {}

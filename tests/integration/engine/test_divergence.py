@@ -13,7 +13,7 @@ from tests.harness.waiting import wait_until
 
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
-from tenure._store.store_by_hand import StoreByHand
+from tenure._store.store_driver import StoreDriver
 from tenure.engine import State
 from tenure.errors import StateDiverged
 
@@ -28,7 +28,7 @@ def set_command(number, value=b"value"):
 
 def different_machine():
     """A machine with a key that no log entry wrote."""
-    store = StoreByHand()
+    store = StoreDriver()
     store.lead(1, 0)
     store.begin_atomic_write()
     store.string(0, b"stray", b"bit")

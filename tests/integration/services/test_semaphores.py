@@ -19,7 +19,7 @@ from tenure._api.holders import holders_command
 from tenure._api.locks import admission, revocation
 from tenure._api.locks.claims import DISMISSED, SEMAPHORE
 from tenure._api.repetitions import as_repetition
-from tenure._dev.redis_by_hand import RedisByHand
+from tenure._dev.redis_driver import RedisDriver
 from tenure.cli.app import app
 from tenure.errors import Closed, InvalidArgument, LockHeld, Refused
 from tenure.testing import Sandbox
@@ -238,7 +238,7 @@ def test_the_shell_revokes_locks_roles_and_permits(cluster, addresses):
 
 def test_a_listing_omits_a_permit_only_once_the_log_has_expired_it():
     """A member that decided by its own clock would omit a permit whose renewal it has not applied yet."""
-    group, permit = RedisByHand(), SEMAPHORE + b"pool\0"
+    group, permit = RedisDriver(), SEMAPHORE + b"pool\0"
     group.call(b"TENURE.CALL", locks.encode(locks.TAKE, permit, 7, 100), now_ms=1000)
     taken_at = group.index
 

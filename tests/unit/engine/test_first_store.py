@@ -23,7 +23,7 @@ from tenure._storage.records import Snapshot
 from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog, crc32c
 from tenure._store.machine import KeyValueMachine
-from tenure._store.store_by_hand import StoreByHand
+from tenure._store.store_driver import StoreDriver
 from tenure.cli.app import app
 from tenure.engine._directory import members_file as roster
 from tenure.engine._directory import swap
@@ -112,7 +112,7 @@ def delta(number: int) -> bytes:
 )
 def test_a_command_does_what_it_did(before, done, after):
     """And its effects make today's store the same."""
-    old, new = FirstStore(), StoreByHand()
+    old, new = FirstStore(), StoreDriver()
     for index, one in enumerate([*before, done], 1):
         assert new.apply(index, 1, entry(1, None, old.apply(one))) == 0
     assert old.items.get(b"k") == after
@@ -122,7 +122,7 @@ def test_a_command_does_what_it_did(before, done, after):
 def test_effects_follow_any_commands():
     """Fails when an effect says something else than what the old store did: random commands on few keys."""
     rng = random.Random(17)
-    old, new = FirstStore(), StoreByHand()
+    old, new = FirstStore(), StoreDriver()
     keys = [b"a", b"b", b"c"]
     for index in range(1, 3000):
         opcode = rng.choice([one for one in Opcode if one not in (Opcode.BATCH, Opcode.CEILING)])
@@ -203,9 +203,9 @@ def old_directory(
     return as_first(folder)
 
 
-def state_of(folder: Path) -> StoreByHand:
+def state_of(folder: Path) -> StoreDriver:
     """The state after all of a converted directory's log."""
-    store = StoreByHand()
+    store = StoreDriver()
     with LogReader(folder) as log:
         group = log.recover()[0][0]
     if group.snapshot is not None:

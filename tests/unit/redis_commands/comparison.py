@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from tests.harness.redis_server import RedisServer
 from tests.harness.waiting import HANG_S
 
-from tenure._dev.redis_by_hand import RedisByHand
+from tenure._dev.redis_driver import RedisDriver
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -71,7 +71,7 @@ class Comparison:
         self.theirs.call(b"HELLO", b"%d" % protocol)
         for words in ((b"FLUSHALL",), (b"SCRIPT", b"FLUSH"), (b"FUNCTION", b"FLUSH")):
             self.theirs.call(*words)
-        self.ours = RedisByHand()
+        self.ours = RedisDriver()
         self.protocol = protocol
         self.history: list[tuple[bytes, ...]] = []
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.harness.speed import took_less
 
-from tenure._dev.redis_by_hand import RedisByHand
+from tenure._dev.redis_driver import RedisDriver
 
 from .comparison import split
 
@@ -21,11 +21,11 @@ LATE = b"-ERR Script ran for too long and was ended. Nothing of it stays.\r\n"
 
 
 @pytest.fixture
-def store() -> RedisByHand:
-    return RedisByHand()
+def store() -> RedisDriver:
+    return RedisDriver()
 
 
-def quickly(store: RedisByHand, *words: bytes, limit_s: float = 0.5) -> bytes:
+def quickly(store: RedisDriver, *words: bytes, limit_s: float = 0.5) -> bytes:
     """The reply to a command that may take only so much processor time."""
     before = time.thread_time()
     try:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tenure._dev.redis_by_hand import RedisByHand
+from tenure._dev.redis_driver import RedisDriver
 from tenure._redis.codec import decode
 
 from .comparison import Comparison, RealServer
@@ -133,7 +133,7 @@ def test_newer_commands_are_declared_as_redis_8_declares_them(redis_8):
 
 
 def test_ranks_with_scores_the_last_entry_and_fields_without_values():
-    store = RedisByHand()
+    store = RedisDriver()
 
     def call(line: str) -> object:
         return decode(store.call(*line.encode().split(), protocol=3))

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tenure._dev.redis_by_hand import RedisByHand
+from tenure._dev.redis_driver import RedisDriver
 from tenure._redis.encodings.scan_cursors import forget_cursors
 
 if TYPE_CHECKING:
@@ -46,18 +46,18 @@ def scan(call: Callable[..., bytes], *words: bytes, between: Callable[[], None] 
 
 
 @pytest.fixture
-def redis() -> RedisByHand:
-    return RedisByHand()
+def redis() -> RedisDriver:
+    return RedisDriver()
 
 
-def fill(redis: RedisByHand, kind: str, names: list[bytes]) -> tuple[bytes, ...]:
+def fill(redis: RedisDriver, kind: str, names: list[bytes]) -> tuple[bytes, ...]:
     """Fill a collection of this kind. Returns the command that scans it."""
     for name in names:
         add(redis, kind, name)
     return {"keys": (b"SCAN",), "set": (b"SSCAN", b"c"), "hash": (b"HSCAN", b"c"), "scores": (b"ZSCAN", b"c")}[kind]
 
 
-def add(redis: RedisByHand, kind: str, name: bytes) -> None:
+def add(redis: RedisDriver, kind: str, name: bytes) -> None:
     score = b"%d" % random.randrange(10**6)
     redis.call(
         *{
@@ -69,14 +69,14 @@ def add(redis: RedisByHand, kind: str, name: bytes) -> None:
     )
 
 
-def remove(redis: RedisByHand, kind: str, name: bytes) -> None:
+def remove(redis: RedisDriver, kind: str, name: bytes) -> None:
     word = {"keys": (b"DEL",), "set": (b"SREM", b"c"), "hash": (b"HDEL", b"c"), "scores": (b"ZREM", b"c")}[kind]
     redis.call(*word, name)
 
 
 @pytest.mark.parametrize("kind", ["keys", "set", "hash", "scores"])
 @pytest.mark.parametrize("elsewhere", [False, True], ids=["here", "another-member-each-time"])
-def test_what_is_there_all_the_time_is_returned_whatever_else_changes(redis: RedisByHand, kind: str, elsewhere: bool):
+def test_what_is_there_all_the_time_is_returned_whatever_else_changes(redis: RedisDriver, kind: str, elsewhere: bool):
     rng = random.Random(3)
     names = [b"name:%04d" % i for i in range(1200)]
     lasting = set(rng.sample(names, 500))
@@ -95,7 +95,7 @@ def test_what_is_there_all_the_time_is_returned_whatever_else_changes(redis: Red
 
 
 @pytest.mark.parametrize("kind", ["keys", "set", "hash", "scores"])
-def test_a_scan_whose_cursor_is_unknown_on_another_member_leaves_nothing_out(redis: RedisByHand, kind: str):
+def test_a_scan_whose_cursor_is_unknown_on_another_member_leaves_nothing_out(redis: RedisDriver, kind: str):
     names = [b"name:%04d" % i for i in range(300)]
     words = fill(redis, kind, names)
     steps = iter(range(1000))
@@ -110,21 +110,21 @@ def test_a_scan_whose_cursor_is_unknown_on_another_member_leaves_nothing_out(red
 
 
 @pytest.mark.parametrize("kind", ["keys", "set"])
-def test_nothing_is_returned_twice_while_nothing_changes(redis: RedisByHand, kind: str):
+def test_nothing_is_returned_twice_while_nothing_changes(redis: RedisDriver, kind: str):
     names = [b"x" * (i % 700) + b"%d" % i for i in range(900)]
     words = fill(redis, kind, names)
     assert sorted(scan(redis.call, *words)) == sorted(names)
     assert sorted(scan(redis.call, *words, between=forget_cursors)) == sorted(names)
 
 
-def test_a_pattern_may_come_with_a_later_step(redis: RedisByHand):
+def test_a_pattern_may_come_with_a_later_step(redis: RedisDriver):
     fill(redis, "keys", [b"a%02d" % i for i in range(20)] + [b"m%02d" % i for i in range(20)])
     cursor = redis.call(b"SCAN", b"0").split(b"\r\n")[2]
     reply = redis.call(b"SCAN", cursor, b"MATCH", b"m*", b"COUNT", b"100")
     assert reply.split(b"\r\n")[5::2] == [b"m%02d" % i for i in range(20)]
 
 
-def test_an_expired_key_is_in_no_scan(redis: RedisByHand):
+def test_an_expired_key_is_in_no_scan(redis: RedisDriver):
     for i in range(100):
         redis.call(b"SET", b"k%d" % i, b"v", b"PX", b"%d" % (50 if i % 2 else 5000), now_ms=1000)
     alive = {b"k%d" % i for i in range(0, 100, 2)}

@@ -11,7 +11,7 @@ import time
 import pytest
 from tests.harness.speed import took_less
 
-from tenure._dev.redis_by_hand import RedisByHand
+from tenure._dev.redis_driver import RedisDriver
 from tenure._redis.scripting.script_runs import limit_scripts
 
 ENDLESS = b"redis.call('set', 'a', 'changed') while true do end"
@@ -27,11 +27,11 @@ def short_limit():
 
 
 @pytest.fixture
-def redis() -> RedisByHand:
-    return RedisByHand()
+def redis() -> RedisDriver:
+    return RedisDriver()
 
 
-def test_a_long_script_pauses_and_ends_as_if_it_had_not(redis: RedisByHand):
+def test_a_long_script_pauses_and_ends_as_if_it_had_not(redis: RedisDriver):
     assert redis.call(b"EVAL", LONG, b"0") == b":15000000\r\n"
     assert redis.pauses > 5
     assert redis.call(b"GET", b"sum") == b"$8\r\n15000000\r\n"
@@ -53,7 +53,7 @@ def test_a_long_script_pauses_and_ends_as_if_it_had_not(redis: RedisByHand):
     ],
 )
 def test_whatever_a_script_does_it_ends_at_the_limit_and_nothing_of_it_stays(
-    redis: RedisByHand, short_limit: None, body: bytes
+    redis: RedisDriver, short_limit: None, body: bytes
 ):
     redis.call(b"SET", b"a", b"before")
     reply = redis.call(b"EVAL", b"redis.call('set', 'a', 'changed'); " + body, b"0")
@@ -71,14 +71,14 @@ def test_whatever_a_script_does_it_ends_at_the_limit_and_nothing_of_it_stays(
     ],
 )
 @pytest.mark.speed
-def test_a_script_of_few_but_slow_calls_ends_at_the_limit(redis: RedisByHand, short_limit: None, body: bytes):
+def test_a_script_of_few_but_slow_calls_ends_at_the_limit(redis: RedisDriver, short_limit: None, body: bytes):
     redis.call(b"SETRANGE", b"large", b"30000000", b"x")
     before = time.thread_time()
     assert redis.call(b"EVAL", body, b"0") == b"-ERR Script ran for too long and was ended. Nothing of it stays.\r\n"
     took_less(time.thread_time() - before, 3)
 
 
-def test_a_script_that_is_given_up_leaves_nothing(redis: RedisByHand):
+def test_a_script_that_is_given_up_leaves_nothing(redis: RedisDriver):
     redis.call(b"SET", b"a", b"before")
     reply = redis.call(b"EVAL", ENDLESS, b"0", most_pauses=3)
     assert reply == b"-ERR Script killed by user with SCRIPT KILL. Nothing of it stays.\r\n"
@@ -86,7 +86,7 @@ def test_a_script_that_is_given_up_leaves_nothing(redis: RedisByHand):
     assert redis.pauses == 4
 
 
-def test_coroutines_go_on_where_they_were_paused(redis: RedisByHand):
+def test_coroutines_go_on_where_they_were_paused(redis: RedisDriver):
     script = b"""
     local function count(from, to)
         local sum = 0
@@ -104,7 +104,7 @@ def test_coroutines_go_on_where_they_were_paused(redis: RedisByHand):
     assert redis.pauses > 5
 
 
-def test_a_script_hits_its_memory_limit_before_the_machine_runs_out(redis: RedisByHand):
+def test_a_script_hits_its_memory_limit_before_the_machine_runs_out(redis: RedisDriver):
     for script in (
         b"return #('x'):rep(1e9)",
         b"local s = 'x' while true do s = s .. s end",
@@ -141,7 +141,7 @@ def test_a_script_hits_its_memory_limit_before_the_machine_runs_out(redis: Redis
         b"return cmsgpack.unpack(('\\145'):rep(1e6))",
     ],
 )
-def test_nothing_that_a_script_tries_is_felt_by_the_next(redis: RedisByHand, script: bytes):
+def test_nothing_that_a_script_tries_is_felt_by_the_next(redis: RedisDriver, script: bytes):
     redis.call(b"EVAL", script, b"0")
     probe = (
         b"return {('x'):rep(2), redis.call('set', 'a', 'b'), type(string.rep), type(redis), loadstring('return 1')()}"
@@ -150,7 +150,7 @@ def test_nothing_that_a_script_tries_is_felt_by_the_next(redis: RedisByHand, scr
 
 
 def test_a_store_without_room_takes_a_script_back_as_a_whole():
-    redis = RedisByHand(max_bytes=4 << 20)
+    redis = RedisDriver(max_bytes=4 << 20)
     for i in itertools.count():
         if redis.call(b"SET", b"key%d" % i, b"x" * 100000).startswith(b"-OOM"):
             break
@@ -162,7 +162,7 @@ def test_a_store_without_room_takes_a_script_back_as_a_whole():
     assert redis.call(b"EVAL", allowed, b"0") == b"+OK\r\n"
 
 
-def test_a_known_script_changes_nothing_by_itself(redis: RedisByHand):
+def test_a_known_script_changes_nothing_by_itself(redis: RedisDriver):
     redis.call(b"SET", b"a", b"1")
     script = b"return redis.call('get', 'a')"
     redis.call(b"EVAL", script, b"0")
@@ -172,7 +172,7 @@ def test_a_known_script_changes_nothing_by_itself(redis: RedisByHand):
     assert redis.index == entries
 
 
-def test_scripts_that_are_written_for_one_call_do_not_fill_the_state(redis: RedisByHand):
+def test_scripts_that_are_written_for_one_call_do_not_fill_the_state(redis: RedisDriver):
     sha = redis.call(b"SCRIPT", b"LOAD", b"return 'kept'")[5:45]
     assert redis.call(b"EVAL", b"return 'kept'", b"0") == b"$4\r\nkept\r\n"
     texts = [b"return %d" % i for i in range(1500)]
@@ -183,12 +183,12 @@ def test_scripts_that_are_written_for_one_call_do_not_fill_the_state(redis: Redi
     assert redis.call(b"EVALSHA", sha, b"0") == b"$4\r\nkept\r\n"
 
 
-def test_every_thread_has_interpreters_of_its_own(redis: RedisByHand):
+def test_every_thread_has_interpreters_of_its_own(redis: RedisDriver):
     """Threads end, too, and what they had with them."""
     failures: list[bytes] = []
 
     def run(number: int) -> None:
-        own = RedisByHand()
+        own = RedisDriver()
         for i in range(200):
             reply = own.call(
                 b"EVAL", b"redis.call('set', KEYS[1], ARGV[1]) return redis.call('get', KEYS[1])", b"1", b"k", b"%d" % i
@@ -222,7 +222,7 @@ def test_functions_that_call_each_other_without_end_leave_the_thread_its_stack(r
     # ThreadSanitizer keeps most of a megabyte of its own state on each thread's stack.
     before = threading.stack_size(2 << 20 if os.environ.get("TENURE_SANITIZED") == "thread" else 1 << 20)
     try:
-        thread = threading.Thread(target=lambda: replies.append(RedisByHand().call(b"EVAL", script.encode(), b"0")))
+        thread = threading.Thread(target=lambda: replies.append(RedisDriver().call(b"EVAL", script.encode(), b"0")))
         thread.start()
     finally:
         threading.stack_size(before)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tenure._dev.redis_by_hand import RedisByHand
+from tenure._dev.redis_driver import RedisDriver
 
 from .test_scripts import SHOW
 
@@ -53,7 +53,7 @@ def test_patterns_mean_the_same(both: Comparison, call: str):
 
 
 def test_a_search_without_end_is_ended():
-    redis = RedisByHand()
+    redis = RedisDriver()
     reply = redis.call(b"EVAL", b"return (('a'):rep(40):find(('a?'):rep(40) .. ('a'):rep(40)))", b"0")
     assert reply == b"-ERR Script ran for too long and was ended. Nothing of it stays.\r\n"
     reply = redis.call(b"EVAL", b"return (('a'):rep(5000):find('.-.-.-.-b'))", b"0")

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from tenure._dev.redis_by_hand import RedisByHand
+from tenure._dev.redis_driver import RedisDriver
 
 LIMIT = 3000
 OK = b"+OK\r\n"
 
 
 @pytest.fixture
-def store() -> RedisByHand:
-    store = RedisByHand()
+def store() -> RedisDriver:
+    store = RedisDriver()
     store.max_value_bytes = LIMIT
     return store
 

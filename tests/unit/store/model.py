@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from tenure._store.store_by_hand import StoreByHand
+from tenure._store.store_driver import StoreDriver
 
 STRING, LIST, SET, SORTED_SET, HASH, STREAM = range(1, 7)
 KEYS = [b"k%d" % i for i in range(12)] + [b"", b"\0", b"long:" * 300]
@@ -20,7 +20,7 @@ class Model:
     def copy(self) -> dict:
         return dict(self.keys)
 
-    def change(self, store: StoreByHand) -> None:
+    def change(self, store: StoreDriver) -> None:
         database, key = self.rng.choice([0, 0, 0, 3, 16]), self.rng.choice(KEYS)
         there = self.keys.get((database, key))
         kind, end, value = there or (0, 0, None)

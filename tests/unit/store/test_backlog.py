@@ -12,7 +12,7 @@ from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._bench.load import apply_all, evaluated
 from tenure._store.machine import KeyValueMachine
-from tenure._store.store_by_hand import StoreByHand
+from tenure._store.store_driver import StoreDriver
 from tenure._store.watching import Interest, Watcher, journal_version
 
 from .model import HASH, Model
@@ -21,7 +21,7 @@ from .model import HASH, Model
 def logged(seed, count):
     """Entries of random changes, each with the state and the digest that it leads to."""
     rng = random.Random(seed)
-    leader, model, found = StoreByHand(), Model(rng), []
+    leader, model, found = StoreDriver(), Model(rng), []
     leader.lead(1, 0)
     leader.agree(14)
     while len(found) < count:
@@ -45,14 +45,14 @@ def tidied(store):
 @pytest.mark.parametrize("seed", range(12))
 def test_entries_applied_together_lead_to_the_leaders_state_and_leak_nothing(seed):
     entries, states, digests = logged(seed, 300)
-    rng, together, singly, applied = random.Random(seed), StoreByHand(), StoreByHand(), 0
+    rng, together, singly, applied = random.Random(seed), StoreDriver(), StoreDriver(), 0
     while applied < len(entries):
         some = entries[applied : applied + rng.choice([1, 2, 7, 100])]
         held, before = together.dump(500), states[applied - 1] if applied else {}
         assert together.apply_together(applied + 1, some) == len(some)
         applied += len(some)
         assert (together.committed(), together.digest) == (states[applied - 1], digests[applied - 1])
-        (reader := StoreByHand()).load(held)
+        (reader := StoreDriver()).load(held)
         assert reader.committed() == before, "a state that a reader holds was changed in place"
     del held
     for store in (together, singly):
@@ -69,7 +69,7 @@ def test_entries_applied_together_lead_to_the_leaders_state_and_leak_nothing(see
 
 
 def entry_of(change):
-    leader = StoreByHand()
+    leader = StoreDriver()
     leader.lead(1, 0)
     leader.begin_atomic_write()
     change(leader)
@@ -81,7 +81,7 @@ WRONG_TYPE = entry_of(lambda store: store.element(0, b"text", HASH, b"field"))
 
 
 def test_an_entry_with_an_unknown_effect_leaves_no_trace():
-    store = StoreByHand()
+    store = StoreDriver()
     assert store.apply(1, 1, HALF_UNKNOWN) != 0
     assert store.head() == store.committed() == {}
 
@@ -91,7 +91,7 @@ def test_an_entry_that_cannot_be_applied_undoes_those_before_it(bad):
     """The member then applies them one by one, and stops at the right one."""
     entries, states, digests = logged(1, 40)
     text = entry_of(lambda store: store.string(0, b"text", b"value"))
-    store = StoreByHand()
+    store = StoreDriver()
     assert store.apply_together(1, entries[:20]) == 20
     in_use = tidied(store).bytes_in_use
     assert store.apply_together(21, (*entries[20:], text, bad)) == 0
@@ -103,13 +103,13 @@ def test_an_entry_that_cannot_be_applied_undoes_those_before_it(bad):
 
 def test_a_deadline_that_has_passed_leaves_time_for_one_entry():
     entries, states, _ = logged(2, 5)
-    store = StoreByHand()
+    store = StoreDriver()
     assert store.apply_together(1, entries, 0) == 1
     assert store.committed() == states[0]
 
 
 def test_a_leader_does_not_apply_what_it_has_evaluated_again():
-    leader = StoreByHand()
+    leader = StoreDriver()
     leader.lead(1, 0)
     leader.begin_atomic_write()
     leader.splice(0, b"key", 0, 0, b"once")

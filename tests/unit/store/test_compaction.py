@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tenure._store.store_by_hand import StoreByHand
+from tenure._store.store_driver import StoreDriver
 
 MIB = 1 << 20
 HASH, SORTED_SET = 5, 4
@@ -24,9 +24,9 @@ class Group:
 
     def __init__(self) -> None:
         before = memory_files()
-        self.leader, self.follower = StoreByHand(limit=1), StoreByHand(limit=1)
+        self.leader, self.follower = StoreDriver(limit=1), StoreDriver(limit=1)
         self.files = [path for inode, path in memory_files().items() if inode not in before]
-        self.control, self.index, self.logged = StoreByHand(), 0, []
+        self.control, self.index, self.logged = StoreDriver(), 0, []
         self.stores = (self.leader, self.follower, self.control)
         self.leader.lead(1, 0)
         self.leader.begin_atomic_write()

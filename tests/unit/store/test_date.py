@@ -6,7 +6,7 @@ import pytest
 
 from tenure._redis.codec import decode, encode
 from tenure._store.machine import KeyValueMachine
-from tenure._store.store_by_hand import HostByHand, StoreByHand
+from tenure._store.store_driver import HostDriver, StoreDriver
 
 NOW_MS = 1_700_000_000_000
 HOUR_MS = 3_600_000
@@ -19,7 +19,7 @@ class Group:
 
     def __init__(self, kinds: int = ALL_KINDS) -> None:
         self.machine = KeyValueMachine()
-        self.host = HostByHand(self.machine)
+        self.host = HostDriver(self.machine)
         self.host.agree(kinds)
 
     def call(self, *words: bytes, at_ms: int = NOW_MS) -> object:
@@ -103,7 +103,7 @@ def test_clients_give_and_get_dates(ahead_ms: int) -> None:
 
 @pytest.mark.parametrize("offset_ms", [0, 1, -1, HOUR_MS, -50 * 365 * 24 * HOUR_MS])
 def test_other_members_follow_the_offset_by_entries_and_by_snapshots(offset_ms: int) -> None:
-    leader, follower, newcomer = StoreByHand(), StoreByHand(), StoreByHand()
+    leader, follower, newcomer = StoreDriver(), StoreDriver(), StoreDriver()
     leader.lead(1, 0)
     leader.begin_atomic_write(NOW_MS)
     leader.string(0, b"k", b"v")
@@ -122,7 +122,7 @@ def test_other_members_follow_the_offset_by_entries_and_by_snapshots(offset_ms: 
 
 def test_a_member_of_an_older_build_comes_to_the_same_hash() -> None:
     """Without an offset the state is hashed as it always was."""
-    store = StoreByHand()
+    store = StoreDriver()
     store.lead(1, 0)
     store.begin_atomic_write(NOW_MS)
     store.string(0, b"k", b"v")

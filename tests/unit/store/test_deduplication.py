@@ -12,7 +12,7 @@ from tenure._redis.codec import ReplyError, decode
 from tenure._redis.codec import encode as command
 from tenure._store.deduplication import encode, encode_for_client, in_line
 from tenure._store.machine import KeyValueMachine
-from tenure._store.store_by_hand import HostByHand
+from tenure._store.store_driver import HostDriver
 
 INCREMENT = command((b"INCR", b"n"))
 
@@ -20,7 +20,7 @@ INCREMENT = command((b"INCR", b"n"))
 class Group:
     def __init__(self) -> None:
         self.machine = KeyValueMachine()
-        self.host = HostByHand(self.machine)
+        self.host = HostDriver(self.machine)
 
     def ask(self, session: int, number: int, below: int, request: bytes = INCREMENT) -> object:
         return decode(self.host.propose(encode(session, number, below, request)))

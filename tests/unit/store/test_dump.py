@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from tenure._store.store_by_hand import StoreByHand
+from tenure._store.store_driver import StoreDriver
 
 from .model import Model
 
@@ -16,7 +16,7 @@ class Member:
     """A leader that commits what it evaluates at once."""
 
     def __init__(self, rng: random.Random) -> None:
-        self.store = StoreByHand()
+        self.store = StoreDriver()
         self.store.lead(1, 0)
         self.model = Model(rng)
         self.index = 0
@@ -35,8 +35,8 @@ class Member:
         self.commit()
 
 
-def loaded(chunks) -> StoreByHand:
-    store = StoreByHand()
+def loaded(chunks) -> StoreDriver:
+    store = StoreDriver()
     store.load(chunks)
     return store
 

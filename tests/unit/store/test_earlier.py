@@ -8,7 +8,7 @@ from tests.harness.waiting import wait_until
 from tenure._api import commands
 from tenure._redis import codec  # noqa: F401 - teaches the store its language
 from tenure._store.reading import UNDECIDED
-from tenure._store.store_by_hand import HostByHand
+from tenure._store.store_driver import HostDriver
 from tenure.coordinator import KeyValueMachine
 
 LED, CONFIRMED, SETTLED = range(3)
@@ -113,7 +113,7 @@ def test_a_command_is_carried_out_until_an_engine_has_the_machine():
         machine.apply(b"\xffno request")
     machine.lead(7)
     machine.apply(commands.increment(b"a", 2))
-    host = HostByHand(machine)
+    host = HostDriver(machine)
     host.propose(commands.increment(b"a", 3))
     assert machine.get(b"a") == b"6"
     for use in (

@@ -13,7 +13,7 @@ from tenure._api.holders import notice_request
 from tenure._api.settings import catalog as settings_catalog
 from tenure._redis.codec import ReplyError, decode, encode
 from tenure._store import locks, transaction
-from tenure._store.host_by_hand import HostByHand
+from tenure._store.host_driver import HostDriver
 from tenure._store.machine import KeyValueMachine
 from tenure._store.usage import evictable_bytes_of, evicted_keys_of, lasting_bytes_of, memory_of
 from tenure.config import EVICTION_POLICIES, Config
@@ -27,7 +27,7 @@ NEWEST_KIND = 16
 class Cache:
     def __init__(self, policy: str = "noeviction", databases: tuple[int, ...] = (), limit: int | None = LIMIT) -> None:
         self.machine = KeyValueMachine()
-        self.host = HostByHand(self.machine)
+        self.host = HostDriver(self.machine)
         self.now_ms = 2_000_000_040_000  # the beginning of a minute
         self.start_with(policy, databases, limit)
         self.host.agree(NEWEST_KIND)
@@ -367,7 +367,7 @@ def test_a_marked_database_is_evicted_once_there_is_a_limit_and_until_the_list_i
 
 def test_a_store_without_a_host_evicts_nothing_whatever_its_state_says():
     machine = KeyValueMachine()
-    host = HostByHand(machine)
+    host = HostDriver(machine)
     host.propose(encode((b"TENURE.CONFIG", b"maxmemory-policy", b"allkeys-lru", b"maxmemory", b"1")))
     assert host.propose(encode((b"SET", b"k", b"v"))) == b"+OK\r\n"
     assert machine.get(b"k") == b"v"

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from tenure._dev.redis_by_hand import RedisByHand
+from tenure._dev.redis_driver import RedisDriver
 from tenure._redis.codec import decode, encode
 from tenure._store import locks, transaction
 from tenure._store.driver import DONE, KINDS, Driver
@@ -141,7 +141,7 @@ HSETEX h FNX PX 40 FIELDS 2 @ 5 @ 6; HSETEX h FXX FIELDS 1 @ 7; COPY h g REPLACE
 
 @pytest.mark.parametrize("names", [3, 40, 1000])
 def test_replies_are_those_of_a_store_that_removes_expired_fields_at_once(names):
-    rng, eager, lazy = random.Random(names), Leader(), RedisByHand()
+    rng, eager, lazy = random.Random(names), Leader(), RedisDriver()
     fill = f"HSETEX h PX 5 FIELDS {names} " + " ".join(f"{n} 0" for n in range(names))
     for number in range(3000):
         line = "RPUSH l h" if number == 0 else fill if number % 50 == 1 else rng.choice(COMMANDS.split(";"))

@@ -6,9 +6,9 @@ import random
 
 import pytest
 
-from tenure._dev.redis_by_hand import RedisByHand
+from tenure._dev.redis_driver import RedisDriver
 from tenure._redis.codec import ReplyError, decode, encode
-from tenure._store.host_by_hand import HostByHand
+from tenure._store.host_driver import HostDriver
 from tenure._store.machine import KeyValueMachine
 from tenure._store.usage import memory_of
 
@@ -19,7 +19,7 @@ FIELD_END = 16  # the kind of effect
 class Group:
     def __init__(self, level: int = FIELD_END) -> None:
         self.machine = KeyValueMachine()
-        self.host = HostByHand(self.machine)
+        self.host = HostDriver(self.machine)
         self.host.agree(level)
 
     def __call__(self, line: str, *more: bytes, after_ms: int = 0, database: int = 0) -> object:
@@ -107,7 +107,7 @@ def test_a_group_with_an_older_member_refuses_only_new_ttls(group):
 
 @pytest.mark.parametrize("names", [8, 300], ids=["packed", "trees"])
 def test_random_changes_agree_with_a_model_on_the_leader_and_a_follower(names):
-    rng, both, now_ms = random.Random(names), RedisByHand(), NOW_MS
+    rng, both, now_ms = random.Random(names), RedisDriver(), NOW_MS
     model: dict[bytes, int] = {}
 
     def call(*words):

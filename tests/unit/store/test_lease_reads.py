@@ -19,7 +19,7 @@ from tenure._redis.codec import encode
 from tenure._store.lease_reads import LeaseReads
 from tenure._store.machine import KeyValueMachine
 from tenure._store.reading import UNDECIDED
-from tenure._store.store_by_hand import HostByHand
+from tenure._store.store_driver import HostDriver
 from tenure.errors import ForkedProcess, InvalidArgument
 
 GENERAL = "the general way"
@@ -33,7 +33,7 @@ class Reads(LeaseReads):
         self.lease.extend(clock.now_ns() + 10**13, self.lease.generation)
         self.fence = ClosableFence(Fence(self.lease, AppliedIndex()))
         self.machine = KeyValueMachine()
-        self.host = HostByHand(self.machine)
+        self.host = HostDriver(self.machine)
         super().__init__(self.fence, self.machine)
 
     def call(self, *words: bytes) -> None:

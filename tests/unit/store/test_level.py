@@ -6,7 +6,7 @@ import pytest
 
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
-from tenure._store.store_by_hand import HostByHand
+from tenure._store.store_driver import HostDriver
 
 NOW_MS = 1_700_000_000_000
 DAY_MS = 86_400_000
@@ -16,7 +16,7 @@ OLDER, NEWER = 0, 15
 class Group:
     def __init__(self, founders: int, *, all_heard: bool = True) -> None:
         self.machine = KeyValueMachine()
-        self.host = HostByHand(self.machine)
+        self.host = HostDriver(self.machine)
         self.now_ms = NOW_MS
         self.hears(founders, all_heard=all_heard)
         self.write()
@@ -46,7 +46,7 @@ def test_a_new_group_has_its_level_without_an_entry_or_a_version_of_its_own():
 
 def test_a_first_write_that_is_lost_with_its_leader_does_not_take_the_level_along():
     machine = KeyValueMachine()
-    host = HostByHand(machine)
+    host = HostDriver(machine)
     host.agree(NEWER, trial_ms=DAY_MS)
     host.evaluate(encode((b"SET", b"a", b"1")), NOW_MS)
     host.log()

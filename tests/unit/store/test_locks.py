@@ -9,7 +9,7 @@ from tenure._api.repetitions import as_repetition
 from tenure._store.deduplication import encode as once
 from tenure._store.locks import GIVE_BACK, KEEP, TAKE, decode, encode
 from tenure._store.machine import KeyValueMachine
-from tenure._store.store_by_hand import HostByHand
+from tenure._store.store_driver import HostDriver
 
 FIRST_MS = 1_700_000_000_000
 
@@ -17,7 +17,7 @@ FIRST_MS = 1_700_000_000_000
 class Group:
     def __init__(self) -> None:
         self.machine = KeyValueMachine()
-        self.host = HostByHand(self.machine)
+        self.host = HostDriver(self.machine)
 
     def ask(self, kind: int, holder: int, *, at_ms: int = 0, ttl_ms: int = 1000, name: bytes = b"nightly") -> int:
         return decode(self.host.propose(encode(kind, name, holder, ttl_ms), FIRST_MS + at_ms))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tenure._dev.redis_by_hand import RedisByHand
+from tenure._dev.redis_driver import RedisDriver
 from tenure._redis.codec import ReplyError, decode
 
 from .test_field_ttls import NOW_MS, Group
@@ -13,7 +13,7 @@ from .test_field_ttls import NOW_MS, Group
 @pytest.mark.parametrize("size", [300, 70_000, 1_100_000])
 @pytest.mark.parametrize(("add", "remove"), [("SADD k @", b"SREM"), ("HSET k @ v", b"HDEL"), ("ZADD k 1 @", b"ZREM")])
 def test_long_elements_are_removed_on_the_leader_and_a_follower(add, remove, size):
-    both, names = RedisByHand(), [b"%d" % number * size for number in range(10)]
+    both, names = RedisDriver(), [b"%d" % number * size for number in range(10)]
     for name in names:
         both.call(*add.encode().replace(b"@", name).split())
     assert decode(both.call(remove, b"k", *names)) == 10

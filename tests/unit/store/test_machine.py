@@ -14,14 +14,14 @@ from tests.harness.waiting import wait_until
 from tenure._redis.codec import ReplyError, decode, encode
 from tenure._store.machine import KeyValueMachine
 from tenure._store.reading import UNDECIDED
-from tenure._store.store_by_hand import HostByHand
+from tenure._store.store_driver import HostDriver
 from tenure.errors import ForkedProcess, InvalidArgument
 
 
 class Group:
     def __init__(self) -> None:
         self.machine = KeyValueMachine()
-        self.host = HostByHand(self.machine)
+        self.host = HostDriver(self.machine)
 
     def call(self, *words: bytes, wall_ms: int = 0, database: int = 0) -> object:
         return decode(self.host.propose(encode(words, database), wall_ms))

@@ -18,7 +18,7 @@ from tests.harness.speed import took_less
 from tenure._dev.tree_stress import VersionedMap
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
-from tenure._store.store_by_hand import HostByHand, StoreByHand
+from tenure._store.store_driver import HostDriver, StoreDriver
 
 SRC = Path(__file__).resolve().parents[3] / "src"
 OVERHEAD_BYTES = 60
@@ -31,19 +31,19 @@ ALLOWED_KIB = 64
 
 @pytest.fixture
 def store():
-    store = StoreByHand()
+    store = StoreDriver()
     store.lead(1, 0)
     return store
 
 
-def commit(store: StoreByHand, index: int) -> None:
+def commit(store: StoreDriver, index: int) -> None:
     entry = store.entry()
     assert entry is not None
     store.logged(index)
     assert store.apply(index, 1, entry) == 0
 
 
-def fill(store: StoreByHand, keys: int) -> None:
+def fill(store: StoreDriver, keys: int) -> None:
     """One atomic write and one entry for a thousand."""
     for begin in range(0, keys, 1000):
         store.begin_atomic_write()
@@ -81,7 +81,7 @@ def test_filling_and_flushing_again_and_again_takes_no_more(store):
 def test_adopting_one_state_after_the_other_takes_no_more_than_one(store):
     fill(store, 10_000)
     whole = list(store.dump())
-    other = StoreByHand()
+    other = StoreDriver()
     found = []
     for _ in range(12):
         other.load(whole)
@@ -189,7 +189,7 @@ def resident_kib() -> int:
     return sum(int(fields[name].split()[0]) for name in ("RssAnon", "RssShmem"))
 
 
-def churn(host: HostByHand, source: random.Random, first: int) -> None:
+def churn(host: HostDriver, source: random.Random, first: int) -> None:
     """Values of all sizes, counters, TTLs that expire, deletions, collections that grow and shrink."""
     bytes_, draw = bytes(512), source.random
     for number in range(first, first + ENTRIES):
@@ -209,7 +209,7 @@ def churn(host: HostByHand, source: random.Random, first: int) -> None:
 
 def main() -> None:
     machine, source = KeyValueMachine(), random.Random(1)
-    host = HostByHand(machine)
+    host = HostDriver(machine)
     found = []
     for round_ in range(ROUNDS):
         churn(host, source, round_ * ENTRIES)

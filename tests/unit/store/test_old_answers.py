@@ -8,7 +8,7 @@ from tenure._redis.codec import decode
 from tenure._redis.codec import encode as command
 from tenure._store.deduplication import encode
 from tenure._store.machine import KeyValueMachine
-from tenure._store.store_by_hand import HostByHand
+from tenure._store.store_driver import HostDriver
 
 NOW_MS = 1_700_000_000_000
 MINUTE_MS = 60_000
@@ -20,7 +20,7 @@ COUNT = command((b"INCR", b"n"))
 class Group:
     def __init__(self) -> None:
         self.machine = KeyValueMachine()
-        self.host = HostByHand(self.machine)
+        self.host = HostDriver(self.machine)
 
     def put_job(self) -> None:
         self.host.propose(command((b"SET", b"job", LARGE)), NOW_MS)

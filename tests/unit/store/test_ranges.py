@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from tenure._dev.redis_by_hand import RedisByHand
+from tenure._dev.redis_driver import RedisDriver
 from tenure._redis.codec import decode
 from tenure._store.driver import KINDS
 from tenure._store.usage import memory_of
@@ -90,7 +90,7 @@ def test_inserting_beside_one_element_keeps_positions_short(side, pop):
 @pytest.mark.parametrize("kept", [2, 5, 9999])
 @pytest.mark.parametrize("longest_run", [1, 30])
 def test_inserting_ever_deeper_keeps_the_order_and_the_ttl(kept, longest_run):
-    rng, both, model = random.Random(kept), RedisByHand(), [b"a", b"z"]
+    rng, both, model = random.Random(kept), RedisDriver(), [b"a", b"z"]
     both.call(b"RPUSH", b"l", *model)
     both.call(b"PEXPIRE", b"l", b"5000")
     index, step, run = 1, 0, 0

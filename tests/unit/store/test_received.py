@@ -12,7 +12,7 @@ from tenure._core.applied_index import AppliedIndex
 from tenure._core.fence import ClosableFence, Fence
 from tenure._core.lease import Lease
 from tenure._redis.codec import encode
-from tenure._store.host_by_hand import HostByHand
+from tenure._store.host_driver import HostDriver
 from tenure._store.lease_reads import LeaseReads
 from tenure._store.machine import KeyValueMachine
 from tenure._store.reading import UNDECIDED
@@ -28,7 +28,7 @@ class Holder(LeaseReads):
         self.grant.extend(clock.now_ns() + 10**13, self.grant.generation)
         self.fence = Fence(Lease(), self.applied, self.grant)
         machine = KeyValueMachine()
-        self.host = HostByHand(machine)
+        self.host = HostDriver(machine)
         self.lease_source = (ClosableFence(self.fence), machine)
         super().__init__(*self.lease_source)
 

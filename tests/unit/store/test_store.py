@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from tenure._store.store_by_hand import StoreByHand, is_entry
+from tenure._store.store_driver import StoreDriver, is_entry
 
 from .model import STRING, Model
 
@@ -17,7 +17,7 @@ HASH = 5
 @pytest.mark.parametrize("seed", range(25))
 def test_a_follower_that_applies_is_what_the_leader_evaluated(seed):
     rng = random.Random(seed)
-    leader, follower = StoreByHand(), StoreByHand()
+    leader, follower = StoreDriver(), StoreDriver()
     term, index = 1, 0
     model = Model(rng)
     committed: dict = {}
@@ -71,7 +71,7 @@ def test_a_follower_that_applies_is_what_the_leader_evaluated(seed):
             assert leader.head() == model.keys
             assert leader.committed() == follower.committed() == committed
             assert leader.ends(0) == sorted((end, k) for (d, k), (_, end, _) in model.keys.items() if end and d == 0)
-    third = StoreByHand()
+    third = StoreDriver()
     third.load(follower.dump(rng.randrange(1, 3000)))
     assert third.committed() == committed
     assert third.digest == follower.digest
@@ -84,7 +84,7 @@ def test_a_follower_that_applies_is_what_the_leader_evaluated(seed):
 
 @pytest.mark.parametrize("size", [65_000, *range(65_519, 65_529), 3_000_000])
 def test_a_large_entry_takes_the_buffer_with_it_and_the_next_begins_a_new_one(size):
-    leader, follower = StoreByHand(), StoreByHand()
+    leader, follower = StoreDriver(), StoreDriver()
     leader.lead(1, 0)
     for index, value in enumerate([b"a" * size, b"small", b"b" * size], 1):
         leader.begin_atomic_write()
@@ -108,7 +108,7 @@ def test_a_kind_of_effect_is_written_once_all_members_know_it():
     """Fails when a member of an older build would meet one that it does not know, or when it is never written."""
     sizes = []
     for known in (0, 13, 14):
-        leader, follower = StoreByHand(), StoreByHand()
+        leader, follower = StoreDriver(), StoreDriver()
         leader.lead(1, 0)
         leader.agree(known)
         leader.begin_atomic_write()

@@ -7,14 +7,14 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from tenure._store.store_by_hand import StoreByHand
+from tenure._store.store_driver import StoreDriver
 
 NOW = 1_000_000
 
 
 class Member:
     def __init__(self, clock_ms: int) -> None:
-        self.store = StoreByHand()
+        self.store = StoreDriver()
         self.machine = self.store.machine()
         self.clock_ms = clock_ms
         self.applied = 0

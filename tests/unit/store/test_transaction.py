@@ -9,7 +9,7 @@ import pytest
 from tenure._redis.codec import encode as command
 from tenure._store.held_state import Snapshot
 from tenure._store.machine import KeyValueMachine
-from tenure._store.store_by_hand import HostByHand, StoreByHand
+from tenure._store.store_driver import HostDriver, StoreDriver
 from tenure._store.transaction import CHANGED, DONE, FULL, decode, encode
 
 FIRST_MS = 1_700_000_000_000
@@ -20,7 +20,7 @@ class Group:
 
     def __init__(self, machine: KeyValueMachine | None = None) -> None:
         self.machine = machine or KeyValueMachine()
-        self.host = HostByHand(self.machine)
+        self.host = HostDriver(self.machine)
 
     def write(self, *words: bytes, wall_ms: int = FIRST_MS) -> None:
         self.host.propose(command(words), wall_ms)
@@ -120,7 +120,7 @@ def test_a_ttl_begins_when_it_is_written(group):
 
 def test_a_state_from_before_the_one_that_was_loaded_proves_nothing(group):
     """The nodes of a loaded tree do not tell when they changed."""
-    source = StoreByHand()
+    source = StoreDriver()
     source.lead(1, 0)
     for number in range(100):
         source.begin_atomic_write()
@@ -128,7 +128,7 @@ def test_a_state_from_before_the_one_that_was_loaded_proves_nothing(group):
     entry = source.entry()
     source.logged(1)
     source.apply(1, 1, entry)
-    loaded = StoreByHand()
+    loaded = StoreDriver()
     loaded.load(source.dump())
     group = Group(loaded.machine())
     assert decode(group.host.propose(encode(0, 99, {}, [(b"", None, 100)], {})))[0] == CHANGED
@@ -136,7 +136,7 @@ def test_a_state_from_before_the_one_that_was_loaded_proves_nothing(group):
 
 
 def test_without_room_nothing_of_it_is_written():
-    group = Group(StoreByHand(limit=1).machine())
+    group = Group(StoreDriver(limit=1).machine())
     said, _ = group.try_commit(group.machine.hold(), writes={b"a": (b"1", 0), b"b": (b"2", 0)})
     assert said == FULL
     assert group.machine.version == 0

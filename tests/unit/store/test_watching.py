@@ -9,7 +9,7 @@ import pytest
 
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
-from tenure._store.store_by_hand import HostByHand
+from tenure._store.store_driver import HostDriver
 from tenure._store.watching import Forgotten, Interest, Watcher
 
 FIRST_MS = 1_700_000_000_000
@@ -18,7 +18,7 @@ FIRST_MS = 1_700_000_000_000
 class Group:
     def __init__(self) -> None:
         self.machine = KeyValueMachine()
-        self.host = HostByHand(self.machine)
+        self.host = HostDriver(self.machine)
 
     def write(self, *words: bytes, wall_ms: int = FIRST_MS) -> None:
         self.host.propose(encode(words), wall_ms)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from tenure._store.store_by_hand import StoreByHand
+from tenure._store.store_driver import StoreDriver
 from tenure._wire.varints import encode_varint
 
 if TYPE_CHECKING:
@@ -74,7 +74,7 @@ def chunks(items: Iterable[tuple[bytes, bytes, int]], least_bytes: int) -> Itera
 
 def dump(items: Iterable[tuple[bytes, bytes, int]], size: int, *, version: int, time_ms: int) -> Iterator[bytes]:
     """The state with these keys, about `size` bytes, at this version, in chunks."""
-    store = StoreByHand()
+    store = StoreDriver()
     time: int | None = time_ms
     for changes in chunks(items, max(CHUNK_BYTES, size // max(version, 1) + 1)):
         apply(store, version, entry(1, time, changes))
@@ -86,6 +86,6 @@ def dump(items: Iterable[tuple[bytes, bytes, int]], size: int, *, version: int, 
     return iter(store.dump())
 
 
-def apply(store: StoreByHand, index: int, changes: bytes) -> None:
+def apply(store: StoreDriver, index: int, changes: bytes) -> None:
     if store.apply(index, 1, changes) != 0:
         raise MemoryError("no memory for the state")

@@ -1,7 +1,7 @@
 from typing import final
 
 @final
-class RedisByHand:
+class RedisDriver:
     def __init__(self, *, max_bytes: int = 0) -> None: ...
     @property
     def now_ms(self) -> int: ...

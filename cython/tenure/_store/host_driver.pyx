@@ -18,7 +18,7 @@ from tenure.errors import TooLarge
 
 
 @cython.final
-cdef class HostByHand:
+cdef class HostDriver:
     """A group of one around a machine, driven by calls: requests are evaluated at once, and committed by `commit`.
 
     A borrowed machine continues from the last entry that changed it, and has no owner afterwards.

@@ -4,7 +4,7 @@ from tenure._core.applied_index import AppliedIndex
 from tenure._core.state_machine import NativeMachine
 
 @final
-class HostByHand:
+class HostDriver:
     def __init__(self, machine: NativeMachine, *, lent: bool = False) -> None: ...
     @property
     def index(self) -> int: ...

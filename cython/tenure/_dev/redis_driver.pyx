@@ -21,7 +21,7 @@ import tenure._redis.commands.every  # no-cython-lint: every command is in the t
 
 
 @cython.final
-cdef class RedisByHand:
+cdef class RedisDriver:
     """A leader that commits every write at once, and a follower that applies the leader's entries."""
     cdef Store* leader
     cdef Store* follower

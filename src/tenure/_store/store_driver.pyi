@@ -2,13 +2,13 @@ from collections.abc import Iterable
 from typing import Any, final
 
 from tenure._store.chunks import Chunks
-from tenure._store.host_by_hand import HostByHand as HostByHand
+from tenure._store.host_driver import HostDriver as HostDriver
 from tenure._store.machine import KeyValueMachine
 
 class StoreFull(Exception): ...
 
 @final
-class StoreByHand:
+class StoreDriver:
     def __init__(self, *, limit: int = 0) -> None: ...
     @property
     def digest(self) -> int: ...

@@ -23,7 +23,7 @@ from tenure._store.store cimport (
 from tenure._store.tree cimport Cursor, cursor_first, cursor_item, cursor_next
 from tenure._store.versions cimport Savepoint, versions_pin, versions_unpin
 
-from tenure._store.host_by_hand import HostByHand  # no-cython-lint: callers find it here
+from tenure._store.host_driver import HostDriver  # no-cython-lint: callers find it here
 
 
 class StoreFull(Exception):
@@ -55,7 +55,7 @@ cdef object shown(const char* base, const Item* item):
 
 
 @cython.final
-cdef class StoreByHand:
+cdef class StoreDriver:
     """One member's store. Changing methods return None or raise StoreFull."""
     cdef Store* store
     cdef Savepoint savepoint
