@@ -50,10 +50,10 @@ def bounds(writes: int) -> None:
         folder = Path(name)
         engines, machines = cluster(folder, 3, Config(segment_bytes=4 << 20))
         leader = leader_of(engines)
-        most_entries = most_segments = most_snapshots = 0
+        max_entries = max_segments = max_snapshots = 0
 
         async def run() -> None:
-            nonlocal most_entries, most_segments, most_snapshots
+            nonlocal max_entries, max_segments, max_snapshots
             for begin in range(0, writes, 1000):
                 await asyncio.gather(
                     *[
@@ -63,11 +63,11 @@ def bounds(writes: int) -> None:
                 )
                 for engine in engines:
                     status = engine.status()
-                    most_entries = max(most_entries, status.last_index - status.first_index + 1)
+                    max_entries = max(max_entries, status.last_index - status.first_index + 1)
                 for id in (1, 2, 3):
                     names = [path.name for path in (folder / str(id)).iterdir()]
-                    most_segments = max(most_segments, sum(name.startswith("wal-") for name in names))
-                    most_snapshots = max(most_snapshots, sum(name.startswith("snap") for name in names))
+                    max_segments = max(max_segments, sum(name.startswith("wal-") for name in names))
+                    max_snapshots = max(max_snapshots, sum(name.startswith("snap") for name in names))
 
         began = time.monotonic()
         asyncio.run(run())
@@ -77,8 +77,8 @@ def bounds(writes: int) -> None:
         equal = len({machine.state_hash for machine in machines}) == 1
         counters = leader.status().counters
         print(
-            f"{writes} writes, three members, {spent:.1f} s: at most {most_entries} entries in memory, "
-            f"{most_segments} segments of 4 MiB, {most_snapshots} snapshot files; {counters['snapshots']} snapshots, "
+            f"{writes} writes, three members, {spent:.1f} s: at most {max_entries} entries in memory, "
+            f"{max_segments} segments of 4 MiB, {max_snapshots} snapshot files; {counters['snapshots']} snapshots, "
             f"{counters['snapshots_failed']} failed; equal state: {equal}; "
             f"longest pass {counters['longest_pass_ns'] / 1e6:.1f} ms"
         )

@@ -30,12 +30,12 @@ uint64_t base_bytes;
 // Only of the thread that runs the target, and only while it does.
 thread_local bool counting;
 int64_t held_bytes;
-int64_t most_bytes;
+int64_t max_bytes;
 
 void on_malloc(const volatile void*, size_t size) {
     if (!counting) return;
     held_bytes += static_cast<int64_t>(size);
-    if (held_bytes > most_bytes) most_bytes = held_bytes;
+    if (held_bytes > max_bytes) max_bytes = held_bytes;
 }
 
 void on_free(const volatile void* memory) {
@@ -51,13 +51,14 @@ void on_free(const volatile void* memory) {
 
 int run(const uint8_t* data, size_t size) {
     uint64_t accepted = 0;
-    held_bytes = most_bytes = 0;
+    held_bytes = max_bytes = 0;
     counting = true;
     const char* result = target(reinterpret_cast<const char*>(data), size, &accepted);
     counting = false;
     if (result != nullptr) fail(result, -1, size);
     if (held_bytes != 0) fail("memory was not given back", held_bytes > 0 ? held_bytes : -held_bytes, size);
-    if (static_cast<uint64_t>(most_bytes) > bytes_per_byte * size + base_bytes) fail("too much memory was held", most_bytes, size);
+    if (static_cast<uint64_t>(max_bytes) > bytes_per_byte * size + base_bytes) fail(
+        "too much memory was held", max_bytes, size);
     return 0;
 }
 

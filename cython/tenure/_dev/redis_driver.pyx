@@ -45,11 +45,11 @@ cdef class RedisDriver:
     @property
     def max_value_bytes(self) -> int:
         """The size limit for values that later commands create."""
-        return self.leader.head.most_value
+        return self.leader.head.max_value_size
 
     @max_value_bytes.setter
     def max_value_bytes(self, uint64_t limit):
-        self.leader.head.most_value = limit
+        self.leader.head.max_value_size = limit
 
     cdef int commit(self) except -1:
         cdef bint failed
@@ -72,7 +72,7 @@ cdef class RedisDriver:
             raise SystemError("applying did not come to what evaluating did")
         return 0
 
-    cdef bint answer(self, Call* c, bint as_atomic_write, int64_t most_pauses) noexcept nogil:
+    cdef bint answer(self, Call* c, bint as_atomic_write, int64_t max_pauses) noexcept nogil:
         """Returns whether it ran as an atomic write."""
         cdef const Root* root
         cdef int32_t slot
@@ -86,15 +86,15 @@ cdef class RedisDriver:
         execute_atomic_write(c, self.leader, self.now_ms)
         while c.resume != NULL:
             self.pauses += 1
-            most_pauses -= 1
-            resume_atomic_write(c, most_pauses == -1)
+            max_pauses -= 1
+            resume_atomic_write(c, max_pauses == -1)
         return True
 
     def call(
             self, *words, uint32_t database=0, int32_t protocol=2, int64_t now_ms=0, bint as_atomic_write=False,
-            int64_t most_pauses=-1, uint32_t times=1) -> bytes:
+            int64_t max_pauses=-1, uint32_t times=1) -> bytes:
         """The reply to one request. What only reads is read from the committed state, unless it must be an atomic write,
-        or `as_atomic_write`. One that pauses is resumed until it ends, or given up after `most_pauses`. One that changes
+        or `as_atomic_write`. One that pauses is resumed until it ends, or given up after `max_pauses`. One that changes
         nothing may be made several `times`, and `spent_ns` says how long they took.
         """
         cdef Call c
@@ -129,7 +129,7 @@ cdef class RedisDriver:
             while times:
                 times -= 1
                 reply.clear()
-                is_atomic_write = self.answer(&c, as_atomic_write, most_pauses)
+                is_atomic_write = self.answer(&c, as_atomic_write, max_pauses)
             self.spent_ns = clock_monotonic_ns() - begin_ns
             if is_atomic_write:
                 self.commit()

@@ -25,7 +25,7 @@ cdef class Signer:
 
 cdef class Signatures:
     cdef object verifier, signer, signed_at
-    cdef double most_skew_s
+    cdef double max_skew_s
     cdef dict signers           # by the text before the signature in the Authorization header
     cdef dict instants          # by what X-Amz-Date says
     cdef Signer signer_of(self, bytes claim)

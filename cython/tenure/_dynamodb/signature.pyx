@@ -100,11 +100,11 @@ cdef class Signatures:
     time that X-Amz-Date means, 0 where it means none.
     """
 
-    def __init__(self, verifier not None, signer not None, signed_at not None, double most_skew_s):
+    def __init__(self, verifier not None, signer not None, signed_at not None, double max_skew_s):
         self.verifier = verifier
         self.signer = signer
         self.signed_at = signed_at
-        self.most_skew_s = most_skew_s
+        self.max_skew_s = max_skew_s
         self.signers = {}
         self.instants = {}
 
@@ -125,7 +125,7 @@ cdef class Signatures:
             return False
         signed_s = self.instant_of(moment)
         now_s = time.time()
-        if signed_s < now_s - self.most_skew_s or signed_s > now_s + self.most_skew_s:
+        if signed_s < now_s - self.max_skew_s or signed_s > now_s + self.max_skew_s:
             return False
         # the request as it is signed
         sha256_text(body.at, body.size, letters)

@@ -22,7 +22,7 @@ ctypedef void (*FreeJob)(void* job) noexcept nogil
 
 # False without memory or a thread; the queues are freed then.
 cdef bint worker_start(
-        Worker* worker, LoopWakeup* loop, const char* name, size_t most_todo, size_t most_done, WorkerBody body) noexcept nogil
+        Worker* worker, LoopWakeup* loop, const char* name, size_t max_todo, size_t max_done, WorkerBody body) noexcept nogil
 cdef size_t worker_take_done(Worker* worker, void** jobs, size_t limit) noexcept nogil
 # Asks the thread to end, joins it, and frees the queues with the jobs that are left in them.
 cdef void worker_stop(Worker* worker, FreeJob free_job) noexcept nogil

@@ -8,9 +8,9 @@ from tenure._core.wakeup cimport LoopWakeup, wakeup_notify
 
 
 cdef bint worker_start(
-        Worker* worker, LoopWakeup* loop, const char* name, size_t most_todo, size_t most_done, WorkerBody body) noexcept nogil:
+        Worker* worker, LoopWakeup* loop, const char* name, size_t max_todo, size_t max_done, WorkerBody body) noexcept nogil:
     worker.loop = loop
-    if queue_open(&worker.todo, most_todo) and queue_open(&worker.done, most_done):
+    if queue_open(&worker.todo, max_todo) and queue_open(&worker.done, max_done):
         if thread_start(&worker.thread, name, 0, body, worker) == 0:
             return True
     queue_free(&worker.todo)

@@ -151,7 +151,7 @@ cdef bint changed(Call* c, bint done) noexcept nogil:
 
 cdef bint reply_store_full(Call* c) noexcept nogil:
     cdef char text[160]
-    cdef uint64_t size = c.store.head.too_large, most = c.store.head.most_value
+    cdef uint64_t size = c.store.head.too_large, most = c.store.head.max_value_size
     c.store.head.too_large = 0
     if size == 0:
         reply_error(c, b"OOM command not allowed when used memory > 'maxmemory'.")

@@ -364,7 +364,7 @@ cdef int evaluate_transaction(Store* store, Reader* r, int32_t protocol, int64_t
 cdef int that_travels(const Store* store, int code, Vec[char]* answer) noexcept nogil:
     """Check the size: a follower's client gets its reply in one message."""
     cdef const char* refusal = b"-ERR the command was executed, but its reply is too large: ask for less at once\r\n"
-    if code == EVALUATION_DONE and answer.size > max(<uint64_t>MAX_ANSWER, store.head.most_value) + ANSWER_HEAD:
+    if code == EVALUATION_DONE and answer.size > max(<uint64_t>MAX_ANSWER, store.head.max_value_size) + ANSWER_HEAD:
         answer.clear()
         emit_raw(answer, refusal, strlen(refusal))
     return code

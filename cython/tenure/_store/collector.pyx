@@ -38,13 +38,13 @@ cdef inline uint64_t events_bytes(const Store* s, Key key) noexcept nogil:
 
 
 cdef inline bint fits_step(const Store* s, uint64_t bytes) noexcept nogil:
-    return store_entry_bytes(s) + bytes <= min(<uint64_t>STEP_BYTES, s.head.most_value)
+    return store_entry_bytes(s) + bytes <= min(<uint64_t>STEP_BYTES, s.head.max_value_size)
 
 
 cdef Result check_size(const Store* s, Key key, uint64_t field_size) noexcept nogil:
     """REMOVED: it may be. A removal that is larger than a step gets an entry of its own."""
     cdef uint64_t bytes = key.size + field_size + EFFECT_BYTES
-    if bytes > s.head.most_value + min(s.head.most_value // 2, <uint64_t>NAME_BYTES):
+    if bytes > s.head.max_value_size + min(s.head.max_value_size // 2, <uint64_t>NAME_BYTES):
         return IMPOSSIBLE
     return REMOVED if store_entry_bytes(s) == 0 or fits_step(s, bytes + events_bytes(s, key)) else POSTPONED
 

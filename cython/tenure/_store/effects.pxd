@@ -43,7 +43,7 @@ cdef struct Head:
     Vec[char] changed           # changes without an event yet: effect, whether the key existed, database, key
     # The largest value that evaluation may create; a larger one makes the effect return False. Logged effects always
     # apply.
-    uint64_t most_value
+    uint64_t max_value_size
     uint64_t too_large          # why an effect was refused: the bytes that a value would have; WHOLE_WRITE; 0: there is no room
     uint32_t kinds              # the highest kind of effect that may be written (level.pxd); 0: those that all builds know
     # The element that was written last, in `written`: another one of its collection needs no key.

@@ -23,7 +23,7 @@ from tenure._store.node cimport (
     Weights, field_ends_of, item_content, item_key, item_value, key_class,
 )
 from tenure._store.packed cimport (
-    PACKED_BYTES, PACKED_HEAD, PACKED_MOST, ElementSpan, packed_change, packed_count, packed_digest, packed_find,
+    MAX_PACKED, PACKED_BYTES, PACKED_HEAD, ElementSpan, packed_change, packed_count, packed_digest, packed_find,
 )
 from tenure._store.read_log cimport use_hash
 from tenure._store.space cimport space_offset, space_take, swapped64
@@ -68,10 +68,10 @@ cdef void begin_atomic_write(Head* h) noexcept nogil:
 cdef bint may_have(Head* h, uint32_t database, uint64_t size, uint64_t before) noexcept nogil:
     if h.written == NULL or database == OWN_DATABASE:
         return True
-    if size > h.most_value and size > before:
+    if size > h.max_value_size and size > before:
         h.too_large = size
         return False
-    if h.written.size > h.most_value + MAX_BESIDES:        # the log would refuse the entry, so stop adding to it
+    if h.written.size > h.max_value_size + MAX_BESIDES:    # the log would refuse the entry, so stop adding to it
         h.too_large = WHOLE_WRITE
         return False
     return True
@@ -456,7 +456,7 @@ cdef bint put_element(Head* h, uint32_t database, Key key, uint32_t type, Key el
     cdef const char* packed = item_value(item) if item != NULL else NULL
     cdef uint64_t digest = 0
     cdef bint there = False
-    cdef uint32_t steps = 6 if item == NULL or not is_packed(item) else 4 + 2 * PACKED_MOST
+    cdef uint32_t steps = 6 if item == NULL or not is_packed(item) else 4 + 2 * MAX_PACKED
     if not may_have(h, database, max(element.size - front_bytes(type), value.size), 0):
         return False
     if not h.packed.reserve(PACKED_BYTES * 4) or not ready(
@@ -472,7 +472,7 @@ cdef bint put_element(Head* h, uint32_t database, Key key, uint32_t type, Key el
                 digest -= digest_of_pair(old.key, old.value)
         if (
             (PACKED_HEAD if item == NULL else item.value_size) + <uint64_t>element.size + value.size + 6 <= PACKED_BYTES
-            and (item == NULL or packed_count(packed) - there < PACKED_MOST)
+            and (item == NULL or packed_count(packed) - there < MAX_PACKED)
         ):
             packed_change(
                 &h.packed, packed, 0 if item == NULL else item.value_size, &span if there else NULL, &element, value.bytes,

@@ -8,7 +8,7 @@ returned pointers point into it.
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 
 from tenure._store.node cimport Item, Key
-from tenure._store.packed cimport PACKED_MOST, ElementSpan
+from tenure._store.packed cimport MAX_PACKED, ElementSpan
 from tenure._store.tree cimport Cursor
 
 cdef enum Type:
@@ -27,7 +27,7 @@ cdef struct Element:
 cdef struct Walk:
     const char* base
     const char* packed          # null: `cursor` walks
-    ElementSpan spans[PACKED_MOST + 1]
+    ElementSpan spans[MAX_PACKED + 1]
     int32_t count
     int32_t at                  # outside of 0 .. count - 1: past an end
     Cursor cursor

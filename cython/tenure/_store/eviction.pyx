@@ -224,7 +224,7 @@ cdef bint remove_victims(Store* s, const Sample* victims, uint32_t count, uint64
     cdef Key key
     for i in range(count):
         database, key = victims[i].database, item_key(victims[i].item, BY_KEY)
-        if s.entry.size and store_entry_bytes(s) + 3 * <uint64_t>key.size + EFFECT_BYTES > s.head.most_value:
+        if s.entry.size and store_entry_bytes(s) + 3 * <uint64_t>key.size + EFFECT_BYTES > s.head.max_value_size:
             return False
         before = all[database].bytes + all[field_ends_of(database)].bytes
         if not put_event(&s.head, NOTIFY_EVICTED, b"evicted", database, key) or not drop_key(&s.head, database, key):

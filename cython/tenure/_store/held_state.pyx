@@ -37,21 +37,21 @@ cdef const Key* bound_of(bytes end, Key* into) except? NULL:
     return into
 
 
-cdef dict describe_item(const char* base, const Item* item, uint32_t most_bytes):
+cdef dict describe_item(const char* base, const Item* item, uint32_t max_bytes):
     cdef Key key = item_key(item, BY_KEY), string
     cdef uint32_t front = front_bytes(item.type)
     cdef Element element
     cdef Walk walk
     cdef list elements = []
-    cdef dict facts = {"key": key.bytes[:min(key.size, most_bytes)], "key_size": key.size, "type": item.type}
+    cdef dict facts = {"key": key.bytes[:min(key.size, max_bytes)], "key_size": key.size, "type": item.type}
     if item.type == TYPE_STRING:
         string = value_bytes(base, item)
-        return dict(facts, size=string.size, value=string.bytes[:min(string.size, most_bytes)])
+        return dict(facts, size=string.size, value=string.bytes[:min(string.size, max_bytes)])
     walk_first(&walk, base, item)
     while len(elements) < ELEMENTS_DESCRIBED and walk_element(&walk, &element):
         elements.append((
-            element.key.bytes[front:min(element.key.size, front + most_bytes)],
-            element.value.bytes[:min(element.value.size, most_bytes)]))
+            element.key.bytes[front:min(element.key.size, front + max_bytes)],
+            element.value.bytes[:min(element.value.size, max_bytes)]))
         walk_next(&walk)
     return dict(facts, size=elements_count(base, item), value=elements)
 
@@ -175,13 +175,13 @@ cdef class Snapshot:
         # when going backwards, `end` is the key after the next one
         return found, PyBytes_FromStringAndSize(key.bytes, key.size) + (b"\0" if backwards else b"")
 
-    def describe(self, bytes first not None, bytes end, uint64_t skip, uint32_t most, uint32_t most_bytes, uint32_t database=0):
+    def describe(self, bytes first not None, bytes end, uint64_t skip, uint32_t most, uint32_t max_bytes, uint32_t database=0):
         """Facts about up to `most` keys of any type in first <= key < end, after the first `skip` of them.
 
         Returns:
             A dict for each of them that has not expired by this machine's clock: `key`, `key_size`, `type`, `ttl_ms`, `size`
             (bytes of a string, elements of a collection) and `value` (a string, or the first elements as pairs of key and
-            value). All bytes are cut to `most_bytes`.
+            value). All bytes are cut to `max_bytes`.
         """
         cdef uint32_t tree = self.root(database).databases[database].keys
         cdef uint64_t _number, count = self.count(first, end, database)
@@ -196,7 +196,7 @@ cdef class Snapshot:
         for _number in range(min(count - skip, most)):
             end_ms = end_of(cursor_item(&c))
             if end_ms == 0 or end_ms > now_ms:
-                facts = describe_item(self.base, cursor_item(&c), most_bytes)
+                facts = describe_item(self.base, cursor_item(&c), max_bytes)
                 facts["ttl_ms"] = end_ms - now_ms if end_ms else None
                 found.append(facts)
             cursor_next(&c)

@@ -186,7 +186,7 @@ cdef void machine_load_close(void* load) noexcept nogil:
 
 cdef void machine_limit(void* self, uint64_t max_bytes, uint64_t max_value_bytes) noexcept nogil:
     (<Store*>self).max_bytes = (<Store*>self).started.values[<int>SETTING_LIMIT] = max_bytes
-    (<Store*>self).head.most_value = min(max_value_bytes, <uint64_t>MAX_VALUE)
+    (<Store*>self).head.max_value_size = min(max_value_bytes, <uint64_t>MAX_VALUE)
 
 
 cdef bint machine_understands(const void* self, const char* entry, uint32_t size) noexcept nogil:

@@ -25,7 +25,7 @@ cdef enum:
     ENTRIES = 32                # of a node, at most
     STEP = 4                    # a node's capacity grows in steps of this size
     MAX_LEVELS = 24
-    SKIP_MOST = 1024            # the longest common prefix that a node stores
+    MAX_SKIP = 1024             # the longest common prefix that a node stores
     DATABASES = 17              # 16 that clients choose from, and one of the group's own
     OWN_DATABASE = 16
     KEYSPACES = 33              # the databases, and one more for each that clients choose from (field_ends.pxd)

@@ -13,7 +13,7 @@ from tenure._store.node cimport Key
 
 cdef enum:
     PACKED_HEAD = 10
-    PACKED_MOST = 64            # elements
+    MAX_PACKED = 64             # elements
     PACKED_BYTES = 1024         # of the whole value
 
 cdef struct Packed:

@@ -68,7 +68,7 @@ cdef Store* store_new(uint64_t limit_bytes) noexcept nogil:
         return NULL
     s.holders = 1
     s.max_bytes = s.started.values[<int>SETTING_LIMIT] = limit_bytes if limit_bytes else UINT64_MAX
-    s.head.most_value = MAX_VALUE
+    s.head.max_value_size = MAX_VALUE
     s.space = space_new(0, True)
     if s.space != NULL:
         s.versions = s.head.versions = versions_new(s.space)
@@ -335,7 +335,7 @@ cdef void store_undo(Store* s, const Savepoint* to) noexcept nogil:
 
 
 cdef bint store_withdraw(Store* s) noexcept nogil:
-    if not s.can_withdraw or store_entry_bytes(s) <= s.head.most_value:
+    if not s.can_withdraw or store_entry_bytes(s) <= s.head.max_value_size:
         return False
     s.write_begins_at = s.request_begins_at
     store_undo(s, &s.before_request)
@@ -378,7 +378,7 @@ cdef inline bint copy_into(Vec[char]* copy, Key* bytes) noexcept nogil:
 cdef inline bint put_expiry_event(
         Store* s, uint32_t event_class, const char* event, uint32_t database, Key key, uint32_t field_size) noexcept nogil:
     """An expiry has up to four events that repeat its key. Leave them out if the log would refuse the removal with them."""
-    return 5 * <uint64_t>key.size + field_size > s.head.most_value or put_event(&s.head, event_class, event, database, key)
+    return 5 * <uint64_t>key.size + field_size > s.head.max_value_size or put_event(&s.head, event_class, event, database, key)
 
 
 cdef bint store_expire_field(Store* s, uint32_t database, Key key, Key field) noexcept nogil:

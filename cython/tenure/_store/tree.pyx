@@ -9,7 +9,7 @@ from libc.stdint cimport int32_t, uint32_t, uint64_t, uint8_t
 from libc.string cimport memcmp, memcpy, memmove, memset
 
 from tenure._store.node cimport (
-    ENTRIES, FORM_SEPARATOR, FRONT_BYTES, SHORT, SKIP_MOST, STEP, inner_heads, item_at, item_content, item_key, leaf_heads,
+    ENTRIES, FORM_SEPARATOR, FRONT_BYTES, MAX_SKIP, SHORT, STEP, inner_heads, item_at, item_content, item_key, leaf_heads,
     node_at, node_bytes, node_children, node_counts, node_items, node_prefix,
 )
 from tenure._store.space cimport fetch, space_offset, space_take, swapped64
@@ -430,7 +430,7 @@ cdef uint32_t shared_bytes(const char* base, const Node* n) noexcept nogil:
     cdef int32_t begin = first_key(n)
     if n.count - begin < 2:
         return 0
-    return min(common_bytes(key_at(base, n, begin), key_at(base, n, n.count - 1)), <uint32_t>SKIP_MOST)
+    return min(common_bytes(key_at(base, n, begin), key_at(base, n, n.count - 1)), <uint32_t>MAX_SKIP)
 
 
 cdef Node* tighten(Versions* v, Node* n) noexcept nogil:

@@ -925,7 +925,7 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
         `function` may be a coroutine function, except with `tenure.connect`, where it runs in a thread. See
         `KeyValue.run`.
         """
-        return await self.transactions.run_for_asyncio(function, timeout)
+        return await self.transactions.run_async(function, timeout)
 
     def watch(self, prefix: Key = b"", *, after: Cursor | None = None) -> AsyncWatch:
         """Return an `AsyncWatch`: every `Change` of the keys with a prefix, once and in order, for `async for`.

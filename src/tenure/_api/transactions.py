@@ -291,9 +291,7 @@ class Transactions:
                 except RuntimeError:  # this thread never acquired the lock
                     pass
 
-    async def run_for_asyncio(
-        self, function: Callable[[Transaction], T | Awaitable[T]], timeout_s: Duration | None
-    ) -> T:
+    async def run_async(self, function: Callable[[Transaction], T | Awaitable[T]], timeout_s: Duration | None) -> T:
         """Run `function`, which may be a coroutine function, as a transaction, and retry it after conflicts."""
 
         async def attempt(left_s: float | None) -> T:

@@ -22,6 +22,6 @@ class RedisDriver:
         protocol: int = 2,
         now_ms: int = 0,
         as_atomic_write: bool = False,
-        most_pauses: int = -1,
+        max_pauses: int = -1,
         times: int = 1,
     ) -> bytes: ...

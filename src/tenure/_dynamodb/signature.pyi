@@ -18,5 +18,5 @@ class Signatures:
         verifier: _Verifier,
         signer: Callable[[bytes], Signer | None],
         signed_at: Callable[[bytes], float],
-        most_skew_s: float,
+        max_skew_s: float,
     ) -> None: ...

@@ -57,13 +57,13 @@ class Spool:
             self._failure = failure
             self._changed.notify()
 
-    def get(self, most_bytes: int, timeout_s: float) -> bytes:
+    def get(self, max_bytes: int, timeout_s: float) -> bytes:
         """The next bytes; none if the time runs out."""
         with self._changed:
             self._changed.wait_for(lambda: self._start < self._end or self._failure, timeout_s)
             if self._start == self._end and self._failure is not None:
                 raise self._failure
-            data = os.pread(self._file.fileno(), min(self._end - self._start, most_bytes), self._start)
+            data = os.pread(self._file.fileno(), min(self._end - self._start, max_bytes), self._start)
             self._start += len(data)
             return data
 
@@ -191,12 +191,12 @@ class Replica:
         """The next commands, each with the offset of its end; none if the time runs out."""
         return self._parser.feed(self._spool.get(CHUNK_BYTES, timeout_s))
 
-    def _receive(self, most_bytes: int) -> bytes:
+    def _receive(self, max_bytes: int) -> bytes:
         with self._connection.guarded():
-            return self._receive_unguarded(most_bytes)
+            return self._receive_unguarded(max_bytes)
 
-    def _receive_unguarded(self, most_bytes: int) -> bytes:
-        if data := self._connection.socket.recv(most_bytes):
+    def _receive_unguarded(self, max_bytes: int) -> bytes:
+        if data := self._connection.socket.recv(max_bytes):
             return data
         raise ConnectionError("the server closed the replication link")
 

@@ -80,7 +80,7 @@ def test_a_script_of_few_but_slow_calls_ends_at_the_limit(redis: RedisDriver, sh
 
 def test_a_script_that_is_given_up_leaves_nothing(redis: RedisDriver):
     redis.call(b"SET", b"a", b"before")
-    reply = redis.call(b"EVAL", ENDLESS, b"0", most_pauses=3)
+    reply = redis.call(b"EVAL", ENDLESS, b"0", max_pauses=3)
     assert reply == b"-ERR Script killed by user with SCRIPT KILL. Nothing of it stays.\r\n"
     assert redis.call(b"GET", b"a") == b"$6\r\nbefore\r\n"
     assert redis.pauses == 4

@@ -258,7 +258,7 @@ cdef const char* fuzz_redis(const char* data, size_t size, uint64_t* accepted) n
         run.pair.leader.started.is_hosted = True
         store_lead(run.pair.leader, 1, 0)
         run.pair.leader.head.kinds = 0 if run.header.flags & OLD_EFFECTS else EFFECT_KINDS - 1
-        run.pair.leader.head.most_value = SMALL_VALUE_BYTES if run.header.flags & SMALL_VALUES else MAX_VALUE_BYTES
+        run.pair.leader.head.max_value_size = SMALL_VALUE_BYTES if run.header.flags & SMALL_VALUES else MAX_VALUE_BYTES
         violation = take_requests(&run, copy, size - sizeof(Header))
     accepted[0] += run.accepted
     close_spare_interpreters()

@@ -314,7 +314,7 @@ cdef bint read_all(Call* c, Key value, bint applies) noexcept nogil:
     t.key = c.arguments[1]
     t.applies = applies
     reading_begin(&r, value)
-    r.most = c.store.head.most_value
+    r.most = c.store.head.max_value_size
     done = read_value(&r, &t) and not r.bad and r.at == r.end and t.count != 0
     c.store.head.too_large = max(c.store.head.too_large, r.too_large)
     reading_release(&r)

@@ -100,7 +100,7 @@ cdef bint copy_values(Call* c, Vec[Key]* values, Vec[char]* copies) noexcept nog
     cdef uint64_t bytes = 0, i
     for i in range(values.size):
         bytes += values.data[i].size
-    if bytes > 2 * (c.store.head.most_value + MAX_BESIDES):    # before they are copied: one large value may be repeated
+    if bytes > 2 * (c.store.head.max_value_size + MAX_BESIDES):    # before they are copied: one large value may be repeated
         c.store.head.too_large = WHOLE_WRITE
         return False
     return copy_keys(values, copies)

@@ -61,7 +61,7 @@ cdef enum:
     BYTES_PER_PASS = 65536          # of one client
     SERVE_NS = 1000000              # for all clients in one pass
     READ_BYTES = 16384
-    READ_BYTES_MOST = 1048576       # the largest single read, for a large argument
+    MAX_READ_BYTES = 1048576        # the largest single read, for a large argument
     KEPT_BYTES = 262144             # an empty buffer above this size is freed
     STUCK_NS = 5000000000           # how long a client with a full input buffer may go without reading replies
     LINGER_NS = 1000000000          # how long a client may take to read why it was closed
@@ -353,7 +353,7 @@ cdef size_t receive(ClientSide* s, Client* c) noexcept nogil:
     cdef char* into
     cdef ssize_t count
     # A large argument gets room as it comes, never at once for what was merely announced.
-    wanted = max(<size_t>READ_BYTES, min(wanted, <size_t>READ_BYTES_MOST))
+    wanted = max(<size_t>READ_BYTES, min(wanted, <size_t>MAX_READ_BYTES))
     into = reserve_input(c, wanted)
     if into == NULL:
         client_close(s, c)

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.shapes import (
         AttributeDefinition,
         KeyElement,
-        MostRequests,
+        MaxRequests,
         NewIndex,
         Projection,
         Tag,
@@ -174,7 +174,7 @@ def units_of(throughput: Throughput | None) -> tuple[int, int]:
     return (0, 0) if throughput is None else (throughput.read_capacity_units, throughput.write_capacity_units)
 
 
-def most_requests_of(given: MostRequests | None, before: tuple[int, int] | None = None) -> tuple[int, int] | None:
+def most_requests_of(given: MaxRequests | None, before: tuple[int, int] | None = None) -> tuple[int, int] | None:
     """The maximum on-demand read and write units. -1: unlimited. None: never set."""
     if given is None:
         return before

@@ -300,7 +300,7 @@ class Throughput(Shape):
     write_capacity_units: Positive
 
 
-class MostRequests(Shape):
+class MaxRequests(Shape):
     """The maximum on-demand units per second; -1: unlimited."""
 
     max_read_request_units: Annotated[int, Meta(ge=-1)] | None = None
@@ -321,7 +321,7 @@ class NewIndex(Shape):
     key_schema: KeySchema
     projection: Projection
     provisioned_throughput: Throughput | None = None
-    on_demand_throughput: MostRequests | None = None
+    on_demand_throughput: MaxRequests | None = None
     warm_throughput: WarmThroughput | None = None
 
 
@@ -353,7 +353,7 @@ class TableSettings(Shape):
     table_name: TableName
     billing_mode: Billing = None
     provisioned_throughput: Throughput | None = None
-    on_demand_throughput: MostRequests | None = None
+    on_demand_throughput: MaxRequests | None = None
     warm_throughput: WarmThroughput | None = None
     stream_specification: StreamSpecification | None = None
     table_class: Literal["STANDARD", "STANDARD_INFREQUENT_ACCESS"] | None = None
@@ -381,7 +381,7 @@ class ChangedIndex(Shape):
 
     index_name: IndexName
     provisioned_throughput: Throughput | None = None
-    on_demand_throughput: MostRequests | None = None
+    on_demand_throughput: MaxRequests | None = None
     warm_throughput: WarmThroughput | None = None
 
 

@@ -84,11 +84,11 @@ class RedisClients:
         if reason := scripts_lacking():
             logger.warning("member %d refuses the scripts of Redis clients: %s", facts.member_id, reason)
         # A request or a dump is a little larger than the value in it.
-        most_bytes = max(32 << 20, config.options()["max_unit_bytes"]) + (1 << 16)
+        max_bytes = max(32 << 20, config.options()["max_unit_bytes"]) + (1 << 16)
         self.front = RedisFrontEnd(
             facts.state_machine,
-            max_argument_bytes=most_bytes,
-            max_request_bytes=2 * most_bytes,
+            max_argument_bytes=max_bytes,
+            max_request_bytes=2 * max_bytes,
             listen=(host.encode(), port),
             reached=(endpoints.reached[0].encode(), endpoints.reached[1]),
             password=None if password is None else password.encode(),
