@@ -12,13 +12,13 @@ from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from tenure._api.changes import page_of, range_around
+from tenure._api.monitor import Monitor
 from tenure.errors import Closed
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
     from tenure._api.changes import ChangePage, Position
-    from tenure._api.monitor import Monitor
     from tenure._store.copy_reads import CopyCell
     from tenure._store.reading import View
     from tenure.errors import TenureError
@@ -64,19 +64,22 @@ class Traits(NamedTuple):
 
 
 class Backend(ABC):
-    """A way without a replica writes only the abstract methods, and sets `monitor`.
+    """A way without a replica writes only the abstract methods.
 
     Attributes:
         traits: how this way differs from others, for code that must allow for it.
-        monitor: what this way reports about itself.
         lease_source: the arguments of `LeaseReads`, which answers most reads of a replica in one compiled call.
         prefix_leases: knows which prefixes of the replica are leased. None: a lease covers all keys or none.
     """
 
     traits = Traits()
-    monitor: Monitor[Any]
     lease_source: tuple[Any, Any] = (None, None)
     prefix_leases: CopyCell | None = None
+
+    @property
+    def monitor(self) -> Monitor[Any]:
+        """What this way reports about itself. Each use gets a new one: a cycle would keep a forgotten store open."""
+        return Monitor(self)
 
     @abstractmethod
     def check(self) -> None:

@@ -5,7 +5,6 @@ No read or write depends on it, and its answers are not linearizable. Any thread
 
 from __future__ import annotations
 
-import weakref
 from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, Protocol, TypeVar
 
 from tenure._api.views import count_keys
@@ -60,14 +59,10 @@ B = TypeVar("B", bound=Readable)
 
 
 class Monitor(Generic[B]):
-    """Each way overrides what it knows more about.
-
-    Attributes:
-        backend: its owner. The reference is weak, since a cycle would keep a forgotten store open.
-    """
+    """Each way overrides what it knows more about. A monitor has no state besides its backend."""
 
     def __init__(self, backend: B) -> None:
-        self.backend: B = weakref.proxy(backend)
+        self.backend = backend
 
     def diagnosis(self) -> str:
         """Return what keeps calls from being answered, as a suffix for an error message. It may wait a little."""

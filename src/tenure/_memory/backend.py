@@ -46,7 +46,11 @@ class GroupBackend(Backend, Generic[M]):
     def __init__(self, group: Callable[[], Group[M]]) -> None:
         self.group = group
         self.outages = 0
-        self.monitor = GroupMonitor(self)
+
+    @property
+    def monitor(self) -> Monitor[Any]:
+        """See `Backend`."""
+        return GroupMonitor(self)
 
     def check(self) -> None:
         """See `Backend`."""
@@ -128,9 +132,10 @@ class PlainBackend(GroupBackend[PlainMachine], PinningBackend):
 
     group: Callable[[], PlainGroup]
 
-    def __init__(self, group: Callable[[], PlainGroup]) -> None:
-        super().__init__(group)
-        self.monitor = PlainMonitor(self)
+    @property
+    def monitor(self) -> Monitor[Any]:
+        """See `Backend`."""
+        return PlainMonitor(self)
 
     def pin(self, database: int) -> Pinned:
         """See `PinningBackend`."""
@@ -156,10 +161,12 @@ class PlainBackend(GroupBackend[PlainMachine], PinningBackend):
 class MemoryBackend(PlainBackend):
     """That of `memory://`. Closing it leaves the data to the other stores of this process."""
 
-    def __init__(self, group: Callable[[], PlainGroup]) -> None:
-        super().__init__(group)
-        self.monitor = MemoryMonitor(self)
-        self._is_closed = False
+    _is_closed = False
+
+    @property
+    def monitor(self) -> Monitor[Any]:
+        """See `Backend`."""
+        return MemoryMonitor(self)
 
     def check(self) -> None:
         """See `Backend`."""

@@ -68,11 +68,15 @@ class InstanceBackend(Backend):
     def __init__(self, terms: Terms, timeout_s: float) -> None:
         self._terms, self._timeout_s = terms, timeout_s
         self.traits = traits_of(terms)
-        self.monitor = InstanceMonitor(self)
         self._is_closed = False
         self._cell = self.prefix_leases = CopyCell(terms.prefixes)
         self.lease_source = (None, self._cell)
         self._locals = PerProcess(self._begin)
+
+    @property
+    def monitor(self) -> InstanceMonitor:
+        """See `Backend`."""
+        return InstanceMonitor(self)
 
     def _begin(self) -> Local:
         ending.prepare()

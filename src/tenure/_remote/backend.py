@@ -94,7 +94,11 @@ class Remote(Backend):
         self._timeout_s = timeout_s
         self._own = PerProcess(Own)
         self._closed = False
-        self.monitor = RemoteMonitor(self)
+
+    @property
+    def monitor(self) -> RemoteMonitor:
+        """See `Backend`."""
+        return RemoteMonitor(self)
 
     @property
     def addresses(self) -> str:

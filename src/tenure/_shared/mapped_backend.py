@@ -46,7 +46,11 @@ class MappedBackend(SocketBackend):
         self._counts = self._cell if isinstance(self._cell, ReaderCell) else None  # PostgreSQL has its own metrics
         self._missing: tuple[object, float] | None = None  # which holder watchers have lost, and when
         super().__init__(directory, arguments, is_copy=is_copy, keeper=keeper)
-        self.monitor = MappedMonitor(self)
+
+    @property
+    def monitor(self) -> MappedMonitor:
+        """See `Backend`."""
+        return MappedMonitor(self)
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """See `Backend`."""

@@ -68,7 +68,6 @@ class SocketBackend(Backend):
         self._request = (time.time_ns(), asked)
         self._closed = False
         self._keeper = keeper
-        self.monitor = SocketMonitor(self)
         self._link = link = links_of_process().acquire(directory, given, {}, self._request, keeper=keeper)
         try:
             deadline = now_s() + OPEN_S
@@ -86,6 +85,11 @@ class SocketBackend(Backend):
         except BaseException:
             self.close()
             raise
+
+    @property
+    def monitor(self) -> SocketMonitor:
+        """See `Backend`."""
+        return SocketMonitor(self)
 
     def link(self) -> Link:
         """Return this process's link. Raises `Closed`."""

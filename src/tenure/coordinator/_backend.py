@@ -69,8 +69,12 @@ class MemberBackend(Backend):
     """A coordinator, and the machine that its engine applies commands to."""
 
     def __init__(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
-        self.monitor = MemberMonitor(self)
         self.move_to(coordinator, machine)
+
+    @property
+    def monitor(self) -> MemberMonitor:
+        """See `Backend`."""
+        return MemberMonitor(self)
 
     def move_to(self, coordinator: Dispatcher, machine: KeyValueMachine) -> None:
         """Use the member that follows a failed one. A read takes its fence and its machine from one of the two."""

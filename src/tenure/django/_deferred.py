@@ -26,8 +26,6 @@ if TYPE_CHECKING:
 
 __all__ = ["DeferredStore"]
 
-INTERFACE = {*dir(Backend), *Backend.__annotations__}
-
 
 @Backend.register
 class DeferredBackend:
@@ -83,7 +81,7 @@ class DeferredBackend:
         self.close()
 
     def __getattr__(self, name: str) -> Any:
-        if self.opened is None and (name.startswith("_") or name not in INTERFACE):
+        if self.opened is None and (name.startswith("_") or not hasattr(Backend, name)):
             raise AttributeError(name)  # a debugger or gevent is looking
         return getattr(self.store()._backend, name)
 

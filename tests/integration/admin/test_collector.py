@@ -51,7 +51,7 @@ def test_it_reports_the_service_the_process_and_a_member_on_this_machine(store, 
     registry = registry_of(store)
     value = registry.get_sample_value
     monkeypatch.setattr(
-        store._backend.monitor, "metrics", lambda: [Metric("rows_total", "counter", "rows that were read", 7)]
+        type(store._backend.monitor), "metrics", lambda _: [Metric("rows_total", "counter", "rows that were read", 7)]
     )
     run_here(store.every("@yearly", name='a "job"', take_part=False)(lambda: None))
     store["shop/size"] = b"many"

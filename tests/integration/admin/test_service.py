@@ -300,8 +300,9 @@ def test_a_store_without_a_member_shows_its_backends_facts_and_metrics_and_an_ou
         assert ask(endpoint, "/v1/members")[0] == 404
         assert ask(endpoint, "/page/service", {}, {"Host": "rebound.test"})[0] == 403
         assert ask(endpoint, "/page/setting", {})[0] == 403
-        monkeypatch.setattr(service._backend.monitor, "overview", lambda: Overview("Behind", [("Rows", "7")], True))
-        monkeypatch.setattr(service._backend.monitor, "metrics", lambda: [Metric("rows_total", "counter", "rows", 7)])
+        monitor = type(service._backend.monitor)
+        monkeypatch.setattr(monitor, "overview", lambda _: Overview("Behind", [("Rows", "7")], True))
+        monkeypatch.setattr(monitor, "metrics", lambda _: [Metric("rows_total", "counter", "rows", 7)])
         assert "# TYPE tenure_rows_total counter\ntenure_rows_total 7\n" in metrics_text(endpoint)
         assert metrics(endpoint)["tenure_reachable"] == 1
 

@@ -1,5 +1,6 @@
 """`memory://`. `tests/integration/store` has its calls."""
 
+import gc
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -117,3 +118,20 @@ def test_threads_lose_no_update(store):
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(work, range(100)))
     assert store.get_many(["run", "locked"]) == [b"!" * 100] * 2
+
+
+def test_a_finaliser_can_count_the_keys_of_a_store_that_is_collected_with_it():
+    """The collector clears weak references before it runs finalisers."""
+    counts = []
+
+    class Owner:
+        def __init__(self):
+            self.store, self.cycle = tenure.open("memory://"), self
+
+        def __del__(self):
+            with self.store:
+                counts.append(len(self.store))
+
+    Owner()
+    gc.collect()
+    assert len(counts) == 1

@@ -39,7 +39,11 @@ class SharedCopyBackend(MappedBackend):
         self._copy = self.prefix_leases = CopyCell(arguments.terms.prefixes)
         self._refreshers = PerProcess(lambda: Refresher(self._copy, self._refresh))
         super().__init__(RendezvousDirectory(arguments.digest()), arguments, keeper=keeper, cell=self._copy)
-        self.monitor = SharedCopyMonitor(self)
+
+    @property
+    def monitor(self) -> SharedCopyMonitor:
+        """See `Backend`."""
+        return SharedCopyMonitor(self)
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """See `Backend`."""
