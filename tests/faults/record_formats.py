@@ -24,9 +24,13 @@ from tenure._net import frame, handshake
 from tenure._redis.codec import decode, encode
 from tenure._store import deduplication, transaction
 from tenure._store.machine import KeyValueMachine
-from tenure._store.store_driver import StoreDriver
 from tenure.config import Config
 from tenure.engine.native import NativeEngine
+
+try:
+    from tenure._store.store_driver import StoreDriver
+except ModuleNotFoundError:  # the build to be recorded is 01a181e4 or older
+    from tenure._store.store_by_hand import StoreByHand as StoreDriver
 
 CLUSTER = b"recorded-cluster"
 SETTINGS = {
