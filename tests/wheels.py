@@ -90,9 +90,8 @@ def wheel_for(kind: str, source: Path, environment: Environment) -> Path:
     folder = BUILT / f"{kind}-{digest_of(source)}"
     with one_at_a_time(BUILT / f"{kind}.lock"):
         if not list(folder.glob("*.whl")):
-            copy = shutil.copytree(
-                source, environment.home / "building"
-            )  # the tests must find nothing that a build leaves
+            # The tests must find nothing that a build leaves.
+            copy = shutil.copytree(source, environment.home / "building")
             environment.run("python", "-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", folder, copy)
     (wheel,) = folder.glob("*.whl")
     return wheel

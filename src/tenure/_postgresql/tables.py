@@ -112,9 +112,8 @@ class Reply(NamedTuple):
 
     Attributes:
         offer_outcome: what became of the offered row: none (not tried), won, crowded (won, but some posts did not fit
-            into the
-            reply), beaten (another row came first), mistimed (its time was out of range), held (it overlooks waiting
-            posts), or outnumbered (it lost, and the instance should leave the next row to others).
+            into the reply), beaten (another row came first), mistimed (its time was out of range), held (it overlooks
+            waiting posts), or outnumbered (it lost, and the instance should leave the next row to others).
         outcome: the state of the log: end (no further rows), more (further rows remain), cut (the instance's last row
             was trimmed away), lost (that row is missing or differs), or standby (the server is no primary).
     """

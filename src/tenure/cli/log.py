@@ -312,7 +312,7 @@ def other_errors_exit_undecided(directory: str) -> Iterator[None]:
     except KeyboardInterrupt:
         warn("interrupted")
         sys.exit(Exit.INTERRUPTED)
-    except Exception:  # noqa: BLE001 - whatever it is, it is no result
+    except Exception:  # noqa: BLE001 - the check itself has failed
         warn(f"{traceback.format_exc()}internal error, no verdict")
         sys.exit(Exit.INTERNAL)
 

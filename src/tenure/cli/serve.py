@@ -397,11 +397,11 @@ class ServedMember:
     def _members(self) -> dict[str, Any]:
         """Return the addresses of all members that this one knows."""
         known = self.settings.members
-        admin_by_peer = {one.peer: one for one in known.values()}
+        by_peer = {one.peer: one for one in known.values()}
         found = self.control.addresses()
         for id, one in found.items():
-            if admin_address := known.get(int(id)) or admin_by_peer.get(one["peer"]):
-                one["redis"] = admin_address.redis
+            if member := known.get(int(id)) or by_peer.get(one["peer"]):
+                one["redis"] = member.redis
         return found
 
     def _extras(self) -> Mapping[str, Any]:

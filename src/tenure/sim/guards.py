@@ -321,8 +321,8 @@ def summary(rows: Sequence[Row]) -> str:
     """The last line."""
     played = sum(bool(row.runs_with) for row in rows)
     wrong = [row.id for row in rows if not row.as_expected]
-    summary = f"not as expected: {', '.join(wrong)}" if wrong else "all as expected"
-    return f"{len(rows)} hazards, {played} of them played, {sum(row.seconds for row in rows):.1f} s: {summary}"
+    result = f"not as expected: {', '.join(wrong)}" if wrong else "all as expected"
+    return f"{len(rows)} hazards, {played} of them played, {sum(row.seconds for row in rows):.1f} s: {result}"
 
 
 def render(rows: Sequence[Row]) -> str:

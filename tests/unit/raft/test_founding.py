@@ -224,9 +224,8 @@ def test_a_voter_that_lost_its_disk_takes_no_part_and_says_so() -> None:
     assert members.nodes[1].refusal(3) == "LostDisk"
     members.absent = {1}
     members.tick(300)
-    assert (
-        members.leaders == []
-    )  # 1 gave up, and no member was elected with the vote of the one that forgot its promise
+    # 1 gave up, and no member was elected with the vote of the one that forgot its promise.
+    assert members.leaders == []
     assert lost.vote == 0
 
 

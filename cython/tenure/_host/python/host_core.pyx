@@ -399,20 +399,20 @@ cdef class HostCore(GroupCore):
         return 0
 
     cdef int open_fronts(self, tuple fronts) except -1:
-        cdef HostContext endpoint
+        cdef HostContext context
         cdef FrontEnd front
         if len(fronts) > MAX_FRONT_ENDS:
             raise ValueError("too many front ends")
-        endpoint.epoll_fd = self.host.epoll_fd
-        endpoint.wakeup = &self.host.shared.wakeup
-        endpoint.groups = <uint32_t>self.host.replicas.size
-        endpoint.member = self.member
-        endpoint.forwarder = self.host.replicas.data[0].forwarder
-        endpoint.evaluator = self.host.replicas.data[0].evaluator
-        endpoint.transport = self.host.transport
+        context.epoll_fd = self.host.epoll_fd
+        context.wakeup = &self.host.shared.wakeup
+        context.groups = <uint32_t>self.host.replicas.size
+        context.member = self.member
+        context.forwarder = self.host.replicas.data[0].forwarder
+        context.evaluator = self.host.replicas.data[0].evaluator
+        context.transport = self.host.transport
         for front in fronts:
-            endpoint.number = self.host.fronts_count
-            front.open(&endpoint, &self.host.fronts[endpoint.number])
+            context.number = self.host.fronts_count
+            front.open(&context, &self.host.fronts[context.number])
             self.host.fronts_count += 1
         return 0
 

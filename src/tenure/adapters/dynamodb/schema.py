@@ -1,7 +1,7 @@
 """Table schemas, and the layout of tables' keys in the store.
 
-All keys of a table or index start with a number that is never reused. Dropping one only forgets its number; `upkeep`
-deletes the data later. The keys are:
+All keys of a table or index start with a number that is never reused. Dropping one only forgets its number;
+`Maintenance` deletes the data later. The keys are:
 
     T name                          a table's description
     C                               the last number given

@@ -40,9 +40,8 @@ def redis_endpoints(address: str | None, listen: str | None, peer_host: str) -> 
     host, port = listen_address = resolve_listen_address("redis", only)
     if is_unspecified(host):
         return RedisEndpoints((peer_host, port), listen_address)
-    return RedisEndpoints(
-        parse_dial_address("redis", only), listen_address
-    )  # keep a name unresolved: certificates may contain it
+    # Keep a name unresolved: certificates may contain it.
+    return RedisEndpoints(parse_dial_address("redis", only), listen_address)
 
 
 class RedisClients:

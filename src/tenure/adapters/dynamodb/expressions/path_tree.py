@@ -109,10 +109,8 @@ def part_of(value: Value, branch: Branch[T]) -> Value | None:
         return {"M": inner} if inner else None
     elements = value.get("L", ())
     picked = []
-    for resolved in sorted(
-        resolved for resolved in branch.branches if isinstance(resolved, int) and resolved < len(elements)
-    ):
-        element = part_of(elements[resolved], branch.branches[resolved])
+    for index in sorted(index for index in branch.branches if isinstance(index, int) and index < len(elements)):
+        element = part_of(elements[index], branch.branches[index])
         if element is not None:
             picked.append(element)
     return {"L": picked} if picked else None

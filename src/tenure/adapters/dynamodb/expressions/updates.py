@@ -125,11 +125,11 @@ def renewed(value: Value | None, branch: Branch[Change], old: Item) -> Value | N
         raise wrong_path()
     elements: list[Value | None] = list(value["L"])
     length = len(elements)
-    for resolved in sorted(branch.branches, key=list_index):
-        if resolved < length:  # type: ignore[operator] # a name was refused by the key
-            elements[resolved] = renewed(elements[resolved], branch.branches[resolved], old)  # type: ignore[index]
+    for index in sorted(branch.branches, key=list_index):
+        if index < length:  # type: ignore[operator] # a name was refused by the key
+            elements[index] = renewed(elements[index], branch.branches[index], old)  # type: ignore[index]
         else:
-            elements.append(renewed(None, branch.branches[resolved], old))
+            elements.append(renewed(None, branch.branches[index], old))
     return {"L": [element for element in elements if element is not None]}
 
 
