@@ -3,7 +3,7 @@
 Terms that its modules share:
 
 - A *group* is one Raft group, and a *member* is one of its servers. A store has one group or several.
-- A *backend* is one way to reach one group: a member in this process, a connection, or PostgreSQL. See `Backend`.
+- A *backend* (`Backend`) gives access to one group: by a member in this process, a connection, or PostgreSQL.
 - A *replica* is a copy of a group's data in this machine's memory. Not every backend has one. A *view* (`View`) is the
   object that reads a replica.
 - A *fence* waits until the replica shows every acknowledged write, so that the reads after it are linearizable.

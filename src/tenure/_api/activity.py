@@ -1,6 +1,7 @@
 """`Activity`: counters of cache, rate-limit and lock events, kept for the metrics of one store in this process.
 
-Any thread. Counting takes no lock, so a caller may be interrupted anywhere. A forked child begins at zero.
+Any thread may count. Counting takes no lock, so a caller may be interrupted anywhere. A forked child begins at zero.
+The docstring of `tenure._api` explains backend and group.
 """
 
 from __future__ import annotations

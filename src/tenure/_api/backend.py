@@ -1,8 +1,11 @@
-"""`Backend`: one way to reach one group. All calls of a store are written on top of it.
+"""`Backend`: the interface through which a store reaches one Raft group. All calls of a store are built on it.
 
-A backend carries requests to the leader. It may also have a replica, which is a copy of the store in this machine's
-memory. `reads.py` decides which of the two answers a read. Keys are bytes here. A timeout is in seconds, a deadline is
-an instant of `now_s`, and None means the backend's own limit. Any thread may call anything.
+A backend carries requests to the group's leader. It may also have a *replica*: a copy of the store in this machine's
+memory. `reads.py` decides which of the two answers a read. A *fence* waits until the replica shows every acknowledged
+write, and a *lease* allows reading the replica without that wait. The *background thread* runs tenure's own tasks.
+
+Keys are bytes here. A timeout is in seconds, a deadline is an instant of `now_s`, and None means the backend's default.
+Any thread may call anything.
 """
 
 from __future__ import annotations
@@ -35,22 +38,23 @@ __all__ = [
 
 ANY_OUTCOME = "it may take effect now, later or never"  # ends the message of an `OutcomeUnknown`
 DIAGNOSIS_S = 0.1  # the longest that an error waits for its diagnosis
-DIAGNOSIS_KEPT_S = 1.0  # calls that time out together share one
-POLL_S = 0.025  # between two questions for changes, where the leader cannot wait for them
+DIAGNOSIS_KEPT_S = 1.0  # how long a diagnosis is cached, so that calls that time out together share it
+POLL_S = 0.025  # between two polls for changes, on a backend without long polls
 
 
 class Traits(NamedTuple):
-    """What calls and services must allow for on one way to a group. The defaults suit a group of members.
+    """The differences between kinds of backends that other code must allow for. The defaults suit a Raft group.
 
     Attributes:
-        max_read_pause_s: the longest pause of a caller that repeats a read until a value appears.
-        write_pause_s: the pause between two writes that no caller waits for, where each costs all processes something.
-        poll_interval_s: the least time between two reads that no caller waits for. 0: each has its own default.
+        max_read_pause_s: the longest pause between two reads of a caller that polls for a value.
+        write_pause_s: the pause between two background writes, if each write burdens all processes; otherwise 0.
+        poll_interval_s: the least time between two background reads. 0: each background task uses its own default.
         replica_lag_s: how far the replica of a healthy group may fall behind while no read asks for a newer state.
-        counts_wall_clock: whether a lock also expires by the wall clock, because a freeze may stop the lease clock.
+        counts_wall_clock: whether a lock's holder also checks the TTL by the wall clock, because freezing a machine may
+            stop its monotonic clock.
         may_lose_renewals: whether a failover may lose renewals of locks that the group has acknowledged.
-        may_block_a_loop: whether a snapshot without a replica may wait for a member while it has an event loop.
-        read_only_errors: the refusals of a write after which a fenced replica can still be read.
+        may_block_a_loop: whether the reads of an asyncio snapshot may block the event loop if there is no replica.
+        read_only_errors: the errors that mean that the store refuses writes, but can still be read after a fence.
     """
 
     max_read_pause_s: float = 0.05
@@ -64,13 +68,15 @@ class Traits(NamedTuple):
 
 
 class Backend(ABC):
-    """A way without a replica writes only the abstract methods, and sets `monitor`.
+    """The base class of all backends: sends requests to one group, and gives access to its replica, if any.
+
+    A subclass without a replica only needs to implement the abstract methods, and to set `monitor`.
 
     Attributes:
-        traits: how this way differs from others, for code that must allow for it.
-        monitor: what this way reports about itself.
+        traits: how this kind of backend differs from others.
+        monitor: reports the backend's status and metrics.
         lease_source: the arguments of `LeaseReads`, which answers most reads of a replica in one compiled call.
-        prefix_leases: knows which prefixes of the replica are leased. None: a lease covers all keys or none.
+        prefix_leases: knows which key prefixes of the replica are leased. None: a lease covers all keys or none.
     """
 
     traits = Traits()
@@ -84,14 +90,17 @@ class Backend(ABC):
 
     @abstractmethod
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
-        """See `Store.close`. It may be called repeatedly."""
+        """Close the backend. The arguments are those of `Store.close`. Calling this again is harmless."""
 
     async def close_async(self) -> None:
         """Like `close`, without blocking the event loop."""
         await asyncio.to_thread(self.close)
 
     def is_closed(self) -> bool:
-        """Whether it will never answer again. A call also raises `Closed` while a failed member is opened again."""
+        """Whether the backend is closed for good.
+
+        A `Closed` error does not prove that, since calls also raise it while a failed member is being reopened.
+        """
         try:
             self.check()
         except Closed:
@@ -99,7 +108,10 @@ class Backend(ABC):
         return False
 
     def attach(self) -> None:
-        """Make it usable in this process, or raise `Closed`. The background thread must not be the first user."""
+        """Prepare the backend for use in this process, as after a fork. Raises `Closed` if the store was closed.
+
+        Call this before handing the backend to the background thread, which must not be its first user.
+        """
         self.check()
 
     def check_async(self) -> None:
@@ -110,32 +122,38 @@ class Backend(ABC):
 
     @abstractmethod
     def send(self, request: bytes, timeout_s: float | None) -> bytes:
-        """Return the leader's answer to a write. It is repeated after a lost answer, and takes effect at most once."""
+        """Send an encoded write or lock request to the leader, and return the encoded answer.
+
+        If an answer is lost, the request is sent again. It takes effect at most once.
+        """
 
     @abstractmethod
     async def send_async(self, request: bytes, timeout_s: float | None) -> bytes:
-        """See `send`."""
+        """The asyncio form of `send`."""
 
     def release_on_death(self, request: bytes, *, is_wanted: bool) -> None:
-        """Have `request` sent if this process dies, where another process can tell that; or no longer. Never waits."""
+        """Register a lock's release `request`, to be sent if this process dies. Unregister it unless `is_wanted`.
+
+        This never waits. It does nothing unless another process can detect the death, as in a shared store.
+        """
         return
 
     @abstractmethod
     def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
-        """Return the group's reply to a Redis command that only reads. It never raises `OutcomeUnknown`."""
+        """Run a Redis command that only reads, and return the decoded reply. Never raises `OutcomeUnknown`."""
 
     @abstractmethod
     async def query_async(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
-        """See `query`."""
+        """The asyncio form of `query`."""
 
     async def changes_async(self, prefixes: Collection[bytes], after: Position, wait_s: float) -> ChangePage:
-        """Ask the leader for the next changes of keys with these prefixes. The page may have other keys, too.
+        """Ask the leader for the changes of keys with `prefixes` that follow the cursor `after`.
 
-        If there are none, it waits for the first, for at most `wait_s` seconds. It may return an empty page earlier.
-        Only the background thread calls this, and often cancels it.
+        If there are none, wait up to `wait_s` seconds for the first. The page may come back empty before that, and may
+        include other keys. Only the background thread calls this, and often cancels the call.
 
         Raises:
-            Compacted: the changes after this position are no longer kept.
+            Compacted: the changes after this cursor are no longer kept.
             Timeout: no leader has answered.
         """
         first, end = range_around(prefixes)
@@ -148,35 +166,36 @@ class Backend(ABC):
     # ----------------------------------------------------------------------------------------------------- the replica
 
     def fence(self, deadline: float | None) -> View | None:
-        """Return the replica once it shows every acknowledged write. None: there is no replica."""
+        """Wait until the replica shows every acknowledged write, and return it. Returns None without a replica."""
         return None
 
     async def fence_async(self, deadline: float | None) -> View | None:
-        """See `fence`."""
+        """The asyncio form of `fence`."""
         return None
 
     def view(self, *, leased: bool = False) -> View | None:
-        """Return the replica without waiting, or None. With `leased`, only if a lease covers this instant.
+        """Return the replica without waiting, or None if there is none.
 
-        It also points `lease_source` at that replica.
+        With `leased`, also return None unless a lease is valid now. As a side effect, `lease_source` is updated to
+        refer to the current replica.
         """
         return None
 
     def watched_view(self) -> View | None:
-        """Like `view`, but raise `Closed` if no more changes can be expected."""
+        """Return the replica for a watch, as `view` does. Raises `Closed` if no more changes can arrive."""
         self.check()
         return self.view()
 
     # -------------------------------------------------------------------------------------------------------- the date
 
     def date_ms(self) -> int:
-        """Return the group's date as Unix time. It takes no fence."""
+        """Return the time by the group's clock, as Unix time in milliseconds. A replica answers without a fence."""
         if (view := self.view()) is not None:
             return view.date_ms()
         return ms_of(self.query([b"TIME"], None))
 
     async def date_ms_async(self) -> int:
-        """See `date_ms`. Only the background thread calls this."""
+        """The asyncio form of `date_ms`. Only the background thread calls this."""
         if (view := self.view()) is not None:
             return view.date_ms()
         return ms_of(await self.query_async([b"TIME"], None))
@@ -187,12 +206,15 @@ def ms_of(reply: list[bytes]) -> int:
 
 
 class BackendSource(Protocol):
-    """A `Coordinator`. Programs may pass one to the constructors of `KeyValue`, `Transaction` and the locks."""
+    """An object that provides a backend, in practice a `Coordinator`.
+
+    Programs may pass one to the constructors of `KeyValue`, `Transaction` and the locks.
+    """
 
     def _backend_over(self, machine: Any = None) -> Backend:
-        """Return the backend of its member, whose store is `machine`."""
+        """Return the backend of the coordinator's member, whose key-value state machine is `machine`."""
 
 
 def backend_of(source: Backend | BackendSource, machine: object = None) -> Backend:
-    """Return the backend that a constructor's argument stands for."""
+    """Return `source` if it is a backend, and otherwise the backend that it provides."""
     return source if isinstance(source, Backend) else source._backend_over(machine)

@@ -1,4 +1,4 @@
-"""What a watcher reports: every change of a key, once and in order.
+"""`Change` and `ChangePage`: the results of a watch, which reports every change of a key, once and in order.
 
 A *cursor* (`Position`) is a position in the sequence of changes. It means the same on all members, so a watcher can
 continue on another member, or after a restart. A cursor beyond the store's version comes from other data, as before a

@@ -36,7 +36,9 @@ MAX_NAMED = 64  # keys and ranges that a read names without trying a shorter pro
 
 
 class CheckedState:
-    """A `PinnedState` of database 0 whose reads raise `Conflict` once something that was read before has changed.
+    """A snapshot of database 0 whose reads raise `Conflict` once something that was read before has changed.
+
+    It implements the protocol `PinnedState` of `views.py`.
 
     Attributes:
         deadline: when all reads must have ended. None: each read has the timeout `timeout_s`.
@@ -129,7 +131,7 @@ class CheckedState:
     async def page_async(
         self, first: bytes, end: bytes | None, backwards: bool, most: int, timeout_s: float | None
     ) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
-        """See `page`."""
+        """The asyncio form of `page`."""
         if end == b"":
             return [], None
         command = self._command(self._keys, self._ranges, first, end, b"-" if backwards else b"+", most)

@@ -1,7 +1,8 @@
-"""What a client needs of the compiled core, in plain Python, for installations without it.
+"""Pure-Python substitutes for the compiled code that a client needs, for installations without that code.
 
-Each name stands in for the compiled one that `encoding` lists, and tests compare the two. The formats are described in
-`_store/codec.pxd`, `locks.pxd`, `deduplication.pxd`, `transaction.pxd` and `request.pxd`.
+Each name replaces the compiled one that `codec.py` imports, and tests compare the two. Such an installation runs no
+*member* (server of a Raft group). So it has no local copy of the store, and no *lease* that would allow reading one.
+The formats are described in `_store/codec.pxd`, `locks.pxd`, `deduplication.pxd`, `transaction.pxd` and `request.pxd`.
 """
 
 from __future__ import annotations
@@ -46,15 +47,15 @@ DIGEST_BITS = 24
 LOCK_NUMBERS = re.compile(b"%b(%b)(%b)" % ((VARINT_PATTERN,) * 3))  # holder, TTL, timeout
 MALFORMED_ANSWER = "the member's answer is malformed"
 UNDECIDED = object()
-pin = watching = None  # only a replica has states to pin, and a journal
+pin = watching = None  # these work on a local copy of the store, and there is none
 
 
 class ReplyError(Exception):
-    """An error reply; `str(error)` is its text."""
+    """An error reply in the Redis protocol; `str(error)` is its text."""
 
 
 class LeaseReads:
-    """The base of `KeyValue`. Without a member there is no lease, so every read goes to the backend."""
+    """The base class of `KeyValue`, with `get`, `exists` and `ttl`. Here every read takes the slow path."""
 
     _get_generally: Callable[..., bytes | None]
     _left_ms_generally: Callable[..., int | None]
@@ -140,7 +141,7 @@ class LeaseReads:
 
 
 class JsonReads:
-    """The base of `store.json`. `decode(key, value)` parses a value."""
+    """The base class of `store.json`, which provides `get`. `decode(key, value)` parses a stored value."""
 
     def __init__(self, store: Any, decode: Callable[[bytes | str, bytes], Any]) -> None:
         self._get, self._decode = store.get, decode
@@ -169,11 +170,14 @@ class JsonReads:
 
 
 class SettingsCell:
-    """The base of `LiveSettings`, whose `current` and `here` are plain attributes."""
+    """The base class of `LiveSettings`. It is empty, since only the compiled class needs to declare fields."""
 
 
 class SettingsReads:
-    """The base of a settings object. Each one has a class of its own, in which `read` serves every read."""
+    """The base class of the objects that `store.settings` returns. All attribute reads go to the function `read`.
+
+    `read` is installed on the object's class, so each object needs a subclass of its own.
+    """
 
     __slots__ = ()
 
@@ -182,18 +186,22 @@ class SettingsReads:
 
 
 def read_from(proxy: SettingsReads, cell: SettingsCell) -> None:
-    """There is no shortcut to the cell."""
+    """Do nothing. The compiled version lets `proxy` read its fields directly from `cell`."""
 
 
 class LimitShortcut:
-    """No shortcut: every request goes to the limiter's own function, which is the last argument."""
+    """Replaces the compiled fast path of rate limits: `decide_now` is just the last argument, the Python path."""
 
     def __init__(self, *arguments: Any) -> None:
         self.decide_now = arguments[-1]
 
 
 class Tally:
-    """A sum that only grows, without a lock. Each total links to the next, and `setdefault` decides who adds to it."""
+    """A thread-safe counter that only grows, and needs no lock.
+
+    The totals form a linked list. An addition appends the next total by one atomic `setdefault`, and retries if another
+    thread was faster.
+    """
 
     __slots__ = ("_recent",)
 
@@ -252,7 +260,10 @@ def decode_number(answer: bytes, offset: int = 0) -> int:
 
 
 def decode_commit(answer: bytes) -> tuple[int, int]:
-    """Decode the answer to a transaction: a status, and a number that the status explains."""
+    """Decode the answer to a transaction: a status and a number.
+
+    After `DONE`, the number is the version that the commit created. After `CHANGED`, it says which read conflicted.
+    """
     try:
         status, offset = decode_varint(answer)
     except IndexError:
@@ -267,7 +278,7 @@ def encode(arguments: Iterable[bytes], database: int = 0, protocol: int = 3) -> 
 
 
 def decode(reply: bytes) -> Any:
-    """Decode the reply to a command of `KeyValue`."""
+    """Decode a reply in the Redis protocol. Raises `ReplyError` for an error reply."""
     found = next_reply(io.BytesIO(reply))
     if isinstance(found, ReplyError):
         raise found
@@ -297,7 +308,7 @@ def encode_lock(kind: int, name: bytes, holder: int, ttl_ms: int = 0, wait_ms: i
 
 
 def split_lock(request: bytes) -> tuple[bytes, bytes, bytes, bytes, bytes] | None:
-    """Split a lock request around its durations, so that a caller can replace them. None: the request is malformed.
+    """Split an encoded lock request so that its TTL and timeout can be replaced. Returns None if it is malformed.
 
     Returns:
         The lock's name, and four parts that add up to the request: all before the TTL, the TTL, the timeout, and the

@@ -136,7 +136,7 @@ def mark_evictable(database: int, *choice: bytes) -> bytes:
 
 
 def confirm_expiries(database: int) -> bytes:
-    """Build a request that makes the leader confirm which keys have expired.
+    """Build a request that makes the leader record in its log which keys have expired.
 
     The request is an empty transaction. If a key has expired, the leader logs the time before it checks a transaction.
     """
@@ -296,7 +296,7 @@ def ttl_ms(ex: Duration | None, px: Milliseconds | None) -> int:
 
 
 def seconds(left_ms: int | None) -> float | None:
-    """Convert the store's remaining TTL to seconds."""
+    """Convert a remaining TTL from milliseconds to seconds. Negative (no TTL) becomes `math.inf`; None stays None."""
     if left_ms is None:
         return None
     return left_ms / 1000 if left_ms >= 0 else math.inf

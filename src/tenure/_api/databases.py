@@ -82,7 +82,7 @@ class Database:
         return list(self._read(lambda view, confirmed: view.get_many(keys, confirmed, self.number), b"MGET", keys))
 
     async def get_many_async(self, keys: list[bytes]) -> list[bytes | None]:
-        """See `get_many`."""
+        """The asyncio form of `get_many`."""
         backend, deadline = self.backend, deadline_of(self.timeout_s)
         view = self._covering(keys) or await backend.fence_async(deadline)
         if view is not None:
@@ -102,7 +102,7 @@ class Database:
         return int(spans.query(self.backend, NEWEST_VERSION, left_of(deadline))[0])
 
     async def version_async(self) -> int:
-        """See `version`."""
+        """The asyncio form of `version`."""
         if (view := await self.backend.fence_async(deadline := deadline_of(self.timeout_s))) is not None:
             return view.version
         return int((await spans.query_async(self.backend, NEWEST_VERSION, left_of(deadline)))[0])
@@ -132,7 +132,7 @@ class Database:
     def _recent(self, max_age_s: float) -> Snapshot | None:
         """Pin the replica's state if it is at most `max_age_s` out of date; otherwise return None.
 
-        A state that still shows an expired key is at least as old as that expiry.
+        If the state still has a key that expired some time ago, the state counts as out of date by that time.
         """
         if self.backend.view() is None:
             return None
@@ -144,7 +144,7 @@ class Database:
     def _covering(self, keys: list[bytes]) -> View | None:
         """Return the replica if `keys` can be read from it without a fence; otherwise None.
 
-        That needs a lease, or a grant while no write under way touches these keys.
+        That needs the leader's lease, or else a follower's grant and no pending write to these keys.
         """
         view = LeaseReads(*self.backend.lease_source)._view_now(keys)
         return None if view is UNDECIDED else view
@@ -171,7 +171,7 @@ class Database:
         return outcome(spans.send(self.backend, encode(command, self.number), self.timeout_s))
 
     async def write_async(self, *command: bytes) -> Any:
-        """See `write`."""
+        """The asyncio form of `write`."""
         return outcome(await spans.send_async(self.backend, encode(command, self.number), self.timeout_s))
 
     def commit(self, version: int | None, exists: dict[bytes, bool], writes: Writes) -> bool:
@@ -184,7 +184,7 @@ class Database:
         return is_committed(spans.send(self.backend, request, self.timeout_s))
 
     async def commit_async(self, version: int | None, exists: dict[bytes, bool], writes: Writes) -> bool:
-        """See `commit`."""
+        """The asyncio form of `commit`."""
         request = transaction.encode(self.number, ANY_VERSION if version is None else version, exists, [], writes)
         return is_committed(await spans.send_async(self.backend, request, self.timeout_s))
 

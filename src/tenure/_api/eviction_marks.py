@@ -1,8 +1,8 @@
-"""Records in the group whether the keys of a cache's database may be evicted. Such a record is a *mark*. Any thread.
+"""Records in the store whether the keys of a cache's database may be evicted. Such a record is a *mark*. Any thread.
 
-A leader of release 01a181e4 refuses these marks, and ignores those that were recorded. That release has its own kind of
-mark, which restricts eviction to the marked databases for good. So such a leader gets a mark only after it has refused
-a cache's write.
+A Raft leader that runs the older release 01a181e4 refuses these marks, and ignores those that were recorded. That
+release has its own kind of mark, which permanently restricts eviction to the marked databases. So such a leader gets
+its kind of mark only after it has refused a cache's write.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def is_accepted(backend: Backend, request: bytes, timeout_s: float | None) -> bo
 
 
 def mark(backend: Backend, database: int, evictable: bool | None, timeout_s: float | None) -> None:
-    """Record whether `database` is evictable. None means evictable, unless False is recorded.
+    """Record whether `database` is evictable. `evictable=None` means yes, unless an earlier mark says no.
 
     A process sends each mark once. A refused mark is sent again by a call after `ASK_AGAIN_S`.
     """

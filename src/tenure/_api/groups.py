@@ -38,7 +38,7 @@ def tag_of(key: bytes) -> bytes | None:
 
 
 def slot_of(key: Key) -> int:
-    """Which of the 16384 slots a key belongs to, as with Redis Cluster."""
+    """Return the hash slot of a key, from 0 to 16383, as Redis Cluster computes it."""
     name = key_bytes(key)
     return crc_hqx((b"{" in name and tag_of(name)) or name, 0) % SLOTS
 
@@ -62,7 +62,7 @@ class Groups:
     """
 
     def __init__(self, backends: tuple[Backend, ...], owns: Callable[[bytes], bool] | None = None) -> None:
-        """If `owns` is given, the only backend is one group among several, and `owns` tests whether it owns a key."""
+        """Pass `owns` if `backends` has just one group of a larger store. It tests whether that group owns a key."""
         self.backends = backends
         self.sole = backends[0] if len(backends) == 1 and owns is None else None
         self._owns = owns

@@ -33,7 +33,9 @@ MAX_NOTE = 1000
 
 @dataclass(frozen=True, slots=True)
 class LockOwner:
-    """The process that holds a lock. Only its token is known if it or the leader runs a release up to 3757888.
+    """The process that holds a lock.
+
+    `host`, `pid` and `since` are None if that process or the leader runs release 3757888 or an earlier one.
 
     Attributes:
         token: its fencing token.

@@ -1,4 +1,4 @@
-"""The reads of a store over its groups: each key is read from its owner, and listings are merged.
+"""Reads from a store of one or more Raft groups: each key is read from the group that owns it, and listings are merged.
 
 Nothing is ordered between groups. So a read of several groups shows one instant of each, but not the same one.
 
@@ -47,7 +47,7 @@ def one(groups: Groups, kind: Read, key: bytes, timeout: Duration | None, max_ag
 async def one_async(
     groups: Groups, kind: Read, key: bytes, timeout: Duration | None, max_age: Duration | None = None
 ) -> Any:
-    """See `one`."""
+    """The asyncio form of `one`."""
     backend = groups.owner_of(key)
     recent = reads.recent_state(backend, max_age)
     found = await reads.read_async(backend, kind, [key], timeout) if recent is None else recent[0].get(key)
@@ -67,7 +67,7 @@ def values(groups: Groups, keys: list[bytes], timeout: Duration | None, max_age:
 
 
 async def values_async(groups: Groups, keys: list[bytes], timeout: Duration | None, max_age: Duration | None) -> Values:
-    """See `values`."""
+    """The asyncio form of `values`."""
     deadline, answers = deadline_of(timeout), []
     for part in groups.split(keys):
         backend = groups.owner_of(part[0])
@@ -106,7 +106,7 @@ def snapshot(groups: Groups, backend: Backend, timeout: Duration | None, max_age
 async def snapshot_async(
     groups: Groups, backend: Backend, timeout: Duration | None, max_age: Duration | None
 ) -> Snapshot:
-    """See `snapshot`."""
+    """The asyncio form of `snapshot`."""
     state, age = reads.recent_state(backend, max_age) or (await reads.newest_state_async(backend, timeout), 0.0)
     return Snapshot(ReadView(state), age, groups)
 
@@ -128,7 +128,7 @@ def items(
 async def items_async(
     groups: Groups, timeout: Duration | None, max_age: Duration | None, **wanted: Any
 ) -> Iterator[tuple[bytes, bytes]]:
-    """See `items`."""
+    """The asyncio form of `items`."""
     if (leased := leased_snapshot(groups, max_age, wanted["prefix"])) is not None:
         return leased.items(**wanted)
     deadline = deadline_of(timeout)

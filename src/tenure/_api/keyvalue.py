@@ -1,9 +1,9 @@
-"""`KeyValue`: the keys and values of a group as typed Python calls, every read fenced.
+"""`KeyValue`: the methods with which a program reads and writes a store. Reads are linearizable by default.
 
-A read takes the fence of its own call (the lease where it holds, else a quorum) and looks the key up afterwards, in
-this process. Under a lease both are one compiled call, see `LeaseReads`; `key_reads` has all other reads. A write is a
-request that the leader evaluates, including any condition on the key. So two callers never race between a check and a
-write. Any thread may call anything; `aio` is the same for asyncio.
+A read first makes sure that the local copy of the store is up to date, by the lease or else by asking a quorum. That
+step is the *fence*. Then the read looks the key up. Under a lease both steps are one compiled call, see `LeaseReads`;
+`key_reads` has all other reads. A write is a request that the leader evaluates, including any condition on the key. So
+two callers never race between a check and a write. Any thread may call anything; `aio` is the same for asyncio.
 
 A key may have a TTL. Once a read has reported it as expired, no read on any member shows it again, whatever their
 clocks do. Around the moment of expiry, a read asks the leader.
@@ -537,8 +537,8 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
             ttl: seconds after the last renewal until the lock expires.
             timeout: seconds to wait for the lock; 0: do not wait; None: wait without a limit.
             release_on_death: pass the lock on as soon as this process has died. Its subprocesses and SQL statements may
-                still be running then. It needs a shared member that another process holds, such as the keeper.
-                Otherwise the `ttl` applies.
+                still be running then. This needs a store with `shared=True` whose member runs in another process, which
+                notices the death. Otherwise the `ttl` applies.
 
         Raises:
             LockHeld: another client still has the lock after `timeout`. It is a subclass of `Timeout`.
@@ -622,7 +622,7 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
         return True
 
     def __len__(self) -> int:
-        """Return this member's number of keys, without a fence. A key that has just expired may still count."""
+        """Return the number of keys. The count may miss recent writes, and include keys that have just expired."""
         return sum(backend.monitor.count() for backend in self._groups.backends)
 
     @property
@@ -640,8 +640,9 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
 
     @property
     def aio(self) -> AsyncKeyValue:
-        """The same calls for asyncio: `await store.aio.get(key)`. A custom engine needs an `aio` of its
-        own for that.
+        """The same calls for asyncio: `await store.aio.get(key)`.
+
+        With a custom engine, this works only if that engine has an `aio` attribute.
         """
         if self._aio is not None:
             return self._aio

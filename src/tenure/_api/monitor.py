@@ -1,6 +1,8 @@
-"""`Monitor`: what one backend reports about itself, for operators and for error messages.
+"""`Monitor`: the status and metrics of one backend, for operators and for error messages.
 
-No read or write depends on it, and its answers are not linearizable. Any thread may call anything.
+A *backend* connects a store to one Raft group, whose servers are its *members*. A *replica* is a copy of the store in
+this machine's memory. No read or write of a key depends on a monitor, and its results need not be linearizable. Any
+thread may call anything.
 """
 
 from __future__ import annotations
@@ -20,13 +22,13 @@ __all__ = ["Metric", "Monitor", "Overview"]
 
 
 class Metric(NamedTuple):
-    """A number of a backend's own, for Prometheus.
+    """One Prometheus metric that is specific to a kind of backend.
 
     Attributes:
-        name: without the prefix `tenure_`. That of a counter ends with `_total`.
-        kind: whether it only grows.
-        help: what it means.
-        value: its value in this process.
+        name: the metric's name without the prefix `tenure_`. A counter's name ends with `_total`.
+        kind: "counter" if the value only grows, and otherwise "gauge".
+        help: the metric's description.
+        value: the metric's value in this process.
     """
 
     name: str
@@ -36,12 +38,14 @@ class Metric(NamedTuple):
 
 
 class Overview(NamedTuple):
-    """What the admin page shows of a store that has no member in this process. Every visitor sees it: no secrets.
+    """The status that the admin page shows for a store that has no member in this process.
+
+    Every visitor of the page sees it, so it must contain no secrets.
 
     Attributes:
-        headline: the state of this way to the store, in a few words.
+        headline: the backend's state, in a few words.
         facts: a short table of labels and values.
-        needs_attention: whether the headline is a warning. The page finds out by itself that the store does not answer.
+        needs_attention: whether the headline is a warning. The page itself detects a store that does not answer.
     """
 
     headline: str
@@ -50,7 +54,7 @@ class Overview(NamedTuple):
 
 
 class Readable(Protocol):
-    """What the defaults need from a `Backend`, which documents the calls."""
+    """The methods of `Backend` that `Monitor` uses. `Backend` documents them."""
 
     def view(self) -> View | None: ...
     def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any: ...
@@ -60,33 +64,37 @@ B = TypeVar("B", bound=Readable)
 
 
 class Monitor(Generic[B]):
-    """Each way overrides what it knows more about.
+    """Reports the status and metrics of one backend. Each kind of backend overrides the defaults in a subclass.
 
     Attributes:
-        backend: its owner. The reference is weak, since a cycle would keep a forgotten store open.
+        backend: the backend that owns this monitor. The reference is weak, since a cycle would keep a forgotten store
+            open.
     """
 
     def __init__(self, backend: B) -> None:
         self.backend: B = weakref.proxy(backend)
 
     def diagnosis(self) -> str:
-        """Return what keeps calls from being answered, as a suffix for an error message. It may wait a little."""
+        """Return why calls get no answer, as a suffix for an error message; "" if unknown. May block briefly."""
         return ""
 
     def notices(self) -> Mapping[str, str]:
-        """Return what the replica's member tells operators, by code. It may wait a little."""
+        """Return the messages that the replica's member has for operators, by their code. May block briefly."""
         return {}
 
     def overview(self) -> Overview:
-        """Return what the admin page shows in place of Raft's details. It may wait a little."""
+        """Return the status that the admin page shows in place of Raft's details. May block briefly."""
         return Overview("The store is working")
 
     def metrics(self) -> Sequence[Metric]:
-        """Return the backend's own numbers, for the collector and for /metrics. It does not wait."""
+        """Return the metrics of this kind of backend, for the Prometheus collector and /metrics. Never blocks."""
         return ()
 
     def read_counts(self) -> tuple[int, int] | None:
-        """Return the lease hits and misses of this process, unless the metrics of a member have them."""
+        """Return how many reads of this process found a valid lease, and how many did not.
+
+        Returns None if the backend does not count them, or if the metrics of its member include them already.
+        """
         return None
 
     def count(self) -> int:
@@ -95,7 +103,7 @@ class Monitor(Generic[B]):
         return int(self.backend.query([b"DBSIZE"], None)) if view is None else count_keys(view)
 
     def state_hash(self) -> int:
-        """Return the hash of the member's state."""
+        """Return the hash of the replica's data. Raises `InvalidArgument` without a replica."""
         if (view := self.backend.view()) is None:
             raise InvalidArgument("this needs a member in this process: `tenure.open`", field="state_hash")
         return view.state_hash

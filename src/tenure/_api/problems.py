@@ -73,13 +73,13 @@ class Problem(NamedTuple):
 
 
 def listed(backend: Backend, timeout_s: float | None = None) -> list[Problem]:
-    """Ask the group for the present problems."""
+    """Return the problems that the processes of the group currently report."""
     reply = backend.query(holders_command(PREFIX, PREFIX[:-1] + b";"), timeout_s)
     return [problem for one in reply if (problem := problem_of(held_from(one))) is not None]
 
 
 def problem_of(held: Held) -> Problem | None:
-    """Return the problem that a lock stands for, if it is a notice of a known kind."""
+    """Decode a held lock as a `Problem`. Returns None unless the lock is a notice of a known kind."""
     kind, _, subject = held.name.removeprefix(PREFIX).partition(b":")
     if not held.name.startswith(PREFIX) or (name := kind.decode(errors="replace")) not in KINDS:
         return None

@@ -66,7 +66,8 @@ class Read(NamedTuple):
     """How to make one kind of read, such as GET or PTTL, with a replica and without one.
 
     Attributes:
-        look: answers from a replica. Unless its last argument is true, it returns `UNDECIDED` for an expiry in doubt.
+        look: `look(view, keys, confirmed)` reads the replica. Unless `confirmed`, it returns `UNDECIDED` if a key may
+            have expired.
         command: the Redis command that answers without a replica. Its arguments are the keys.
         interpret: turns that command's reply into what `look` returns.
     """
@@ -96,7 +97,7 @@ def read(backend: Backend, kind: Read, keys: list[bytes], timeout: Duration | No
 
 
 async def read_async(backend: Backend, kind: Read, keys: list[bytes], timeout: Duration | None) -> Any:
-    """See `read`."""
+    """The asyncio form of `read`."""
     view = await spans.fence_async(backend, deadline := deadline_of(timeout), kind.command)
     if view is not None:
         if (found := kind.look(view, keys, False)) is not UNDECIDED:
@@ -130,7 +131,7 @@ def newest_state(backend: Backend, timeout: Duration | None, database: int = 0) 
 
 
 async def newest_state_async(backend: Backend, timeout: Duration | None, database: int = 0) -> PinnedState:
-    """See `newest_state`."""
+    """The asyncio form of `newest_state`."""
     view = await spans.fence_async(backend, deadline := deadline_of(timeout), b"snapshot")
     if view is not None:
         if (state := pin(view)).is_settled(database):
@@ -172,7 +173,7 @@ async def range_async(
 
 
 async def replica_age_async(backend: Backend, max_age_s: float) -> float | None:
-    """Return the most seconds by which the replica can be out of date, or None without a replica.
+    """Return an upper bound, in seconds, on how far the replica is out of date; None without a replica.
 
     If the age could exceed `max_age_s`, this takes a fence and returns 0.
     """

@@ -153,7 +153,10 @@ class Snapshot:
     __iter__ = None  # else Python would ask for the keys 0, 1, 2 and so on
 
     def close(self) -> None:
-        """Release the state; later reads raise `Closed`. A transaction discards its writes. It may be repeated."""
+        """Close the snapshot, so that later reads raise `Closed`. Calling this again is harmless.
+
+        Closing a transaction discards its writes.
+        """
         self._view = None
 
     def __enter__(self) -> Self:

@@ -104,7 +104,7 @@ def send(backend: Backend, request: bytes, timeout_s: float | None) -> bytes:
 
 
 def send_async(backend: Backend, request: bytes, timeout_s: float | None) -> Awaitable[bytes]:
-    """See `send`."""
+    """The asyncio form of `send`."""
     if API not in modules or tracer() is None:
         return backend.send_async(request, timeout_s)
     return awaited(operation_of(request), backend.send_async, request, timeout_s)
@@ -119,14 +119,14 @@ def query(backend: Backend, command: Sequence[bytes], timeout_s: float | None) -
 
 
 def query_async(backend: Backend, command: Sequence[bytes], timeout_s: float | None) -> Awaitable[Any]:
-    """See `query`."""
+    """The asyncio form of `query`."""
     if API not in modules or tracer() is None:
         return backend.query_async(command, timeout_s)
     return awaited(command[0].decode(), backend.query_async, command, timeout_s)
 
 
 def fence(backend: Backend, deadline: float | None, operation: bytes) -> View | None:
-    """Call `Backend.fence`, in a span named after `operation` if tracing is on and no lease spares the wait."""
+    """Call `Backend.fence`. If tracing is on and the fence may wait, record a span named after `operation`."""
     if API not in modules:
         return backend.fence(deadline)
     if (view := backend.view(leased=True)) is not None:
@@ -136,7 +136,7 @@ def fence(backend: Backend, deadline: float | None, operation: bytes) -> View | 
 
 
 def fence_async(backend: Backend, deadline: float | None, operation: bytes) -> Awaitable[View | None]:
-    """See `fence`."""
+    """The asyncio form of `fence`."""
     return awaited_fence(backend, deadline, operation) if API in modules else backend.fence_async(deadline)
 
 
@@ -153,7 +153,7 @@ async def awaited(operation: str, function: Callable[..., Awaitable[T]], *argume
 
 
 def fence_span(backend: Backend, operation: bytes) -> AbstractContextManager[object]:
-    """Return the span for a fence. A backend without a replica gets none: its fence does nothing, and it queries."""
+    """Return the span for a fence, or `NO_SPAN` for a backend without a replica, whose fence does nothing."""
     return NO_SPAN if type(backend).fence is Backend.fence else call(operation.decode())
 
 

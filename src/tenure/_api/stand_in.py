@@ -1,4 +1,4 @@
-"""Lets a process of tests replace what `tenure.open` and `tenure.connect` return. See `tenure.testing.sandbox`."""
+"""Lets a test process replace what `tenure.open` and `tenure.connect` return. See `tenure.testing.sandbox`."""
 
 from __future__ import annotations
 

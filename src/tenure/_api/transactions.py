@@ -181,7 +181,8 @@ class Transaction(Snapshot):
 class RoutedTransaction(Transaction):
     """A transaction of a store over several groups. It belongs to the group of the first key that it uses.
 
-    With `with`, it takes its fence at that key. With `async with` a read cannot wait, so it fences all groups first.
+    Under `with`, the first use of a key fences that key's group. Under `async with`, a read cannot wait, so entering
+    the block fences all groups.
     """
 
     def __init__(self, groups: Groups, timeout: Duration | None) -> None:
@@ -215,7 +216,7 @@ class RoutedTransaction(Transaction):
         return super()._open()
 
     def close(self) -> None:
-        """End the transaction and discard its writes. It may be repeated."""
+        """End the transaction and discard its writes. Calling this again is harmless."""
         self._states = None
         super().close()
 

@@ -1,4 +1,4 @@
-"""`UnconfirmedState`: a state with keys whose TTL has passed, in a store that refuses writes just now.
+"""`UnconfirmedState`: a snapshot that has keys whose TTL has passed, taken while the store refuses writes.
 
 A key counts as expired only once a write has confirmed the expiry in the log. All other keys can be read, so only a
 read that touches such a key raises the error of the refused write.

@@ -24,7 +24,10 @@ FIRST_PAGE, LATER_PAGES = 32, 1000  # a small first page, for callers that want 
 
 
 class PinnedState(Protocol):
-    """One committed state, readable as long as this object exists. A range is first <= key < end; None: no end."""
+    """One committed state of the store, which stays readable as long as this object exists.
+
+    A range has the keys with first <= key < end. An `end` of None is no upper bound.
+    """
 
     @property
     def version(self) -> int:

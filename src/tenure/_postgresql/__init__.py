@@ -4,5 +4,6 @@
                                            |-> Copy: the store in memory, and the `Ledger` beside it
                                            `-> `drafts`: the next row
 
-Each process has one `Instance` of a store, which runs on tenure's background thread. Callers hand it `Call`s.
+Each process has one `Instance` of a store, which runs on tenure's background thread. Callers hand it their requests as
+`Call` objects.
 """

@@ -67,7 +67,7 @@ class Author:
         self._date_differs: tuple[int, int] | None = None  # the wrong offset of the date, and since when
 
     def hear(self, offer: Offer | None, reply: Reply, took_s: float) -> None:
-        """Record a statement's reply: the other instances' posts, and whether to back off from appending."""
+        """Record a statement's reply: the other instances' posts, and whether to leave the next row to them."""
         is_yielding = reply.offer_outcome == b"outnumbered"
         self._yields_until = now_s() + min(took_s * chance.uniform(1, 2), MAX_YIELD_S) if is_yielding else None
         self._posts = reply.posts() if reply.posted else []
@@ -180,7 +180,10 @@ class Author:
         return now_ms - self._date_differs[1] >= DATE_TIMEOUT_MS
 
     def _may_have_duty(self) -> bool:
-        """Whether a maintenance row may be needed. This check is cheap, since a caller is waiting for the GIL."""
+        """Whether a row may be needed although no write waits, as for an expiry, a lease or a snapshot.
+
+        This check must be cheap, since a caller is waiting for the GIL.
+        """
         copy, time = self._copy, self._time
         assert copy.ledger is not None
         skew_ms = copy.ledger.last.skew_ms
@@ -194,7 +197,10 @@ class Author:
         return row.kinds is not None or row.skew_ms != ledger.last.skew_ms or self._maintenance.is_snapshot_missing
 
     def _schedule(self, call: Call, draft: Draft, has_row: object) -> int | None:
-        """Answer a call that needs no row, or set its `due_at`. Returns the topic to post it under now, or None."""
+        """Answer a call that needs no row, or set when it needs the next statement (`due_at`).
+
+        Returns the topic under which to post the call's request now, or None if no post is due.
+        """
         now = now_s()
         is_post_due = now >= call.posted_at + REPOST_S * EARLY
         if (topic := draft.waiting.get(call.id)) is not None:

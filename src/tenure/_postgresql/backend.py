@@ -1,4 +1,9 @@
-"""`InstanceBackend`: connects the store's API to this process's `Instance`, which has a copy of the store."""
+"""`InstanceBackend`: connects the store's API to this process's `Instance`, which serves a store in PostgreSQL.
+
+The instance keeps a *copy* (replica) of the store in memory, by applying the rows of a log table. A *fence* waits until
+the copy shows every acknowledged write. A *lease* allows reading the keys of one prefix without a fence. Rule numbers
+refer to docs/internals/design/0020-postgresql.md.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +47,7 @@ MAX_READ_PAUSE_S = 0.25  # each read is a statement of the application's databas
 
 
 def traits_of(terms: Terms) -> Traits:
-    """Return the traits of a store in PostgreSQL, shared or not."""
+    """Return the `Traits` of a store in PostgreSQL. They also apply with `shared=True`."""
     return Traits(
         max_read_pause_s=MAX_READ_PAUSE_S,
         write_pause_s=WRITE_PAUSE_S,
@@ -93,20 +98,20 @@ class InstanceBackend(Backend):
 
     @property
     def instance(self) -> Instance:
-        """This process's."""
+        """This process's `Instance`, which is created on first use. Raises `Closed` if the store was closed."""
         return self._local().instance
 
     def attach(self) -> None:
-        """See `Backend`."""
+        """Create this process's `Instance` unless it exists. Raises `Closed` if the store was closed."""
         self._local()
 
     def check(self) -> None:
-        """See `Backend`."""
+        """Raise `Closed` if the store was closed."""
         if self._is_closed:
             raise Closed("the store is closed")
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
-        """See `Backend`."""
+        """Close this process's instance. If `graceful`, first wait up to `timeout` for writes and a snapshot."""
         self._is_closed = True
         self._cell.reader = None
         if (local := self._locals.if_made()) is not None and local.instance in instances():
@@ -159,12 +164,12 @@ class InstanceBackend(Backend):
     # ----------------------------------------------------------------------------------------------------- the replica
 
     def fence(self, deadline: float | None) -> View:
-        """See `Backend`."""
+        """Wait until the copy shows every acknowledged write, and return the view that reads the copy."""
         self._ask(b"", left_of(deadline), is_read=True)
         return self._locals.get().view
 
     async def fence_async(self, deadline: float | None) -> View:
-        """See `Backend`."""
+        """The asyncio form of `fence`."""
         await self._ask_async(b"", left_of(deadline), is_read=True)
         return self._locals.get().view
 
@@ -172,11 +177,17 @@ class InstanceBackend(Backend):
         await self._ask_async(b"", timeout_s, is_read=True, leases=leases)
 
     def view(self, *, leased: bool = False) -> View | None:
-        """See `Backend`. No lease covers all keys."""
+        """Return the view that reads the copy, without waiting. Returns None if the store was closed.
+
+        With `leased`, the result is always None, since leases here cover only prefixes and never all keys.
+        """
         return None if leased or self._is_closed else self._local().view
 
     def watched_view(self) -> View:
-        """See `Backend`."""
+        """Return the view that reads the copy, and keep polling the database so that a watch sees new changes.
+
+        Raises if the store was closed, or the instance has stopped permanently.
+        """
         local = self._local()
         local.instance.check()
         self._cell.use.accept(watched_age_s(self.traits.poll_interval_s))
@@ -184,7 +195,10 @@ class InstanceBackend(Backend):
         return local.view
 
     def allow_all_kinds(self) -> tuple[int, int]:
-        """Rule 24. Returns the highest kind of effect that may be written, before and afterwards."""
+        """Upgrade the store, so that it allows every kind of effect (change) that this release can write (rule 24).
+
+        Returns the highest allowed kind before and after the upgrade.
+        """
         instance, deadline, found = self.instance, now_s() + self._timeout_s, list[int]()
         while not found or found[-1] < KINDS:
             self.fence(deadline)
@@ -195,26 +209,26 @@ class InstanceBackend(Backend):
 
 
 class InstanceMonitor(Monitor[InstanceBackend]):
-    """It reports on the instance of this process."""
+    """The `Monitor` of a store in PostgreSQL: reports the status and metrics of this process's instance."""
 
     def diagnosis(self) -> str:
-        """See `Monitor`."""
+        """Return why calls get no answer, as a suffix for an error message; "" if this process has no instance yet."""
         return "" if (local := self.backend._locals.if_made()) is None else local.instance.diagnosis()
 
     def overview(self) -> Overview:
-        """See `Monitor`."""
+        """Return the instance's status for the admin page. May wait briefly for the size of the tables."""
         return report.overview_of(self.backend._locals.get().instance)
 
     def metrics(self) -> Sequence[Metric]:
-        """See `Monitor`."""
+        """Return the instance's metrics without waiting; none if the store was closed."""
         return () if self.backend._is_closed else report.metrics_of(self.backend.instance)
 
     def count(self) -> int:
-        """See `Monitor`. It takes a fence, since nothing else keeps the copy recent."""
+        """Return the number of keys. This takes a fence, since an idle copy may be arbitrarily out of date."""
         return count_keys(self.backend.fence(None))
 
     def state_hash(self) -> int:
-        """See `count`."""
+        """Return the hash of the store's data. Like `count`, this takes a fence."""
         return self.backend.fence(None).state_hash
 
 

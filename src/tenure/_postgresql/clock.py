@@ -1,4 +1,4 @@
-"""`GroupTime`: estimates the store's shared time from the clock readings in PostgreSQL's replies, erring early.
+"""`GroupTime`: estimates the store's shared time from PostgreSQL's clock readings. It errs on the low side.
 
 The *group's time* governs TTLs. It is the database's clock minus a *skew*, which absorbs that clock's jumps. Each row
 of the log records both. The database refuses a row whose time lags by more than the *slack*. The *lease clock* is this
@@ -117,7 +117,7 @@ class GroupTime:
 
     @property
     def ahead_of_lease_ns(self) -> int:
-        """The group's time minus the lease clock."""
+        """The group's time minus the lease clock, in nanoseconds."""
         return (self._clock_ms - self.skew_ms) * 1_000_000 - self._arrived.lease_ns
 
     def slack_ms(self, size: int) -> int:

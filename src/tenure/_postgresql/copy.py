@@ -74,7 +74,10 @@ class Copy:
         self.leases.begin(ledger)
 
     def drop(self, *, is_lost: bool) -> None:
-        """Discard the ledger, because the log no longer has the copy's last row: it was trimmed, or `is_lost`."""
+        """Discard the ledger, because the log no longer has the copy's last row.
+
+        With `is_lost`, the database has lost that row. Otherwise the row was trimmed from the start of the log.
+        """
         self._was_cut = self.driver is self.shown and not is_lost
         self.left = self.left or self.ledger
         self.ledger, self.driver = None, self.shown
@@ -87,7 +90,7 @@ class Copy:
             self.left, self.driver = None, self.shown
 
     def doubt(self) -> None:
-        """Stop serving reads from memory until the next `confirm`."""
+        """Mark the copy as possibly out of date, so that no read is served from memory until the next `confirm`."""
         self.shown.confirm(0, 0)
         self.leases.withdraw(self.shown)
 
@@ -112,7 +115,7 @@ class Copy:
 
     @property
     def has_gone_back(self) -> bool:
-        """Whether rows were lost, and no epoch has yet raised the version above what readers have seen."""
+        """Whether the database has lost rows, and no new epoch has yet raised the version above what readers saw."""
         return (
             self.driver is not self.shown
             and self.ledger is not None
@@ -120,7 +123,7 @@ class Copy:
         )
 
     async def show(self) -> None:
-        """Copy the second machine's state into the machine that readers use."""
+        """Let readers see the state that was reloaded after lost rows, by copying it from `driver` into `shown`."""
         loading = self.shown.loading()
         for piece in self.driver.dump():
             loading.feed(piece)
@@ -135,7 +138,10 @@ class Copy:
         self.leases.publish(self.ledger, self.shown, sent)
 
     def may_evaluate(self, post: Post, now_ms: int) -> bool:
-        """Whether another process's request is certainly unanswered, unexpired and of this epoch (rule 5)."""
+        """Whether this process may execute `post`, a pending request of another process (rule 5).
+
+        The request must be certainly unanswered, unexpired, and of the current epoch.
+        """
         assert self.ledger is not None
         is_open = post.id not in self._answered and post.after >= self._seen_after
         return is_open and post.epoch == self.ledger.epoch.version and now_ms <= post.ends_ms

@@ -1,8 +1,9 @@
 """`Draft`: evaluates requests against the local copy to build the log's next row. The copy does not change.
 
-A request comes as a `Post`, whether from this process or another. A *topic* is the hash of a lock's name. A key prefix
-is *leased* while processes may read it from memory, *closing* while those leases run out, and otherwise *open* for
-writes. Rule numbers refer to docs/internals/design/0020-postgresql.md.
+A request comes as a `Post`, whether from this process or another. Its *effects* are the changes that it makes to the
+store. A *topic* is the hash of a lock's name. A key prefix is *leased* while processes may read it from memory,
+*closing* while those leases run out, and otherwise *open* for writes. Rule numbers refer to
+docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -41,7 +42,9 @@ def answer_of(code: int, value: bytes) -> Answer | None:
 
 
 class Draft:
-    """Fills one row with effects and answers. A request that is not answered, waiting or held did not fit.
+    """Fills one row with the effects of requests and their answers.
+
+    Afterwards, each request is answered in the row, or is in `waiting` or `held`, or did not fit into the row.
 
     Attributes:
         size: the total bytes of the requests.

@@ -68,7 +68,7 @@ class ServerError(Exception):
 
     @property
     def is_lasting(self) -> bool:
-        """Whether the store's arguments or its role are wrong, so that `open` raises."""
+        """Whether the cause is wrong configuration or credentials, so that `tenure.open` raises instead of retrying."""
         return self.error in {Unauthorized, InvalidArgument}
 
 

@@ -306,7 +306,10 @@ class Instance:
             self._resume()
 
     def _resume(self) -> None:
-        """Continue from the state that readers see, if the copy was dropped because of another server's log."""
+        """Undo the dropping of the copy, if it was dropped: continue from the state that readers still see.
+
+        This is for when the log that lacked the copy's last row turns out to be that of another server.
+        """
         if self.copy.left is not None:
             self.copy.resume()
             self._time.forget()
@@ -444,7 +447,8 @@ class Instance:
     async def _confirm(self, sent: clock.Instant, fenced: list[Call], *, has_epoch: bool) -> None:
         """Record that the copy has all rows committed before `sent`, and answer the reads among `fenced`.
 
-        If the server has no epoch yet, later reads may not be served from memory.
+        `fenced` has the calls that began before the statement was sent. Without `has_epoch`, the present server has no
+        epoch yet, and later reads must not be served from memory.
         """
         copy = self.copy
         if copy.driver is not copy.shown:

@@ -103,7 +103,7 @@ class Leases:
         return self._closing_seen_ns[prefix] < lease_ns
 
     def lacks_any(self, ledger: Ledger) -> bool:
-        """Whether any prefix that local readers have ever wanted leased is without a lease now."""
+        """Whether some prefix has no lease now, although readers in this process have asked for one at some time."""
         return any(prefix not in ledger.prefixes or not ledger.prefixes[prefix].is_leased for prefix in self._wanted_ns)
 
     def for_readers(self, ledger: Ledger, driver: Driver) -> dict[bytes, Prefix]:

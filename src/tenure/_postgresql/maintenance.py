@@ -1,4 +1,4 @@
-"""`Maintenance`: table maintenance. It writes snapshots, trims the log, and deletes expired posts (pending requests).
+"""`Maintenance`: writes snapshots, trims the log, and deletes expired posts (pending requests).
 
 Maintenance sends one statement at a time, between the callers' statements. A process announces a snapshot in a row of
 the log (an *attempt*), and another process later checks that it exists. See rule 22 of

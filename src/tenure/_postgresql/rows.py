@@ -228,7 +228,7 @@ def chained(previous: bytes, body: bytes) -> bytes:
 
 
 def release_of(request: bytes) -> int:
-    """Return the lowest `RELEASE` that understands a request. Older processes skip only posts above their own."""
+    """Return the lowest `RELEASE` that understands a request. A process skips posts that need a later release."""
     return 2 if b"TENURE.EVICTABLE" in request[:64] or request.startswith(REVOCATION) else 1
 
 

@@ -36,7 +36,10 @@ class Servers:
         self._refused: tuple[bytes, int] | None = None  # so that its store is not loaded again at each attempt
 
     def accept(self, server: Server, own: Epoch) -> None:
-        """Make `server` the present one, or raise `ServerError` if it is known to be older than the copy's epoch `own`."""
+        """Make `server` the present one, or raise `ServerError` if it is known to be a former primary.
+
+        `own` is the epoch of this process's copy of the store.
+        """
         # Servers made from one image have the same system. Only physical copies also share the table's number.
         is_related = (server.system, server.table) == (own.server.system, own.server.table)
         is_older_timeline = is_related and 0 < server.timeline < own.server.timeline

@@ -1,7 +1,7 @@
 """`Session`: keeps one connection to PostgreSQL, replaces it periodically, and sets the timeouts of statements.
 
 A second connection exists only until it replaces the first. The server ends each statement shortly before the client
-would time out, so no abandoned statement occupies a third. Rule numbers refer to
+would time out, so no abandoned statement occupies a third connection. Rule numbers refer to
 docs/internals/design/0020-postgresql.md. This module implements rule 26.
 """
 

@@ -108,13 +108,12 @@ class Offer(NamedTuple):
 
 
 class Reply(NamedTuple):
-    """The parsed result of `tail_1` or `exchange_1`.
+    """The parsed result of the SQL function `tail_1` or `exchange_1`.
 
     Attributes:
         offer_outcome: what became of the offered row: none (not tried), won, crowded (won, but some posts did not fit
-            into the
-            reply), beaten (another row came first), mistimed (its time was out of range), held (it overlooks waiting
-            posts), or outnumbered (it lost, and the instance should leave the next row to others).
+            into the reply), beaten (another row came first), mistimed (its time was out of range), held (it overlooks
+            waiting posts), or outnumbered (it lost, and the instance should leave the next row to others).
         outcome: the state of the log: end (no further rows), more (further rows remain), cut (the instance's last row
             was trimmed away), lost (that row is missing or differs), or standby (the server is no primary).
     """
@@ -133,7 +132,7 @@ class Reply(NamedTuple):
 
     @property
     def has_lost(self) -> bool:
-        """Whether the offered row was refused. The offer's posts were all stored then."""
+        """Whether the offered row was refused. In that case, the database has stored all of the offer's posts."""
         return self.offer_outcome != b"none" and not self.has_won
 
     def bodies(self) -> Iterator[bytes]:
@@ -234,7 +233,8 @@ class Tables:
     async def contents(self) -> tuple[bool, bool]:
         """Return whether the store has a snapshot, and whether it has the marker row that detects restores.
 
-        A schema-only copy has neither. A restore fills `snapshots` last, and brings no marker if its dump is old.
+        A schema-only copy of the database has neither. A restore fills the table `snapshots` last. A dump from an
+        earlier release has no marker.
         """
         text = b"SELECT EXISTS (SELECT FROM @.snapshots), EXISTS (SELECT FROM @.pieces WHERE id = -1)"
         has_snapshot, has_marker = await self._row(YIELDING + text)

@@ -179,9 +179,10 @@ class Take(Attempts):
         return as_repetition(request) if self.is_unknown else request
 
     def undo(self, reply: Any) -> list[bytes] | None:
-        """Return the command that releases the lock if `reply` granted it, else None. For a caller that has left.
+        """Return the command that releases the lock if `reply` granted it, and otherwise None.
 
-        The caller's own release travels on another connection, and may have arrived before this request.
+        This is used when the caller has stopped waiting. The caller's own release is not enough: it travels on another
+        connection, and may have arrived before this request.
         """
         if not isinstance(reply, bytes) or not locks.decode(reply):
             return None

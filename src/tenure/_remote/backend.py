@@ -107,12 +107,12 @@ class Remote(Backend):
             raise Closed(CLOSED)
 
     def attach(self) -> None:
-        """See `Backend`."""
+        """Create this process's connection pools and deduplication session. Raises `Closed` if the store was closed."""
         self.check()
         self._own.get()
 
     def diagnosis(self) -> str:
-        """See `Monitor`."""
+        """Ask the members why the group has no leader. Returns a suffix for an error message, or ""."""
         return self._route.diagnosis()
 
     def _limit_s(self, timeout_s: float | None) -> float:
@@ -200,7 +200,7 @@ class Remote(Backend):
                 del own.takers[take.name]
 
     def _ask(self, call: Attempts, most: int = MAX_CONNECTIONS) -> Any:
-        """Send a call from a blocking caller, with retries, and return the first member's reply that serves it.
+        """Send a call from a blocking caller, with retries, and return the first successful reply.
 
         The call moves to the background loop if `most` connections are in use, or if it must wait for a lock.
 
@@ -298,7 +298,7 @@ class Remote(Backend):
     # --------------------------------------------------------------------------------------------------------- closing
 
     async def close_async(self) -> None:
-        """See `Backend`."""
+        """The asyncio form of `close`."""
         own = self._own.get()
         try:
             if (last_word := last_word_of(own)) is not None:
@@ -325,14 +325,14 @@ class Remote(Backend):
 
 
 class RemoteMonitor(Monitor[Remote]):
-    """It reports what the route knows of the members."""
+    """The `Monitor` of `tenure.connect`: reports the members' addresses, and why no member answers."""
 
     def diagnosis(self) -> str:
-        """See `Monitor`."""
+        """Ask the members why the group has no leader. Returns a suffix for an error message, or ""."""
         return self.backend.diagnosis()
 
     def overview(self) -> Overview:
-        """See `Monitor`."""
+        """Return the status for the admin page: all members' addresses, and the one that gets the next request."""
         members, asked = self.backend.addresses.replace(",", ", "), self.backend._route.current.address
         return Overview("The store is working", [("Members", members), ("Asks", format_address(*asked))])
 

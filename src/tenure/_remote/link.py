@@ -95,7 +95,7 @@ class Link:
         self._due = math.inf
 
     def load(self) -> int:
-        """Return an upper bound of the commands under way."""
+        """Return an upper bound on the number of commands that are queued or await their reply."""
         return len(self._unsent) + max(len(self._asked), len(self._tagged))
 
     def is_usable(self) -> bool:
@@ -387,8 +387,8 @@ class Link:
     def _check_beats(self, now: float, quiet_s: float) -> None:
         """Probe the member if heartbeats are late, and raise `TimeoutError` if the link should be abandoned.
 
-        If the address answers probes but heartbeats stay away, it now leads to another member, as behind a load
-        balancer.
+        A *probe* is a read on a new connection. If probes succeed but no heartbeats arrive, the address now leads to
+        another member, as behind a load balancer.
         """
         member = self._member
         if is_silent := now - self._heard_at >= (quiet_s if self._asked else BEAT_S):

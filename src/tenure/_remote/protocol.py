@@ -74,7 +74,7 @@ class Replies:
         return replies
 
     def _add(self, value: Any) -> list[Any] | None:
-        """Add an element to the innermost array. Returns the outermost once it is complete."""
+        """Add an element to the innermost incomplete array. Returns the outermost array if that is now complete."""
         while True:
             elements, size = self._open[-1]
             elements.append(value)

@@ -1,1 +1,1 @@
-"""What `store.cached` and Django's cache are made of: keys, computing a value once, and surviving an outage."""
+"""The parts of `store.cached` and of Django's cache: building keys, computing a value once, and surviving outages."""

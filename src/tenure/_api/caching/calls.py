@@ -1,4 +1,4 @@
-"""`cached`, as a call of `KeyValue` and `AsyncKeyValue`."""
+"""Defines the method `cached`, which `KeyValue` and `AsyncKeyValue` inherit."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class CacheCalls:
             timeout: seconds to wait for each answer of the store; None: the store's own limit.
 
         Raises:
-            InvalidArgument: from a call: an argument has no stable form, or the result is not JSON.
+            InvalidArgument: from a call: an argument's type cannot be part of a cache key, or the result is not JSON.
         """
         if serializer not in SERIALIZERS:
             raise refuse("serializer", f'expected "json" or "pickle", not {serializer!r}')

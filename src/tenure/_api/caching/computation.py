@@ -156,7 +156,7 @@ class Computation:
             self._release_later()
 
     async def result_async(self, compute: Callable[[], Awaitable[bytes]]) -> bytes:
-        """See `result`."""
+        """The asyncio form of `result`."""
         calls = AsyncCalls(self._data)
         try:
             if (found := await self._find_or_claim(calls)) is not None:
@@ -176,7 +176,8 @@ class Computation:
     async def _find_or_claim(self, calls: AsyncCalls) -> bytes | None:
         """Wait for another caller's value, or take the claim. Returns the value, or None if this call must compute.
 
-        After an outage, in a full store or in a recursive call, the call computes without the claim.
+        While another caller has the claim, a stale copy is returned if there is one. After an outage, in a full store
+        or in a recursive call, the call computes without the claim.
         """
         backend, policy = self._data.backend, self._policy
         keys = [self._key, self._claim, self._previous][: 3 if policy.stale_ms else 2]

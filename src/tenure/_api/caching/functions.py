@@ -49,7 +49,7 @@ has_other_keys: WeakKeyDictionary[Backend, dict[int, bool]] = WeakKeyDictionary(
 
 
 class Cached(Protocol[P, R_co]):
-    """A function whose results are in the store. `store.cached` returns it."""
+    """A function whose results are cached in the store. The decorator `store.cached(...)` returns it."""
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co:
         """Return the stored result of a call, or compute and store it. The function's exceptions reach the caller.
@@ -59,7 +59,7 @@ class Cached(Protocol[P, R_co]):
             **kwargs: its keyword arguments.
 
         Raises:
-            InvalidArgument: an argument has no stable form for a key, or the result is not JSON.
+            InvalidArgument: an argument's type cannot be part of a cache key, or the result is not JSON.
         """
 
     def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
@@ -75,7 +75,7 @@ class Cached(Protocol[P, R_co]):
 
 
 class AsyncCached(Protocol[P, R_co]):
-    """A coroutine function whose results are in the store. `store.cached` returns it."""
+    """A coroutine function whose results are cached in the store. The decorator `store.cached(...)` returns it."""
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R_co]:
         """Return the stored result of a call, or compute and store it. The function's exceptions reach the caller.
@@ -107,7 +107,10 @@ SERIALIZERS: dict[str, tuple[Callable[[Any], bytes], Callable[[bytes], Any]]] = 
 
 
 def mark_evictable(data: Database) -> None:
-    """Mark the cache's database as evictable, unless it also has keys of others, which could then be evicted."""
+    """Mark the cache's database as evictable, unless it also holds keys that do not belong to `cached`.
+
+    The mark would let the store evict those keys, too.
+    """
     known = has_other_keys.setdefault(data.backend, {})
     if data.number not in known:
         known[data.number] = not data.has_only(PREFIX)

@@ -33,7 +33,10 @@ STABLE = "pass text, numbers, bytes, dates, UUIDs or enums, or collections or da
 
 
 def is_small_scalar(value: object) -> bool:
-    """Whether a value is cheap to keep, and has the same form as every equal value of its type."""
+    """Whether an argument is simple enough that the key of its call may be memoized.
+
+    The value must be small, and have the same form as every equal value of its type.
+    """
     if type(value) is str or type(value) is bytes:
         return len(value) <= MAX_SCALAR
     return type(value) in SCALARS or isinstance(value, Enum)

@@ -58,7 +58,7 @@ class Outage:
         self._probe_checked_at = 0.0
 
     def skips_reads(self) -> bool:
-        """Whether `guard` may refuse a read."""
+        """Whether the breaker is open for reads, so that `guard` may fail them at once."""
         return self._skips_reads
 
     @contextlib.contextmanager

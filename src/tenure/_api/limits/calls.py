@@ -47,8 +47,8 @@ class LimitCalls:
     ) -> Decision:
         """Count a request against a rate limit of the whole group: `if store.limit("login:42", 5, per=60): ...`.
 
-        A limit up to 10 is exact. A larger one is mostly decided in this process's memory, and all processes together
-        exceed it by at most a quarter.
+        A limit up to 10 is exact. For a larger limit, each process decides most requests from its own memory, and all
+        processes together exceed the limit by at most a quarter.
 
         Args:
             key: what is limited, as text or bytes, of at most 1000 bytes.
@@ -118,7 +118,7 @@ class LimitCalls:
         return counters.perform(self._groups.owner_of(key), counters.peek(name, limit, cost), deadline)
 
     def reset_limit(self, key: Key, *, per: Duration, timeout: Duration | None = None) -> None:
-        """Set the count of a rate limit to 0, whether it slides or not.
+        """Set the count of a rate limit to 0, for both the fixed and the sliding window.
 
         Other processes stop refusing within a second.
 
@@ -216,7 +216,7 @@ class AsyncLimitCalls:
         return await counters.perform_async(store._groups.owner_of(key), counters.peek(name, limit, cost), deadline)
 
     async def reset_limit(self, key: Key, *, per: Duration, timeout: Duration | None = None) -> None:  # noqa: ASYNC109
-        """Set the count of a rate limit to 0, whether it slides or not. See `KeyValue.reset_limit`."""
+        """Set the count of a rate limit to 0, for both the fixed and the sliding window. See `KeyValue.reset_limit`."""
         names, deadline = [name_of(key, per, sliding) for sliding in (False, True)], deadline_of(timeout)
         if (limiter := self._store._limiter_of(key)) is not None:
             await limiter.wait_async(limiter.send_counts(names, deadline))

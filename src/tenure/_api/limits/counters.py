@@ -1,4 +1,4 @@
-"""The reads and writes of rate limits' counters. They use only commands that members of release 3757888 know.
+"""The reads and writes of rate limits' counters. They use only commands that the older release 3757888 knows.
 
 A `Window` is what this process knows of one limit's current period. A `Question` is a request that waits for the
 group's decision. A `Grant` is the credit with which the process may let requests pass before the group has counted
@@ -72,7 +72,7 @@ def perform(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
 
 
 async def perform_async(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
-    """See `perform`."""
+    """The asyncio form of `perform`."""
     reply = None
     while True:
         try:
@@ -120,7 +120,10 @@ def reset(names: list[Name]) -> Steps[None]:
 
 
 def needs_care(question: Question, now: float) -> bool:
-    """Whether the request needs `count_carefully`: if it were counted and then refused, later requests would suffer."""
+    """Whether a request must be counted by `count_carefully` instead of a plain addition.
+
+    That is so if counting the request and then refusing it would take capacity from later requests.
+    """
     window = question.window
     is_large = question.cost * SMALL_PART > question.limit
     if window.slides:  # such a window is never full for long, so each counted refusal displaces a request
@@ -130,7 +133,7 @@ def needs_care(question: Question, now: float) -> bool:
 
 
 def fitting(window: Window, questions: list[Question], now: float) -> list[Question]:
-    """Return the open questions whose costs fit into the limit together, by this process's knowledge of the window."""
+    """Return the unanswered questions whose costs together fit into the limit, by the window's last known count."""
     used, chosen = window.used(now), []
     for question in questions:
         if question.is_open and question.cost and used + question.cost <= question.limit:
@@ -227,7 +230,8 @@ def take_in(window: Window, found: list[bytes | None], grant: Grant) -> None:
 def confirm(window: Window, count: int, sent: int, counted: list[Question], grant: Grant, now: float) -> None:
     """Update a window from the group's `count`, and answer the questions `counted`.
 
-    `count` includes the cost of those questions, and `sent`: the cost of passed requests that were just reported.
+    `count` already includes the cost of those questions. It also includes `sent`, the cost of the requests that had
+    passed on credit and were just reported.
     """
     confirmed = window.confirmed + sent
     window.others = count - confirmed - (cost_of(counted) if counted else 0)

@@ -1,7 +1,8 @@
 """`Credit`: the fraction of every rate limit that one process may let pass before the group has counted it.
 
 All processes together get a quarter. A process *claims* its part by holding a lock whose name states the amount. Locks
-expire, work in a full store, are no keys, and are known to members of every release. Two rules keep the sum in bounds:
+suit this because they expire, work in a full store, do not show up as keys, and exist in every release. Two rules keep
+the sum in bounds:
 
 - A process uses a larger claim only after it has listed all claims, and only as far as the others leave credit. Of any
   set of processes, the one that listed last has seen the claims of all the others.
@@ -54,7 +55,7 @@ GRACE_S = 0.05  # for a caller that has read a grant just before it was lowered
 
 
 class Grant:
-    """An amount of credit that the process has held without a break.
+    """An amount of credit that this process may use, and has held continuously from the instant `since`.
 
     Attributes:
         units: the amount, which never grows.
@@ -107,7 +108,7 @@ class Credit:
     # ------------------------------------------------------------------------------------------------------ any thread
 
     def want(self, now: float) -> None:
-        """Record a request that could use credit. The second one within `IDLE_S` starts claiming credit.
+        """Record a request that could use credit. Two such requests within `IDLE_S` make the process claim credit.
 
         A single request claims none, since its process may exit without releasing the claim.
         """
@@ -154,7 +155,10 @@ class Credit:
             self._task = None
 
     async def _review(self) -> float:
-        """Renew the claim, and move it towards an equal part. Returns the time until the next review."""
+        """Renew this process's claim, and adjust it towards an equal part of all credit.
+
+        Returns the seconds until the next review.
+        """
         if self._renewed_at and now_s() - self._renewed_at >= RENEW_S:
             await self._renew()
         if not self._renewed_at:
@@ -176,7 +180,10 @@ class Credit:
         return min(RENEW_S, max(REVIEW_S, listed / LISTED_PER_S))
 
     async def _list(self) -> tuple[int, int, int]:
-        """List all claims. Returns the units that other processes leave free, an equal part, and the list's length."""
+        """List the claims of all processes.
+
+        Returns the units that other processes leave free, the units of an equal part, and the number of listed locks.
+        """
         try:
             held = await self._backend.query_async(holders_command(CLAIM, CLAIM[:-1] + b";"), None)
         except InvalidArgument:  # a member of 3757888 can only list all locks

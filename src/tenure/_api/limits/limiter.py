@@ -16,7 +16,7 @@ With `exact=False`, and while the group does not answer, the share is a tenth of
 
 4. A refusal from memory rests on a count that is at most `FRESH_S` old, unless the group does not answer. So a reset
    reaches every process by reads alone.
-5. A process refuses a request once the group has counted all that the process has let pass, or fails to in time.
+5. Before it refuses a request, a process waits for the group to count all that it has let pass, unless that times out.
 
 Callers take no lock, and change shared state only by single atomic steps. A caller may be interrupted anywhere, or be
 called again by a signal handler; at worst, a request is counted that has not passed. Any thread, also without a GIL.
@@ -224,10 +224,11 @@ class Limiter:
     def _outcome_of(
         self, question: Question, exact: bool | None, began: float, until: float
     ) -> Waits[Decision | Exception | None]:
-        """Send a question, and wait for its outcome.
+        """Get the outcome of one question: from the group, or from memory if the group does not answer.
 
-        If the group stays silent, refuse the request if the window was last seen full. If the group counts as down, try
-        `_decide_alone`.
+        If the window was last seen full, the request is refused after a short silence. Once the group counts as down
+        (see `_down_at`), `_decide_alone` is tried; if it was down from the start, that happens before the question is
+        sent. `began` and `until` are the call's start and deadline. Returns None if there is no decision yet.
         """
         sender, window, limit, cost = self._sender, question.window, question.limit, question.cost
         silent_since = min(began, sender.silent_since)
@@ -250,9 +251,11 @@ class Limiter:
         return question.outcome
 
     def _down_at(self, began: float, until: float) -> float:
-        """Return the instant from which a call treats the group as down, unless an answer arrives first.
+        """Return the instant from which the group counts as down, for a call from `began` to the deadline `until`.
 
-        Each answer postpones that instant, and so do slow round trips: a busy or distant group is not down.
+        After a failed write or read, that is at once (-inf). Otherwise the group must have been silent for the call's
+        timeout or for two round trips, whichever is longer, but for at most `OUTAGE_S`. Each answer restarts that
+        period, so that a busy or distant group does not count as down.
         """
         sender = self._sender
         if (silent_since := sender.silent_since) == -math.inf:
@@ -305,7 +308,7 @@ class Limiter:
         return result
 
     async def wait_async(self, waits: Waits[T | None]) -> T:
-        """See `wait`."""
+        """The asyncio form of `wait`."""
         result = None
         try:
             while True:
@@ -328,7 +331,7 @@ class Limiter:
             self._windows.pop(name, None)
 
     def close(self, timeout_s: float) -> None:
-        """Send the last counts and release the credit. It blocks, and may be called repeatedly."""
+        """Send the last counts and release the credit, waiting up to `timeout_s`. Calling this again is harmless."""
         sender = self._sender
         was_closed, sender.is_closed = sender.is_closed, True
         self._windows.clear()

@@ -35,7 +35,7 @@ MAX_POSTED = 10  # by one process in one period
 
 
 class RefusingLimit(NamedTuple):
-    """A limit that has refused a request `ago_s` seconds ago, and perhaps since."""
+    """A rate limit that refused a request `ago_s` seconds ago. Later refusals may not be published yet."""
 
     key: bytes
     limit: int

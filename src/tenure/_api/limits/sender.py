@@ -50,7 +50,7 @@ class Sender:
     Attributes:
         windows: the current window of each limit.
         unsent: the windows whose counts will be sent.
-        silent_since: since when the group has owed an answer. It is -inf after a failure, and inf if it owes none.
+        silent_since: since when the sender has waited for an answer; -inf after a failure, inf if it is not waiting.
         heard_at: when the group last answered a request. A round may have many.
         round_trips_s: how long the last few writes took.
     """
@@ -232,7 +232,7 @@ class Sender:
         return is_answered
 
     def _plan(self, batch: Batch) -> list[tuple[Batch, Steps[None]]]:
-        """Choose the cheapest procedure for each window."""
+        """Choose the cheapest procedure for each window. Returns pairs of some windows and their procedure."""
         now, grant = now_s(), self.credit.grants[-1]
         together: Batch = {}
         looks: Batch = {}

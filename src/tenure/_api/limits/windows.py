@@ -3,9 +3,9 @@
 The group keeps a counter for each window. With *credit* (a `Grant`), a process lets requests pass *ahead* of the group:
 before the counter includes them. `Limiter` has the rules. The background thread runs tenure's own tasks.
 
-Callers change only `seen_at`, `has_refused`, and `passed` by one atomic step. The background thread changes everything
-else. It writes `others` before `confirmed` and `grant`, and callers read them in the opposite order. So a caller that
-gets new credit also sees the count that came with it, and no lock is needed.
+Callers change only `seen_at`, `has_refused` and `passed`, each by one atomic step. The background thread changes
+everything else. It writes `others` before `confirmed` and `grant`, and callers read them in the opposite order. So a
+caller that gets new credit also sees the count that came with it, and no lock is needed.
 
 A fixed window is the TTL of its counter, so no wall clock is involved. A sliding window has a counter for each `per` of
 Unix time, and adds the part of the previous counter that the last `per` seconds still cover.
@@ -45,8 +45,8 @@ class Decision(NamedTuple):
     Attributes:
         allowed: whether the request may pass.
         remaining: how much of the limit is left in this window, as far as this process knows.
-        retry_after: seconds until a refused request may pass. After one that has passed: 0 while some remain, and
-            otherwise the seconds until the next one may pass.
+        retry_after: seconds until a refused request may pass. For an allowed request it is 0, unless that request used
+            up the limit: then it is the seconds until the next one may pass.
     """
 
     allowed: bool
@@ -133,7 +133,7 @@ class Window:
         return int(self.previous * min(1.0, max(0.0, self.end - now) / self.name[1]) + 0.5)
 
     def used(self, now: float) -> int:
-        """How much of a limit is used, as far as this process knows."""
+        """Return how much of the limit is used in this window, as far as this process knows."""
         return self.others + self.passed.total + (self.previous and self.carried(now))
 
     def unconfirmed(self) -> int:
@@ -141,7 +141,10 @@ class Window:
         return self.passed.total - self.confirmed
 
     def take(self, limit: int, cost: int, ceiling: int, now: float) -> Decision | None:
-        """Let a request pass if the limit allows it and `passed` stays within `ceiling`. Otherwise return None."""
+        """Count a request in `passed` and return the `Decision` that allows it, or return None if it does not fit.
+
+        The request must fit into `limit`, and must keep `passed` within `ceiling`.
+        """
         available = limit - self.others - (self.previous and self.carried(now))
         if available <= 0 or not (total := self.passed.add(cost, min(available, ceiling, MAX_TOTAL))):
             return None

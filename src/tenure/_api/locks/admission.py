@@ -1,9 +1,10 @@
-"""`Admission`: how one caller gets a permit of a semaphore. It needs only locks, so the store knows no semaphores.
+"""`Admission`: how one caller gets a permit of a semaphore. Semaphores are built from plain locks alone.
 
 A *permit* is a lock with a name of its own: the semaphore's name, a zero byte, the caller's size and a random number.
-The caller takes it first, and then lists the permits. It enters if fewer than its size are ahead of it. Of any callers
-that are inside together, the last to take its permit has seen all the others. Safety rests on that alone.
-A listing omits a permit only once the log has decided its expiry, so the callers' TTLs and delays do not matter.
+The caller takes it first, and then lists the permits. The *size* is the number of permits that the caller allows. The
+caller enters if fewer permits than that are ahead of its own. Of any callers that are inside together, the last to take
+its permit has seen all the others. Safety rests on that alone. A listing omits a permit only once the log has decided
+its expiry, so the callers' TTLs and delays do not matter.
 
 The *queue* is one more lock, whose name ends with the zero byte. A caller that finds the semaphore full, or the queue
 taken, waits for that lock. Only its holder polls for a vacancy, so waiters enter in order of arrival. The holder renews
@@ -80,10 +81,11 @@ def size_of(permit: Held) -> float:
 
 
 def count_ahead(permits: list[Held], token: int, size: int) -> int:
-    """Count the other permits that weigh against the caller whose permit has `token`.
+    """Count the permits that are ahead of the caller's own permit, which has `token`.
 
-    Later permits are left out, because their callers have counted this permit. But if one of those callers has a larger
-    `size`, it may have entered a semaphore that is full for this caller. Then all permits count.
+    Usually only earlier permits count, because the callers of later ones have counted this permit themselves. But a
+    later caller whose size exceeds `size` may have entered although the semaphore is full for this caller. If there is
+    such a caller, all other permits count.
     """
     later = [one for one in permits if one.token > token]
     return len(permits) - 1 - (len(later) if all(size_of(one) <= size for one in later) else 0)
@@ -119,7 +121,7 @@ class Admission:
             raise
 
     async def run_async(self) -> Claim:
-        """See `run`."""
+        """The asyncio form of `run`."""
         steps = self._steps(blocks=False)
         try:
             with Wait(self._terms):
@@ -163,7 +165,10 @@ class Admission:
         return permit
 
     def _check_thread(self) -> None:
-        """Raise instead of blocking a thread whose own tasks hold all permits, or wait ahead in the queue."""
+        """Raise if waiting would deadlock, because it blocks asyncio tasks of this thread that must finish first.
+
+        Those are tasks that hold all permits, or that wait ahead in the queue.
+        """
         caller, terms = Caller(), self._terms
         stopped = [
             one.terms.name
@@ -216,11 +221,11 @@ class Admission:
         return None
 
     def _take_again(self, permit: Claim) -> Steps[bool]:
-        """Repeat the request for a permit, on PostgreSQL. Returns whether the permit still has its token.
+        """Request `permit` a second time, as a guard against a failover. Returns whether it still has its token.
 
-        A failover since the first request may have lost the renewals of other holders, which the listing then omits.
-        After a failover, the store delays all acquisitions until such holders have stopped, so this request waits for
-        them.
+        This is for backends that may lose renewals, such as PostgreSQL. After a failover, a listing may omit holders
+        that are still running. The store then grants no lock for `failover_pause_s`, so that those holders stop. The
+        second request waits out that pause, or fails at the deadline.
         """
         left_s = max(0.0, self._deadline - now_s())
         request = permit.request(locks.TAKE, math.ceil(min(left_s * 1000, locks.FOR_EVER_MS)))
@@ -235,9 +240,9 @@ class Admission:
     def _list_promptly(self) -> Steps[Listing]:
         """List the semaphore, repeating until an answer is fast enough to trust. Raises `Timeout` if none is.
 
-        A member of release 01a181e4 lists by its own clock. If it stalls between its fence (the wait for the newest
-        state) and the listing, it omits renewed permits. A holder stops some time before its TTL ends. So a listing
-        that takes less than that margin omits no holder with the same TTL.
+        A server of the older release 01a181e4 decides by its own clock which permits have expired. If it stalls just
+        before it lists them, it omits permits that were renewed meanwhile. A holder stops some time before its TTL
+        ends. So a listing that takes less than that margin omits no holder with the same TTL.
         """
         margin_s = self._terms.ttl_ms / 1000 - self._terms.certain_s
         ends_at = max(self._deadline, now_s()) + claims.GRACE_S

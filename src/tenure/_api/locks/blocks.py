@@ -47,7 +47,7 @@ class Entry:
         self.block: Block | None = None
 
     def is_open(self) -> bool:
-        """Whether the entry can still be left: false once the interpreter has dropped its exit object."""
+        """Whether the entry may still be running. False once the interpreter has dropped its exit object."""
         return (reference := self.exit) is None or reference() is not None
 
 
@@ -83,7 +83,7 @@ class Caller:
         self.task = None if loop is None else asyncio.current_task(loop)
 
     def is_like(self, other: Caller) -> bool:
-        """Whether both are the same thread or greenlet, and the same task."""
+        """Whether `other` is the same thread or greenlet as this caller, and the same asyncio task."""
         return self.thread == other.thread and self.task is other.task
 
 
@@ -118,7 +118,7 @@ class Block:
         return all(entry.exit is None for entry in self.entries.copy())
 
     def was_acquired(self) -> bool:
-        """Whether the block cannot be re-entered, as when `acquire` began it and not `with`."""
+        """Whether the block began with `acquire` or the like, and not with a `with` that can be re-entered."""
         return self._token is None
 
     def has_inside(self, caller: Caller) -> bool:
@@ -138,7 +138,7 @@ class Block:
         return True
 
     def needs_thread_of(self, caller: Caller) -> bool:
-        """Whether the block could not end while `caller`, which is outside it, blocks their shared thread."""
+        """Whether blocking the thread of `caller` would keep this block from ending, as with two tasks of one loop."""
         task = self.caller.task
         return caller.thread == self.caller.thread and (
             caller.task is not None or (task is not None and not task.done())

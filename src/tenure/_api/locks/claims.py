@@ -162,7 +162,7 @@ class Claim:
         return locks.encode(kind, self.terms.name, self.holder, self.terms.ttl_ms, wait_ms, note)
 
     def last_request(self) -> bytes:
-        """Build the request that voids this claim's earlier requests, which may still be on their way.
+        """Build the request that cancels this claim's earlier requests, which may still be in flight.
 
         Once it is answered, no earlier request can take the lock. It may itself take the lock, with a TTL of 1 ms.
         """
@@ -190,7 +190,7 @@ class Claim:
             step = next_step(steps, answer)
 
     async def take_async(self, deadline: float) -> None:
-        """See `take`."""
+        """The asyncio form of `take`."""
         steps, send = self._steps(deadline), self.terms.backend.send_async
         step: tuple[bytes, float | None] | None = next(steps)
         while step is not None:
@@ -297,7 +297,7 @@ class Claim:
         return not self.here[0] or not self.block.is_open()
 
     def lose(self, cause: str | None) -> None:
-        """Mark the lock as lost, and wake its holder. Only the first call logs and reports its `cause`, unless None."""
+        """Mark the lock as lost, and wake its holder. The first call also logs and reports `cause`, if there is one."""
         self._lost = True
         self.terms.notifier.notify()
         if self._unreported.pop(None, False) and cause is not None:

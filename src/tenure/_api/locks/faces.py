@@ -148,7 +148,7 @@ class LockObject(Generic[L]):
             raise InvalidArgument(BLOCKS_ITS_HOLDER) if deadline == math.inf else LockHeld(BLOCKS_ITS_HOLDER)
 
     def _admit(self, claim: Claim) -> bool:
-        """Append a granted claim to the chain, unless the previous block still runs. Returns whether it is appended."""
+        """Make a granted claim the current one, unless the previous block still runs. Returns whether it is current."""
         last = self._latest()
         link = self._link if last is None else last.successor
         if (last is not None and not last.is_over()) or link.setdefault(None, claim) is not claim:
@@ -217,7 +217,7 @@ class Lock(LockObject[Loss]):
         return owner_from(spans.query(self._terms.backend, self._question(), limit_s))
 
     def revoke(self, token: int, *, timeout: Duration | None = None) -> bool:
-        """Refuse all further renewals of the holder with this token, in whichever process it is.
+        """Revoke the lock from the holder with this token, in any process: the group refuses its further renewals.
 
         The lock passes on when its TTL ends, or when that holder releases it. The holder's `lost` is set before that,
         but its block runs on. Only a receiver that checks fencing tokens can stop it.
@@ -230,7 +230,7 @@ class Lock(LockObject[Loss]):
             Whether that holder has the lock. If not, nothing was changed.
 
         Raises:
-            Refused: the store's level still admits releases that know no revocations, as just after an upgrade.
+            Refused: the store is still compatible with older releases that cannot revoke, as just after an upgrade.
             Timeout: the request was not accepted in time, and has no effect.
             OutcomeUnknown: no answer came, so the holder may or may not be revoked.
         """
@@ -336,7 +336,10 @@ class AsyncLock(LockObject[AsyncLoss]):
         return owner_from(await spans.query_async(self._terms.backend, self._question(), limit_s))
 
     async def revoke(self, token: int, *, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
-        """Refuse all further renewals of the holder with this token, in whichever process it is. See `Lock.revoke`."""
+        """Revoke the lock from the holder with this token, in any process: the group refuses its further renewals.
+
+        See `Lock.revoke`.
+        """
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
         return await revoke_async(self._terms.backend, self._terms.name, token, limit_s)
 
@@ -426,7 +429,7 @@ def give_back(claim: Claim | None) -> None:
 
 
 async def give_back_async(claim: Claim | None) -> None:
-    """See `give_back`."""
+    """The asyncio form of `give_back`."""
     if claim is None:
         return
     keeper = renewals()
@@ -453,7 +456,10 @@ def may_wait() -> bool:
 
 
 def check_decorated(function: Callable[..., object], *, is_async: bool, call: str = "lock") -> None:
-    """Raise `InvalidArgument` if a decorated function's body would run after the lock is released, as a generator's."""
+    """Raise `InvalidArgument` if a lock, used as a decorator, would be released before `function`'s body runs.
+
+    That is so for a generator function, and for a coroutine function under a blocking lock.
+    """
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         problem = "a generator's code runs after its call: use `with` inside it"
     elif inspect.iscoroutinefunction(function) and not is_async:

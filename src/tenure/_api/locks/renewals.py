@@ -3,9 +3,9 @@
 The task runs on the background thread, which runs all of tenure's own tasks. A *claim* is one attempt to hold a lock
 (see `Claim`), and its *block* is the code inside the lock. A *look* is one pass of the task over all claims.
 
-A claim is registered before its first request. It stays registered until it is certainly not held, or its TTL must end
-it. So wherever its caller is interrupted, the task finds the claim. A caller wakes the task only if the next look would
-come too late.
+A claim is registered before its first request. It stays registered until its lock is certainly not held, or is left to
+expire. So wherever its caller is interrupted, the task finds the claim. A caller wakes the task only if the next look
+would come too late.
 """
 
 from __future__ import annotations
@@ -41,7 +41,9 @@ RETRY_S = 0.01
 LATE_S = (0.1, 2.0)  # after these pauses, a claim that was abandoned before its answer is released again
 RELEASE_AGAIN_S = 0.25  # after a release has failed
 BLOCKS_S = 1.0  # how long closing waits for blocks in other threads, and the least that it waits for the group
-RELEASES_S = 5.0  # closing's longest wait for the group: above a takeover or an election, below a container's grace
+# The longest that closing waits for the group to release the locks. That outlasts an election or the takeover of a
+# shared member, and ends before a stopping container is killed.
+RELEASES_S = 5.0
 
 
 class Renewals:
@@ -126,7 +128,7 @@ class Renewals:
     def give_back_all(
         self, backends: Collection[Backend] | None, caller: Caller, limit_s: float, timeout_s: float
     ) -> None:
-        """Release the locks of `backends`, or all with None. The module's `give_back_all` explains the arguments."""
+        """Release the locks of `backends`, or all if that is None. The module-level `give_back_all` has the details."""
         self._closing.update(backends or ())
         claims = [one for one in self.claims.copy() if backends is None or one.terms.backend in backends]
         if backends is None:

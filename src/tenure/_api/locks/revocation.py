@@ -35,7 +35,7 @@ def check_token(token: object) -> None:
 
 
 def revoke(backend: Backend, name: bytes, token: int, timeout_s: float | None) -> bool:
-    """Have the group refuse further renewals by the holder with `token`. Returns whether it holds the lock `name`."""
+    """Have the group refuse further renewals by the holder with `token`. Returns whether that holder has the lock."""
     request = request_for(name, token)
     with explaining_refusals():
         answer = spans.send(backend, request, timeout_s)
@@ -43,7 +43,7 @@ def revoke(backend: Backend, name: bytes, token: int, timeout_s: float | None) -
 
 
 async def revoke_async(backend: Backend, name: bytes, token: int, timeout_s: float | None) -> bool:
-    """See `revoke`."""
+    """The asyncio form of `revoke`."""
     request = request_for(name, token)
     with explaining_refusals():
         answer = await spans.send_async(backend, request, timeout_s)

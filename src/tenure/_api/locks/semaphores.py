@@ -125,7 +125,7 @@ class PermitObject:
 
     @property
     def token(self) -> int:
-        """The permit's unique token. Holders with lower tokens may still be inside, so do not reject those."""
+        """The permit's unique token. Unlike with a lock, holders with lower tokens may still be valid."""
         return self._claim.token
 
     def _end(self) -> Claim | None:
@@ -198,7 +198,7 @@ class Semaphore(SemaphoreObject):
             Whether a permit with that token is held. If not, nothing was changed.
 
         Raises:
-            Refused: the store's level still admits releases that know no revocations, as just after an upgrade.
+            Refused: the store is still compatible with older releases that cannot revoke, as just after an upgrade.
             Timeout: the request was not accepted in time, and has no effect.
             OutcomeUnknown: no answer came, so the permit may or may not be revoked.
         """

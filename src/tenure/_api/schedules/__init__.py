@@ -1,1 +1,1 @@
-"""Scheduled functions. `scheduler.py` has what `store.every` returns, and `runner.py` the task that keeps its times."""
+"""Scheduled functions. `scheduler.py` has what `store.every` returns, and `runner.py` the task that starts the runs."""

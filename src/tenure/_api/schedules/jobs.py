@@ -54,10 +54,10 @@ class Run:
     _marks: set[str] = field(default_factory=set, init=False, repr=False, compare=False)
 
     def mark_interrupted(self) -> None:
-        """Say that the function returns before its work is done, so that the run is started again.
+        """Declare that the function is returning before its work is done, so that the run is started again.
 
-        After `stopping`, that happens however often, and also with `retry=False`. Otherwise the attempt counts as one
-        whose process has died. A run that has raised or exceeded its time limit still fails.
+        If `stopping` is set, the run is restarted any number of times, even with `retry=False`. Otherwise the attempt
+        counts like one whose process has died. A run that raises or exceeds its time limit still fails.
         """
         self._marks.add("handed back" if self.stopping.is_set() else "interrupted")
 

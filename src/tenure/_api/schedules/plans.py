@@ -1,4 +1,4 @@
-"""`Plan`: the validated arguments of `store.every`, and which run is due by them.
+"""`Plan`: holds the validated arguments of `store.every`, and computes from them which run is due.
 
 A *timetable* is a function that returns the next due instant, in Unix milliseconds. A `Record` is what the store keeps
 of a schedule's latest run.

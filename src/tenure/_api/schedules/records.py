@@ -1,9 +1,10 @@
-"""What the group keeps of a schedule: the record of its latest run, and whether a client has asked for one more.
+"""The two keys of a schedule: the record of its latest run, and a client's request for an extra run (`run_now`).
 
     tenure:schedule:NAME            JSON, which operators can read
     tenure:schedule-request:NAME    any value
 
-A record is replaced by a transaction, and padded with spaces to a fixed size. So a full store accepts the next one.
+A record is replaced by a transaction, and padded with spaces to a fixed size. So even a full store accepts the next
+record.
 """
 
 from __future__ import annotations
@@ -39,8 +40,8 @@ class Record:
 
     `every` and `tz` describe the timetable, which has held since `since_ms`. The fields after those describe the runs
     that have ended: `succeeded_ms` is the end of the last success or 0, and `duration_ms` is that of the last run.
-    Release 3757888 writes none of them. `handed_back` counts the attempts of this run that stopped when they were
-    asked to. They do not count against the limit of attempts.
+    The older release 3757888 writes none of them. `handed_back` counts the attempts of this run that stopped when they
+    were asked to. They do not count against the limit of attempts.
     """
 
     due_ms: int
@@ -108,7 +109,7 @@ class Record:
 
 
 async def read_record(backend: Backend, key: bytes) -> tuple[bytes | None, int]:
-    """Return the value of a key, and the version of the state that has it."""
+    """Return the value of `key` or None, and the store's version at which it was read."""
     pairs, version = await reads.range_async(backend, key, key + b"\0", None)
     return pairs.get(key), version
 

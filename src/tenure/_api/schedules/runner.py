@@ -82,7 +82,7 @@ class Runner:
     ) -> None:
         """`module` is the frame of the import that declares the schedule; runs wait until that import has ended.
 
-        A server's worker passes the `settled_at` of its main process.
+        A worker that a server such as gunicorn has forked passes the `settled_at` of its main process.
         """
         self.plan = plan
         self.idle = Notifier()
@@ -116,10 +116,10 @@ class Runner:
         return self._is_competing
 
     def await_run(self, since: float, limit_s: float) -> None:
-        """Wait for a run under way, for at most `limit_s` seconds from when it was asked to stop.
+        """Block until the current run has ended, or until `limit_s` seconds after it was asked to stop.
 
-        That instant is `since`, or that of an earlier `pause`. A caller whose thread or loop the run needs does not
-        wait.
+        The run was asked at the instant `since`, or by an earlier `pause`. If the run needs the caller's thread or
+        event loop, this returns at once.
         """
         if self._can_finish_beside_caller():
             since = since if (job := self._job) is None else min(since, job.paused_at)

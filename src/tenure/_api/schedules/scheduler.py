@@ -147,7 +147,7 @@ class Scheduler:
     """Starts and stops the runners of one store in one process. Any thread, unless noted."""
 
     def __init__(self, backend: Backend, for_workers: dict[str, tuple[Plan, Callable[[Run], Any], float]]) -> None:
-        """`for_workers` collects the schedules that a server's workers continue. Forked children inherit it."""
+        """`for_workers` collects the schedules that forked workers should run too. Workers inherit this dictionary."""
         self.backend = backend
         self._for_workers = for_workers
         self._runners: dict[str, Runner] = {}
@@ -175,7 +175,7 @@ class Scheduler:
             self._take_part(runner)
 
     def started(self) -> list[str]:
-        """Return the names of the schedules that run here if this process takes part."""
+        """Return the names of the schedules that were started in this process and not stopped."""
         return list(self._runners.copy())
 
     def _take_part(self, runner: Runner) -> None:
@@ -188,7 +188,7 @@ class Scheduler:
             background().need(runner)
 
     def add_inherited(self) -> None:
-        """In a new worker: declare the schedules of its parent, without touching the store."""
+        """In a new worker, create runners for the schedules of the main process. This makes no call to the store."""
         for name, (plan, call, settled_at) in self._for_workers.copy().items():
             self._runners.setdefault(name, Runner(self.backend, plan, call, None, None, settled_at))
 

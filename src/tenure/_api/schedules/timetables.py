@@ -1,4 +1,4 @@
-"""When a schedule is due: at an interval, at a time of day, or by a cron line. Instants are Unix milliseconds.
+"""Computes when a schedule is due: at an interval, at a time of day, or by a cron line. Instants are Unix milliseconds.
 
 A *timetable* is a function that returns the first due instant after a given instant. A *record* is what the store keeps
 of a schedule.
@@ -88,7 +88,7 @@ def description_of(every: object, zone: tzinfo) -> tuple[str, str | None]:
 
 
 def every_of(recorded: object) -> object:
-    """Return the argument `every` that a record describes. An interval is written as "900s"."""
+    """Convert a record's text for a timetable back to the argument `every`. "900s" becomes a `timedelta`."""
     if isinstance(recorded, str) and recorded.endswith("s") and recorded[:-1].replace(".", "", 1).isdecimal():
         return timedelta(seconds=float(recorded[:-1]))
     return recorded
@@ -163,7 +163,7 @@ def next_by_cron(line: str, zone: tzinfo, after: int) -> int:
 
 
 def latest_due(timetable: Timetable, after: int, now: int) -> int | None:
-    """The last due instant in (`after`, `now`].
+    """Return the last due instant in (`after`, `now`], or None if there is none.
 
     A long outage can miss millions of runs, and one look at a cron line can take the background thread milliseconds.
     So the search goes back from `now` in steps that double, and then bisects.

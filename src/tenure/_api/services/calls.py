@@ -64,7 +64,8 @@ class ServiceCalls:
             ttl: seconds without contact after which the process of a run counts as dead.
             time_limit: seconds after which a run counts as failed and is asked to stop, and the next one may begin;
                 None: no limit.
-            take_part: whether this process may start runs. If not, it can still ask about them, and `start` later.
+            take_part: whether this process may start runs. If not, it can still query the schedule, and call
+                `Schedule.start` later.
 
         Raises:
             InvalidArgument: an argument is not valid, or this process already takes part in a schedule of this name.
@@ -82,9 +83,10 @@ class ServiceCalls:
         Args:
             prefix: the beginning of the keys.
             model: a dataclass or a pydantic model.
-            timeout: seconds to wait for the group, before the member's own copy or the defaults are used; None: 2 s.
-            strict: raise instead if the group does not answer or a value does not fit. Later, a bad value then keeps
-                all fields from changing.
+            timeout: seconds to wait for the group; None: 2 s. After that, the fields come from the local copy of the
+                store, which may be out of date, or from their defaults.
+            strict: raise if, at this call, the group does not answer or a value does not fit. A bad value that is
+                written later keeps all fields from changing.
 
         Raises:
             InvalidArgument: a field has neither a default nor a valid value.

@@ -81,7 +81,7 @@ class Services:
         return Limiter(self._groups.only("limit"))
 
     def schedule(self, plan: Plan, function: Callable[P, R], *, on_loop: bool, take_part: bool) -> Schedule[P, R]:
-        """Declare a schedule in this process."""
+        """Create and return a `Schedule` for `function`. With `take_part`, also start it in this process."""
         schedule = Schedule(self._scheduler.get, plan, function, on_loop=on_loop)
         serve_workers()
         if take_part:
@@ -102,7 +102,7 @@ class Services:
         return feed.proxy
 
     async def settings_async(self, prefix: bytes, model: type, timeout: Duration | None, *, strict: bool) -> Any:  # noqa: ASYNC109
-        """See `settings`."""
+        """The asyncio form of `settings`."""
         name = (prefix, id(model), strict)
         if (feed := self._feeds.get(name)) is None:
             feed, read = self._new_feed(prefix, model, timeout, strict=strict)

@@ -41,7 +41,7 @@ listed: PerProcess[set[object]] = PerProcess(set)
 
 
 class Field(NamedTuple):
-    """What a model says about one of its fields.
+    """The description of one field of a settings model, for the admin page.
 
     Attributes:
         type: its type, as a program writes it.

@@ -23,12 +23,15 @@ __all__ = ["DeferredFeed"]
 
 
 class DeferredFeed:
-    """Stands in for a `LiveSettings`, towards the proxy and `Feed`, and opens the store on first use. Any thread."""
+    """A substitute for a `LiveSettings` that opens the store on first use, and then delegates. Any thread."""
 
     def __init__(
         self, model: type, declare: Callable[[], object], when_open: Callable[[Callable[[], object]], None]
     ) -> None:
-        """`declare` opens the store and returns the real settings object. `when_open` defers a call until then."""
+        """Create the settings object for `model` without opening the store.
+
+        `declare()` opens the store and returns the real settings object. `when_open(call)` runs `call` once it is open.
+        """
         Builder(model)  # refuses a wrong model now
         self._declare = declare
         self._when_open = when_open
@@ -49,7 +52,7 @@ class DeferredFeed:
 
     @property
     def here(self) -> Mark:
-        """A flag whose item 0 is true if a task follows the settings in this process; false before the store opens."""
+        """`here[0]` is true if a task keeps the settings current in this process, and false until the store opens."""
         return NOWHERE if self._live is None else self._live.here
 
     @property
@@ -78,7 +81,7 @@ class DeferredFeed:
         return self._feed().wait(limit_s)
 
     async def wait_async(self, limit_s: float) -> bool:
-        """See `wait`."""
+        """The asyncio form of `wait`."""
         return await (self._live or await asyncio.to_thread(self._feed)).wait_async(limit_s)
 
     def add_callback(self, callback: Callable[[Any, Any], object]) -> None:

@@ -1,4 +1,7 @@
-"""`Feed`: the status and the callbacks of a settings object, whose own attributes are only those of its model."""
+"""`Feed`: the status and the callbacks of a settings object (see `store.settings`).
+
+These are not attributes of the settings object itself, which has only the attributes of the user's model.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +42,7 @@ class Feed:
 
     @property
     def is_current(self) -> bool:
-        """Whether the settings follow the group. It turns false a few seconds after contact was lost."""
+        """Whether the settings are being kept up to date. Turns false a few seconds after contact was lost."""
         return self._live.is_current()
 
     @property

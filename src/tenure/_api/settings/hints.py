@@ -1,4 +1,4 @@
-"""What the type hints of a settings model say about its stored values: their keys, their decimals and their secrets."""
+"""Inspects the type hints of a settings model, to find its fields' key names, `Decimal` fields and secret fields."""
 
 from __future__ import annotations
 

@@ -151,7 +151,7 @@ class LiveSettings(SettingsCell):
         return False
 
     async def wait_async(self, limit_s: float) -> bool:
-        """See `wait`."""
+        """The asyncio form of `wait`."""
         self._backend.attach()
         with contextlib.suppress(Overdue):
             await background().run_async(self._catch_up, limit_s)
@@ -175,7 +175,8 @@ class LiveSettings(SettingsCell):
         """Read the values for the first instance, waiting up to `limit_s` seconds.
 
         In an outage, return the member's own copy, or no values without one. That is not enough in strict mode, or if a
-        required field is missing. Then raise if `is_final`, and otherwise read again with the default timeout.
+        required field is missing. In those cases, raise the outage's error if `is_final`, and otherwise read again with
+        the default timeout.
         """
         try:
             return await self._read(limit_s)
@@ -233,7 +234,7 @@ class LiveSettings(SettingsCell):
             self.here = this_process().here
 
     def resume(self) -> None:
-        """Read the settings again and try to start the task, in a process where none runs, such as a forked child.
+        """Reread the settings and try to start the task that follows them, if none runs here, as in a forked child.
 
         If the group does not answer, the values stay as they are.
         """
@@ -260,7 +261,7 @@ class LiveSettings(SettingsCell):
             return False
 
     async def refresh_async(self, limit_s: float) -> bool:
-        """See `refresh`."""
+        """The asyncio form of `refresh`."""
         try:
             return await self.wait_async(limit_s)
         except (TenureError, RuntimeError):
@@ -342,7 +343,7 @@ class LiveSettings(SettingsCell):
         return self._stored(*await reads.range_async(self._backend, *span(self.prefix, None, None), limit_s))
 
     def _count_as_used(self, stored: Stored) -> bool:
-        """If the store may evict keys, read the settings' keys so that they count as used. Returns whether it may.
+        """Read the settings' keys, so that eviction regards them as in use. Returns whether the store may evict keys.
 
         The notices of `keep_listed` protect keys from eviction, too. But not every field has one, and a leader of
         release 01a181e4 ignores them.
@@ -442,7 +443,7 @@ class LiveSettings(SettingsCell):
     def _report_stale(
         self, follower: Follower, cause: str, unexpected: Exception | None = None, for_s: float = 0.0
     ) -> None:
-        """Log and post, once for each outage, that the settings may be out of date. It has lasted `for_s` seconds."""
+        """Log and publish, once per outage, that the settings may be out of date. `for_s` is the outage's age."""
         if follower.stale_since is None and not self._backend.is_closed():
             follower.stale_since = now_s() - for_s
             message = f"the settings below {self._name!r} may be out of date: {cause}"

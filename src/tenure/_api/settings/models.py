@@ -45,7 +45,7 @@ class Builder:
     """Makes instances of a model from stored values by field name.
 
     Attributes:
-        names: the names of the keys that matter; None: all do.
+        names: the key names, without the prefix, that the model reads; None if it may read any.
         required: the names of the fields without a default.
     """
 
@@ -81,7 +81,7 @@ class Builder:
     def build_leniently(
         self, stored: Mapping[str, bytes], valid: Mapping[str, bytes]
     ) -> tuple[Any, dict[str, bytes], dict[str, str]]:
-        """Build an instance in which each bad value is replaced by its `valid` one, or else by the default.
+        """Build an instance from `stored`, replacing each bad value by its last good one in `valid`, or the default.
 
         Returns the instance, the values that it has, and what is wrong with the others. Raises `Unfit` if that fails.
         """
@@ -226,7 +226,7 @@ def converter_of(hint: Any, outer: tuple[type, ...]) -> Converter:
 
 
 def expect(kind: type, value: Any) -> Any:
-    """Return `value` if its type is exactly `kind`, or raise `ValueError`. An int passes as a float, a bool not."""
+    """Return `value` if its type is exactly `kind`, or raise `ValueError`. An int is converted if `kind` is float."""
     if kind is float and type(value) is int:
         return float(value)
     if type(value) is not kind:

@@ -55,7 +55,7 @@ def show(keys: Iterable[Key], deadline: float | None) -> None:
 
 
 async def show_async(keys: Iterable[Key], deadline: float | None) -> None:
-    """See `show`."""
+    """The asyncio form of `show`."""
     deadline = min(now_s() + WAIT_S, deadline or math.inf)
     for follower in concerned(keys):
         await follower.refresh_async(deadline - now_s())

@@ -1,8 +1,8 @@
 """The object that `store.settings` returns. It passes reads on to the newest instance of the model.
 
 The proxy reads from a `Source`. In a forked child, or before the store is open, the first use resumes that source.
-Only reading a name of the model or all its values, copying and comparing count as use. gevent and debuggers look at
-every object of the heap, at moments when no thread may be started and no socket touched.
+A *use* is reading an attribute of the model or all its values, copying, or comparing. Nothing else counts, because
+gevent and debuggers look at every object of the heap, at moments when no thread may be started and no socket touched.
 
 Each reader gets its own copy of a mutable value, such as a list. The compiled `SettingsReads` answers the usual
 read of a scalar, and calls the functions here for all others.

@@ -1,4 +1,4 @@
-"""Watches. `faces.py` has the iterators, and `watchers.py` the task that reads the changes once for a whole process."""
+"""Watches, which report changes of keys. `faces.py` has the iterators, and `watchers.py` the task that feeds them."""
 
 from tenure._api.watching.faces import AsyncWatch, Watch
 

@@ -39,7 +39,7 @@ def position_of(after: object) -> Position:
 
 
 class Subscriber:
-    """The base of `Watch` and `AsyncWatch`, which owns their `Subscription`."""
+    """The base class of `Watch` and `AsyncWatch`. It owns the watch's `Subscription`, a queue of changes."""
 
     _subscription: Subscription | None = None
 
@@ -49,7 +49,7 @@ class Subscriber:
         self._is_closed = False
 
     def close(self) -> None:
-        """End the watch, from any thread. A loop that waits for its next change ends."""
+        """End the watch, from any thread. A `for` loop that is waiting for the next change then ends."""
         self._is_closed = True
         if self._subscription is not None:
             self._subscription.close()
@@ -136,7 +136,7 @@ class Watch(Subscriber):
 class AsyncWatch(Subscriber):
     """A `Watch` for `async for` and `async with`; get it as `store.aio.watch(prefix)`.
 
-    A step that is cancelled loses no change.
+    Cancelling a wait for the next change loses no change.
     """
 
     def __init__(self, backend: Backend, prefix: bytes, after: Cursor | None) -> None:

@@ -55,9 +55,10 @@ class JournalSleep:
         self._waiting: tuple[ChangeReader, Callable[[ChangePage], bool]] | None = None
 
     async def wait(self, reader: ChangeReader, hand_out: Callable[[ChangePage], bool]) -> None:
-        """Wait until the caller should call `reader.next` again. Pages that arrive meanwhile go to `hand_out`.
+        """Wait until `reader.next` may have something to return. Pages that arrive meanwhile go to `hand_out`.
 
-        `hand_out` returns whether the page had a watched key. It must not use the event loop.
+        Without a replica, this returns at once. `hand_out` returns whether the page had a watched key, and must not use
+        the event loop.
         """
         if reader.interest is None:
             return
@@ -122,10 +123,10 @@ class ChangeReader:
     """
 
     def __init__(self, backend: Backend, prefixes: WatchedPrefixes, after: Position, *, waits: bool) -> None:
-        """Begin after the cursor `after`.
+        """Create a reader of the changes that follow the cursor `after`.
 
-        With `waits`, the reader prepares to wait for changes: the leader keeps its queries open for a while, and a
-        replica's member wakes this process.
+        With `waits`, the reader can wait for new changes: it sends long polls to the leader, or has the replica's
+        member wake this process.
         """
         self.position = after
         self.has_asked_leader = False
@@ -140,7 +141,10 @@ class ChangeReader:
 
     @property
     def interest(self) -> Interest | None:
-        """The registration by which the replica's member wakes this process. None without a replica or `waits`."""
+        """The registration by which the replica's member wakes this process when a watched key changes.
+
+        None if there is no replica, or if the reader was created without `waits`.
+        """
         return self._prefixes.interest if self._waits else None
 
     async def _check_cursor(self) -> None:

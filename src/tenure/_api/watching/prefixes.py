@@ -25,7 +25,7 @@ __all__ = ["WatchedPrefixes"]
 
 
 class WatchedPrefixes:
-    """A set of prefixes.
+    """The set of key prefixes that are watched, and a key range that contains them all.
 
     Attributes:
         first, end: a range that contains the keys of all prefixes, as `range_around` returns it.

@@ -53,7 +53,7 @@ class Subscription:
         queue: the changes that were not taken yet. Any thread may take from its left.
         notifier: the notifier that wakes the consumer when `has_news` may have become true.
         error: why the subscription has ended. The consumer raises it once the queue is empty.
-        place: the cursor up to which the subscription has received all changes.
+        position: the cursor up to which the subscription has received all changes.
         watchers: the `Watchers` that fill the queue; None unless the subscription is live.
     """
 
@@ -77,7 +77,7 @@ class Subscription:
         self._background.post(self.catch_up)
 
     def close(self) -> None:
-        """End the subscription. Any thread may call this, and so may a finaliser."""
+        """End the subscription. Safe to call from any thread, and from `__del__`."""
         if not self.is_closed:
             self.is_closed = True
             self._background.post(self._leave)
@@ -94,7 +94,8 @@ class Subscription:
     def copy(self) -> Subscription:
         """Return a subscription that continues this one in a forked child.
 
-        The fork may have stopped the parent's background thread anywhere, so the cursor is derived from the queue, too.
+        The fork may have happened between queuing a change and advancing the cursor, so the last queued change counts
+        too.
         """
         position = self.position if self.watchers is None else max(self.position, self.watchers.handed_out)
         copy = Subscription(self.backend, self.prefix, max(position, self.queue[-1].place) if self.queue else position)
@@ -189,7 +190,10 @@ class Watchers:
         self._confirming = background().spawn(self._confirm())
 
     def add(self, subscription: Subscription) -> None:
-        """Make a subscription live once it has caught up. A new prefix or an earlier cursor restarts the reader."""
+        """Make a subscription live once it has caught up.
+
+        The common reader is restarted if the subscription has a new prefix, or a cursor before the reader's.
+        """
         if is_new := subscription.prefix not in self._live:
             self._lengths[len(subscription.prefix)] += 1
             self._prefixes.add(subscription.prefix)
