@@ -112,7 +112,7 @@ class Maintenance:
             problems.log(
                 logger,
                 logging.WARNING,
-                "the upkeep of the store's tables has failed, and is repeated later: %s",
+                "the maintenance of the store's tables has failed, and is repeated later: %s",
                 error,
             )
 

@@ -304,7 +304,7 @@ class Tables:
         text = b"SELECT encode(body, 'base64') FROM @.pieces WHERE id = %d AND piece = %d" % (snapshot.id, number)
         if not (found := await self._row(text, self._bulk)):
             raise ServerError(
-                "a piece of the newest snapshot is missing: if that lasts, restore all of the store's tables"
+                "a chunk of the newest snapshot is missing: if that lasts, restore all of the store's tables"
             )
         return a2b_base64(found[0])
 
