@@ -62,7 +62,7 @@ class Policy(NamedTuple):
         stale_ms: how much longer the stale copy is kept; 0: there is no copy.
         claim_ttl_ms: the TTL of a claim, after which the claim of a dead process expires.
         fails_open: whether a call computes without storing in an outage. Otherwise it raises.
-        mark: records whether the database is evictable. It may block, and is called before each claim.
+        mark: tells the store whether it may evict the database's keys. It may block, and is called before each claim.
     """
 
     ttl_ms: int
@@ -176,8 +176,8 @@ class Computation:
     async def _find_or_claim(self, calls: AsyncCalls) -> bytes | None:
         """Wait for another caller's value, or take the claim. Returns the value, or None if this call must compute.
 
-        While another caller has the claim, a stale copy is returned if there is one. After an outage, in a full store
-        or in a recursive call, the call computes without the claim.
+        While another caller has the claim, a stale copy is returned if there is one. In an outage, at the store's
+        memory limit or in a recursive call, the call computes without the claim.
         """
         backend, policy = self._data.backend, self._policy
         keys = [self._key, self._claim, self._previous][: 3 if policy.stale_ms else 2]

@@ -1,7 +1,7 @@
 """The decorator that `store.cached` returns, and the functions that it makes.
 
-A cache hit is answered here if a lease or a grant allows reading local memory (see `tenure._api`). Every other call
-goes to a `Computation`.
+A cache hit is answered here if a read lease, the leader's or one granted to a follower, allows reading the copy of the
+store in local memory. Every other call goes to a `Computation`, which asks the store and computes a missing value.
 """
 
 from __future__ import annotations
@@ -154,8 +154,8 @@ class Decorator:
     def _reader(self, keys: Keys) -> Callable[[tuple[Any, ...], dict[str, Any]], tuple[bytes, Any]]:
         """Return the function that looks a call up in local memory, which is the hot path.
 
-        That function returns the call's key and the cached value. The value is None after a miss, or if no lease or
-        grant allows the read.
+        That function returns the call's key and the cached value. The value is None after a miss, or if local memory
+        cannot answer without asking the leader.
         """
         remembered: dict[object, Entry] = {}
         store, database = self._store, self._database

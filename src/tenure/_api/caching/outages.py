@@ -40,7 +40,7 @@ SKIPPED = "the store has stopped answering, so the call was not sent: try again 
 
 
 def is_outage(error: TenureError, backend: Backend | None = None) -> bool:
-    """Whether an error means that the store is unavailable. Mistakes of the program and a full store do not count."""
+    """Whether an error means that the store is unavailable. Mistakes of the program and `StoreFull` do not count."""
     if isinstance(error, Closed):  # also raised while a failed member is opened again
         return backend is not None and not backend.is_closed()
     return not isinstance(error, InvalidArgument | StoreFull | SpansGroups | ForkedProcess)

@@ -1,4 +1,8 @@
-"""`limit`, `peek_limit` and `reset_limit`: the part of `KeyValue` and `AsyncKeyValue` for rate limits."""
+"""`limit`, `peek_limit` and `reset_limit`: the part of `KeyValue` and `AsyncKeyValue` for rate limits.
+
+The *group* is the Raft group that keeps the counts. A `Limiter` decides requests from this process's memory where that
+is safe, and sends their counts to the group afterwards.
+"""
 
 from __future__ import annotations
 

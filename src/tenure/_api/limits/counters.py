@@ -1,8 +1,8 @@
 """The reads and writes of rate limits' counters. They use only commands that the older release 3757888 knows.
 
-A `Window` is what this process knows of one limit's current period. A `Question` is a request that waits for the
-group's decision. A `Grant` is the credit with which the process may let requests pass before the group has counted
-them; `Credit` and `Limiter` explain that.
+A *window* is one period of a limit, and has a counter in the Raft group. A `Window` is what this process knows of it. A
+`Question` is a request that waits for the group's decision. *Credit* (a `Grant`) is the fraction of a limit that the
+process may let pass before the group has counted those requests.
 
 Each *procedure* is a generator that yields its reads and writes, so it is written once for threads and for asyncio.
 Only one procedure works on a window at a time.
@@ -90,7 +90,7 @@ async def perform_async(backend: Backend, steps: Steps[T], deadline: float | Non
 
 
 def count_alone(name: Name, limit: int, cost: int) -> Steps[Decision]:
-    """Count and decide one request at the leader, without this process's windows or credit."""
+    """Count and decide one request at the leader, without using what this process remembers of the limit."""
     if cost == 1 and not name[2]:
         counter, per_ms = counter_of(*name[:2])
         count, left_ms = commands.counted((yield commands.count([(counter, 1, per_ms)]))[0])
@@ -122,7 +122,7 @@ def reset(names: list[Name]) -> Steps[None]:
 def needs_care(question: Question, now: float) -> bool:
     """Whether a request must be counted by `count_carefully` instead of a plain addition.
 
-    That is so if counting the request and then refusing it would take capacity from later requests.
+    A plain addition counts even a request that is then refused. True if that would take capacity from later requests.
     """
     window = question.window
     is_large = question.cost * SMALL_PART > question.limit
@@ -230,8 +230,8 @@ def take_in(window: Window, found: list[bytes | None], grant: Grant) -> None:
 def confirm(window: Window, count: int, sent: int, counted: list[Question], grant: Grant, now: float) -> None:
     """Update a window from the group's `count`, and answer the questions `counted`.
 
-    `count` already includes the cost of those questions. It also includes `sent`, the cost of the requests that had
-    passed on credit and were just reported.
+    `count` already includes the cost of those questions. It also includes `sent`, the cost of the requests that this
+    process had let pass uncounted, and has just reported.
     """
     confirmed = window.confirmed + sent
     window.others = count - confirmed - (cost_of(counted) if counted else 0)

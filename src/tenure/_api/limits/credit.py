@@ -1,16 +1,17 @@
 """`Credit`: the fraction of every rate limit that one process may let pass before the group has counted it.
 
-All processes together get a quarter. A process *claims* its part by holding a lock whose name states the amount. Locks
-suit this because they expire, work in a full store, do not show up as keys, and exist in every release. Two rules keep
-the sum in bounds:
+The group is the Raft group that keeps the limits' counters. All processes together get a quarter of each limit. A
+process *claims* its part by holding a lock whose name states the amount. Locks suit this because they expire, work in a
+store at its memory limit, do not show up as keys, and exist in every release. Two rules keep the sum in bounds:
 
 - A process uses a larger claim only after it has listed all claims, and only as far as the others leave credit. Of any
   set of processes, the one that listed last has seen the claims of all the others.
-- A process gives up a claim only after it has stopped using it, and has sent the counts that it let pass on it.
+- A process gives up a claim only after it has stopped using it, and has reported the requests that it let pass under
+  that claim.
 
 Each process aims at an equal part. A newcomer first claims nothing, which signals the others to lower their claims.
-A *grant* (`Grant`) is credit that the process may use now; it has nothing to do with a follower's grant for reads.
-Amounts are in *units*; see `UNIT_BITS`. A *review* lists all claims and adjusts this process's claim.
+A *grant* (`Grant`) is claimed credit that the process may use now. Amounts are in *units* of 1/16384 of a limit. A
+*review* lists all claims and adjusts this process's claim.
 
 Callers only read the grants and call `want`. Everything else runs on the background thread, with tenure's other tasks.
 """
@@ -61,7 +62,7 @@ class Grant:
         units: the amount, which never grows.
         since: when the grant began.
         until: when the grant ends, unless it is renewed.
-        version: the store's version that includes the counts of all processes that had this credit before.
+        version: a version (revision) of the store that includes the counts of all earlier users of this credit.
     """
 
     __slots__ = ("since", "units", "until", "version")
@@ -186,7 +187,7 @@ class Credit:
         """
         try:
             held = await self._backend.query_async(holders_command(CLAIM, CLAIM[:-1] + b";"), None)
-        except InvalidArgument:  # a member of 3757888 can only list all locks
+        except InvalidArgument:  # a member of the older release 3757888 can only list all locks
             held = await self._backend.query_async([b"TENURE.LOCKS"], None)
         others: dict[bytes, int] = {}
         for name, *_ in held:
@@ -240,7 +241,7 @@ class Credit:
             grant.until = asked_at + USABLE_S
 
     def _lower(self, units: int) -> None:
-        """Reduce all grants to at most `units`. Windows refer to the grant objects, so this affects them at once."""
+        """Reduce all grants to at most `units`. They change in place, so limits that use them see that at once."""
         kept = [NO_GRANT]
         for grant in self.grants[1:]:
             grant.units = min(grant.units, units) if kept[-1].units < units else 0

@@ -1,13 +1,15 @@
 """`Limiter`: decides the requests of rate limits in one process, from memory where that is safe.
 
-The group has one counter for each window of a limit. A request passes in one of two ways. Either the group has counted
-it within the limit, or it passes *ahead* of the group and is counted soon after. These invariants hold for each window:
+The Raft group has one counter for each *window* (period) of a limit. A request passes in one of two ways. Either the
+group has counted it within the limit, or it passes *ahead* of the group and is counted soon after. These invariants
+hold for each window:
 
 1. A request passes only if the last count that the process saw, and all that it has let pass since, leave capacity.
-2. The process is ahead by at most its *share*: nothing for a limit up to `EXACT_UP_TO`, and otherwise the part of the
-   limit that its credit stands for. All processes together have a quarter (see `Credit`).
-3. Credit is used only with a count that was seen after the credit began. Without a count, the credit must be older
-   than the window can be. So credit that moves to another process is not spent again on a window that is full.
+2. The process is ahead by at most its *share*: nothing for a limit up to `EXACT_UP_TO`, and otherwise its *credit*, the
+   fraction of every limit that it has reserved in the group. All credit adds up to at most a quarter.
+3. Credit is used only with a count that was seen after the credit began. Without a count, the process must have had the
+   credit for a whole window's length. So credit that moves to another process is not spent again on a window that is
+   full.
 
 When a counter reaches its limit, each process can thus let at most its share pass before it learns of that, and the
 limit is exceeded by at most a quarter. Nothing is reserved for a key, so an idle process takes nothing from the others.
@@ -22,7 +24,8 @@ Callers take no lock, and change shared state only by single atomic steps. A cal
 called again by a signal handler; at worst, a request is counted that has not passed. Any thread, also without a GIL.
 
 A `Window` is what this process knows of one limit's current period. A `Question` is a request that waits for the group,
-and `Sender` answers it. A replica is a copy of the store in this machine's memory.
+and `Sender` answers it. A *replica* is a copy of the store in this machine's memory, and its *version* grows with each
+write.
 """
 
 from __future__ import annotations
@@ -166,7 +169,8 @@ class Limiter:
     def _count_in_replica(self, window: Window, version: int) -> int | None:
         """Read a window's count from the replica, without waiting.
 
-        Returns None if there is no replica, if the replica is behind `version` or too old, or if the count is in doubt.
+        Returns None if there is no replica, or if it is behind `version` or too old. Also returns None if the counter
+        is no integer, or if the replica cannot tell whether the counter's TTL has run out.
         """
         if self._backend.traits.replica_lag_s > FRESH_S and recent_state(self._backend, 2 * FRESH_S) is None:
             return None
@@ -226,9 +230,10 @@ class Limiter:
     ) -> Waits[Decision | Exception | None]:
         """Get the outcome of one question: from the group, or from memory if the group does not answer.
 
-        If the window was last seen full, the request is refused after a short silence. Once the group counts as down
-        (see `_down_at`), `_decide_alone` is tried; if it was down from the start, that happens before the question is
-        sent. `began` and `until` are the call's start and deadline. Returns None if there is no decision yet.
+        If the window was last seen full, the request is refused once the group has been silent for `MIN_WAIT_S`. Once
+        the group counts as down (see `_down_at`), `_decide_alone` is tried. If the group was down from the start, that
+        happens before the question is sent. `began` and `until` are the call's start and deadline. Returns None if
+        there is no decision yet.
         """
         sender, window, limit, cost = self._sender, question.window, question.limit, question.cost
         silent_since = min(began, sender.silent_since)
@@ -331,7 +336,7 @@ class Limiter:
             self._windows.pop(name, None)
 
     def close(self, timeout_s: float) -> None:
-        """Send the last counts and release the credit, waiting up to `timeout_s`. Calling this again is harmless."""
+        """Send the last counts and free this process's credit for others, waiting up to `timeout_s`. Idempotent."""
         sender = self._sender
         was_closed, sender.is_closed = sender.is_closed, True
         self._windows.clear()

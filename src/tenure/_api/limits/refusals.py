@@ -1,8 +1,12 @@
 """Publishes which rate limits refuse requests, for the admin page and the metrics.
 
-A process posts a *notice*: a lock that no client waits for, whose name states the limit (see `problems.py`). It posts
-few notices, because refusals come in floods and the clients choose the keys. The compiled `LimitShortcut` only counts
-its refusals. It leaves the first refusal of a window to Python, and after that two each second.
+To publish a limit, a process posts a *notice*: it takes a lock in the store that no client waits for, and whose name
+states the limit. The admin page lists these locks. A process posts few notices, because refusals come in floods and the
+clients choose the keys.
+
+Not every refusal reaches `note_refusal`: the limiter's compiled fast path (`LimitShortcut`) only counts its refusals.
+But that path handles neither the first refusal in a limit's time window, nor one whose cached count is more than half a
+second old. So a limit that keeps refusing still gets here about twice a second.
 """
 
 from __future__ import annotations

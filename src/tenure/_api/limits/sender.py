@@ -1,8 +1,11 @@
 """`Sender`: the task that sends a process's rate-limit counts to the group, and answers the callers that wait.
 
-A `Window` is what this process knows of one limit's current period. A `Question` is a request that waits for the
-group's decision. A *procedure* is a generator of reads and writes, such as `count_together`. `Limiter` explains shares
-and credit.
+The Raft group has a counter for each *window* (period) of a limit, and a `Window` is what this process knows of it. A
+process may let some requests pass before the group has counted them: its *share* of the limit. For that it reserves
+*credit*, a fraction of every limit, by holding a lock in the group.
+
+A `Question` is a request that waits for the group's decision. A *procedure* is a generator of reads and writes, such as
+`count_together`.
 
 The task runs on tenure's background thread, and exists only while there is work. It works in *rounds*: all work that
 arrives during one round shares the next. Callers hand work over by atomic operations on sets and queues.
@@ -118,7 +121,10 @@ class Sender:
     # ------------------------------------------------------------------------------------------- the background thread
 
     async def close(self) -> None:
-        """Send the last counts and release the credit. If this is cancelled, nothing more is sent."""
+        """Send the last counts, and release the lock that reserves this process's share of the limits.
+
+        If this is cancelled, nothing more is sent.
+        """
         try:
             await self.credit.close()
         finally:
@@ -178,8 +184,8 @@ class Sender:
     def _pause_s(self) -> float:
         """Return the pause before the next round.
 
-        On a backend where each write burdens all processes (`write_pause_s`), the pause grows with the store's write
-        rate.
+        Where each write makes work for all of the store's processes (the backend then sets `write_pause_s`), the pause
+        grows with the store's write rate.
         """
         if not (least_s := self._backend.traits.write_pause_s) or (view := self._backend.view()) is None:
             return PAUSE_S
@@ -293,7 +299,7 @@ class Sender:
         """Handle a failed procedure: pass `error` to the callers, and keep the counts for the next write.
 
         After an unknown outcome the counts may be added twice, which errs on the side of refusing. Returns True if the
-        group works, and only these counters hold invalid values.
+        group did answer, and the error only means that a counter's key holds no integer.
         """
         questions = [question for asked in batch.values() for question in asked]
         if isinstance(error, InvalidArgument) and error.details.get("reason") in DAMAGED:

@@ -1,14 +1,15 @@
 """`Window`: what one process knows of one period of a rate limit. `Question`: a request that waits for the group.
 
-The group keeps a counter for each window. With *credit* (a `Grant`), a process lets requests pass *ahead* of the group:
-before the counter includes them. `Limiter` has the rules. The background thread runs tenure's own tasks.
+The Raft group keeps a counter for each such period, or *window*. *Credit* (a `Grant`) is the fraction of a limit that a
+process may let pass *ahead* of the group: before the counter includes those requests. The background thread runs
+tenure's own tasks.
 
 Callers change only `seen_at`, `has_refused` and `passed`, each by one atomic step. The background thread changes
 everything else. It writes `others` before `confirmed` and `grant`, and callers read them in the opposite order. So a
 caller that gets new credit also sees the count that came with it, and no lock is needed.
 
-A fixed window is the TTL of its counter, so no wall clock is involved. A sliding window has a counter for each `per` of
-Unix time, and adds the part of the previous counter that the last `per` seconds still cover.
+A fixed window lasts as long as the TTL of its counter, so no wall clock is involved. A sliding window has a counter for
+each `per` of Unix time, and adds the part of the previous counter that the last `per` seconds still cover.
 """
 
 from __future__ import annotations
@@ -103,7 +104,8 @@ class Window:
         seen_at: when the group last showed its count; 0: never.
         end: when the window ends. Unless `is_end_known`, that is a guess, and no request is refused from memory.
         grant: the credit that the process had before it learned the count.
-        has_refused: whether a refusal was noted for operators. Until then, the compiled shortcut refuses nothing.
+        has_refused: whether a refusal was reported for the admin page. Until then, the limiter's compiled fast path,
+            which reports none, leaves refusals to the Python code.
     """
 
     __slots__ = (

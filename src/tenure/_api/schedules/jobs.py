@@ -79,7 +79,7 @@ class Job:
     Attributes:
         thread: the thread or greenlet that calls the function.
         was_cut_off: whether the function's coroutine was cancelled at the time limit.
-        paused_at: when the end of the main thread asked the function to stop; infinite until then.
+        paused_at: when the function was asked to stop because the main thread had ended; infinite until then.
     """
 
     def __init__(

@@ -18,7 +18,8 @@ __all__ = ["SWITCH", "call_wrapped", "dedicate", "holds", "switch", "takes_part"
 SWITCH = "TENURE_SCHEDULES"
 ON, OFF = ("on", "1", "true", "yes"), ("off", "0", "false", "no")
 
-# The frameworks that forbid runs here, because this process is no server. Children would inherit `SWITCH`.
+# The frameworks that forbid runs here, because this process is no server. They do not set `SWITCH` instead,
+# since child processes would inherit it.
 holds: set[str] = set()
 wrappers: list[Callable[[Callable[[Run], Any], Run], Any]] = []  # each calls its first argument with its second
 is_dedicated = False
@@ -38,7 +39,7 @@ def takes_part() -> bool:
 
 
 def dedicate() -> None:
-    """Let this process start runs whatever frameworks and `TENURE_SCHEDULES` say, since it was started for them."""
+    """Let this process start runs whatever frameworks and `TENURE_SCHEDULES` say, since that is its only job."""
     global is_dedicated
     is_dedicated = True
     holds.clear()

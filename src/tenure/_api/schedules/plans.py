@@ -76,7 +76,8 @@ class Plan:
     def is_that_of(self, record: Record) -> bool:
         """Whether `record` was written under this plan's timetable.
 
-        A record of release 3757888 names no timetable. It matches if its due instant is one of this timetable's.
+        A record of the older release 3757888 names no timetable. It matches if its due instant is one of this
+        timetable's.
         """
         if record.every is None:
             return record.state == "new" or self.timetable(record.due_ms - 1) == record.due_ms

@@ -3,8 +3,9 @@
     tenure:schedule:NAME            JSON, which operators can read
     tenure:schedule-request:NAME    any value
 
-A record is replaced by a transaction, and padded with spaces to a fixed size. So even a full store accepts the next
-record.
+A record is replaced by a transaction, and padded with spaces to a fixed size. So even a *full* store, one at its memory
+limit, accepts the next record. A schedule's *timetable* says when its runs are due, and an *attempt* is one try at a
+run.
 """
 
 from __future__ import annotations
@@ -109,7 +110,7 @@ class Record:
 
 
 async def read_record(backend: Backend, key: bytes) -> tuple[bytes | None, int]:
-    """Return the value of `key` or None, and the store's version at which it was read."""
+    """Return the value of `key` or None, and the store's version (revision) at which it was read."""
     pairs, version = await reads.range_async(backend, key, key + b"\0", None)
     return pairs.get(key), version
 

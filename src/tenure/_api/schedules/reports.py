@@ -1,7 +1,7 @@
 """`Reports`: reports the runs of one schedule that are skipped, late or too long.
 
-A report goes to the log, and to the group as a problem (see `problems.py`). Only tenure's background thread runs this
-code.
+A report goes to the log, and is published in the store as a *problem*, which the status and the metrics show. Only
+tenure's background thread runs this code.
 """
 
 from __future__ import annotations

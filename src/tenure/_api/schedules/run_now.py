@@ -1,4 +1,4 @@
-"""Requests a run of a schedule outside its timetable. One of the processes that run the schedule starts it."""
+"""Requests an extra run of a schedule, besides the regular ones. One of the schedule's processes starts it."""
 
 from __future__ import annotations
 

@@ -1,12 +1,15 @@
-"""`Runner`: the task that follows one schedule in one process. Of all such tasks in the group, one starts each run.
+"""`Runner`: the task that serves one schedule in one process. Among all processes, one such task starts each run.
+
+A *run* is one due execution, and an *attempt* is one try at it. The schedule's `Record` is a key in the store that
+describes the latest run. A process *declares* a schedule by decorating a function with `store.every`.
 
 The runner takes the schedule's lock, and changes the schedule's `Record` to "running" if the record is unchanged. Then
 it has the function called as a `Job`, writes the result, and releases the lock. The conditional write makes a run start
-once. The lock shows that the run's process is alive: a new holder that finds "running" knows that the run was
-interrupted.
+once. The lock shows that the run's process is alive: a runner that gets the lock and finds "running" knows that the run
+was interrupted.
 
-The group's clock (its *date*) decides what is due. A process with a wrong clock could otherwise record a run in the
-future, and so block all runs until then. The task runs on the background thread, with tenure's other tasks.
+The Raft group's clock (its *date*) decides what is due. A process with a wrong clock could otherwise record a run in
+the future, and so block all runs until then. The task runs on the background thread, with tenure's other tasks.
 """
 
 from __future__ import annotations
@@ -67,7 +70,7 @@ class Runner:
     Any thread may create, stop and wait for a runner. All other methods run on the background thread.
 
     Attributes:
-        idle: the notifier that wakes waiters when `is_busy` may have changed.
+        idle: wakes the waiting threads when `is_busy` may have changed.
         settled_at: the instant before which the runner starts no run.
     """
 
@@ -82,7 +85,8 @@ class Runner:
     ) -> None:
         """`module` is the frame of the import that declares the schedule; runs wait until that import has ended.
 
-        A worker that a server such as gunicorn has forked passes the `settled_at` of its main process.
+        No run starts before the instant `settled_at`. A worker that a server such as gunicorn has forked passes the
+        value of its main process.
         """
         self.plan = plan
         self.idle = Notifier()
@@ -222,7 +226,7 @@ class Runner:
         return 0.0
 
     async def _await_hub(self) -> None:
-        """Wait until gevent's hub runs a greenlet, or raise after `HUB_S` seconds.
+        """Wait until gevent's hub (its event loop) runs a greenlet, or raise after `HUB_S` seconds.
 
         Under gevent a job is a greenlet. With a blocked hub, this process would hold the lock and never begin the run.
         """
@@ -242,7 +246,7 @@ class Runner:
         if self._has_announced and (waiting_s := await self._until_able_s()):
             return waiting_s
         value, _ = await read_record(self._backend, plan.key)
-        now_ms = await self._backend.date_ms_async()  # after the read, whose fence has updated this member
+        now_ms = await self._backend.date_ms_async()  # after the read, which has brought this member up to date
         self._clock_offset_ms = now_ms - now_s() * 1000
         joined_ms = min(self._joined_ms or math.inf, now_ms - int((now_s() - self._declared_at) * 1000))
         self._joined_ms = joined_ms = int(joined_ms)
@@ -293,7 +297,8 @@ class Runner:
     async def _compete(self, seen: bytes, wanted: Record, request: bytes | None, on_start: Callable[[], None]) -> float:
         """Start the attempt `wanted` if the lock is free and the stored record still equals `seen`.
 
-        `request` is the key of a `run_now` request to delete. Returns the seconds until the next step.
+        `request` is the key by which a client has asked for an extra run, and is deleted when the attempt starts.
+        Returns the seconds until the next step.
         """
         if len(self._overdue) >= MAX_OVERDUE:
             raise TenureError(f"{MAX_OVERDUE} runs in this process have not returned: restart it, and mend the job")

@@ -1,7 +1,8 @@
 """`Schedule`, the decorated function, and `Scheduler`, which has the runners of one store in one process.
 
 A `Runner` is the task that starts the runs of one schedule. A process *takes part* in a schedule if it may start runs.
-A *worker* is a process that a server such as gunicorn has forked from its main process.
+A *worker* is a process that a server such as gunicorn has forked from its main process. A schedule's *timetable* says
+when its runs are due, and its *record* is a key in the store that describes the latest run.
 """
 
 from __future__ import annotations
@@ -64,7 +65,7 @@ class LastRun:
 
 
 class Schedule(Generic[P, R]):
-    """A function that `store.every` has decorated. Calling it calls the function directly, without a record."""
+    """A function that `store.every` has decorated. Calling it calls the function directly, and records no run."""
 
     def __init__(
         self, scheduler: Callable[[], Scheduler], plan: Plan, function: Callable[P, R], *, on_loop: bool

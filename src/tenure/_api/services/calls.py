@@ -1,6 +1,6 @@
 """`every` and `settings`: the part of `KeyValue` and `AsyncKeyValue` that works in the background.
 
-A store's *services* are its rate limits, schedules and settings objects; see `Services`.
+A store's *services* are its rate limits, schedules and settings objects. The *group* is the store's Raft group.
 """
 
 from __future__ import annotations

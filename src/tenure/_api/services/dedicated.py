@@ -26,7 +26,7 @@ def run_schedules(declare: Callable[[], object], names: Collection[str], echo: C
 
     Args:
         declare: imports the modules that declare the schedules.
-        names: the schedules to run; if empty, all that take part.
+        names: the schedules to run; if empty, all except those declared with `take_part=False`.
         echo: prints a line for the operator.
 
     Raises:

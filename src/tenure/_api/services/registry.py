@@ -1,7 +1,8 @@
 """`Services`: the rate limits, schedules and settings objects of one store, from their start to their end.
 
 A server such as gunicorn may declare them in its main process, and then fork *workers*, which continue them. A *feed*
-is the `LiveSettings` that keeps one settings object current.
+is the `LiveSettings` that keeps one *settings object* (what `store.settings` returns) current. A *run* is one execution
+of a scheduled function.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ class Services:
     It keeps the store open until `close` or the end of the program. Any thread.
 
     Attributes:
-        declared: the latest schedule of each name, whether it takes part or not.
+        declared: the latest schedule of each name, whether or not this process may start its runs.
     """
 
     def __init__(self, groups: Groups, store: object) -> None:
@@ -191,7 +192,7 @@ class Services:
             limiter.close(COUNTS_S if timeout_s is None else min(timeout_s, COUNTS_S))
 
     def close(self, timeout_s: float | None = None) -> None:
-        """End the schedules and the limiter while the store is still open. Feeds end when their backend closes."""
+        """End the schedules and the limiter while the store is still open. Settings are updated until it closes."""
         if not self._is_closed:
             self._is_closed = True
             in_use.discard(self)

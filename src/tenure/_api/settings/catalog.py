@@ -1,8 +1,8 @@
 """Publishes which settings the running processes use, with types and defaults, for an admin page in any process.
 
-Each field is a *notice*: a lock that no client waits for (see `problems.py`). The lock is named after the field's key,
-and its *note* describes the field. A process lists the notices first, and writes only those that are missing, different
-or about to expire. So the writes do not grow with the number of processes.
+Each field is published as a *notice*: a lock in the store that no client waits for. The lock is named after the field's
+key. Its *note*, a text that is stored with a lock, describes the field. A process lists the notices first, and writes
+only those that are missing, different or about to expire. So the writes do not grow with the number of processes.
 
 The leader evicts no key that has such a notice (`_store/settings_in_use.pxd`).
 """
@@ -58,7 +58,7 @@ class Field(NamedTuple):
     def encode(self) -> bytes:
         """Encode the field as the note of its notice, shortened if necessary to fit into `MAX_NOTE` bytes.
 
-        The first line is empty, because in a note it would name a process.
+        The first line is empty, because that line of a lock's note is reserved for naming the process that holds it.
         """
         short = self._replace(type=cut(self.type), default=self.default and cut(self.default), choices=())
         notes = (
@@ -70,7 +70,8 @@ class Field(NamedTuple):
     def _as_json(self) -> dict[str, object]:
         """Return the attributes for JSON, without `is_secret` if it is false.
 
-        So an ordinary field has the same note as in release 01a181e4, whose processes would otherwise replace it.
+        So an ordinary field has the same note as in the older release 01a181e4, whose processes would otherwise replace
+        it.
         """
         return {name: value for name, value in self._asdict().items() if value is not False}
 

@@ -1,6 +1,7 @@
 """`DeferredFeed`: the source of a settings object whose store is not open yet. Reading a field opens the store.
 
-The settings object is a proxy, which reads from a *source*: usually a `LiveSettings`, and here a substitute for one.
+The settings object is a proxy, which reads from a *source*: usually a `LiveSettings`, which keeps an instance of the
+*model* (the user's dataclass or pydantic model) current. Here the source is a substitute for one.
 """
 
 from __future__ import annotations
@@ -61,12 +62,12 @@ class DeferredFeed:
         return self._unread if self._live is None else self._live.current
 
     def resume(self) -> None:
-        """Open the store if necessary, and start following the settings in this process."""
+        """Open the store if necessary, and start keeping the settings up to date in this process."""
         if not (feed := self._feed()).here[0]:
             feed.resume()
 
     def is_current(self) -> bool:
-        """Open the store if necessary, and return whether the settings follow the group."""
+        """Open the store if necessary, and return whether the settings are being kept up to date."""
         return self._feed().is_current()
 
     def errors(self) -> dict[str, str]:

@@ -1,9 +1,9 @@
 """`LiveSettings`: keeps a settings object current. After each change, a task builds a new instance of the model.
 
 The *model* is the user's dataclass or pydantic model. The *settings object* is a proxy that passes reads on to the
-newest instance. The task runs on the background thread. The member's *own copy* is its replica, read without a fence,
-so it may be out of date. A *notice* publishes a problem in the group (see `problems.py`). The docstring of
-`tenure._api` explains the other terms.
+newest instance. The task runs on tenure's background thread, and *follows* the store: it watches the settings' keys.
+The *local copy* is the store's data in this machine's memory. It is read without asking the leader, so it may be out of
+date. A *notice* is an entry in the store that shows operators a problem. The store's *version* grows with each write.
 
 The task reads the whole prefix instead of applying single changes. So every instance shows one state of the store, and
 never half of a write. Validators and callbacks are the application's code, and run in other threads than the task.
@@ -67,7 +67,7 @@ OUTAGE = (Timeout, MemberFailed, NotLeader, Overloaded)
 class Stored(NamedTuple):
     """The stored values below the prefix, by field name, and the store's version that has them.
 
-    `outage` is the error that prevented a fenced read at the start, so that the values may be old; otherwise None.
+    `outage` is None, or the error with which the first linearizable read failed. In that case the values may be old.
     """
 
     values: dict[str, bytes]
@@ -95,7 +95,7 @@ class Follower:
         self.telling: asyncio.Task[None] | None = None
         self.building = asyncio.Lock()
         self.subscription: Subscription | None = None
-        self.read_at = -math.inf  # when the latest fenced read began
+        self.read_at = -math.inf  # when the latest linearizable read began
         self.stale_since: float | None = None  # when the outage began; None unless one was reported
 
 
@@ -133,7 +133,7 @@ class LiveSettings(SettingsCell):
     # ------------------------------------------------------------------------------------------------------- for users
 
     def is_current(self) -> bool:
-        """Whether the settings follow the group: the leader was heard recently, and the store is open."""
+        """Whether the settings are being kept up to date: the leader was heard recently, and the store is open."""
         self._resume_if_new()
         return self._is_current(self._follower.get())
 
@@ -174,9 +174,9 @@ class LiveSettings(SettingsCell):
     async def read_first(self, limit_s: float | None, *, is_final: bool) -> Stored:
         """Read the values for the first instance, waiting up to `limit_s` seconds.
 
-        In an outage, return the member's own copy, or no values without one. That is not enough in strict mode, or if a
-        required field is missing. In those cases, raise the outage's error if `is_final`, and otherwise read again with
-        the default timeout.
+        In an outage, return the possibly old values of the local copy, or no values if there is no copy. That fallback
+        is not used in strict mode, or if it lacks a required field. Then the outage's error is raised if `is_final`,
+        and otherwise the read is repeated with the default timeout.
         """
         try:
             return await self._read(limit_s)
@@ -234,9 +234,9 @@ class LiveSettings(SettingsCell):
             self.here = this_process().here
 
     def resume(self) -> None:
-        """Reread the settings and try to start the task that follows them, if none runs here, as in a forked child.
+        """Reread the settings, and try to start the task that updates them if this process has none, as after a fork.
 
-        If the group does not answer, the values stay as they are.
+        If the store does not answer, the values stay as they are.
         """
         if now_s() >= self._fresh_until or may_keep_threads():
             self.refresh(CHILD_WAIT_S)
@@ -329,7 +329,7 @@ class LiveSettings(SettingsCell):
                 await asyncio.sleep(RETRY_S)
 
     async def _load(self) -> int:
-        """Read the values with a fence, and publish them. Returns the version that was read."""
+        """Read the values linearizably, and update the settings object. Returns the version that was read."""
         began, before = now_s(), self._state
         stored = await self._read(ATTEMPT_S if self._state.stored.outage else None)
         await self._publish(stored, is_restored=stored.version < before.stored.version)
@@ -345,8 +345,8 @@ class LiveSettings(SettingsCell):
     def _count_as_used(self, stored: Stored) -> bool:
         """Read the settings' keys, so that eviction regards them as in use. Returns whether the store may evict keys.
 
-        The notices of `keep_listed` protect keys from eviction, too. But not every field has one, and a leader of
-        release 01a181e4 ignores them.
+        `keep_listed`, which registers the fields for the admin page, protects their keys from eviction, too. But it
+        does not register every field, and a leader of the older release 01a181e4 ignores that protection.
         """
         with contextlib.suppress(TenureError):
             if (view := self._backend.view()) is not None and view.is_evictable():
@@ -454,7 +454,7 @@ class LiveSettings(SettingsCell):
     def _report_current(self, follower: Follower) -> None:
         """Log that an outage has ended, and remove its notice.
 
-        No notice reaches the group during an outage. So after a long outage, a short-lived notice says what has
+        No notice can be written during an outage. So after a long outage, a short-lived notice shows operators what has
         happened.
         """
         if follower.stale_since is not None:
@@ -482,9 +482,9 @@ class LiveSettings(SettingsCell):
 
 
 async def wait_for_news(subscription: Subscription) -> None:
-    """Wait until the subscription has a change or has ended, for at most `ATTEMPT_S` seconds.
+    """Wait until a watched key has changed or the watch has ended, for at most `ATTEMPT_S` seconds.
 
-    This uses one timer, because the notifier's own timeout would wake the thread twice a second.
+    This uses one timer, because the timeout of `wait_for_async` would wake the thread twice a second.
     """
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(ATTEMPT_S):

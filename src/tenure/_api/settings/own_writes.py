@@ -1,7 +1,8 @@
 """Lets a process read its own writes from its settings objects (see `store.settings`).
 
-A write to a key of a settings object returns only once the object shows the new value. The writer waits, so that
-reading a field never has to. Without settings objects, a write only checks that `followers` is empty.
+A *settings object* has fields that mirror the keys below a prefix. A write to such a key returns only once the object
+shows the new value. The writer waits, so that reading a field never has to. Without settings objects, a write only
+checks that their registry, `followers`, is empty.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """The object that `store.settings` returns. It passes reads on to the newest instance of the model.
 
-The proxy reads from a `Source`. In a forked child, or before the store is open, the first use resumes that source.
-A *use* is reading an attribute of the model or all its values, copying, or comparing. Nothing else counts, because
-gevent and debuggers look at every object of the heap, at moments when no thread may be started and no socket touched.
+The *model* is the user's dataclass or pydantic model. The proxy gets its instances from a `Source`. In a forked child,
+or before the store is open, the first use *resumes* that source, which then loads the values and keeps them current. A
+*use* is reading an attribute of the model or all its values, copying, or comparing. Nothing else counts, because gevent
+and debuggers look at every object of the heap, at moments when no thread may be started and no socket touched.
 
 Each reader gets its own copy of a mutable value, such as a list. The compiled `SettingsReads` answers the usual
 read of a scalar, and calls the functions here for all others.
@@ -38,9 +39,10 @@ SHALLOW = ("model_copy", "copy")  # pydantic's methods whose result shares the l
 
 
 class Source(Protocol):
-    """What a proxy needs of a `LiveSettings` or a `DeferredFeed`.
+    """Supplies a proxy with instances of the model: a `LiveSettings`, or a `DeferredFeed` until the store is open.
 
-    `current` is the newest instance of the model. Unless `here[0]` is true, it is up to date only after `resume`.
+    `current` is the newest instance of the model. `here[0]` says whether a task in this process keeps it up to date. If
+    not, call `resume` before reading `current`.
     """
 
     @property

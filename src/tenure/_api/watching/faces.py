@@ -1,6 +1,7 @@
 """`Watch` and `AsyncWatch`: the iterators over changes. They take from a queue that the background thread fills.
 
-The background thread runs tenure's own tasks. A *cursor* is a position in the sequence of changes.
+The background thread runs tenure's own tasks. A *cursor* is a position in the sequence of changes: the store's version
+(revision), and an index among the changes of that version.
 """
 
 from __future__ import annotations

@@ -1,13 +1,15 @@
 """`ChangeReader`: reads the changes of some prefixes, from a replica's journal or from the leader.
 
-A replica's *journal* is its list of recent changes, and a *cursor* is a position in that list. In a shared store, the
-*holder* is the process that runs the member. When another process takes over, the replica is replaced. Only the
-background thread runs this code, or a helper thread in its place. The docstring of `tenure._api` explains the other
-terms.
+A *replica* is a copy of the store in this machine's memory, which a Raft member keeps up to date; a `View` reads it.
+Its *journal* is its list of recent changes. A *cursor* is a position in that list: the store's *version*, which grows
+with each write, and an index among that version's changes. A *page* is one batch of changes.
+
+Several processes may share a member that one of them runs. When another process takes over, the replica is replaced.
+Only tenure's background thread runs this code, or a helper thread while that thread is idle.
 
 A cursor beyond the store's version is refused. Such a cursor comes from other data, as before a restore, and its
-watcher would miss every change until the store had caught up. A replica that is merely behind looks the same, so only a
-fenced read can decide. Without a replica, the leader checks the cursor.
+watcher would miss every change until the store had caught up. A replica that is merely behind looks the same, so the
+cursor is refused only once the replica shows every acknowledged write. Without a replica, the leader checks the cursor.
 """
 
 from __future__ import annotations
@@ -119,7 +121,7 @@ class ChangeReader:
     Attributes:
         position: the cursor after the last page.
         has_asked_leader: whether the last page came from the leader.
-        round: the wakeup counter of `interest`, as it was before the last page was read.
+        round: how often the member had signalled a change to this process before the last page was read.
     """
 
     def __init__(self, backend: Backend, prefixes: WatchedPrefixes, after: Position, *, waits: bool) -> None:
@@ -208,7 +210,7 @@ class ChangeReader:
 
     async def _from_elsewhere(self) -> ChangePage:
         try:
-            is_replica_back = await self._backend.fence_async(now_s() + WAIT_S) is not None  # waits for the next holder
+            is_replica_back = await self._backend.fence_async(now_s() + WAIT_S) is not None  # awaits a takeover
         except MemberFailed:  # `watched_view` raises if no other member follows
             await asyncio.sleep(POLL_S)
             is_replica_back = True

@@ -1,10 +1,10 @@
 """`WatchedPrefixes`: the key prefixes whose changes one `ChangeReader` asks for. Background thread only.
 
 Adding or removing a prefix takes constant time. To that end, the range around the prefixes never shrinks, and the
-leader may be asked for prefixes that were removed. The only effect is that a page of changes may include other keys.
+leader may be asked for prefixes that were removed. The only effect is that a batch of changes may include other keys.
 
-An *interest* registers the prefixes with the member of a replica (a local copy of the store), which then wakes this
-process when one of their keys changes.
+A *replica* is a copy of the store in this machine's memory, which a Raft member keeps up to date. An *interest*
+registers the prefixes with that member, which then wakes this process when one of their keys changes.
 """
 
 from __future__ import annotations

@@ -9,8 +9,9 @@ subscriptions share. A live subscription has every change up to that reader's cu
 its own keys are idle. The common reader may go back for a subscription that joins. Each subscription skips the changes
 that it has received already.
 
-Only the background thread runs this code, or a helper thread in its place, except where a docstring says "any thread".
-The docstring of `tenure._api` explains the other terms.
+Changes are read in *pages* (batches), from the leader or from a *replica*: a copy of the store in this machine's
+memory, which a Raft member keeps up to date. Only tenure's background thread runs this code, or a helper thread while
+that thread is idle, except where a docstring says "any thread".
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ if TYPE_CHECKING:
 __all__ = ["POLLS_PER_AGE", "WHOLE", "Subscription", "Watchers"]
 
 WHOLE = 0xFFFFFFFF  # in a cursor: after all changes of its version
-QUEUE_BYTES = 8 << 20  # beyond this, a subscription continues from the journal once its queue is empty
+QUEUE_BYTES = 8 << 20  # beyond this, a subscription pauses, and catches up once its queue is empty
 CHANGE_BYTES = 200  # of the objects around a key and its value
 CONFIRM_S = 2.0  # between two checks that a replica still follows the leader
 POLLS_PER_AGE = 2.5  # so that this check causes no poll besides those of `poll_interval`
@@ -51,7 +52,7 @@ class Subscription:
 
     Attributes:
         queue: the changes that were not taken yet. Any thread may take from its left.
-        notifier: the notifier that wakes the consumer when `has_news` may have become true.
+        notifier: wakes the consumer when `has_news` may have become true.
         error: why the subscription has ended. The consumer raises it once the queue is empty.
         position: the cursor up to which the subscription has received all changes.
         watchers: the `Watchers` that fill the queue; None unless the subscription is live.
@@ -169,7 +170,7 @@ def bytes_of(changes: Iterable[Change]) -> int:
 
 
 class Watchers:
-    """Runs the common reader for the live subscriptions of one backend, until the last subscription is removed.
+    """Runs the common reader for the live subscriptions of one Raft group, until the last subscription is removed.
 
     Attributes:
         handed_out: the cursor up to which all live subscriptions have received their changes.
@@ -276,7 +277,7 @@ class Watchers:
         while True:
             await asyncio.sleep(CONFIRM_S)
             began = now_s()
-            # The reader learns of a member's end, and a shared store gets another.
+            # The reader notices a member's end itself, and another process may then take over the member.
             with contextlib.suppress(TenureError, RuntimeError):
                 try:
                     if (age_s := await reads.replica_age_async(self._backend, max_age_s)) is not None:
