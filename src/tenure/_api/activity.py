@@ -1,7 +1,7 @@
 """`Activity`: counters of cache, rate-limit and lock events, kept for the metrics of one store in this process.
 
-Any thread may count. Counting takes no lock, so a caller may be interrupted anywhere. A forked child begins at zero.
-The docstring of `tenure._api` explains backend and group.
+Any thread may count. Counting takes no lock, so a caller may be interrupted anywhere. A forked child begins at zero. A
+*backend* is a store's connection to one Raft group. A *role* is a lock that is used to elect one process.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ class Activity:
         lock_attempts: calls that have asked the group for a lock or a role, and have ended.
         lock_wait_us: the total time that those calls have taken.
         lock_timeouts: those calls that timed out because another client held the lock.
-        locks_lost: locks and roles that were lost while their block ran.
-        posted_limits: the limits whose refusals were posted to the group in this period, and when the period ends.
+        locks_lost: locks and roles that were lost while the code inside them ran.
+        posted_limits: the limits whose refusals were reported to the group in this period, and when the period ends.
     """
 
     def __init__(self) -> None:

@@ -1,11 +1,12 @@
 """`Backend`: the interface through which a store reaches one Raft group. All calls of a store are built on it.
 
 A backend carries requests to the group's leader. It may also have a *replica*: a copy of the store in this machine's
-memory. `reads.py` decides which of the two answers a read. A *fence* waits until the replica shows every acknowledged
-write, and a *lease* allows reading the replica without that wait. The *background thread* runs tenure's own tasks.
+memory. `reads.py` decides which of the two answers a read. A *fence* is a read barrier: it waits until the replica
+shows every acknowledged write. A *lease* is a time-limited right to read the replica without that wait. A *member* is
+one server of the group. The *background thread* runs tenure's own tasks.
 
-Keys are bytes here. A timeout is in seconds, a deadline is an instant of `now_s`, and None means the backend's default.
-Any thread may call anything.
+Keys are bytes here. A timeout is in seconds, a deadline is a time on the monotonic clock `now_s`, and None means the
+backend's default. Any thread may call anything.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ class Traits(NamedTuple):
             stop its monotonic clock.
         may_lose_renewals: whether a failover may lose renewals of locks that the group has acknowledged.
         may_block_a_loop: whether the reads of an asyncio snapshot may block the event loop if there is no replica.
-        read_only_errors: the errors that mean that the store refuses writes, but can still be read after a fence.
+        read_only_errors: the errors that mean that the store refuses writes, but still serves linearizable reads.
     """
 
     max_read_pause_s: float = 0.05
@@ -137,7 +138,8 @@ class Backend(ABC):
     def release_on_death(self, request: bytes, *, is_wanted: bool) -> None:
         """Register a lock's release `request`, to be sent if this process dies. Unregister it unless `is_wanted`.
 
-        This never waits. It does nothing unless another process can detect the death, as in a shared store.
+        This never waits. It does nothing unless another process can detect the death, as with `shared=True`, where one
+        process serves the store to the others.
         """
         return
 
@@ -185,14 +187,14 @@ class Backend(ABC):
         return None
 
     def watched_view(self) -> View | None:
-        """Return the replica for a watch, as `view` does. Raises `Closed` if no more changes can arrive."""
+        """Return the replica for a watch of keys, as `view` does. Raises `Closed` if no more changes can arrive."""
         self.check()
         return self.view()
 
     # -------------------------------------------------------------------------------------------------------- the date
 
     def date_ms(self) -> int:
-        """Return the time by the group's clock, as Unix time in milliseconds. A replica answers without a fence."""
+        """Return the time by the group's clock, as Unix time in milliseconds. A replica answers without waiting."""
         if (view := self.view()) is not None:
             return view.date_ms()
         return ms_of(self.query([b"TIME"], None))

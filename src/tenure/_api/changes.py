@@ -1,8 +1,8 @@
 """`Change` and `ChangePage`: the results of a watch, which reports every change of a key, once and in order.
 
-A *cursor* (`Position`) is a position in the sequence of changes. It means the same on all members, so a watcher can
-continue on another member, or after a restart. A cursor beyond the store's version comes from other data, as before a
-restore, and is refused.
+A *cursor* (`Position`) is a position in the sequence of changes. It means the same on all servers, so a watcher can
+continue on another server, or after a restart. The store's *version* is a number that rises with each write. A cursor
+beyond that version comes from other data, as before a restore, and is refused.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""`CheckedState`: a consistent snapshot for a backend that has no replica (no copy of the store in local memory).
+"""`CheckedState`: a consistent snapshot for a client that has no copy of the store in local memory.
 
-Members keep no state for such a reader. Instead, each read sends its *footprint*: the keys and ranges that were read
-before. The read succeeds only if they are unchanged. So all reads show one instant, even if different members serve
-them.
+Servers keep no state for such a reader. Instead, each read sends its *footprint*: the keys and ranges that were read
+before. The read succeeds only if they are unchanged. So all reads show one instant, even if different servers answer
+them. The store's *version* is a number that rises with each write.
 
 The footprint grows with each read. Beyond `MAX_NAMED` entries, a read first tries two proofs of constant size:
 
@@ -38,7 +38,7 @@ MAX_NAMED = 64  # keys and ranges that a read names without trying a shorter pro
 class CheckedState:
     """A snapshot of database 0 whose reads raise `Conflict` once something that was read before has changed.
 
-    It implements the protocol `PinnedState` of `views.py`.
+    It implements `PinnedState`, the interface for reading one committed state.
 
     Attributes:
         deadline: when all reads must have ended. None: each read has the timeout `timeout_s`.

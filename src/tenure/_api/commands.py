@@ -1,7 +1,7 @@
 """Builds the Redis request for each call of `KeyValue`, and interprets the answer.
 
-Arguments are checked here, before anything is sent. Every call of one kind writes the same request, from a
-thread, an event loop, or a client without a member. No state; any thread.
+Arguments are checked here, before anything is sent. Every call of one kind writes the same request, from a thread, an
+event loop, or a remote client. No state; any thread.
 """
 
 from __future__ import annotations
@@ -130,7 +130,7 @@ def persist(key: Key) -> bytes:
 def mark_evictable(database: int, *choice: bytes) -> bytes:
     """Build the request that records whether a database's keys may be evicted.
 
-    `choice` is YES, NO or DEFAULT. A leader of release 01a181e4 accepts the request only without a choice.
+    `choice` is YES, NO or DEFAULT. A leader of the older release 01a181e4 accepts the request only without a choice.
     """
     return encode((b"TENURE.EVICTABLE", b"%d" % database, *choice))
 
@@ -263,7 +263,7 @@ def max_age_s(max_age: object) -> float:
 
 
 def deadline_of(timeout: Duration | None) -> float | None:
-    """Convert a timeout to a deadline on the clock `now_s`. None stays None."""
+    """Convert a timeout to a deadline on the monotonic clock `now_s`. None stays None."""
     return None if timeout is None else now_s() + as_seconds("timeout", timeout)
 
 

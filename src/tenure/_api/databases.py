@@ -1,9 +1,11 @@
-"""`Database`: string keys in a Redis database other than 0, over any backend. The caches use it. Any thread.
+"""`Database`: string keys in a Redis database other than 0. The caches use it. Any thread.
 
-Reads follow the rules of `reads.py`. `Backend.query` knows only database 0, so a read without a replica travels inside
-`TENURE.CALL`, and the leader answers it. Such a backend gets only requests that members accept from `tenure.connect`.
+A *backend* is the connection to one Raft group, and may have a *replica*: a copy of the data in local memory. Reads are
+linearizable unless they pass `max_age_s`. `Backend.query` knows only database 0, so a read without a replica travels
+inside `TENURE.CALL`, and the leader answers it. Such a backend gets only requests that servers accept from
+`tenure.connect`.
 
-The docstring of `tenure._api` explains replica, fence, lease, grant and `UNDECIDED`.
+The store's *version* is a number that rises with each write.
 """
 
 from __future__ import annotations
@@ -130,7 +132,7 @@ class Database:
         return None if found in (None, reads.NO_KEY) else int(found)
 
     def _recent(self, max_age_s: float) -> Snapshot | None:
-        """Pin the replica's state if it is at most `max_age_s` out of date; otherwise return None.
+        """Return a snapshot of the replica if it is at most `max_age_s` out of date; otherwise return None.
 
         If the state still has a key that expired some time ago, the state counts as out of date by that time.
         """
@@ -142,9 +144,10 @@ class Database:
         return found[0]
 
     def _covering(self, keys: list[bytes]) -> View | None:
-        """Return the replica if `keys` can be read from it without a fence; otherwise None.
+        """Return the replica if a linearizable read of `keys` from it needs no waiting; otherwise None.
 
-        That needs the leader's lease, or else a follower's grant and no pending write to these keys.
+        That needs the leader's lease, or else a read lease that the leader has given this follower, and no pending
+        write to these keys.
         """
         view = LeaseReads(*self.backend.lease_source)._view_now(keys)
         return None if view is UNDECIDED else view

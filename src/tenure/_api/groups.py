@@ -1,7 +1,8 @@
 """`Groups`: routes each key to the backend of its Raft group. Most stores have one group, and then nothing is hashed.
 
-A key belongs to a group by Redis Cluster's 16384 slots (Redis Cluster specification, "Keys distribution model"): only
-the text between the first `{` and the next `}` is hashed, so related keys can share a group.
+A *backend* is the connection to one group. A key belongs to a group by Redis Cluster's 16384 slots (Redis Cluster
+specification, "Keys distribution model"): only the text between the first `{` and the next `}` is hashed, so related
+keys can share a group.
 
 Readers look for a key only in the group that owns it. A write to another group would be acknowledged and never found.
 So the store of one group among several refuses the keys of the others, unless a read finds one stored there.
@@ -75,7 +76,8 @@ class Groups:
     def of(self, key: Key, *, with_records: bool = False) -> Groups:
         """Return a `Groups` of only the group that owns `key`.
 
-        With `with_records`, that group also accepts all keys that begin with `OWN_RECORDS`, whatever their slot.
+        With `with_records`, that group also accepts all keys that begin with `OWN_RECORDS`, whatever their slot. Those
+        are tenure's own records of rate limits and schedules.
         """
         owner = self.owner_of(key)
         return Groups(
@@ -125,5 +127,5 @@ class Groups:
 
 
 def groups_of(source: Groups | Backend | BackendSource, machine: object = None) -> Groups:
-    """Return `source` as a `Groups`. A single backend or coordinator becomes one group."""
+    """Return `source` as a `Groups`. A single backend or `Coordinator` (a server) becomes one group."""
     return source if isinstance(source, Groups) else Groups((backend_of(source, machine),))

@@ -1,7 +1,8 @@
 """Lists the holders of locks, and decodes which process each holder is.
 
-A holder sends a *note*, which the group keeps with the lock. Its first line is `pid@host`, and the rest is the
-*remark*. A *notice* is a lock that only publishes its name and its note; see `problems.py`.
+A holder sends a *note*, which the Raft group keeps with the lock. Its first line is `pid@host`, and the rest is the
+*remark*. A *notice* is a lock that nobody waits for. It only publishes its name and its note, to report a process's
+problem to operators.
 """
 
 from __future__ import annotations
@@ -73,9 +74,9 @@ def holders_command(first: bytes = b"", end: bytes = b"") -> list[bytes]:
 
 
 def notice_request(kind: int, name: bytes, ttl_s: float = 0, note: bytes = b"") -> bytes:
-    """Build the request that posts (`locks.TAKE`) or removes (`locks.GIVE_BACK`) a notice.
+    """Build the request that publishes (`locks.TAKE`) or removes (`locks.GIVE_BACK`) a notice.
 
-    The holder id is a hash of the name, so all processes share one notice.
+    The id that identifies the lock's holder is a hash of the name, so all processes share one notice.
     """
     holder = int.from_bytes(hashlib.sha256(name).digest()[:8])
     return locks.encode(kind, name, holder, int(ttl_s * 1000), 0, note)

@@ -2,7 +2,7 @@
 
 Nothing is ordered between groups. So a read of several groups shows one instant of each, but not the same one.
 
-A *snapshot* is one state of one group. The docstring of `tenure._api` explains group, backend and lease.
+A *snapshot* is one state of one group. A *backend* is the connection to one group.
 """
 
 from __future__ import annotations
@@ -137,7 +137,7 @@ async def items_async(
 
 
 def leased_snapshot(groups: Groups, max_age: Duration | None, prefix: Key) -> Snapshot | None:
-    """Return a snapshot without waiting, if a lease covers all keys with `prefix`; otherwise None.
+    """Return a snapshot without waiting, if a read lease guarantees that its keys with `prefix` are current; else None.
 
     The snapshot's other keys may be out of date.
     """

@@ -1,14 +1,15 @@
 """`KeyValue`: the methods with which a program reads and writes a store. Reads are linearizable by default.
 
-A read first makes sure that the local copy of the store is up to date, by the lease or else by asking a quorum. That
-step is the *fence*. Then the read looks the key up. Under a lease both steps are one compiled call, see `LeaseReads`;
-`key_reads` has all other reads. A write is a request that the leader evaluates, including any condition on the key. So
-two callers never race between a check and a write. Any thread may call anything; `aio` is the same for asyncio.
+A read first makes sure that the local copy of the store is up to date, by a read lease or else by asking a quorum. Then
+the read looks the key up. Under a lease both steps are one compiled call, see `LeaseReads`; `key_reads` has all other
+reads. A write is a request that the leader evaluates, including any condition on the key. So two callers never race
+between a check and a write. Any thread may call anything; `aio` is the same for asyncio.
 
 A key may have a TTL. Once a read has reported it as expired, no read on any member shows it again, whatever their
 clocks do. Around the moment of expiry, a read asks the leader.
 
-The docstring of `tenure._api` explains group, fence and lease.
+A *group* is one Raft group, and a *member* is one of its servers. A *lease* is a member's time-limited right to answer
+linearizable reads from its memory.
 """
 
 from __future__ import annotations
@@ -87,7 +88,8 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
     was sent but no answer came: it may or may not take effect.
 
     Attributes:
-        transactions: creates transactions, for adapters.
+        transactions: creates and retries transactions. The integrations with other libraries (`tenure.adapters`) use it
+            directly.
     """
 
     transactions: Transactions
@@ -101,7 +103,7 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
     # ------------------------------------------------------------------------------------------------------- reads
 
     def _get_generally(self, key: Key, timeout: Duration | None, max_age: Duration | None) -> Any:
-        """Read a value on the slow path. The compiled `get` calls this for a read that no lease covers."""
+        """Read a value on the slow path. The compiled `get` calls this if no lease allows a read from memory."""
         return key_reads.one(self._groups, VALUE, key_bytes(key), timeout, max_age)
 
     def _left_ms_generally(self, key: Key, timeout: Duration | None) -> Any:
@@ -660,8 +662,8 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
 class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
     """The calls of `KeyValue` for asyncio; get it as `store.aio`.
 
-    Arguments, results and errors are those of the blocking calls. A read that the lease covers never suspends. A write
-    whose task is cancelled may still take effect.
+    Arguments, results and errors are those of the blocking calls. A read from memory under a valid lease never
+    suspends. A write whose task is cancelled may still take effect.
     """
 
     transactions: Transactions

@@ -76,7 +76,7 @@ class Monitor(Generic[B]):
         return ""
 
     def notices(self) -> Mapping[str, str]:
-        """Return the messages that the replica's member has for operators, by their code. May block briefly."""
+        """Return the messages for operators from the member that keeps the replica, by code. May block briefly."""
         return {}
 
     def overview(self) -> Overview:
@@ -88,7 +88,7 @@ class Monitor(Generic[B]):
         return ()
 
     def read_counts(self) -> tuple[int, int] | None:
-        """Return how many reads of this process found a valid lease, and how many did not.
+        """Return how many reads of this process found a valid read lease, and how many did not.
 
         Returns None if the backend does not count them, or if the metrics of its member include them already.
         """

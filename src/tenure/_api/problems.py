@@ -1,8 +1,8 @@
-"""Publishes the problems of running processes in the group, so that the status and the metrics can show them.
+"""Publishes the problems of running processes in the Raft group, so that the status and the metrics can show them.
 
-A problem is stored as a *notice*: a lock that no client waits for, with the message as the lock's note. So a notice is
-not a key, fits into a full store, and expires when its processes have gone. The lock's holder id is derived from its
-name, so all processes with the same problem share one notice.
+A problem is stored as a *notice*: a lock that no client waits for, with the message in the text that is stored with the
+lock. So a notice is not a key, fits into a full store, and expires when its processes have gone. The id that identifies
+the lock's holder is derived from the lock's name, so all processes with the same problem share one notice.
 
 Notices are sent by the background thread, which runs tenure's own tasks.
 """
@@ -87,7 +87,7 @@ def problem_of(held: Held) -> Problem | None:
 
 
 def report(backend: Backend, kind: Kind, subject: bytes, message: str, *, lasting: bool) -> None:
-    """Post a notice in the background. Any thread.
+    """Publish a notice in the background. Any thread.
 
     A `lasting` notice stays until `resolve`. Any other notice expires after a minute.
     """
@@ -115,7 +115,7 @@ def log(logger: logging.Logger, level: int, message: str, *arguments: object, **
 
 
 class Board:
-    """Keeps the notices of one process posted, and queues the background thread's log records.
+    """Publishes and renews the notices of one process, and queues the background thread's log records.
 
     Only the background thread calls the methods, except for `write_records`.
     """
@@ -126,7 +126,7 @@ class Board:
         self._writing: asyncio.Task[None] | None = None
 
     def show(self, name: Name, message: str, *, lasting: bool) -> None:
-        """Post a notice, or replace its message. Unless `lasting`, a notice is posted at most once in `RENEWAL_S`."""
+        """Publish a notice, or replace its message. Unless `lasting`, it is sent at most once in `RENEWAL_S`."""
         if name in self._notices:
             if (shown := self._notices[name][0]) == message or (shown != REMOVED and not lasting):
                 return

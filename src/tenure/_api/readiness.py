@@ -1,4 +1,7 @@
-"""A service's readiness check: one linearizable read of each group. With a valid lease, it needs no network call."""
+"""A service's readiness check: one linearizable read of each Raft group.
+
+With a valid read lease, the check needs no network call.
+"""
 
 from __future__ import annotations
 

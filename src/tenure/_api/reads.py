@@ -1,12 +1,13 @@
-"""The slow path of reads: every read that the compiled `LeaseReads` does not answer, over any backend.
+"""The slow path of reads: every read that the compiled fast path (`LeaseReads`) does not answer from memory.
 
-A read first takes a *fence*, which waits until the *replica* (the local copy of the store) shows every acknowledged
-write. Then it reads the replica. Without a replica, the read sends a Redis command to the group. The docstring of
-`tenure._api` explains the other terms.
+A *backend* is the connection to one Raft group, and may have a *replica*: a local copy of the store. A read first waits
+until the replica shows every acknowledged write; this read barrier is called a *fence*. Then it reads the replica.
+Without a replica, the read sends a Redis command to the group. To *pin* a state is to keep it readable while later
+writes are applied. A state's *version* is a number that rises with each write.
 
 A key may have expired by this machine's clock while the replica still has it. The read then asks the leader about that
-key, which confirms the expiry, and trusts the replica after a second fence. So no member can show a key that a read has
-found expired.
+key, which *confirms* the expiry by recording it in the log. After a second fence, the read trusts the replica. So no
+server can show a key that a read has found expired.
 """
 
 from __future__ import annotations
@@ -66,8 +67,8 @@ class Read(NamedTuple):
     """How to make one kind of read, such as GET or PTTL, with a replica and without one.
 
     Attributes:
-        look: `look(view, keys, confirmed)` reads the replica. Unless `confirmed`, it returns `UNDECIDED` if a key may
-            have expired.
+        look: `look(view, keys, confirmed)` reads the replica. If a key may have expired, it returns the marker
+            `UNDECIDED`, unless `confirmed` says that the leader was asked already.
         command: the Redis command that answers without a replica. Its arguments are the keys.
         interpret: turns that command's reply into what `look` returns.
     """
@@ -152,9 +153,10 @@ async def newest_state_async(backend: Backend, timeout: Duration | None, databas
 
 
 def unconfirmed(backend: Backend, state: PinnedState, view: View, database: int, refusal: TenureError) -> PinnedState:
-    """Return `state` as an `UnconfirmedState`, after a read-only store has refused the write that confirms expiries.
+    """Wrap `state` so that reading an expired key raises `refusal`, and all other keys stay readable.
 
-    Raises `refusal` for any other database or kind of error.
+    This is for when a read-only store has refused the write that confirms expiries. Raises `refusal` at once for a
+    database other than 0, or for any other kind of error.
     """
     if database or type(refusal) not in backend.traits.read_only_errors:
         raise refusal
@@ -175,7 +177,7 @@ async def range_async(
 async def replica_age_async(backend: Backend, max_age_s: float) -> float | None:
     """Return an upper bound, in seconds, on how far the replica is out of date; None without a replica.
 
-    If the age could exceed `max_age_s`, this takes a fence and returns 0.
+    If the age could exceed `max_age_s`, this waits until the replica is up to date, and returns 0.
     """
     if (recent := recent_state(backend, max_age_s)) is not None:
         return recent[1]

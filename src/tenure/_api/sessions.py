@@ -1,8 +1,9 @@
 """`Session`: numbers writes, so that a write that is resent after a lost answer is executed only once.
 
-The leader keeps its answer to a numbered request that changed something, and a retry gets the same answer. Each request
-also carries the lowest number that the session still waits for, and the leader drops earlier answers. The last answers
-are dropped by the session's closing request (`last_word`), or some minutes after the session's end.
+A *numbered* request carries the session's random id and a sequence number. The leader keeps its answer to such a
+request if it changed something, and a retry gets the same answer. Each request also carries the lowest number that the
+session still waits for, and the leader drops earlier answers. The last answers are dropped by the session's closing
+request (`last_word`), or some minutes after the session's end.
 """
 
 from __future__ import annotations
@@ -92,7 +93,10 @@ class Session:
                     self._open[number] = now_s() + UNDER_WAY_S
 
     def _begin(self, request: bytes, ticket: list[int]) -> bytes:
-        """Return `request` with a new number. The number is added to `ticket`, so an interrupted caller has it, too."""
+        """Return `request` with a new sequence number.
+
+        The number is also appended to the list `ticket`, so that an interrupted caller has it, too.
+        """
         number, oldest = under_lock(self._lock, self._next_numbers, ticket)
         return deduplication.encode_for_client(self._id, number, oldest, request)
 

@@ -51,7 +51,7 @@ class Snapshot:
     It reads local memory and never waits. Use it from one thread at a time. While it is open, values that have since
     been overwritten stay in memory.
 
-    With `tenure.connect`, each read asks a member instead. It returns the newest values as long as everything that was
+    With `tenure.connect`, each read asks a server instead. It returns the newest values as long as everything that was
     read before is unchanged, and raises `Conflict` after that.
     """
 
@@ -67,7 +67,7 @@ class Snapshot:
 
     @property
     def version(self) -> int:
-        """The version of this state, for `watch(after=...)`. It is the same on all members, and rises with writes."""
+        """This state's version number, for `watch(after=...)`. It is the same on all servers, and rises with writes."""
         return self._open().state.version
 
     @property
@@ -167,7 +167,7 @@ class Snapshot:
         self.close()
 
     def _open(self, key: bytes | None = None) -> ReadView:
-        """Return the view that serves a call, or raise `Closed`. `RoutedTransaction` chooses its group by `key`."""
+        """Return the object that reads this state, or raise `Closed`. A subclass chooses its Raft group by `key`."""
         if self._view is None:
             raise Closed("this snapshot or transaction is not open")
         return self._view

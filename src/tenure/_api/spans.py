@@ -6,7 +6,8 @@ This module never imports OpenTelemetry itself. Until the application does, each
 A read from memory gets no span. Neither does tenure's background thread, where an exporter would delay the renewal of
 locks. A span has no key and no value, since both may be personal data. Any thread.
 
-A *fence* waits until the *replica*, the local copy of the store, shows every acknowledged write.
+A *backend* is the connection to one Raft group. A *fence* is a read barrier: it waits until the *replica*, the local
+copy of the store, shows every acknowledged write.
 """
 
 from __future__ import annotations

@@ -6,8 +6,8 @@ So transactions are serializable, and a read-only one sends nothing to commit.
 
 Transactions of this process that conflicted on the same key take turns instead of racing again.
 
-A *turn* is a local lock, chosen by the hash of the conflicting key. A *fence* waits until the local copy of the store
-shows every acknowledged write. An *adapter* is code that offers another protocol on top of the store.
+A *turn* is a local lock, chosen by the hash of the conflicting key. A *group* is one Raft group. Its *version* is a
+number that rises with each write. A *read view* reads one committed state.
 """
 
 from __future__ import annotations
@@ -181,8 +181,8 @@ class Transaction(Snapshot):
 class RoutedTransaction(Transaction):
     """A transaction of a store over several groups. It belongs to the group of the first key that it uses.
 
-    Under `with`, the first use of a key fences that key's group. Under `async with`, a read cannot wait, so entering
-    the block fences all groups.
+    Under `with`, the first use of a key waits until the local copy of that key's group is up to date. Under
+    `async with`, a read cannot wait, so entering the block waits for the copies of all groups.
     """
 
     def __init__(self, groups: Groups, timeout: Duration | None) -> None:
@@ -303,7 +303,11 @@ class Transactions:
         return await self._repeat(attempt, timeout_s)
 
     async def write(self, function: Callable[[WriteBuffer], T], database: int) -> T:
-        """Run an adapter's `function` on a `WriteBuffer` of `database`, commit, and retry after conflicts."""
+        """Run `function` as a transaction of `database`, and retry it after conflicts.
+
+        `function` gets a `WriteBuffer`, which reads and writes bytes. This is for the integrations with other libraries
+        in `tenure.adapters`.
+        """
         backend = self._groups.only("write")
 
         async def attempt(left_s: float | None) -> T:
@@ -322,7 +326,7 @@ class Transactions:
     def instant_now(self, database: int, *, fenced: bool) -> ReadView | None:
         """Return a read view of `database`, or None if that would need waiting.
 
-        With `fenced`, the view shows every acknowledged write. Otherwise it shows what this member has now.
+        With `fenced`, the view shows every acknowledged write. Otherwise it shows what the local copy has now.
         """
         state = reads.state_now(self._groups.only("instant"), database, fenced=fenced)
         return None if state is None else ReadView(state, database)

@@ -20,7 +20,7 @@ __all__ = ["UnconfirmedState"]
 
 
 class UnconfirmedState:
-    """Wraps a `PinnedState` of database 0, and raises `refusal` for a key whose expiry is not confirmed."""
+    """Wraps one committed state of database 0, and raises `refusal` for a key whose expiry is not confirmed."""
 
     def __init__(self, state: PinnedState, view: View, refusal: TenureError) -> None:
         self._state, self._view, self._refusal = state, view, refusal
@@ -30,7 +30,7 @@ class UnconfirmedState:
 
     @property
     def version(self) -> int:
-        """The version of the wrapped state."""
+        """The version of the wrapped state: a number that rises with each write to the store."""
         return self._state.version
 
     def get(self, key: bytes, database: int = 0) -> bytes | None:
@@ -48,7 +48,10 @@ class UnconfirmedState:
     def page(
         self, first: bytes, end: bytes | None, backwards: bool = False, most: int = 1000, database: int = 0
     ) -> tuple[list[tuple[bytes, bytes]], bytes | None]:
-        """Return a page of a range, as `PinnedState.page` does. Raises the refusal if a key's expiry is unconfirmed."""
+        """Return some keys and values of a range, and the bound of the next page; None after the last page.
+
+        Raises the refusal if the expiry of one of these keys is not confirmed.
+        """
         found, more = self._state.page(first, end, backwards, most, database)
         for key, _ in found:
             self._check(key)

@@ -31,7 +31,7 @@ class PinnedState(Protocol):
 
     @property
     def version(self) -> int:
-        """The state's version, which is the same on all members."""
+        """The state's version: a number that rises with each write, and is the same on all servers."""
 
     def get(self, key: bytes, database: int = 0) -> bytes | None:
         """Return the value of a key, or None."""

@@ -27,7 +27,7 @@ CLOSING_S = 30.0  # how long `close` waits for pending writes and a snapshot
 def ask(instance: Instance, request: bytes, limit_s: float, *, is_read: bool) -> bytes:
     """Have the instance execute an encoded request, and return the answer within about `limit_s` seconds.
 
-    An empty request is a *fence*: it only waits until the local copy of the store is up to date.
+    An empty request only waits until the local copy of the store is up to date.
     """
     notifier, helper = Notifier(), background()
     call = Call(request, notifier.notify, is_read=is_read)
@@ -44,7 +44,11 @@ def ask(instance: Instance, request: bytes, limit_s: float, *, is_read: bool) ->
 
 
 async def ask_async(instance: Instance, request: bytes, limit_s: float, *, is_read: bool, leases: int = 0) -> bytes:
-    """The asyncio form of `ask`. `leases` is a bit mask of the `read_mostly` prefixes to request read leases for."""
+    """The asyncio form of `ask`.
+
+    `leases` is a bit mask over the key prefixes of the option `read_mostly`. It asks for read leases on them: the right
+    to read their keys from memory for a while, without asking PostgreSQL.
+    """
     notifier, helper = Notifier(), background()
     call = Call(request, notifier.notify, is_read=is_read, leases=leases)
     try:

@@ -3,7 +3,8 @@
 The store's log is a table, and each process (*instance*) has a copy of the store in memory. Any instance may *offer*
 the next row, and the first to commit wins. A loser's requests become *posts*: entries in a shared table, which the next
 row's author evaluates too. A post that waits for a lock has that lock's *topic*, a hash of its name. An *epoch* is the
-run of rows written on one server between restarts or failovers.
+run of rows written on one server between restarts or failovers. A *call* is one caller's pending request, and a
+*statement* is one SQL round trip, which fetches new rows and may carry an offer.
 
 This module implements rules 4 to 7 of docs/internals/design/0020-postgresql.md.
 """
@@ -171,7 +172,7 @@ class Author:
         return draft
 
     def _is_date_wrong(self, ledger: Ledger, now_ms: int) -> bool:
-        """Whether the store's wall-clock date has differed from the database's clock long enough to correct it."""
+        """Whether the time of day that the store reports has differed from PostgreSQL's long enough to correct it."""
         if abs(ledger.last.skew_ms - self._copy.driver.offset_ms) <= DATE_TOLERANCE_MS:
             self._date_differs = None
             return False
@@ -180,7 +181,7 @@ class Author:
         return now_ms - self._date_differs[1] >= DATE_TIMEOUT_MS
 
     def _may_have_duty(self) -> bool:
-        """Whether a row may be needed although no write waits, as for an expiry, a lease or a snapshot.
+        """Whether a row may be needed although no write waits, as for an expiry, a read lease or a snapshot.
 
         This check must be cheap, since a caller is waiting for the GIL.
         """

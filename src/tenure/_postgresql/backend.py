@@ -1,8 +1,8 @@
 """`InstanceBackend`: connects the store's API to this process's `Instance`, which serves a store in PostgreSQL.
 
-The instance keeps a *copy* (replica) of the store in memory, by applying the rows of a log table. A *fence* waits until
-the copy shows every acknowledged write. A *lease* allows reading the keys of one prefix without a fence. Rule numbers
-refer to docs/internals/design/0020-postgresql.md.
+The instance keeps a *copy* (replica) of the store in memory, by applying the rows of a log table. A *fence* is a read
+barrier: it waits until the copy shows every acknowledged write. A *lease* allows reading the keys of one prefix from
+the copy for a while, without that wait. Rule numbers refer to docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ MAX_READ_PAUSE_S = 0.25  # each read is a statement of the application's databas
 
 
 def traits_of(terms: Terms) -> Traits:
-    """Return the `Traits` of a store in PostgreSQL. They also apply with `shared=True`."""
+    """Return the ways in which a store in PostgreSQL differs from a Raft group. They also apply with `shared=True`."""
     return Traits(
         max_read_pause_s=MAX_READ_PAUSE_S,
         write_pause_s=WRITE_PAUSE_S,
@@ -228,16 +228,16 @@ class InstanceMonitor(Monitor[InstanceBackend]):
         return () if self.backend._is_closed else report.metrics_of(self.backend.instance)
 
     def count(self) -> int:
-        """Return the number of keys. This takes a fence, since an idle copy may be arbitrarily out of date."""
+        """Return the number of keys. This first updates the copy, since an idle one may be arbitrarily stale."""
         return count_keys(self.backend.fence(None))
 
     def state_hash(self) -> int:
-        """Return the hash of the store's data. Like `count`, this takes a fence."""
+        """Return the hash of the store's data. Like `count`, this first brings the copy up to date."""
         return self.backend.fence(None).state_hash
 
 
 def finish_all() -> None:
-    """At exit, let each instance finish its maintenance, since a short-lived process may be writing a snapshot."""
+    """At exit, let each instance finish its background work: a short-lived process may be writing a snapshot."""
     for instance in list(instances()):
         if instance.maintenance.is_busy:
             with contextlib.suppress(Overdue, RuntimeError):

@@ -1,8 +1,8 @@
 """`Call`: one caller's pending request to a PostgreSQL store. `Calls`: the queue of this process's pending calls.
 
-The process's `Instance` serves calls on the background thread. It answers a write by appending a *row* to the log
-table, and a read from its local copy. A *fence* is a call that only waits until that copy is up to date. Rule numbers
-refer to docs/internals/design/0020-postgresql.md.
+The process's *instance* (`Instance`) serves calls on the background thread, one SQL *statement* at a time. It answers a
+write by appending a *row* to the log table, and a read from its local copy. A *fence* is a call that only waits until
+that copy is up to date. Rule numbers refer to docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -61,9 +61,10 @@ class Call:
     Attributes:
         request: the encoded request; empty for a fence.
         is_read: whether the request only reads. It then needs no row, unless it meets an expired key.
-        leases: a bit mask of the `read_mostly` prefixes for which the caller wants read leases.
+        leases: a bit mask of the key prefixes (option `read_mostly`) for which the caller wants read leases: the right
+            to read their keys from memory for a while.
         outcome: the store's answer, or the error; None while the call is pending.
-        is_fenced: whether a statement sent after the call began has reached the end of the log.
+        is_fenced: whether a statement sent after the call began has fetched the log up to its end.
         is_in_doubt: whether a row that this instance will never see may have answered the request.
         due_at: when the call needs the next statement.
         forsaken_at: when the caller stopped waiting.

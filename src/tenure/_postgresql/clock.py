@@ -1,8 +1,9 @@
 """`GroupTime`: estimates the store's shared time from PostgreSQL's clock readings. It errs on the low side.
 
-The *group's time* governs TTLs. It is the database's clock minus a *skew*, which absorbs that clock's jumps. Each row
-of the log records both. The database refuses a row whose time lags by more than the *slack*. The *lease clock* is this
-machine's monotonic clock. See rules 8 to 10 of docs/internals/design/0020-postgresql.md.
+The *group's time* is the clock that all processes of the store share for TTLs. It is the database's clock minus a
+*skew*, which absorbs that clock's jumps. Each row of the log records both. The database refuses a row whose time lags
+by more than the *slack*. The *lease clock* is this machine's monotonic clock. See rules 8 to 10 of
+docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations

@@ -1,9 +1,10 @@
 """`Copy`: this process's in-memory copy of the store, built by applying the rows of the log. No I/O.
 
-Readers always use the same state machine, whose version only rises. If the database has lost rows that readers have
-seen, its log is loaded into a second machine. Readers get that state once a new *epoch* (a row that marks a change of
-server) has raised its version above all that they have seen (rule 20). Rule numbers refer to
-docs/internals/design/0020-postgresql.md.
+Readers always use the same state machine. Its *version*, a number that grows with each write, never goes back. If the
+database has lost rows that readers have seen, its log is loaded into a second machine. Readers get that state once a
+new *epoch* (a row that marks a change of server) has raised its version above all that they have seen (rule 20). A
+*driver* is the object that applies rows to a state machine. A *read lease* is the right to read a key prefix from
+memory for a while. Rule numbers refer to docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ class Copy:
         self._seen_after = 0  # all answers of later rows are known
 
     async def load(self, number: int, row_hash: bytes, summary: bytes, pieces: AsyncIterable[bytes] | None) -> None:
-        """Load the snapshot of row `number`. A new store's snapshot has no summary and no chunks."""
+        """Load the snapshot of row `number`. For a new store, it has no `summary` (encoded ledger) and no chunks."""
         ledger = Ledger(number, row_hash, Row.decode(summary) if summary else Row(0, 0, 0))
         left = self.left if self._was_cut else None
         is_later = left is not None and left.epoch[:3] == ledger.epoch[:3] and left.number < number

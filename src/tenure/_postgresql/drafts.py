@@ -1,9 +1,9 @@
 """`Draft`: evaluates requests against the local copy to build the log's next row. The copy does not change.
 
-A request comes as a `Post`, whether from this process or another. Its *effects* are the changes that it makes to the
-store. A *topic* is the hash of a lock's name. A key prefix is *leased* while processes may read it from memory,
-*closing* while those leases run out, and otherwise *open* for writes. Rule numbers refer to
-docs/internals/design/0020-postgresql.md.
+The log is a table, and each process has a copy of the store in memory. A request, from this process or another, comes
+wrapped in a `Post`, which adds its id and its expiry. Its *effects* are the changes that it makes to the store. A
+*topic* is the hash of a lock's name. A key prefix is *leased* while processes may read it from memory, *closing* while
+those leases run out, and otherwise *open* for writes. Rule numbers refer to docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class Draft:
     Attributes:
         size: the total bytes of the requests.
         waiting: the topic of each request that waits for a lock, by its id.
-        held: by request id, the seconds that a write must wait for a prefix to open; `math.inf`: until the next
+        held: by request id, the seconds that a write must wait for a prefix to open; `math.inf`: until the next SQL
             statement.
         topics: the topics of the requests to acquire or release a lock that the row answers.
         heeded: the topics of the locks that the row grants or releases. Earlier waiters for those must come first.
@@ -69,7 +69,8 @@ class Draft:
     def fill(self, posts: Sequence[Post], *, collects: bool, offset_ms: int | None = None) -> None:
         """Evaluate the requests in order, and write the results into the row.
 
-        Before that, remove expired keys if `collects`, and set the offset of the store's date if `offset_ms` is given.
+        Before that, remove expired keys if `collects`, and store `offset_ms` if it is given. That offset turns the
+        store's clock for TTLs into the time of day.
         """
         driver, now_ms = self._copy.driver, self.row.time_ms
         while True:
@@ -111,7 +112,7 @@ class Draft:
         return answers, opened
 
     def _close(self, prefix: bytes) -> float:
-        """Mark a leased prefix as closing. Returns the seconds that a write below it must still wait (rule 15)."""
+        """Mark a leased prefix as closing. Returns the seconds that a write to its keys must still wait (rule 15)."""
         record = self._ledger.prefixes[prefix]
         if record.state is not State.CLOSING:
             self.row.prefixes[prefix] = record._replace(state=State.CLOSING)

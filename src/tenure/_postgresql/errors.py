@@ -54,7 +54,7 @@ WRONG_OPTION_STATES = {"42704", "42601", "22023", "55P02"}  # of a setting in `o
 
 
 class ServerError(Exception):
-    """A connection or a statement has failed. The `Instance` catches this error and retries, whatever the cause.
+    """A connection or a statement has failed. The store's background task retries, whatever the cause.
 
     Attributes:
         error: the public exception class for callers, if only an operator can remove the cause; None for an outage.

@@ -31,10 +31,10 @@ OUTDATED = (
 
 
 class Installer:
-    """Checks each new connection once. Only the `Instance`'s task uses it. Failures raise `ServerError`.
+    """Checks each new connection once. Only the store's background task uses it. Failures raise `ServerError`.
 
     Attributes:
-        is_writable: whether the database role could append at the last check, or has appended since.
+        is_writable: whether the database role could append to the log table at the last check, or has appended since.
     """
 
     def __init__(self, tables: Tables, address: Address, *, may_create: bool) -> None:
@@ -91,7 +91,7 @@ class Installer:
         return await self._tables.inspect()
 
     async def _add_marker(self) -> None:
-        """Try to add the marker row, by which a restore is detected.
+        """Try to add the marker: a row by which tenure later detects that the tables were restored from a dump.
 
         The store works without the marker, so a statement that the server refuses, as on a full disk, is ignored.
         """

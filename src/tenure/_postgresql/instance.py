@@ -1,9 +1,10 @@
 """`Instance`: one process's copy of a PostgreSQL store, and the task that serves its calls, one statement at a time.
 
-The store's log is a table. Each statement fetches the rows that the copy lacks, and may *offer* the next row. An
-*epoch* is the run of rows written on one server between restarts or failovers. The task exists only while there are
-calls or a connection, and an instance without calls sends nothing. Rule numbers refer to
-docs/internals/design/0020-postgresql.md.
+A *call* is one caller's pending request. The store's log is a table. Each SQL statement fetches the rows that the copy
+lacks, and may *offer* the next row: it tries to append the row, and the first process to commit wins. *Maintenance* is
+writing snapshots and trimming the log. An *epoch* is the run of rows written on one server between restarts or
+failovers. The task exists only while there are calls or a connection, and an instance without calls sends nothing. Rule
+numbers refer to docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -261,7 +262,7 @@ class Instance:
         return self.author.offer(own)
 
     def _may_write_unasked(self) -> bool:
-        """Whether the instance may append a row that no write waits for, as for an epoch, a lease or an expiry."""
+        """Whether the instance may append a row that no write waits for, as for an epoch, a read lease or an expiry."""
         return self.installer.is_writable and now_s() >= self._duty_at
 
     def _needs_epoch(self) -> bool:
@@ -447,8 +448,8 @@ class Instance:
     async def _confirm(self, sent: clock.Instant, fenced: list[Call], *, has_epoch: bool) -> None:
         """Record that the copy has all rows committed before `sent`, and answer the reads among `fenced`.
 
-        `fenced` has the calls that began before the statement was sent. Without `has_epoch`, the present server has no
-        epoch yet, and later reads must not be served from memory.
+        `fenced` has the calls that began before the statement was sent. Without `has_epoch`, no row has started an
+        epoch on the present server yet, so later reads must not be served from memory.
         """
         copy = self.copy
         if copy.driver is not copy.shown:

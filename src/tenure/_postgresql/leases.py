@@ -1,8 +1,9 @@
 """`Leases`: read leases on key prefixes, which let a process read those keys from memory without asking PostgreSQL.
 
-A prefix is *open* (writable), *leased*, or *closing* (a writer waits for the leases to expire). Only rows of the log
-change that state. A wait counts from when this process (*instance*) saw the row committed, by its monotonic *lease
-clock*. A writer may also count from the time at which another instance saw the row. See rules 13 to 16 of
+A prefix is *open* (writable), *leased*, or *closing* (a writer waits for the leases to expire). Only rows of the
+store's log, which is a table, change that state. The option `read_mostly` lists the prefixes that a process may lease.
+A wait counts from when this process (*instance*) saw the row committed, by its monotonic *lease clock*. A writer may
+also count from the time at which another instance saw the row. See rules 13 to 16 of
 docs/internals/design/0020-postgresql.md.
 """
 
@@ -41,7 +42,7 @@ def overlap(one: bytes, other: bytes) -> bool:
 
 
 def checked_prefixes(given: Iterable[Key]) -> tuple[bytes, ...]:
-    """Validate the argument `read_mostly`. Returns its prefixes sorted, without those that another one covers."""
+    """Validate the argument `read_mostly`. Returns its prefixes sorted, without those that extend another one."""
     if isinstance(given, str | bytes) or not hasattr(given, "__iter__"):
         raise refuse("read_mostly", f'{given!r} is not a list of prefixes, such as ["flags/"]')
     kept: list[bytes] = []

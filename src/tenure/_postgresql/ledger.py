@@ -1,7 +1,8 @@
 """`Ledger`: the metadata that the log's rows accumulate, apart from keys and values.
 
-All processes that have applied the same rows have equal ledgers. Rule numbers refer to
-docs/internals/design/0020-postgresql.md.
+The log is a table in PostgreSQL. A key prefix is *leased* while processes may read its keys from memory, and a writer
+must wait for those leases to run out. All processes that have applied the same rows have equal ledgers. Rule numbers
+refer to docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ __all__ = ["Ledger"]
 
 
 class Ledger:
-    """The log's metadata as of the last applied row. A ledger starts from a snapshot's summary.
+    """The log's metadata as of the last applied row. A ledger starts from the one stored with a snapshot.
 
     Attributes:
         number: the last row's number.
@@ -20,7 +21,8 @@ class Ledger:
         last: the last row.
         kinds: the highest kind of effect (change to the store) that may be written (rule 24).
         prefixes: the key prefixes that are leased to readers, or whose leases are running out.
-        seen_ms: for each of the latter, a time from which writers may count their wait (rule 15).
+        seen_ms: for each prefix whose leases are running out, a time from which writers may count their wait for that
+            (rule 15).
         unsaved_bytes: the size of the rows since the last attempt to write a snapshot.
         attempt: the row number and time of that attempt, until a process has checked its success.
     """

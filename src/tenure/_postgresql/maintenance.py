@@ -1,7 +1,8 @@
-"""`Maintenance`: writes snapshots, trims the log, and deletes expired posts (pending requests).
+"""`Maintenance`: writes snapshots, trims the log, and deletes expired posts.
 
-Maintenance sends one statement at a time, between the callers' statements. A process announces a snapshot in a row of
-the log (an *attempt*), and another process later checks that it exists. See rule 22 of
+The log is a table. A *post* is a pending request that a process has stored for any process to execute. Maintenance
+sends one SQL statement at a time, between the callers' statements. A process announces a snapshot in a row of the log
+(an *attempt*), and another process later checks that it exists. See rule 22 of
 docs/internals/design/0020-postgresql.md.
 """
 
@@ -63,7 +64,7 @@ class Maintenance:
         return bool(self._tasks)
 
     def attempt_for(self, ledger: Ledger, driver: Driver, now_ms: int) -> bool | None:
-        """Return `Row.attempt` for the next row: True to write a snapshot, False to check the last attempt, or None."""
+        """Return what the next row announces: True to write a snapshot, False to check the last attempt, or None."""
         if self._saving in self._tasks:
             return None
         if self.is_snapshot_missing or ledger.unsaved_bytes > max(SNAPSHOT_BYTES, driver.bytes_in_use):

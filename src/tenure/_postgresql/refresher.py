@@ -1,6 +1,7 @@
 """`Refresher`: polls PostgreSQL in the background, to keep the local copy as fresh as recent reads have needed it.
 
-Reads record their `max_age`, and the key prefixes that they want read leases for, in a `CopyCell`. Polling stops soon
+Reads record two needs in a shared object (`CopyCell`): their `max_age`, which is how stale the copy may be, and the key
+prefixes that they want *leases* for. A lease is the right to read a prefix from memory for a while. Polling stops soon
 after such reads stop.
 """
 

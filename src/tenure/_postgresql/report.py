@@ -1,4 +1,7 @@
-"""The metrics of a PostgreSQL store, and its status for the admin page and `tenure status`. Any thread."""
+"""The metrics of a PostgreSQL store, and its status for the admin page and `tenure status`. Any thread.
+
+An *instance* is the object that serves the store in this process.
+"""
 
 from __future__ import annotations
 
@@ -102,7 +105,10 @@ def server_text(instance: Instance) -> str:
 
 
 def prefixes_text(ledger: Ledger) -> str:
-    """Count the leased and the closing prefixes. Their names are omitted, since any visitor of the page sees this."""
+    """Count the key prefixes that processes may read from memory (leased), and those whose leases are running out.
+
+    Their names are omitted, since any visitor of the page sees this.
+    """
     prefixes = [one for prefix, one in ledger.prefixes.copy().items() if prefix != EVERY_KEY]
     leased = sum(one.is_leased for one in prefixes)
     return f"{leased} leased, {len(prefixes) - leased} closing"

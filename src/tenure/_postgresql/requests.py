@@ -1,4 +1,4 @@
-"""Inspects and adjusts encoded requests before they are evaluated for a row of the log.
+"""Inspects and adjusts encoded requests before they are executed to build a row of the store's log table.
 
 `_store/locks.pxd`, `transaction.pxd` and `deduplication.pxd` have the formats. Rule numbers refer to
 docs/internals/design/0020-postgresql.md.
@@ -24,7 +24,7 @@ class LockRequest(NamedTuple):
     Attributes:
         topic: a hash of the lock's name, under which waiting requests are stored in the table `posts`.
         head: the bytes before the TTL.
-        is_padded: whether the timeout's varint is padded, which marks a repeated request.
+        is_padded: whether the timeout's varint is padded, which marks a request that was resent after a lost answer.
         tail: the bytes after the timeout.
     """
 
@@ -59,7 +59,7 @@ def lock_request(request: bytes) -> LockRequest | None:
 
 
 def read_before(request: bytes, version: int) -> bool:
-    """Whether `request` commits a transaction that has read keys or ranges at a version below `version`."""
+    """Whether `request` commits a transaction that has read keys or ranges from a state older than `version`."""
     try:
         offset = 0
         if request[0] == ONCE:

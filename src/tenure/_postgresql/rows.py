@@ -4,8 +4,10 @@
     record   kind u8, size u32, and that many bytes. An unknown kind is skipped from 128 on; below that, it is an error.
     post     release u16, id i64, epoch u64, after i64, arrival i64, end i64; then the request
 
-`Record` lists the kinds. A snapshot stores the log's metadata (`Ledger`) in the format of a row, too.
-Rule numbers refer to docs/internals/design/0020-postgresql.md.
+`Record` lists the kinds. A snapshot stores the log's metadata (`Ledger`) in the format of a row, too. The log is a
+table in PostgreSQL. The store's *version* is a number that rises with each write. A *lease* is the right to read a key
+prefix from memory for a while; a prefix is CLOSING while a writer waits for its leases to run out. Rule numbers refer
+to docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations
@@ -228,7 +230,7 @@ def chained(previous: bytes, body: bytes) -> bytes:
 
 
 def release_of(request: bytes) -> int:
-    """Return the lowest `RELEASE` that understands a request. A process skips posts that need a later release."""
+    """Return the lowest format level (`RELEASE`) that understands a request. Older processes skip its post."""
     return 2 if b"TENURE.EVICTABLE" in request[:64] or request.startswith(REVOCATION) else 1
 
 

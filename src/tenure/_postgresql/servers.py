@@ -1,7 +1,8 @@
 """`Servers`: refuses a PostgreSQL server that is a former primary. `next_epoch`: starts an epoch on a new server.
 
-An *epoch* is the run of log rows written on one server between restarts or failovers. See rules 17 to 19 and 21 of
-docs/internals/design/0020-postgresql.md.
+An *epoch* is the run of log rows written on one server between restarts or failovers. Each process keeps a *copy* of
+the store in memory, built from those rows. The store's *version* is a number that rises with each write. See rules 17
+to 19 and 21 of docs/internals/design/0020-postgresql.md.
 """
 
 from __future__ import annotations

@@ -58,7 +58,7 @@ def terms_of(
 
 
 class InPostgres(WithoutMember):
-    """The base of the stores in PostgreSQL, which run no Raft member and so have no engine."""
+    """The base of the stores in PostgreSQL, which run no Raft server and so have no `engine` object."""
 
     _address: Address
     _no_member = NO_MEMBER

@@ -1,8 +1,8 @@
 """`Tables`: the SQL statements of one store. `schema.sql` defines the tables and functions that they use.
 
-Each process (*instance*) follows the table `log`, and may *offer* its next row. A *post* is a pending request in the
-table `posts`, for any instance to evaluate. Its *topic* is the hash of the lock that it waits for, or 0. Rule numbers
-refer to docs/internals/design/0020-postgresql.md.
+Each process (*instance*) follows the table `log`, and may *offer* its next row: it tries to append the row, and the
+first instance to commit wins. A *post* is a pending request in the table `posts`, for any instance to evaluate. Its
+*topic* is the hash of the lock that it waits for, or 0. Rule numbers refer to docs/internals/design/0020-postgresql.md.
 
 Only numbers, base64 and the validated name of the schema are interpolated into a statement.
 """
@@ -79,7 +79,7 @@ def list_of(numbers: Iterable[int]) -> bytes:
 
 
 class Offer(NamedTuple):
-    """A row to append and requests to post: the arguments of `exchange_1`, which `schema.sql` explains.
+    """A row to append and requests to post: the arguments of the SQL function `exchange_1` in `schema.sql`.
 
     Attributes:
         posts: (topic, post) pairs.
@@ -113,7 +113,8 @@ class Reply(NamedTuple):
     Attributes:
         offer_outcome: what became of the offered row: none (not tried), won, crowded (won, but some posts did not fit
             into the reply), beaten (another row came first), mistimed (its time was out of range), held (it overlooks
-            waiting posts), or outnumbered (it lost, and the instance should leave the next row to others).
+            waiting posts that must be answered first), or outnumbered (it lost, and the instance should leave the next
+            row to others).
         outcome: the state of the log: end (no further rows), more (further rows remain), cut (the instance's last row
             was trimmed away), lost (that row is missing or differs), or standby (the server is no primary).
     """

@@ -1,7 +1,7 @@
 """The retry policy of `tenure.connect`: which member a call tries next, and what each failure means. No I/O.
 
-A *member* is one server of the Raft group. Retrying is safe because a request either only reads, has a deduplication
-number, or names the holder of a lock.
+A *member* is one server of the Raft group. Retrying is safe because a request either only reads, carries a sequence
+number by which the leader recognizes duplicates, or is a lock request that names its holder.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ class Kind(Enum):
 
 
 class Attempts:
-    """The retry state of one call. `Remote` drives it, from a blocking caller or from a task.
+    """The retry state of one call. The client (`Remote`) drives it, from a blocking caller or from a task.
 
     The driver calls `next_member` before each attempt, `after_failure` after a failed one, and `overdue` at the
     deadline. Defaults are class attributes, so that a call that succeeds at once sets few fields.
@@ -119,7 +119,10 @@ class Attempts:
         return max(0.0, min(PAUSE_S if self._failures < MANY_FAILURES else LONG_PAUSE_S, self.deadline - now_s()))
 
     def note_loss(self) -> None:
-        """Record that the request was sent but not answered. Later copies of a write are marked as repetitions."""
+        """Record that the request was sent but not answered.
+
+        Later copies of a write carry a mark, which makes the leader give the same answer to every copy.
+        """
         if self.is_unknown or self.kind in (Kind.READ, Kind.POLL):
             return
         self.is_unknown = True

@@ -1,13 +1,14 @@
-"""`Remote`: the backend of `tenure.connect`. It sends requests to the Redis port of a Raft group's members.
+"""`Remote`: the client behind `tenure.connect`. It sends requests to the Redis port of a Raft group's members.
 
-Any member can serve a request, and if one fails, the next is tried; `Attempts` has the retry policy. The serving member
-makes reads linearizable. Members keep no state for a client: a transaction sends along what it has read, and continues
-only while that is unchanged, so its function still sees one consistent state.
+Any member (server) can serve a request, and if one fails, the next is tried; `Attempts` has the retry policy. The
+serving member makes reads linearizable. Members keep no state for a client: a transaction sends along what it has read,
+and continues only while that is unchanged, so its function still sees one consistent state.
 
 A blocking caller has a connection to itself during a call. The tasks of an event loop share a few *links* (pipelined
 connections), one for each kind of request, so that no kind delays another. Threads that wait for a lock, and threads
-beyond the connection limit, use the links of tenure's background event loop. A forked child opens its own connections
-and a new deduplication session, and leaves the inherited ones to its parent.
+beyond the connection limit, use the links of tenure's background event loop. A *deduplication session* gives each write
+a client id and a sequence number, so that a resent write is executed only once. A forked child opens its own
+connections and session, and leaves the inherited ones to its parent.
 """
 
 from __future__ import annotations
@@ -167,9 +168,10 @@ class Remote(Backend):
         return answer
 
     async def changes_async(self, prefixes: Collection[bytes], after: Position, wait_s: float) -> ChangePage:
-        """Return the changes below `prefixes` since the cursor `after`, waiting up to `wait_s` for one.
+        """Return the changes of keys with `prefixes` since the cursor `after`, waiting up to `wait_s` for one.
 
-        If the member is too old for long polls or cannot watch more prefixes, this falls back to `Backend`'s method.
+        If the member is too old for long polls or cannot watch more prefixes, this falls back to the repeated queries
+        of the base class.
         """
         if self._route.current.old_until < now_s():
             poll = Poll(coarsened(frozenset(prefixes)), after, wait_s, min(self._timeout_s, POLL_ANSWER_S))
@@ -342,7 +344,7 @@ class RemoteMonitor(Monitor[Remote]):
 
 
 class Write:
-    """Creates the `Attempts` for a write. If the write is sent again in a new session, the deadline stays the same."""
+    """Creates a write's retry state (`Attempts`). If the write is resent in a new session, its deadline stays."""
 
     __slots__ = ("_deadline",)
 

@@ -109,8 +109,9 @@ class Link:
     ) -> asyncio.Future[Any]:
         """Send a command, and return the future of its reply.
 
-        The member is probed after `quiet_s` seconds of silence. If a tagged command is answered after its caller has
-        left, `undo(reply)` may return a command that reverts it, which is then sent.
+        After `quiet_s` seconds of silence, the member's health is probed by a read on a new connection. If a tagged
+        command is answered after its caller has stopped waiting, `undo(reply)` may return a command that reverts it,
+        which is then sent.
         """
         future, now, tag = self.loop.create_future(), now_s(), 0
         if self._mode.is_tagged:
@@ -326,7 +327,7 @@ class Link:
         self._flush_soon()
 
     def _close_if_left(self, future: asyncio.Future[Any]) -> None:
-        """Close the link if the caller of its blocking command has left. Nothing else withdraws that command."""
+        """Close the link if the caller of its blocking command has given up. Nothing else withdraws that command."""
         if self._asked and self._asked[0][0] is future:
             self.close()
 

@@ -44,14 +44,15 @@ def quiet_limit_s(timeout_s: float) -> float:
 
 
 class Member:
-    """The health of one server address. Times are readings of `now_s`.
+    """The health of one server address. Times are readings of the monotonic clock `now_s`.
 
     Attributes:
         doubt: `doubt(member, seconds)` starts a probe. After those seconds, the other members are probed too.
         served_at: when the member last answered a probe.
         left_at: when the member was last found unresponsive. Connections that have heard nothing since are closed.
         probed_until: no further probe begins before this time.
-        old_until: until this time, the member counts as an older release that lacks TENURE.QUEUE and TENURE.POLL.
+        old_until: until this time, the member counts as an older release that lacks the commands TENURE.QUEUE (wait for
+            a lock) and TENURE.POLL (wait for changes).
     """
 
     def __init__(
@@ -72,7 +73,7 @@ class Member:
         self._has_warned = False
 
     def note_greeting(self, reply: object) -> None:
-        """Warn once if the member's reply to HELLO says that it hosts several groups."""
+        """Warn once if the member's reply to HELLO says that it hosts several Raft groups."""
         if isinstance(reply, list) and b"groups" in reply[:-1:2] and not self._has_warned:
             self._has_warned = True
             logger.warning(

@@ -1,6 +1,7 @@
 """The connection pools of one store in one process: `Connections` for blocking callers, `Links` for event loops.
 
-Any thread. All state changes in single operations, so a caller may be interrupted anywhere.
+A *member* is one server of the Raft group. Any thread. All state changes in single operations, so a caller may be
+interrupted anywhere.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""`connect`: a `Store` for a process that is only a client, and runs no member of the Raft group."""
+"""`connect`: a `Store` for a process that is only a client, and runs no member (server) of the Raft group."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ The *queue* is one more lock, whose name ends with the zero byte. A caller that 
 taken, waits for that lock. Only its holder polls for a vacancy, so waiters enter in order of arrival. The holder renews
 the queue itself: a waiter that hangs must not keep the others out.
 
-A *claim* (`Claim`) is one attempt to hold a lock. A lock's *token* is higher than those of locks that were granted
+A *claim* is the object for one attempt to hold a lock. A lock's *token* is higher than those of locks that were granted
 earlier. A *listing* is the result of a query for a semaphore's locks. The steps are generators that yield their calls,
 so they are written once for threads and for asyncio.
 """
@@ -94,7 +94,7 @@ def count_ahead(permits: list[Held], token: int, size: int) -> int:
 class Admission:
     """One caller's attempt to get a permit, for a single call of `run` or `run_async`.
 
-    `terms` has the name of the queue lock and the TTL of the permit.
+    `terms`, the validated arguments, has the name of the queue lock and the TTL of the permit.
     """
 
     def __init__(self, terms: Terms, size: int, entry: Entry, deadline: float) -> None:
@@ -223,9 +223,9 @@ class Admission:
     def _take_again(self, permit: Claim) -> Steps[bool]:
         """Request `permit` a second time, as a guard against a failover. Returns whether it still has its token.
 
-        This is for backends that may lose renewals, such as PostgreSQL. After a failover, a listing may omit holders
-        that are still running. The store then grants no lock for `failover_pause_s`, so that those holders stop. The
-        second request waits out that pause, or fails at the deadline.
+        This is for stores in which a failover may lose renewals of locks, such as PostgreSQL. After a failover, a
+        listing may omit holders that are still running. The store then grants no lock for `failover_pause_s`, so that
+        those holders stop. The second request waits out that pause, or fails at the deadline.
         """
         left_s = max(0.0, self._deadline - now_s())
         request = permit.request(locks.TAKE, math.ceil(min(left_s * 1000, locks.FOR_EVER_MS)))

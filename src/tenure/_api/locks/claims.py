@@ -1,9 +1,10 @@
 """`Claim`: one attempt to hold a lock, with its requests to the leader, and until when the lock is certainly held.
 
-A lock's *terms* are its validated arguments. A claim's *block* is the code inside the lock (see `Block`). The group
-knows a claim by its random *holder id*, and keeps a *note* that names its process. `Renewals` renews the lock on the
-background thread, which runs tenure's own tasks. Roles and the parts of semaphores are locks, too, with a prefix in
-their *stored name*.
+A lock's *terms* are its validated arguments. A claim's *block* is the code that runs while the lock is held. The Raft
+group, which is reached through a *backend*, knows a claim by its random *holder id*, and keeps a *note* that names its
+process. `Renewals` renews the lock on the background thread, which runs tenure's own tasks. A *role* (the lock of an
+election) is a lock, too. So are a semaphore's *permits*, one for each holder, and its *queue*, on which waiters line
+up. These have a prefix in their *stored name*, the name that the group sees.
 """
 
 from __future__ import annotations
@@ -85,7 +86,7 @@ class Terms:
     """The validated arguments of a lock, and the renewal times that follow from its TTL.
 
     Attributes:
-        notifier: the notifier that wakes waiters when a claim with these terms is lost or has ended.
+        notifier: wakes waiting threads and tasks when a claim with these terms is lost or has ended.
         certain_s: how long the lock is certainly held after a successful request was sent.
         pause_s: the time between two renewals.
     """
@@ -158,7 +159,7 @@ class Claim:
         self._unreported = {None: True}
 
     def request(self, kind: int, wait_ms: int = 0, note: bytes = b"") -> bytes:
-        """Build a request of `kind` (`locks.TAKE`, `locks.KEEP` or `locks.GIVE_BACK`) for this claim."""
+        """Build this claim's request to acquire (`locks.TAKE`), renew (`KEEP`) or release (`GIVE_BACK`) the lock."""
         return locks.encode(kind, self.terms.name, self.holder, self.terms.ttl_ms, wait_ms, note)
 
     def last_request(self) -> bytes:
@@ -334,7 +335,7 @@ def next_step(steps: Steps, answer: bytes | TenureError) -> tuple[bytes, float |
 
 
 def refuses_notes(error: BaseException | None) -> bool:
-    """Whether the error may come from a leader of release 3757888, which refuses a lock request with a note."""
+    """Whether the error may come from a leader of the old release 3757888, which refuses requests with a note."""
     return isinstance(error, InvalidArgument) or type(error) is Refused
 
 

@@ -1,8 +1,8 @@
 """`Lock` and `AsyncLock`: the lock objects that users enter.
 
-An *entry* is one `with` or `acquire`, and a *block* is the code inside the lock (see `blocks.py`). Each entry that is
-not nested makes its own *claim*, which is one attempt to hold the lock (see `Claim`). `Renewals` renews the claims on
-the background thread, which runs tenure's own tasks.
+An *entry* is one `with` or `acquire`, and a *block* is the code that runs while the lock is held. Each entry that is
+not nested makes its own *claim*, the object for one attempt to hold the lock. The *group* is the Raft group that grants
+the lock. `Renewals` renews the claims on the background thread, which runs tenure's own tasks.
 """
 
 from __future__ import annotations
@@ -392,8 +392,8 @@ class AsyncLock(LockObject[AsyncLoss]):
     def _leave(self, entry: Entry | None, kind: object = None, *exc_info: Any) -> Awaitable[None]:
         """End an entry now, and return the awaitable that releases the lock.
 
-        This is no coroutine, because the interpreter drops the exit object (see `blocks.py`) before it awaits the
-        result.
+        This is no coroutine, because an entry counts as ended once the interpreter drops the `__aexit__` callable, and
+        the interpreter does that before it awaits the result.
         """
         keeper = renewals()
         try:

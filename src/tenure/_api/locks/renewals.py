@@ -1,7 +1,8 @@
 """`Renewals`: the task that renews all locks of a process, and releases the abandoned ones.
 
-The task runs on the background thread, which runs all of tenure's own tasks. A *claim* is one attempt to hold a lock
-(see `Claim`), and its *block* is the code inside the lock. A *look* is one pass of the task over all claims.
+The task runs on the background thread, which runs all of tenure's own tasks. A *claim* is the object for one attempt to
+hold a lock, and its *block* is the code that runs while the lock is held. A *backend* is the connection to the Raft
+group that grants the lock. A *look* is one pass of the task over all claims.
 
 A claim is registered before its first request. It stays registered until its lock is certainly not held, or is left to
 expire. So wherever its caller is interrupted, the task finds the claim. A caller wakes the task only if the next look

@@ -1,4 +1,4 @@
-"""Revokes a lock or a semaphore's permit: the group then refuses the renewals of the holder with a given token.
+"""Revokes a lock or a semaphore's permit: the Raft group then refuses renewals by the holder with a given token.
 
 The token is the holder's fencing token. `_store/locks.pyx` has the store's rules.
 """

@@ -1,7 +1,8 @@
 """`Semaphore` and `AsyncSemaphore`: the semaphore objects that users enter.
 
-Each *entry* (one `with` or `acquire`) gets its own *permit*, which is a lock; `Admission` takes it. A *claim* is one
-attempt to hold such a lock, and its *block* is the code that runs under the permit.
+Each *entry* (one `with` or `acquire`) gets its own *permit*, which is a lock; `Admission` acquires it from the Raft
+group. A *claim* is the object for one attempt to hold such a lock, and its *block* is the code that runs under the
+permit.
 """
 
 from __future__ import annotations
@@ -125,7 +126,7 @@ class PermitObject:
 
     @property
     def token(self) -> int:
-        """The permit's unique token. Unlike with a lock, holders with lower tokens may still be valid."""
+        """The permit's unique token. Unlike with a lock's fencing token, holders of lower ones may still be valid."""
         return self._claim.token
 
     def _end(self) -> Claim | None:
@@ -319,8 +320,8 @@ class AsyncSemaphore(SemaphoreObject):
     def _leave(self, entry: Entry | None, kind: object = None, *exc_info: Any) -> Awaitable[None]:
         """End an entry now, and return the awaitable that releases its permit.
 
-        This is no coroutine, because the interpreter drops the exit object (see `blocks.py`) before it awaits the
-        result.
+        This is no coroutine, because an entry counts as ended once the interpreter drops the `__aexit__` callable, and
+        the interpreter does that before it awaits the result.
         """
         try:
             claim = end(self._pop(entry))
