@@ -115,6 +115,7 @@ nav:
       - internals/simulator.md
       - internals/testing-faults.md
       - internals/fuzzing.md
+      - internals/benchmarking.md
       - internals/reference.md
       - Design records:
           - internals/design/0001-raft-core.md

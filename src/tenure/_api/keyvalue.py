@@ -644,7 +644,7 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
     def aio(self) -> AsyncKeyValue:
         """The same calls for asyncio: `await store.aio.get(key)`.
 
-        With a custom engine, this works only if that engine has an `aio` attribute.
+        If your program has replaced tenure's Raft engine by its own, that engine needs an `aio` attribute.
         """
         if self._aio is not None:
             return self._aio

@@ -95,8 +95,7 @@ def headline_figures() -> str:
     found = {cells[1]: cells[2:5] for cells in lines}
     rows = [(meaning, *found[name]) for name, meaning in HEADLINES.items()]
     failover = ("failover: from killing the leader to the next write, median", found[FAILOVER][0], "", "")
-    peer = re.findall(r"redis-server \d+(?:\.\d+)+", text)[0]
-    text = table(("", "tenure", "for comparison", "ratio"), [*rows, failover]).replace("stand-alone server", peer)
+    text = table(("", "tenure", "for comparison", "ratio"), [*rows, failover])
     return text.replace("(skeleton)", "(the same messages and disk syncs without Raft)")
 
 

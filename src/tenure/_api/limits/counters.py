@@ -1,4 +1,4 @@
-"""The reads and writes of rate limits' counters. They use only commands that the older release 3757888 knows.
+"""The reads and writes of rate limits' counters. They use only commands that members of older releases know.
 
 A *window* is one period of a limit, and has a counter in the Raft group. A `Window` is what this process knows of it. A
 `Question` is a request that waits for the group's decision. *Credit* (a `Grant`) is the fraction of a limit that the
