@@ -64,12 +64,14 @@ def list_service(groups: Groups, request: Mapping[str, Any]) -> dict[str, Any]:
     """All that the page shows of the service, and the group's date in seconds."""
     wire.fields(request)
     inspection = inspect_now(groups)
+    # First: without a replica the locks are read once, and must be newer than the record of a run that has just begun.
+    schedules = service.list_schedules(inspection)
     # A settings object reads all its keys in the group that it was declared in, whichever group owns them.
     parts = inspection.parts if isinstance(inspection, MergedInspection) else [inspection]
     settings = {row["id"]: row for part in reversed(parts) for row in service.list_settings(part)}
     return {
         "now": inspection.date_ms() / 1000,
-        "schedules": service.list_schedules(inspection),
+        "schedules": schedules,
         "settings": [settings[id] for id in sorted(settings)[: 2 * service.MAX_SETTINGS]],
         "limits": service.list_limits(inspection),
         "locks": service.list_locks(inspection),

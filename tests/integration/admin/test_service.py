@@ -30,6 +30,7 @@ from tenure._api.schedules import scheduler as schedules
 from tenure._api.schedules.records import Record
 from tenure._api.settings import catalog as settings_catalog
 from tenure._api.settings.fields import fields_of
+from tenure._observation import service as observed
 from tenure.cli.app import app
 from tenure.errors import InvalidArgument
 
@@ -143,6 +144,31 @@ def test_a_failed_job_is_the_headline_until_a_run_that_the_page_asks_for_succeed
     assert found['tenure_job_failures_total{schedule="invoices"}'] == 1
     assert found['tenure_job_last_success_timestamp_seconds{schedule="invoices"}'] == pytest.approx(time.time(), abs=60)
     assert 0.05 <= found['tenure_job_last_duration_seconds{schedule="invoices"}'] < 60
+
+
+def test_a_run_that_begins_while_the_page_is_read_shows_its_process(service, monkeypatch):
+    has_begun, may_end = threading.Event(), threading.Event()
+    read_rows = observed.schedule_rows
+
+    @service.every(RARELY, name="invoices")
+    def invoices():
+        has_begun.set()
+        assert may_end.wait(HANG_S)
+
+    def begin_and_read(*arguments, **named):
+        invoices.run_now()
+        assert has_begun.wait(HANG_S)
+        return read_rows(*arguments, **named)
+
+    with tenure.admin.serve(service, token=TOKEN) as endpoint:
+        monkeypatch.setattr("tenure.admin.contents.ASKING_S", HANG_S)
+        monkeypatch.setattr(observed, "schedule_rows", begin_and_read)
+        try:
+            (row,) = listed(endpoint, "schedules")
+        finally:
+            monkeypatch.setattr(observed, "schedule_rows", read_rows)
+            may_end.set()
+    assert (row["state"], row["process"]) == ("running", {"host": socket.gethostname(), "pid": os.getpid()})
 
 
 def test_the_status_names_failed_and_late_jobs_and_survives_odd_records(member):
