@@ -19,7 +19,7 @@ from tests.integration.sharing.workers import keepers
 
 CRASH = re.compile(
     r"Exception ignored|Fatal Python error|Segmentation|WORKER TIMEOUT|NO MERCY|exited prematurely: (?!signal 15)"
-    r"|Traceback(?!.*\n.*mark_as_worker_lost)"  # Celery prints that one if a child is recycled just after its answer
+    r"|\bTraceback(?!.*\n.*mark_as_worker_lost)"  # Celery prints that one if a child is recycled just after its answer
 )
 FIRST_RUN_S = 0.5  # a process takes no run before that; `services/test_schedules.py` has the real two seconds
 PREPARATION = f"{LENGTHEN}; tenure._api.schedules.runner.SETTLING_S = {FIRST_RUN_S}"
