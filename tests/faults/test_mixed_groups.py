@@ -12,6 +12,7 @@ from tests.faults.previous import previous_commit, previous_packages
 from tests.harness.ports import free_addresses
 from tests.harness.processes import Process
 from tests.harness.timing import FAILOVER
+from tests.harness.waiting import wait_until
 
 from tenure.coordinator import KeyValueMachine, ShardedCoordinator
 from tenure.engine import NativeEngine
@@ -49,4 +50,5 @@ def test_a_former_build_takes_part_in_every_group(tmp_path):
         former.stdin.write(b"\n")
         former.stdin.flush()
         assert int(former.read_line()) == 8
-        assert engine.status().notices == ()
+        # If the former host was slow to start, the notice of the wait for it takes a moment to go.
+        wait_until(lambda: engine.status().notices == (), "no notice is left")
