@@ -151,6 +151,7 @@ def test_a_forked_child_follows_the_keys_too(addresses):
     assert run_program(addresses, program).split() == ["current", "current"]
 
 
+@pytest.mark.uninstrumented  # a switch copies the stack, with the zones that AddressSanitizer guards
 def test_a_property_that_switches_greenlets_brings_no_former_values_back(tmp_path):
     """Without a GIL, each thread keeps a spare reference to the instance."""
     greenlet = pytest.importorskip("greenlet")
