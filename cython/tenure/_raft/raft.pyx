@@ -404,7 +404,7 @@ cdef void step_other(Raft* r, const Message* m) noexcept nogil:
         refuse_remote_read(r, m)
     elif m.type == MSG_READ_INDEX_RESP:
         if not m.reject and m.from_ == r.lead and m.term == r.term:
-            time_heard(r, m)    # under a lease, no heartbeat comes with the answer
+            time_heard(r, m)    # the heartbeat of the read's round carries it too, but a full queue may drop that
         read_answer_here(r, m.read_id, m.index, ERR_STEPPED_DOWN if m.reject else OK)
 
 
