@@ -49,6 +49,19 @@ def test_reads_and_snapshots_need_nothing_of_the_member(holder):
     assert reader.hold().count(b"", None) == len(KEYS)
 
 
+def test_max_age_does_not_read_the_memory_of_a_killed_member(holder):
+    """That memory still looks recent, but lacks what this process writes through the next holder."""
+    cell = ReaderCell()
+    reads, cell.reader = LeaseReads(None, cell), attach(holder)
+
+    def read():
+        return reads._get_now(KEYS[0], None, 3600), reads._get_many_now(KEYS[:1], None, 3600)
+
+    wait_until(lambda: UNDECIDED not in read() and reads._hold_now(3600) is not UNDECIDED)
+    holder.kill()
+    assert read() == (UNDECIDED, UNDECIDED)
+
+
 def test_a_cell_lets_go_of_each_reader_that_is_replaced_during_reads(member):
     cell, done, value = ReaderCell(), threading.Event(), bytes(1 << 18)  # its copy releases the GIL
     reads, readers = LeaseReads(None, cell), [attach(member) for _ in range(2)]
