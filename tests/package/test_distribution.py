@@ -81,7 +81,8 @@ def test_the_source_distribution_has_what_a_build_and_a_test_run_need(distributi
     copies = {name for name in compiled_modules() if ".proof.raft." in name or name == "tenure._dev.proof.evaluator"}
     sources = {f"cython/{name.replace('.', '/')}.pyx" for name in compiled_modules().keys() - copies}
     assert names >= sources
-    assert [name for name in names if name.endswith((".so", ".cpp", ".pyc")) or name.startswith("build/")] == []
+    drivers = {str(path.relative_to(ROOT)) for path in (ROOT / "tests").rglob("*.cpp")}
+    assert {name for name in names if name.endswith((".so", ".cpp", ".pyc")) or name.startswith("build/")} == drivers
 
 
 def test_the_wheel_works_where_nothing_else_is_installed(installed_python, tmp_path):

@@ -40,6 +40,9 @@ def shipped(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def sanitized(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    library = subprocess.check_output(["g++", "-print-file-name=libasan.so"], env=ENVIRONMENT, text=True)
+    if not Path(library).is_absolute():
+        pytest.skip("this compiler has no AddressSanitizer")  # as in the images that build the wheels for musl
     return compile_driver(tmp_path_factory.mktemp("sanitized"), "-fsanitize=address")
 
 
