@@ -95,7 +95,9 @@ def transactions(store, sizes, model):
     store.run(change)
     model.clear()
     model |= written
-    wait_until(lambda: len(list(store.keys())) == len(written))
+    # A listing over `connect` raises `Conflict` if a key expires between two pages.
+    wait_until(lambda: not any(map(store.exists, keys[2::3])))
+    check_equal(list(store.keys()), sorted(written), "keys")
 
 
 @covers("watch json aio")
