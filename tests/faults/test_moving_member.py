@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import time
 from pathlib import Path
 
@@ -20,10 +19,8 @@ class MovableCluster(ProcessCluster):
     """Members in network namespaces, which listen on all addresses."""
 
     def __init__(self, folder: Path, host: str) -> None:
-        libraries = ":".join(filter(None, (os.environ.get("LD_PRELOAD"), names.LIBRARY)))
-        environment = {"LD_PRELOAD": libraries, names.HOSTS: str(folder / "hosts")}
-        super().__init__(folder, config=SLOW_FAILOVER, network="netns", environment=environment)
         self.names = names.Names(folder / "hosts")
+        super().__init__(folder, config=SLOW_FAILOVER, network="netns", environment=self.names.environment())
         self.names.set({f"member-{id}.test": netns.Namespaces.host(id) for id in self.members})
         self.addresses = {id: {peer: f"{host.format(peer)}:7101" for peer in self.members} for id in self.members}
 
@@ -39,8 +36,8 @@ class MovableCluster(ProcessCluster):
 @pytest.mark.parametrize("host", ["member-{}.test", "10.77.0.{}"], ids=["names", "numeric addresses"])
 def test_followers_find_each_other_after_the_address_of_one_has_changed(tmp_path: Path, book: Book, host: str) -> None:
     """Followers exchange no heartbeats, so they could miss the change until they need each other for an election."""
-    if not netns.available() or not names.is_installed():
-        pytest.skip("needs network namespaces and libnss-wrapper")
+    if not netns.available():
+        pytest.skip("needs network namespaces")
     with MovableCluster(tmp_path, host) as cluster:
         leader = cluster.leader_id()
         mover, follower = cluster.others(leader)

@@ -17,6 +17,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
+from tests.harness.preloading import preload
 
 HERE = Path(__file__).parent
 MARK = "DISTURBED_RUN"  # no name that begins with TENURE_, since tests remove those
@@ -49,9 +50,7 @@ def stall_the_disk(config: pytest.Config) -> None:
     folder = tempfile.TemporaryDirectory(prefix="stalling-disk-")
     config.add_cleanup(folder.cleanup)
     Path(folder.name).chmod(0o755)  # PostgreSQL runs as another user
-    library = f"{folder.name}/stalling_disk.so"
-    subprocess.run(["gcc", "-O1", "-shared", "-fPIC", "-o", library, HERE / "stalling_disk.c"], check=True)
-    os.environ["LD_PRELOAD"] = ":".join(filter(None, (os.environ.get("LD_PRELOAD"), library)))
+    os.environ.update(preload("stalling_disk", Path(folder.name)))
 
 
 def start_freezer(config: pytest.Config) -> None:

@@ -1,12 +1,11 @@
-"""Gives a test its own host names, through a private hosts file and Debian's libnss-wrapper.
+"""Gives a test its own host names, through a private hosts file; see `names.c`.
 
-The library must be loaded before the process starts. So pytest runs a test marked with `own_names` again in a separate
+That library must be loaded before the process starts. So pytest runs a test marked with `own_names` again in a separate
 process. There, `Names` sets the addresses of each name. Child processes inherit the names.
 """
 
 from __future__ import annotations
 
-import functools
 import os
 import subprocess
 import sys
@@ -14,9 +13,9 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 import pytest
+from tests.harness.preloading import preload
 
-HOSTS = "NSS_WRAPPER_HOSTS"
-LIBRARY = "libnss_wrapper.so"
+HOSTS = "TENURE_TEST_HOSTS"
 
 
 class Names:
@@ -36,17 +35,9 @@ class Names:
         fresh.write_text("".join(lines))
         fresh.replace(self._path)
 
-
-@functools.cache
-def is_installed() -> bool:
-    tried = subprocess.run(
-        [sys.executable, "-c", ""],
-        env=os.environ | {"LD_PRELOAD": LIBRARY},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    return not tried.stderr
+    def environment(self) -> dict[str, str]:
+        """The environment variables that give a process these names."""
+        return preload("names", self.folder) | {HOSTS: str(self._path)}
 
 
 def own_names(test: Callable[[Names], None]) -> Callable[[pytest.FixtureRequest, Path], None]:
@@ -56,17 +47,10 @@ def own_names(test: Callable[[Names], None]) -> Callable[[pytest.FixtureRequest,
         if HOSTS in os.environ:
             test(Names(Path(os.environ[HOSTS])))
             return
-        if not is_installed():
-            pytest.skip(f"{LIBRARY} is not installed: apt-get install libnss-wrapper")
-        hosts = tmp_path / "hosts"
-        hosts.write_text("")
-        libraries = (os.environ.get("LD_PRELOAD"), LIBRARY)  # a sanitizer's must come first
-        variables = {"LD_PRELOAD": ":".join(filter(None, libraries)), HOSTS: str(hosts)}
-        variables["NSS_WRAPPER_DISABLE_DEEPBIND"] = "1"  # sanitizers refuse that way of loading the C library
         found = subprocess.run(
             [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-p", "no:randomly", request.node.nodeid],
             cwd=request.config.rootpath,
-            env=os.environ | variables,
+            env=os.environ | Names(tmp_path / "hosts").environment(),
             capture_output=True,
             text=True,
             check=False,

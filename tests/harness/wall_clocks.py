@@ -4,29 +4,23 @@ from __future__ import annotations
 
 import os
 import struct
-import subprocess
 from pathlib import Path
 
-SOURCE = Path(__file__).with_name("wall_clock.c")
+from tests.harness.preloading import preload
 
 
 class WallClock:
     """The wall clock of one member, across all its processes."""
 
     def __init__(self, folder: Path, id: int) -> None:
-        self.library = folder / "wall_clock.so"
-        if not self.library.exists():
-            folder.mkdir(parents=True, exist_ok=True)
-            subprocess.run(["gcc", "-O1", "-shared", "-fPIC", "-o", self.library, SOURCE, "-ldl"], check=True)
+        self._preload = preload("wall_clock", folder)
         self.file = folder / f"wall-clock-{id}"
         self.file.write_bytes(bytes(16))
         self.offset_s = 0.0
 
     def environment(self) -> dict[str, str]:
         """The environment variables that give a process this clock."""
-        others = os.environ.get("LD_PRELOAD")
-        libraries = f"{others}:{self.library}" if others else str(self.library)  # a sanitizer's must come first
-        return {"LD_PRELOAD": libraries, "TENURE_FAULTS_WALL_CLOCK": str(self.file)}
+        return self._preload | {"TENURE_FAULTS_WALL_CLOCK": str(self.file)}
 
     def set(self, offset_s: float) -> None:
         """Be wrong by this many seconds from now on."""
