@@ -58,6 +58,32 @@ def test_acquire_and_release_and_who_holds_it(store):
     assert asyncio.run(use(store.aio.lock("export"))) is None
 
 
+def test_the_end_of_a_block_releases_a_lock_that_was_released_and_acquired_inside_it(store):
+    with store.lock("export") as lock:
+        lock.release()
+        assert lock.owner() is None
+        assert lock.acquire().owner().token == lock.token
+    assert lock.owner() is None
+
+    async def use(lock):
+        async with lock:
+            await lock.release()
+            await lock.acquire()
+        return await lock.owner()
+
+    assert asyncio.run(use(store.aio.lock("export"))) is None
+
+
+def test_the_end_of_a_released_block_leaves_the_lock_to_another_thread(store):
+    with ThreadPoolExecutor(1) as pool:
+        with store.lock("export", ttl=HOUR) as lock:
+            lock.release()
+            pool.submit(lock.acquire).result()
+        assert lock.owner().token == lock.token
+        pool.submit(lock.release).result()
+    assert lock.owner() is None
+
+
 def test_a_lock_as_a_decorator(store):
     @store.lock("export")
     def holder(extra):

@@ -121,6 +121,10 @@ class Block:
         """Whether the block began with `acquire` or the like, and not with a `with` that can be re-entered."""
         return self._token is None
 
+    def continues(self, earlier: Block) -> bool:
+        """Whether the thread or task of `earlier` has released the lock, and begun this block with `acquire`."""
+        return self.was_acquired() and self.caller.is_like(earlier.caller)
+
     def has_inside(self, caller: Caller) -> bool:
         """Whether `caller` runs inside this block: in the same thread, task and `contextvars` context as its `with`."""
         if self._token is None or not caller.is_like(self.caller):

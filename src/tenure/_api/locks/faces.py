@@ -176,7 +176,8 @@ class LockObject(Generic[L]):
         claim = self._latest()
         if claim is None or not claim.here[0]:  # the parent process keeps an inherited one
             return None
-        if entry is not None and entry.block is None:  # a subclass has called `__enter__`
+        # An entry has no block if a subclass has called `__enter__`.
+        if entry is not None and (entry.block is None or claim.block.continues(entry.block)):
             entry.exit, entry = None, None
         if is_last := claim.block.remove(entry):
             claim.end()
@@ -259,7 +260,7 @@ class Lock(LockObject[Loss]):
         In an outage it returns after at most 3 s without an error, and the background thread completes the release.
 
         Inside `with`, it releases the lock at once, unless an outer `with` still holds it. The end of the block then
-        releases nothing. So a lock that is acquired again inside the block needs a `release` of its own.
+        releases the lock only if the same thread or task has acquired it again.
 
         Raises:
             InvalidArgument: this object was not acquired, or was released already.
