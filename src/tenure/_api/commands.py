@@ -178,7 +178,7 @@ def or_default(key: Key, value: bytes | None, default: Any) -> Any:
 def refusal(reply: str) -> TenureError:
     """Convert an error reply to an exception."""
     if reply.startswith("CHANGED"):
-        return Conflict("something that was read has changed meanwhile")
+        return Conflict("something that was read has changed meanwhile: repeat the listing, snapshot or transaction")
     if reply.startswith("COMPACTED"):
         return Compacted("the changes after this position are no longer kept: start again with a snapshot")
     if reply.startswith("OOM"):
