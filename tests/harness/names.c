@@ -1,6 +1,6 @@
 /* Host names that a test sets, for one process: loaded before libc (LD_PRELOAD).
 
-   The file that TENURE_TEST_HOSTS names has an address and a name on each line. Each lookup reads it anew and keeps
+   The file that OWN_HOSTS_FILE names has an address and a name on each line. Each lookup reads it anew and keeps
    nothing, so any number of threads may look up names. Debian's libnss-wrapper crashes or hangs if they do.
    No name server is ever asked. */
 
@@ -20,7 +20,7 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
         return of_libc(name, service, hints, found);
     numeric.ai_flags |= AI_NUMERICHOST;
     int code = of_libc(name, service, &numeric, found);
-    const char *path = getenv("TENURE_TEST_HOSTS");
+    const char *path = getenv("OWN_HOSTS_FILE");
     FILE *hosts = code == EAI_NONAME && path ? fopen(path, "re") : NULL;
     if (!hosts) return code;
 

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from tests.harness.preloading import preload
 
-HOSTS = "TENURE_TEST_HOSTS"
+HOSTS = "OWN_HOSTS_FILE"  # tenure warns of unknown names that begin with TENURE_, and tests remove them
 
 
 class Names:
