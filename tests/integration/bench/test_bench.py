@@ -40,7 +40,7 @@ def short_run(tmp_path_factory):
     folder = tmp_path_factory.mktemp("bench")
     began = time.monotonic()
     drawn = ("--plot", str(folder / "pictures")) if matplotlib_is_there() else ()
-    done = tenure("bench", "--short", "--json", str(folder / "found.json"), *drawn)
+    done = tenure("bench", "--short", "--directory", str(folder), "--json", str(folder / "found.json"), *drawn)
     assert done.returncode == 0, done.stdout + done.stderr
     return folder, done, time.monotonic() - began
 
@@ -182,8 +182,8 @@ def test_the_pictures_are_there_and_the_page_needs_nothing_else(short_run):
 
 def test_nothing_is_left_behind(short_run):
     plain = {name: value for name, value in os.environ.items() if name != "LD_PRELOAD"}  # ps hangs with a sanitizer
-    left = subprocess.run(["ps", "-eo", "args"], capture_output=True, text=True, check=True, env=plain).stdout
-    assert "tenure-bench-" not in left
+    left = subprocess.run(["ps", "-wweo", "args"], capture_output=True, text=True, check=True, env=plain).stdout
+    assert str(short_run[0]) not in left  # other tests run benchmarks at the same time
 
 
 def test_a_missing_extra_gets_a_sentence(tmp_path):

@@ -126,7 +126,7 @@ def test_the_skeleton_times_every_round(bare):
 
 
 def test_a_write_of_the_skeleton_costs_more_than_its_read(bare):
-    assert summarize(bare.writes(50)).p50 > summarize(bare.reads(50)).p50
+    assert min(bare.writes(50)) > min(bare.reads(50))  # other load can raise either median
 
 
 def test_without_followers_a_call_of_the_skeleton_fails(tmp_path):
