@@ -229,9 +229,12 @@ class Demo:
             if event["event"] == "role" and event["state"] == "leader" and event["term"] == term:
                 failover.elected_ns = event["at_ns"]
         leadership = leader.report.get("leadership", {})
-        if leadership.get("term") == term:
+        if leadership.get("term") == term and failover.elected_ns:
             failover.first_write_ns = leadership["first_write_ns"]
             failover.first_lease_read_ns = leadership["first_lease_read_ns"]
+            # The event has the time of its log line, which a busy member may write after its first calls.
+            instants = (failover.elected_ns, failover.first_write_ns, failover.first_lease_read_ns)
+            failover.elected_ns = min(filter(None, instants))
 
     def _bring_back(self, failover: Failover) -> None:
         from tenure._core.clock import now_ns

@@ -333,12 +333,12 @@ class ServedMember:
         self.settings = settings
         self.joiner: Joiner | None = None
         self.machine: KeyValueMachine = KeyValueMachine()
+        self.events = RoleEvents()  # before the engine, since a sole member elects itself at once
         self.engine: NativeEngine = open_engine(settings, self.machine)
         self.coordinator: Coordinator = Coordinator(self.engine)
         self.admin: AdminServer | None = None
         self.dynamodb: Server | None = None
         self.exerciser: Exerciser | None = None
-        self.events = RoleEvents()
         try:
             self.redis_address = self.engine.redis_address
             if settings.own.dynamodb is not None:
