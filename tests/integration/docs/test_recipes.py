@@ -370,16 +370,18 @@ def test_celery_workers_use_one_store(recipe):
     pytest.importorskip("celery", reason="no build for this interpreter")
     cooked = recipe("Celery")
     cooked.write_files()
-    # The broker is a folder: what is written into data_out is read from data_in.
+    # The broker is a folder. Messages are moved there when they are whole, since a worker takes no lock to read one.
     (cooked.folder / "data_in").mkdir()
-    (cooked.folder / "data_out").symlink_to("data_in")
+    (cooked.folder / "data_out").mkdir()
     cooked.environment["BROKER"] = "filesystem://"
     *services, worker = cooked.commands
     for service in services:
         cooked.start(service)
         wait_until(lambda: "ready" in cooked.logs(), "the service")
     cooked.start(worker)
-    cooked.run("python -c 'import tasks; [tasks.send_invoice.delay(n % 5) for n in range(20)]'")
+    cooked.run(
+        "python -c 'import tasks; [tasks.send_invoice.delay(n % 5) for n in range(20)]' && mv data_out/* data_in"
+    )
     read = "python -c 'import tasks; print(tasks.store.get(\"invoices\"))'"
     wait_until(lambda: cooked.run(read) == "b'5'\n", "five invoices")
     wait_until(lambda: not list((cooked.folder / "data_in").glob("*.msg")), "the end of the queue")

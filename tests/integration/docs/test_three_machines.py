@@ -24,12 +24,13 @@ COUNT_TASKS = """
 async def tasks() -> int:
     return sum("forward" in repr(task) for task in asyncio.all_tasks())
 """
-# Added to the recipe of Celery: each machine's broker is a folder.
+# Added to the recipe of Celery: each machine's broker is a folder. Messages are moved there when they are whole.
 OWN_QUEUE = """
 from celery.signals import task_success
 
 os.makedirs("queue", exist_ok=True)
-app.conf.broker_transport_options = {"data_folder_in": "queue", "data_folder_out": "queue"}
+os.makedirs("sent", exist_ok=True)
+app.conf.broker_transport_options = {"data_folder_in": "queue", "data_folder_out": "sent"}
 task_success.connect(lambda **_: print("has succeeded"), weak=False)
 """
 
@@ -124,7 +125,7 @@ def test_a_flag_of_openfeature_reaches_all_machines(machines, processes):
 def test_celery_on_three_machines_sends_each_invoice_once(machines, processes):
     three = machines("Celery", "celery", BROKER="filesystem://", change=lambda text: text + OWN_QUEUE)
     for one in three:
-        send = "python -c 'import tasks; [tasks.send_invoice.delay(n) for n in range(5)]'"
+        send = "python -c 'import tasks; [tasks.send_invoice.delay(n) for n in range(5)]' && mv sent/* queue"
         processes.run(send, one.folder, one.variables)
     wait_until(lambda: processes.logs().count("has succeeded") == 15)
     assert processes.run("tenure get invoices", three[2].folder, three[2].variables) == "5\n"
