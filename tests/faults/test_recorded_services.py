@@ -24,6 +24,7 @@ import pytest
 import redis
 from tests.faults.test_recorded_samples import Sample, client, told
 from tests.harness.ports import free_addresses
+from tests.harness.product_timeouts import lengthen
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
@@ -56,7 +57,8 @@ class Shop:
 
 
 @pytest.fixture
-def sample(tmp_path: Path) -> Sample:
+def sample(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Sample:
+    lengthen(monkeypatch)  # a slow disk would make a free lock look held
     return Sample("3757888", tmp_path)
 
 

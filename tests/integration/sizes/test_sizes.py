@@ -36,7 +36,9 @@ pytestmark = pytest.mark.timeout(60 * SLOWDOWN * max(LONG_ROUNDS, 10))
 
 
 @pytest.fixture
-def walk(tmp_path):
+def walk(tmp_path, monkeypatch):
+    monkeypatch.setattr("tenure._api.services.registry.START_S", HANG_S)  # or late settings show their defaults
+
     def run(name, scenes, rounds, memory, program="redis-server"):
         config = without_sync(dataclasses.replace(STABLE, upgrade_trial_s=0.001, **MEMORY[memory]))
         with (
