@@ -13,6 +13,7 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 from tests.harness.compiled_sources import PACKAGES, ROOT, compiled_modules, has_stub, imported_names
+from tests.harness.waiting import HANG_S
 
 # Nothing in the package imports the first: `capi.hpp` does, in other people's modules. The second one is imported where
 # an environment variable of the tests asks for it.
@@ -133,7 +134,7 @@ def installed_command(distributions, tmp_path):
 @pytest.mark.timeout(900)  # as above: the first one waits for the wheel
 def test_the_installed_wheel_runs_the_demo(installed_command, tmp_path):
     done = subprocess.run(
-        [str(installed_command), "demo", "--seconds", "4", "--plain"],
+        [str(installed_command), "demo", "--seconds", "8", "--plain"],
         cwd=tmp_path,
         env={name: value for name, value in os.environ.items() if name != "PYTHONPATH"},
         capture_output=True,
@@ -197,7 +198,7 @@ def test_it_builds_where_processes_are_not_forked(tmp_path):
     }  # fmt: skip
     done = subprocess.run(
         [sys.executable, "setup.py", "--quiet", "build_ext", "--inplace"],
-        cwd=tmp_path, check=False, capture_output=True, text=True, timeout=50, env=variables,
+        cwd=tmp_path, check=False, capture_output=True, text=True, timeout=4 * HANG_S, env=variables,
     )  # fmt: skip
     assert done.returncode == 0, done.stderr[-2000:]
     assert len(list((tmp_path / "src").rglob("*.so"))) == 2

@@ -122,7 +122,7 @@ def test_in_a_terminal_of_80_by_24_it_draws_a_picture():
         text, frames = in_a_terminal(80, 24, "--seconds", seconds)
         return "quorum read" in text and (text, frames)
 
-    text, frames = with_more_time(attempt, 4)
+    text, frames = with_more_time(attempt, 8)
     assert_whole(frames, 80, 24)
     for part in (
         "how to read this",

@@ -307,10 +307,11 @@ def test_a_member_is_added_before_it_is_started(member):
     where = {1: address(), 2: address()}
     first = leading(member(KeyValueMachine(), members={1: where[1]}))
     # the line of the upgrade page
-    threading.Thread(target=first.add_voter, args=(2, where[2]), kwargs={"timeout": HANG_S}).start()
+    (adding := threading.Thread(target=first.add_voter, args=(2, where[2]), kwargs={"timeout": HANG_S})).start()
     second = member(KeyValueMachine(), id=2, members=where, bootstrap=[1])
     wait_until(lambda: first.configuration().voters == (1, 2), "the second member votes")
     assert second.linearizable_read(timeout=HANG_S) > 0
+    adding.join()  # it would raise if its member were closed first
 
 
 def test_a_member_that_is_known_as_everywhere(member):
