@@ -215,6 +215,7 @@ def shop(tmp_path, monkeypatch):
 
 def unlock(page, endpoint):
     page.goto(f"http://127.0.0.1:{endpoint.port}/")
+    expect(page.get_by_label("Admin token")).to_be_visible()  # `focus` does not wait for that
     page.get_by_label("Admin token").focus()
     enter(page, TOKEN)
 
