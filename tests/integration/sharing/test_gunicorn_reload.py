@@ -35,6 +35,9 @@ def app(environment, respond):
             store["large"] = bytes(2000)
         except tenure.errors.TooLarge:
             answer = 0
+        except tenure.errors.OutcomeUnknown as error:  # it was sent to the former holder first
+            assert isinstance(error.__cause__, tenure.errors.TooLarge)
+            answer = 0
     respond("200 OK", [])
     return [b"%d" % answer]
 """
