@@ -21,7 +21,7 @@ from tenure._api import commands
 from tenure._api.codec import Tally
 from tenure._api.limits.credit import NO_GRANT
 from tenure._compat.pickles import pickled_as_part_of
-from tenure._process.clock import wall_ms
+from tenure._process.clock import now_s, wall_ms
 from tenure._process.waiting import Notifier
 from tenure.config import as_seconds
 from tenure.errors import InvalidArgument
@@ -118,6 +118,7 @@ class Window:
         counter, per_ms = counter_of(key, per)
         if self.slides:
             index, gone_ms = divmod(wall_ms(), per_ms)
+            now = now_s()  # after the date, or a pause between the two readings would shorten `retry_after`
             self.counters = tuple(b"tenure:limit:%d/%d:%b" % (per_ms, one, key) for one in (index, index - 1))
             self.ttl_ms, self.end = 2 * per_ms - gone_ms, now + (per_ms - gone_ms) / 1000
         else:
