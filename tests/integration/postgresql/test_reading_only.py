@@ -40,10 +40,16 @@ def full_disk(site):
 
 @pytest.mark.parametrize("obstacle", [read_only_database, reading_role, full_disk])
 def test_reads_status_and_backup_work_while_an_epoch_and_an_expiry_are_due(site, tmp_path, obstacle):
-    with site.open() as writer:
-        writer.json["flags/size"] = 3
-        writer.lock("door", ttl=0.2).acquire()
-        writer.set("sessions/ada", b"", ex=0.2)
+    def leaves_its_session():
+        """After a stall, the writer itself records the expiry."""
+        with site.open() as writer:
+            driver = writer._backend.instance.copy.driver
+            writer.json["flags/size"] = 3
+            writer.lock("door", ttl=0.2).acquire()
+            writer.set("sessions/ada", b"", ex=0.2)
+        return driver.has_ttl_below(b"sessions/")
+
+    wait_until(leaves_its_session)
     site.sql("SELECT pg_sleep(0.3)")
     site.rewrite("identity", "+ 1)", "+ 2)")  # as a restart does
     url, refusal = obstacle(site)
