@@ -16,7 +16,7 @@ from tenure.errors import MemberFailed, OutcomeUnknown
 
 def empty(directory):
     for path in directory.iterdir():
-        path.unlink()
+        path.unlink(missing_ok=True)  # the member renames its temporary files
 
 
 def move(directory):
