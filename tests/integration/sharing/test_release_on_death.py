@@ -8,6 +8,7 @@ import signal
 import subprocess
 
 import pytest
+from tests.harness.product_timeouts import LENGTHEN, long_grace_for_locks  # noqa: F401 - a fixture
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import OPEN
 
@@ -70,6 +71,7 @@ def test_the_request_is_sent_again_after_a_takeover(holder, store, victim):
 
 
 def test_a_claim_that_has_ended_is_withdrawn(victim):
+    victim.do(LENGTHEN)
     victim.do(TAKE)
     assert victim.do("len(store._backend.link()._releases)") == 1
     assert victim.do(f"store.lock('job', timeout=0, {TERMS}).__enter__()").startswith("LockHeld")
