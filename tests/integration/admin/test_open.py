@@ -6,11 +6,13 @@ import contextlib
 import re
 import subprocess
 import sys
+from dataclasses import replace
 
 import pytest
 from click.testing import CliRunner
 from tests.harness.ports import free_addresses
 from tests.harness.processes import Process
+from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import NO_ANSWER, environment
 from tests.integration.sharing.workers import keepers
@@ -40,10 +42,11 @@ def test_members_know_each_other_and_their_endpoints_end_with_them(tmp_path):
 def test_the_status_shows_every_member_and_waits_for_a_voter(tmp_path, knows_the_others):
     free = list(free_addresses(range(6)).values())
     members, admins = dict(enumerate(free[:3], 1)), dict(enumerate(free[3:], 1))
+    group = {"cluster": "shop", "members": members, "config": replace(STABLE, shutdown_timeout_s=2.0)}
 
     def start(id):
         admin = admins if knows_the_others else admins[id]
-        return tenure.open(tmp_path / str(id), cluster="shop", member_id=id, members=members, admin=admin)
+        return tenure.open(tmp_path / str(id), member_id=id, admin=admin, **group)
 
     def status(*options):
         shown = CliRunner().invoke(app, ["status", *options, admins[leader]], catch_exceptions=False)
