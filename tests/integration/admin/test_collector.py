@@ -48,6 +48,9 @@ def registry_of(store):
 
 
 def test_it_reports_the_service_the_process_and_a_member_on_this_machine(store, monkeypatch):
+    monkeypatch.setattr("tenure._observation.store_report.PROBE_S", HANG_S)
+    monkeypatch.setattr("tenure._observation.store_report.INSPECTION_S", HANG_S)
+    monkeypatch.setattr("tenure.prometheus.PROBE_S", HANG_S)
     registry = registry_of(store)
     value = registry.get_sample_value
     monkeypatch.setattr(

@@ -74,7 +74,9 @@ def service(member):
 
 
 @pytest.fixture(params=["member", "connect"])
-def endpoint(request, member):
+def endpoint(request, member, monkeypatch):
+    monkeypatch.setattr("tenure._observation.store_report.PROBE_S", HANG_S)
+    monkeypatch.setattr("tenure._observation.store_report.INSPECTION_S", HANG_S)
     with (
         tenure.connect(member.engine.redis_address, timeout=HANG_S) as connected,
         tenure.admin.serve(member if request.param == "member" else connected, token=TOKEN) as serving,
