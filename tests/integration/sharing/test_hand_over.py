@@ -207,6 +207,7 @@ def test_on_sigterm_another_service_starts_the_next_keeper(holder, worker, direc
     ending.do(OPEN)
     holder.finish()
     former = ending.do("store.increment('n'); store.holder_pid")
+    ending.do("from tenure._shared import link; link.YIELD_S = HANG_S")
     monkeypatch.setattr(link, "this_service", lambda: "another service")
     with tenure.open(directory, shared=True) as store:
         os.kill(former, signal.SIGTERM)
