@@ -132,6 +132,12 @@ def without_ties(requests: list[list[bytes]]) -> list[list[bytes]]:
     return changed
 
 
+def with_lookups(requests: list[list[bytes]]) -> list[list[bytes]]:
+    """Redis's DBSIZE counts a key that was set with a date in the past, until a lookup or its timer removes it."""
+    lookup = [b"EXISTS", *KEYS]
+    return [one for request in requests for one in ([lookup, request] if request == [b"DBSIZE"] else [request])]
+
+
 def run(port: int, requests: list[list[bytes]], pipelined: bool) -> list[object]:
     with Wire(port) as wire:
         wire.call("FLUSHALL")
@@ -143,7 +149,7 @@ def run(port: int, requests: list[list[bytes]], pipelined: bool) -> list[object]
 
 def compare(port: int, redis_port: int, requests: list[list[bytes]], pipelined: bool) -> None:
     """The two servers get a request at different times, so TTLs and dates of expiry may differ by that much."""
-    requests, began = without_ties(requests), time.monotonic()
+    requests, began = with_lookups(without_ties(requests)), time.monotonic()
     ours, theirs = run(port, requests, pipelined), run(redis_port, requests, pipelined)
     apart_s = time.monotonic() - began + 1  # both are rounded
     for request, mine, his in zip(requests, ours, theirs, strict=True):
