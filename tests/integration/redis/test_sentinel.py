@@ -51,7 +51,8 @@ def test_every_member_names_the_leader_and_the_followers(shared: Members) -> Non
     others = {m.port for m in shared.members.values() if m is not leader}
     for member in shared.members.values():
         with client_at(member.port, decode_responses=True) as client:
-            wait_until(lambda client=client: len(client.sentinel_slaves("any")) == 2)
+            # a member may hear of a follower before it has connected to it, and reports that up to a second later
+            wait_until(lambda client=client: [one["is_sdown"] for one in client.sentinel_slaves("any")] == [False] * 2)
             assert {one["port"] for one in client.sentinel_slaves("any")} == others
             assert not any(one["is_sdown"] or one["is_disconnected"] for one in client.sentinel_slaves("any"))
             sentinels = {one["port"] for one in client.sentinel_sentinels("any")}
