@@ -24,7 +24,7 @@ def group(tmp_path_factory):
 @pytest.fixture
 def wire(group):
     with Wire(group.follower().port) as connected:
-        connected.call("FLUSHALL")
+        connected.run("FLUSHALL; DBSIZE")  # the read waits until this member has applied the flush
         yield connected
 
 
