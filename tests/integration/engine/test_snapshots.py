@@ -131,7 +131,7 @@ def test_a_damaged_snapshot_is_passed_over_for_the_older_one(clusters, caplog):
     content = bytearray(path.read_bytes())
     content[len(content) // 2] ^= 1
     path.write_bytes(content)
-    engine = cluster.start(1)
+    engine = cluster.start(1, config=replace(SMALL, snapshot_every=0))  # or a new snapshot would be due at once
     assert counters(engine)["snapshot_index"] == index_of(older)
     assert counters(engine)["snapshots_damaged"] == 1
     assert "damaged" in caplog.text
