@@ -197,7 +197,7 @@ def test_no_thread_and_no_descriptor_is_left(clusters):
         round_trip()
     threads, descriptors = in_use()
     assert threads <= threads_before  # a thread of an earlier test may end meanwhile
-    assert descriptors == descriptors_before
+    assert descriptors <= descriptors_before  # and close its event loop
 
 
 # ------------------------------------------------------------------------------------------------------- processes
