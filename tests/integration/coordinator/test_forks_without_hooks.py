@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_addresses
+from tests.harness.product_timeouts import LENGTHEN
 from tests.harness.timing import STABLE, settings_of
 from tests.harness.waiting import HANG_S
 
@@ -162,7 +163,7 @@ def test_a_child_sends_its_own_counts_and_not_its_parents(run, opening):
         until(lambda: int(store.get("tenure:limit:3600000:k", 0)) >= 8)
         assert store["tenure:limit:3600000:k"] == b"8"
     """
-    run(opening, program)
+    run(opening, LENGTHEN, program)
 
 
 def test_a_child_exits_although_its_parent_has_threads_for_asyncio(run):
