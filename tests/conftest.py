@@ -16,6 +16,7 @@ import sys
 from pathlib import Path
 
 import hypothesis
+import hypothesis.internal.conjecture.providers
 import pytest
 
 sys.path.append(str(Path(__file__).parents[1]))  # an installed wheel is tested from another folder
@@ -63,9 +64,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def configure_hypothesis(config: pytest.Config) -> None:
     """The same examples in every run, unless `--hypothesis-seed` chooses others. Their time is not checked."""
+    if is_fixed := config.getoption("--hypothesis-seed", None) is None:
+        # Hypothesis also draws the constants of our modules, and earlier tests decide which of those are imported.
+        hypothesis.internal.conjecture.providers.is_local_module_file = lambda path: False
     hypothesis.settings.register_profile(
         "tenure",
-        derandomize=config.getoption("--hypothesis-seed", None) is None,
+        derandomize=is_fixed,
         database=None,
         deadline=None,
         suppress_health_check=[hypothesis.HealthCheck.too_slow],
