@@ -104,9 +104,11 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.timeout(900))
 
 
-def pytest_collection_finish() -> None:
+def pytest_collection_finish(session: pytest.Session) -> None:
     """Thousands of collected tests stay until the end. Without this, every full garbage collection scans them."""
     gc.freeze()
+    # Hypothesis asks the collector who refers to its generator. Under Python 3.14 that is a frozen object.
+    session.config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed an object")
 
 
 @pytest.fixture(scope="session")
