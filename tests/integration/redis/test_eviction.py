@@ -48,7 +48,6 @@ def test_config_set_on_a_follower_holds_for_the_group_and_after_restarts(tmp_pat
         with Wire(made.follower().port) as wire, Wire(leader.port) as listener:
             line = "CONFIG SET maxmemory 1mb maxmemory-policy ALLKEYS-LFU evictable-databases 3,1"
             assert wire.run(f"{line} notify-keyspace-events Ee; SET flag on; SELECT 1") == [OK] * 3
-            assert wire.call("DBSIZE") == 0  # unlike CONFIG GET, a read waits until this member has applied the change
             assert wire.call("CONFIG", "GET", *settings[::2]) == settings
             listener.call("SUBSCRIBE", "__keyevent@1__:evicted")
             fill(wire, "page", 2000)

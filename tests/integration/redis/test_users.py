@@ -164,6 +164,16 @@ def test_a_rule_that_is_none_is_refused_in_the_same_words(users: Members, redis_
         assert ours.call("ACL", "GETUSER", "carol") is None
 
 
+def test_a_follower_shows_its_clients_changes_of_users_and_settings_at_once(users: Members) -> None:
+    with Wire(users.follower().port) as wire:
+        for _ in range(50):
+            wire.pipeline("ACL SETUSER bob; ACL USERS; ACL DELUSER bob; ACL USERS")
+            assert [wire.reply() for _ in range(4)][1::2] == [[b"default", b"alice", b"bob"], [b"default", b"alice"]]
+            for policy in ("allkeys-lru", "noeviction"):
+                wire.pipeline(f"CONFIG SET maxmemory-policy {policy}; CONFIG GET maxmemory-policy")
+                assert [wire.reply(), wire.reply()] == [Status(b"OK"), [b"maxmemory-policy", policy.encode()]]
+
+
 def test_revoked_rights_apply_to_connected_clients(users: Members) -> None:
     with client_at(users.leader().port) as admin, Wire(users.follower().port) as wire:
         wire.call("AUTH", "alice", "secret")

@@ -22,7 +22,7 @@ from tenure._redis.commands.own_clients cimport call_envelope, withdraw
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.clock cimport clock_now_ns
 from tenure._core.fence cimport fence
-from tenure._host.forwarder cimport NUMBERED, ONCE, REPEATABLE, Envelope, forwarder_submit_in_line
+from tenure._host.forwarder cimport AWAIT_APPLY, NUMBERED, ONCE, REPEATABLE, Envelope, forwarder_submit_in_line
 from tenure._host.member cimport (
     OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_OK, OUTCOME_UNKNOWN, member_read_batch,
 )
@@ -31,7 +31,7 @@ from tenure._host.waiter cimport CLAIM_GIVEN_UP, CLAIM_OPEN, Caller, Completion
 from tenure._raft.types cimport (
     ERR_MEMORY, ERR_NO_LEADER, ERR_NOT_LEADER, ERR_STEPPED_DOWN, ERR_TRANSFER, LEADER, NO_MEMBER, OK,
 )
-from tenure._redis.call cimport FLAG_DEDUPLICATED, FLAG_SHOWS_USE
+from tenure._redis.call cimport FLAG_ADMIN, FLAG_DEDUPLICATED, FLAG_SHOWS_USE
 from tenure._redis.connections.polls cimport poll_finish, poll_park, polls_release, polls_step
 from tenure._redis.connections.types cimport (
     OP_IS_FANOUT, OP_IS_POLL, OP_IS_WRITE, OP_LISTED, Client, OpChain, OpList, ReadBatch, chain_add, count_abandoned,
@@ -243,6 +243,8 @@ cdef void begin_write(Front* f, Op* op) noexcept nogil:
         flags |= NUMBERED
     if not op.blocks and op.held_bytes >= MAX_KEPT:
         flags = 0
+    if op.command.flags & FLAG_ADMIN:
+        flags |= AWAIT_APPLY                              # AUTH, ACL and CONFIG GET read this member's state without a fence
     if op.blocks and count_abandoned(&op.abandoned):
         op.completion.claim = CLAIM_GIVEN_UP
     op.outstanding = True
