@@ -58,29 +58,22 @@ def test_acquire_and_release_and_who_holds_it(store):
     assert asyncio.run(use(store.aio.lock("export"))) is None
 
 
-def test_the_end_of_a_block_releases_a_lock_that_was_released_and_acquired_inside_it(store):
-    with store.lock("export") as lock:
+def test_a_lock_that_is_acquired_again_inside_its_block_stays_held_with_a_warning(store, caplog):
+    lock = store.lock("export", ttl=HOUR)
+    with lock:
         lock.release()
-        assert lock.owner() is None
-        assert lock.acquire().owner().token == lock.token
-    assert lock.owner() is None
-
-    async def use(lock):
-        async with lock:
-            await lock.release()
-            await lock.acquire()
-        return await lock.owner()
-
-    assert asyncio.run(use(store.aio.lock("export"))) is None
-
-
-def test_the_end_of_a_released_block_leaves_the_lock_to_another_thread(store):
-    with ThreadPoolExecutor(1) as pool:
-        with store.lock("export", ttl=HOUR) as lock:
-            lock.release()
-            pool.submit(lock.acquire).result()
-        assert lock.owner().token == lock.token
-        pool.submit(lock.release).result()
+        lock.acquire().release()
+    with ThreadPoolExecutor(1) as pool, lock:
+        lock.release()
+        pool.submit(lock.acquire).result()
+    lock.release()
+    assert "stays held" not in caplog.text
+    with lock:
+        lock.release()
+        lock.acquire()
+    assert "'export' stays held after its `with`" in caplog.text
+    assert lock.owner().token == lock.token
+    lock.release()
     assert lock.owner() is None
 
 

@@ -121,9 +121,9 @@ class Block:
         """Whether the block began with `acquire` or the like, and not with a `with` that can be re-entered."""
         return self._token is None
 
-    def continues(self, earlier: Block) -> bool:
-        """Whether the thread or task of `earlier` has released the lock, and begun this block with `acquire`."""
-        return self.was_acquired() and self.caller.is_like(earlier.caller)
+    def continues(self, earlier: Block | None) -> bool:
+        """Whether this block is open, and the thread or task of `earlier` has begun it with `acquire`."""
+        return earlier is not None and self.was_acquired() and self.is_open() and self.caller.is_like(earlier.caller)
 
     def has_inside(self, caller: Caller) -> bool:
         """Whether `caller` runs inside this block: in the same thread, task and `contextvars` context as its `with`."""

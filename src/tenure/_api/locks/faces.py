@@ -44,6 +44,7 @@ L = TypeVar("L", Loss, AsyncLoss)
 P = ParamSpec("P")
 R = TypeVar("R")
 
+ACQUIRED_INSIDE = "stays held after its `with`, because it was acquired again inside: call `release` for that `acquire`"
 BLOCKS_ITS_HOLDER = "waiting for this lock would block the thread that its holder needs: use `async with aio.lock(...)`"
 LEAVING_S = 3.0  # how long a caller waits for its release; the background thread goes on after that
 NOT_HELD = "this lock object is not held: call `release` once for each `acquire`"
@@ -176,11 +177,12 @@ class LockObject(Generic[L]):
         claim = self._latest()
         if claim is None or not claim.here[0]:  # the parent process keeps an inherited one
             return None
-        # An entry has no block if a subclass has called `__enter__`.
-        if entry is not None and (entry.block is None or claim.block.continues(entry.block)):
+        if entry is not None and entry.block is None:  # a subclass has called `__enter__`
             entry.exit, entry = None, None
         if is_last := claim.block.remove(entry):
             claim.end()
+        elif entry is not None and claim.block.continues(entry.block):
+            logger.warning("%s %s", self._terms, ACQUIRED_INSIDE)
         if entry is not None:
             entry.exit = None  # its callback would wake the background thread
         return claim if is_last else None
@@ -260,7 +262,8 @@ class Lock(LockObject[Loss]):
         In an outage it returns after at most 3 s without an error, and the background thread completes the release.
 
         Inside `with`, it releases the lock at once, unless an outer `with` still holds it. The end of the block then
-        releases the lock only if the same thread or task has acquired it again.
+        releases nothing. So a lock that is acquired again inside the block needs a `release` of its own, and a
+        warning says so.
 
         Raises:
             InvalidArgument: this object was not acquired, or was released already.
