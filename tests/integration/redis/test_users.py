@@ -172,6 +172,9 @@ def test_a_follower_shows_its_clients_changes_of_users_and_settings_at_once(user
             for policy in ("allkeys-lru", "noeviction"):
                 wire.pipeline(f"CONFIG SET maxmemory-policy {policy}; CONFIG GET maxmemory-policy")
                 assert [wire.reply(), wire.reply()] == [Status(b"OK"), [b"maxmemory-policy", policy.encode()]]
+            for limit in (2**30, 0):
+                replies = wire.run(f"MULTI; CONFIG SET maxmemory {limit}; CONFIG GET maxmemory; EXEC")
+                assert replies[-1] == [Status(b"OK"), [b"maxmemory", b"%d" % limit]]
 
 
 def test_revoked_rights_apply_to_connected_clients(users: Members) -> None:

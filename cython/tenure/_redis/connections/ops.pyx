@@ -243,7 +243,7 @@ cdef void begin_write(Front* f, Op* op) noexcept nogil:
         flags |= NUMBERED
     if not op.blocks and op.held_bytes >= MAX_KEPT:
         flags = 0
-    if op.command.flags & FLAG_ADMIN:
+    if op.command.flags & FLAG_ADMIN or op.configures:
         flags |= AWAIT_APPLY                              # AUTH, ACL and CONFIG GET read this member's state without a fence
     if op.blocks and count_abandoned(&op.abandoned):
         op.completion.claim = CLAIM_GIVEN_UP

@@ -119,6 +119,7 @@ cdef bint collect(ClientSide* s, Client* c, const Command* command, const Key* a
         enough = put_part_of(&t.parts, c, t.database, arguments, count) and enqueue(
             s, t, command, arguments, count if may_cache(c, command) else 0)
     elif used:
+        t.configures = True
         enough = put_command_part(&t.parts, 0, words, used) and enqueue(s, t, command, NULL, 0)
     else:
         enough = defer(s, t, command, arguments, count)
@@ -220,6 +221,7 @@ cdef bint submit(ClientSide* s, Client* c, const Command* command, Transaction* 
         blob_release(request)
         return False
     op.marked = marked
+    op.configures = t.configures
     op.finish = finish_exec if command.session == SESSION_EXEC else finish_marked
     op.arguments = t.parts_count
     op.queued = t.queued

@@ -94,6 +94,7 @@ cdef struct Op:
     uint32_t database
     bint unheard                    # its client wants no reply
     bint is_watch                   # its answer holds the versions that the next EXEC checks
+    bint configures                 # an EXEC with CONFIG SET
     bint blocks                     # it may block without a deadline, and its client's later commands wait
     uint32_t abandoned              # ... its client is gone; set by the client side while the op side has it
     uint32_t seat                   # its client's slot, which identifies the requests of one connection
@@ -160,6 +161,7 @@ cdef struct Transaction:
     bint broken                     # something was refused since
     bint writes                     # a queued command may change the store
     bint defers                     # a queued command concerns the connection
+    bint configures                 # a queued command changes a setting of the group
     bint subscribes                 # a queued command may subscribe
     Op* finishing                   # an EXEC that `defers` and is under way: later commands wait for it
     uint32_t database               # of the next queued command
@@ -172,7 +174,7 @@ cdef struct Transaction:
     Vec[char] missed                # news since an EXEC that `subscribes` left
 
 cdef inline void forget_parts(Transaction* t) noexcept nogil:
-    t.open = t.broken = t.writes = t.defers = t.subscribes = False
+    t.open = t.broken = t.writes = t.defers = t.configures = t.subscribes = False
     t.parts_count = 0
     t.parts.release()
     t.queued.release()
