@@ -649,4 +649,8 @@ def let_syncs_go() -> None:
 
 def calls() -> dict[str, int]:
     """How often each kind of operation was called since `configure`."""
-    return {name: injected_errors[<int> kind].calls for name, kind in KIND_NAMES.items()}
+    cdef InjectedError counted[<int> KINDS]
+    faults_lock()
+    memcpy(counted, injected_errors, sizeof(counted))
+    faults_unlock()
+    return {name: counted[<int> kind].calls for name, kind in KIND_NAMES.items()}
