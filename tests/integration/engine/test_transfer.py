@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import random
 import shutil
+import threading
 from dataclasses import replace
 from functools import partial
 
@@ -30,6 +31,22 @@ class Link:
     def __init__(self, cluster):
         self.cluster, self.folder = cluster, cluster.directory / str(BEHIND)
         self.directions = [cluster.network.directions[id, BEHIND] for id in (1, 2)]
+        self._turn = threading.Lock()  # or a proxy's thread could cut the link for an earlier part after it is healed
+        self._is_enough = lambda: False
+        for direction in self.directions:
+            direction.change = partial(self._cut_if_enough, direction)
+
+    def _cut_if_enough(self, direction, data):
+        with self._turn:
+            if self._is_enough():
+                direction.cut()
+        return data
+
+    def _pass_until(self, is_enough):
+        with self._turn:
+            self._is_enough = is_enough
+            for direction in self.directions:
+                direction.heal()
 
     @property
     def forwarded_bytes(self):
@@ -52,21 +69,12 @@ class Link:
                         return path.name
             return None
 
-        def cut_when_received(direction, data):
-            if received():
-                direction.cut()
-            return data
-
-        for direction in self.directions:
-            direction.change = partial(cut_when_received, direction)
-            direction.heal()
+        self._pass_until(received)
         self.cluster.start_all()
         return wait_until(received, "a part of a file is received")
 
     def pass_all(self):
-        for direction in self.directions:
-            direction.change = lambda data: data
-            direction.heal()
+        self._pass_until(lambda: False)
 
     def hang_up(self):
         self.cluster.network.drop((1, BEHIND), (2, BEHIND))

@@ -174,8 +174,9 @@ def test_a_property_that_switches_greenlets_brings_no_former_values_back(tmp_pat
 
 def test_a_child_without_fork_hooks_does_not_show_its_parents_values(addresses):
     program = """
-        import ctypes
+        import ctypes, sys
         from dataclasses import make_dataclass
+        sys.setswitchinterval(1000)  # if a thread asked for the GIL during the fork, the child would wait for it
         store.json["app/n"] = 1
         settings = store.settings("app/", make_dataclass("Model", [("n", int, 0)]))
         assert settings.n == 1
