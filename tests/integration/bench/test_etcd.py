@@ -66,6 +66,7 @@ def only(installed, tmp_path, monkeypatch):
         if etcd_script is not None:
             (directory / "etcd").write_text(etcd_script.format(etcd=installed["etcd"]))
             (directory / "etcd").chmod(0o755)
+            monkeypatch.delenv("LD_PRELOAD", raising=False)  # a shell crashes with ThreadSanitizer's library
         monkeypatch.setenv("PATH", str(directory))
 
     return keep

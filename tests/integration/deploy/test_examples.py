@@ -182,6 +182,7 @@ def check(names: Names, example, scheme: str) -> None:
         wait_until(have_one_leader)
 
 
+@pytest.mark.uninstrumented  # a pod begins in a shell
 @own_names
 def test_the_pods_of_the_manifest_find_each_other(names: Names) -> None:
     check(names, pods, "https")

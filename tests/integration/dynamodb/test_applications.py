@@ -1,7 +1,6 @@
 """Programs that keep something in DynamoDB: unmodified, as their users run them."""
 
 import json
-import os
 import shutil
 import subprocess
 import warnings
@@ -14,6 +13,7 @@ from flask import Flask, session
 from flask_session import Session
 from python_dynamodb_lock.python_dynamodb_lock import DynamoDBLockClient, DynamoDBLockError
 from tests.harness.waiting import HANG_S
+from tests.integration.cli.processes import plain
 
 from .small_s3 import small_s3
 
@@ -38,7 +38,7 @@ def test_the_aws_command_line(server):
     def run(operation, *arguments, refused=False):
         done = subprocess.run(
             [aws, "--endpoint-url", server.url, "--output", "json", "dynamodb", operation, *arguments],
-            env={**os.environ, **ENVIRONMENT},
+            env={**plain(), **ENVIRONMENT},
             capture_output=True,
             text=True,
             timeout=HANG_S,
@@ -89,7 +89,7 @@ def test_the_lock_of_terraforms_state(resource, server, tmp_path):
             return subprocess.run(
                 [terraform, *arguments, "-no-color", "-input=false"],
                 cwd=tmp_path,
-                env={**os.environ, **ENVIRONMENT, "CHECKPOINT_DISABLE": "1"},
+                env={**plain(), **ENVIRONMENT, "CHECKPOINT_DISABLE": "1"},
                 capture_output=True,
                 text=True,
                 timeout=HANG_S,

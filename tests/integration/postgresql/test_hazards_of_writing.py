@@ -80,6 +80,7 @@ def test_p01_nor_does_one_that_stops_inside_a_statement_with_megabytes_of_posts(
     assert connections(store) == 1
 
 
+@pytest.mark.uninstrumented  # there, processor time outweighs the distances
 @pytest.mark.parametrize("size", [10, 100_000])
 def test_p02_a_distant_instance_gets_its_turn(site, monkeypatch, broken, size):
     """A write takes two round trips for all. So one of four that is three times as far away makes a tenth of them."""

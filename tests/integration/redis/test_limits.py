@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_port
-from tests.harness.timing import STABLE
+from tests.harness.timing import NO_ELECTIONS, STABLE
 from tests.harness.waiting import HANG_S
 from tests.harness.wire import Error, Status, Wire
 
@@ -60,7 +60,7 @@ def test_a_full_store_says_so_to_python(tmp_path: Path):
 def test_a_value_of_the_largest_size_can_be_read_at_every_member(tmp_path: Path):
     value = os.urandom(LARGEST)
     with (
-        clusters.cluster(tmp_path, 3) as made,
+        clusters.cluster(tmp_path, 3, NO_ELECTIONS) as made,  # under a sanitizer, one copy stalls a loop for long
         Wire(made.leader().port) as leader,
         Wire(made.follower().port) as follower,
     ):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import shutil
 import subprocess
 from pathlib import Path
@@ -16,6 +15,7 @@ from tests.harness.processes import Process
 from tests.harness.timing import FAILOVER, SHORT_PROMISES, STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Status, Wire, encode
+from tests.integration.cli.processes import plain
 
 import tenure
 
@@ -246,7 +246,7 @@ def test_an_opened_store_is_found_by_the_name_of_its_cluster(tmp_path: Path) -> 
 def node_modules() -> str:
     """Where packages for all of Node's programs are."""
     npm = shutil.which("npm")
-    return "" if npm is None else subprocess.check_output([npm, "root", "-g"], text=True).strip()
+    return "" if npm is None else subprocess.check_output([npm, "root", "-g"], env=plain(), text=True).strip()
 
 
 def command_of(program: str) -> list[str]:
@@ -263,7 +263,7 @@ def command_of(program: str) -> list[str]:
 
 
 def environment() -> dict[str, str]:
-    return {**os.environ, "NODE_PATH": node_modules()}
+    return {**plain(), "NODE_PATH": node_modules()}
 
 
 @pytest.mark.parametrize("program", ["ioredis.js", "node_redis.js", "redis_rb.rb"])

@@ -20,7 +20,8 @@ import tenure
 from tenure.engine import State
 from tenure.errors import InvalidArgument
 
-SERVER = ["sh", "-c", '"$@"; exec sleep 3600', "sh"]  # the parent of one worker, which it outlives
+# The parent of one worker, which it outlives. A shell crashes with a sanitizer's library, so only the worker gets it.
+SERVER = ["env", "LD_PRELOAD=", "sh", "-c", 'LD_PRELOAD="$0" "$@"; exec sleep 3600', os.environ.get("LD_PRELOAD", "")]
 OPEN = "store = tenure.open(directory, shared=True, keeper=True); store.holder_pid"
 APPLICATION = """
 import os
