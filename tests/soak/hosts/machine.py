@@ -22,12 +22,18 @@ if TYPE_CHECKING:
 
 DISK_BYTES = 32 << 20
 DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+# The C library's fork would skip the hooks too. But beside a thread that waits for the GIL, it makes the child hang.
+WITHOUT_FORK_HOOKS = """
+import os, runpy
+os.register_at_fork = lambda **hooks: None
+runpy.run_module("tests.soak.hosts.service", run_name="__main__")
+"""
 
 
 def launch(folder: Path, **given: Any) -> Process:
     """Start a process of `service.py`."""
     return Process(
-        [sys.executable, "-m", "tests.soak.hosts.service", json.dumps(given | {"folder": str(folder)})],
+        [sys.executable, "-c", WITHOUT_FORK_HOOKS, json.dumps(given | {"folder": str(folder)})],
         log=folder / f"{given['name']}.log",
         cwd=ROOT,
         env=os.environ | {"PYTHONPATH": f"{PACKAGES}:{ROOT}"},

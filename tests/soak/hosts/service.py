@@ -1,7 +1,7 @@
 """The processes of a service. `campaign.py` runs this module, with one JSON object as its argument.
 
     holder      opens the shared store first, and makes no calls, so that it may be killed
-    attached    attaches, and forks workers as C code does: no hook of Python's runs
+    attached    attaches, and forks workers; no fork hook runs, since `machine.launch` lets none be registered
     connected   connects through relays that delay and duplicate writes, and forks workers in the same way
 
 Workers record their calls, and end once a file named after their service says so.
@@ -10,7 +10,6 @@ Workers record their calls, and end once a file named after their service says s
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import itertools
 import json
 import os
@@ -115,7 +114,7 @@ def work_connected(inherited: Any, addresses: list[str], diary: Diary, source: r
 def fork_workers(given: dict[str, Any], store: Any, work: Callable[[Diary, random.Random], None]) -> int:
     children = []
     for number in range(WORKERS):
-        if (child := ctypes.PyDLL(None).fork()) == 0:
+        if (child := os.fork()) == 0:
             status = 1
             try:
                 die_with_the_parent(given["lifetime_s"])
