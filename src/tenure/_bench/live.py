@@ -34,6 +34,7 @@ __all__ = ["KEY_SPACE", "LiveCluster"]
 KEY_SPACE = 100_000
 PREPARED = 4096
 START_LIMIT_S = 15.0
+STALL_LIMIT_S = 10.0  # with the default, a sync of over a second ends the term, and the calls under way fail
 
 Reads = Literal["lease", "everywhere"]
 
@@ -62,7 +63,7 @@ class LiveMember:
             member_id=member_id,
             members=members,
             redis="127.0.0.1:0",
-            config=Config(secret_file=secret_file, busy_poll_s=busy_poll_s, reads=reads),
+            config=Config(secret_file=secret_file, busy_poll_s=busy_poll_s, reads=reads, stall_limit_s=STALL_LIMIT_S),
             groups=groups,
         )
         self.coordinator = Coordinator(self.engine)
