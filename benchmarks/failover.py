@@ -182,15 +182,15 @@ class Trial:
             "old": old.id,
             "new": new,
             "took_ms": took_ms,
-            "write_ms": longest_ms(sorted(ns for one in writes for ns in one), to_ns),
-            "lease_read_ms": longest_ms(reads, to_ns),
-            "slowest_client_ms": max(longest_ms(one, to_ns) for one in writes),
+            "write_ms": longest_ms(sorted(ns for one in writes for ns in one), from_ns, to_ns),
+            "lease_read_ms": longest_ms(reads, from_ns, to_ns),
+            "slowest_client_ms": max(longest_ms(one, from_ns, to_ns) for one in writes),
         }
 
 
-def longest_ms(instants: list[int], to_ns: int) -> float:
-    """The longest time without an answer."""
-    return max(later - earlier for earlier, later in pairwise([*instants, to_ns])) / 1e6
+def longest_ms(instants: list[int], from_ns: int, to_ns: int) -> float:
+    """The longest time without an answer: the whole interval if it has none."""
+    return max(later - earlier for earlier, later in pairwise([*(instants or [from_ns]), to_ns])) / 1e6
 
 
 def elected(member: Member) -> tuple[int, int]:

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import math
 import sys
 import tempfile
 import time
@@ -217,8 +218,9 @@ def laggard(plan: Plan, directory: Path, say: Any = print) -> dict[str, Any]:
         f"  {'leader, milliseconds':22}{'write p50':>10}{'p99':>8}{'max':>8}"
         f"{'lease read p50':>16}{'p99':>8}{'max':>8}{'calls':>16}"
     )
+    unanswered = dict.fromkeys(("p50", "p99", "max"), math.nan)  # a stall can outlast a short window
     for row in rows:
-        writes, reads = row["writes"], row["reads"]
+        writes, reads = unanswered | row["writes"], unanswered | row["reads"]
         say(
             f"  {row['when']:22}{writes['p50']:>10.2f}{writes['p99']:>8.2f}{writes['max']:>8.1f}"
             f"{reads['p50']:>16.3f}{reads['p99']:>8.3f}{reads['max']:>8.1f}{writes['count']:>9} + {reads['count']}"
