@@ -19,6 +19,7 @@ pytestmark = pytest.mark.undisturbed("a benchmark measures time")
 
 FIELDS = {"name", "value", "unit", "reference", "ratio", "goal", "met"}
 SAMPLE_FIELDS = {"n", "min", "p50", "p90", "p99", "p99.9", "max"}
+ROUNDING = 0.0001  # the report has four decimals
 SENTENCE = re.compile(r"(ratio|value) (<=|>=) ([\d.]+)")
 
 
@@ -89,15 +90,16 @@ def test_ratio_and_result_follow_from_the_numbers(findings):
         if finding["reference"] is None:
             assert finding["ratio"] is None
         elif finding["turns"]:
-            assert finding["ratio"] == pytest.approx(median(finding["turns"]), rel=0.01)
+            assert finding["ratio"] == pytest.approx(median(finding["turns"]), rel=0.01, abs=ROUNDING)
         else:
-            assert finding["ratio"] == pytest.approx(finding["value"] / finding["reference"], rel=0.01)
+            assert finding["ratio"] == pytest.approx(finding["value"] / finding["reference"], rel=0.01, abs=ROUNDING)
         for goal, met in ((finding["goal"], finding["met"]), (finding["floor"], finding["floor_met"])):
             if goal is None:
                 assert met is None
                 continue
             of, sign, bound = SENTENCE.fullmatch(goal).groups()
-            assert met == (finding[of] <= float(bound) if sign == "<=" else finding[of] >= float(bound))
+            if abs(finding[of] - float(bound)) > ROUNDING:
+                assert met == (finding[of] <= float(bound) if sign == "<=" else finding[of] >= float(bound))
             checked += 1
     assert checked >= 10
 

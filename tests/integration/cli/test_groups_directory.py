@@ -40,9 +40,10 @@ def test_a_backup_of_a_directory_has_all_its_groups(tmp_path):
         refusal = run("backup", tmp_path / "saved", "--url", tmp_path / "old/1", exit_code=1)
         assert "use --admin" in refusal
         assert "shared=True" not in refusal
-    assert "with 3 groups" in run("backup", tmp_path / "saved", "--url", tmp_path / "old/1", "--timeout", 60)
+    longest = ("--timeout", 60)  # that `backup` accepts
+    assert "with 3 groups" in run("backup", tmp_path / "saved", "--url", tmp_path / "old/1", *longest)
     run("restore", tmp_path / "saved", tmp_path / "new/1")
-    run("backup", tmp_path / "again", "--url", tmp_path / "new/1", "--timeout", 60)
+    run("backup", tmp_path / "again", "--url", tmp_path / "new/1", *longest)
     with LocalCluster(1, groups=3, directory=tmp_path / "new") as cluster:
         assert dict(ShardedCoordinator.over(cluster.engines[1]).kv.items()) == KEYS
 

@@ -24,7 +24,8 @@ DISK_BYTES = 32 << 20
 DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 # The C library's fork would skip the hooks too. But beside a thread that waits for the GIL, it makes the child hang.
 WITHOUT_FORK_HOOKS = """
-import os, runpy
+import os, runpy, warnings
+warnings.filterwarnings("ignore", ".*multi-threaded", DeprecationWarning)
 os.register_at_fork = lambda **hooks: None
 runpy.run_module("tests.soak.hosts.service", run_name="__main__")
 """

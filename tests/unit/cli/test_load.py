@@ -135,7 +135,7 @@ class FakeGroup:
 def exercised(group: FakeGroup) -> dict:
     exerciser = Exerciser(group, group, rate=2000)
     try:
-        wait_until(lambda: sum(exerciser.report()["fences"].values()) >= 100)
+        wait_until(lambda: sum((exerciser.report()["fences"] | {"stale": 0}).values()) >= 100)
         return exerciser.report()
     finally:
         exerciser.close()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import gc
 import os
 import socket
 import time
@@ -410,6 +411,7 @@ def descriptors() -> dict[int, bool]:
 
 
 def test_every_descriptor_is_closed_on_exec_and_at_the_end() -> None:
+    gc.collect()  # or an earlier test's socket could close meanwhile, and its number be used again
     before = descriptors()
     one, two = endpoint(1), endpoint(2)
     mesh(one, two)
