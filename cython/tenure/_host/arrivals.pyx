@@ -25,7 +25,7 @@ from tenure._host.timekeeper cimport timekeeper_catch_up
 from tenure._net.handshake cimport Refused
 from tenure._net.transport cimport PeerStatistics, TransportCallbacks, TransportConfig, transport_open, transport_statistics
 from tenure._raft.membership_status cimport raft_acknowledged_by
-from tenure._raft.raft cimport raft_report_unreachable
+from tenure._raft.raft cimport raft_read_index, raft_report_unreachable
 from tenure._raft.types cimport MSG_SNAP, Message
 
 
@@ -49,6 +49,22 @@ cdef void unreachable(void* context, uint64_t peer) noexcept nogil:
         forwarder_unreachable(host.replicas.data[i].forwarder, peer)
 
 
+cdef void resend_reads(Host* host, uint64_t peer) noexcept nogil:
+    """Ask `peer` again for the unconfirmed reads of the groups that it leads: a request or an answer may have been lost.
+
+    A read keeps its id. Both requests were sent after the read began, so the answer to either confirms it.
+    """
+    cdef Member* m
+    cdef size_t i, k
+    for i in range(host.replicas.size):
+        m = host.replicas.data[i].member
+        if m.raft.lead == peer and peer != m.id:
+            for k in range(m.reads.size):
+                if not m.reads.data[k].confirmed:
+                    raft_read_index(m.raft, m.reads.data[k].read_id, m.raft.now_ns)
+                    host.replicas.data[i].awake = True
+
+
 cdef void deliver_data(void* context, uint64_t peer, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil:
     cdef Host* host = <Host*>context
     cdef Replica* r = NULL
@@ -68,6 +84,7 @@ cdef void deliver_data(void* context, uint64_t peer, uint32_t kind, const char* 
             shared_reads_arrived(r.member, bytes, size)
     elif kind == DATA_ROSTER:
         greeted(host, peer, bytes, size, False)
+        resend_reads(host, peer)    # each new connection from a peer begins with its greeting
     elif kind == DATA_IDENTITY:
         identity_assigned(&host.identity, bytes, size)
     elif kind >= FIRST_FRONT_DATA:
@@ -85,6 +102,7 @@ cdef void connected(void* context, uint64_t peer) noexcept nogil:
     cdef uint32_t i
     peer_info_reached(&host.peer_infos, peer)
     links_greet(&host.peer_links, &host.peer_infos, own_member(host), host.transport, peer)
+    resend_reads(host, peer)
     for i in range(host.fronts_count):
         host.fronts[i].reached(host.fronts[i].self, peer)
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 import os
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import replace
 
 import pytest
+from tests.harness.network import Network
 from tests.harness.speed import took_less
-from tests.harness.timing import STABLE
+from tests.harness.timing import NO_ELECTIONS, STABLE
 from tests.harness.waiting import HANG_S
 
 from tenure.engine._runtime.outcome import Code
@@ -48,6 +50,19 @@ def test_an_attempt_that_a_stalled_member_never_began_is_repeated(one, monkeypat
     monkeypatch.setattr(engine._calls, "call", lambda *given: outcomes.pop() if outcomes else call(*given))
     assert engine.linearizable_read(timeout=HANG_S) >= 1
     assert not outcomes
+
+
+@pytest.mark.parametrize("link", [(2, 1), (1, 2)], ids=["request", "answer"])
+def test_a_read_that_was_lost_with_a_connection_waits_for_no_election_timeout(clusters, link):
+    with Network() as network, ThreadPoolExecutor() as pool:
+        follower = clusters(3, config=NO_ELECTIONS, network=network).engines[2]
+        follower.linearizable_read()
+        network.cut(link)
+        reading = pool.submit(follower.linearizable_read)
+        assert not wait([reading], 0.3).done
+        network.drop(link)
+        network.heal()
+        assert reading.result() >= 1
 
 
 def test_a_read_without_a_leader_is_confirmed_once_there_is_one(clusters):
