@@ -11,6 +11,7 @@ import textwrap
 import threading
 import time
 import weakref
+from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_addresses
@@ -183,7 +184,11 @@ def test_an_engine_that_was_forgotten_is_closed_and_its_directory_free(one, capl
 def test_no_thread_and_no_descriptor_is_left(clusters):
     def in_use():
         gc.collect()
-        return {thread.id for thread in threads_of()}, len(os.listdir("/proc/self/fd"))  # noqa: PTH208
+        descriptors = set()
+        for link in Path("/proc/self/fd").iterdir():
+            with contextlib.suppress(FileNotFoundError):  # that of the listing itself
+                descriptors.add((link.name, link.readlink()))
+        return {thread.id for thread in threads_of()}, descriptors
 
     def round_trip():
         cluster = clusters(3)

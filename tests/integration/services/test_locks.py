@@ -77,6 +77,19 @@ def test_a_lock_that_is_acquired_again_inside_its_block_stays_held_with_a_warnin
     assert lock.owner() is None
 
 
+def test_an_asyncio_lock_that_is_acquired_again_inside_its_block_stays_held_with_a_warning(store, caplog):
+    async def use(lock):
+        async with lock:
+            await lock.release()
+            await lock.acquire()
+        assert "'export' stays held after its `with`" in caplog.text
+        assert (await lock.owner()).token == lock.token
+        await lock.release()
+        return await lock.owner()
+
+    assert asyncio.run(use(store.aio.lock("export", ttl=HOUR))) is None
+
+
 def test_a_lock_as_a_decorator(store):
     @store.lock("export")
     def holder(extra):

@@ -41,6 +41,7 @@ class Service(contextlib.ExitStack):
         self.peers, self.redis = addresses[:3], addresses[3:]
         self.directory = directory
         self.daily_at = datetime.now(ZoneInfo("Asia/Kolkata")).replace(microsecond=0) + timedelta(seconds=15)
+        self.yearly = f"0 0 1 {(self.daily_at + timedelta(days=180)).month} *"  # never due during the test
         self.workers = {}
         self.stopped_at = {}  # by pid
         self._events = defaultdict(list)
@@ -49,7 +50,7 @@ class Service(contextlib.ExitStack):
     def start(self, id):
         worker = [sys.executable, Path(__file__).with_name("worker.py")]
         arguments = [f"{self.daily_at:%X}", self.directory / str(id), str(id), ",".join(self.redis), *self.peers]
-        options = {"stdin": subprocess.PIPE, "env": environment() | {"HANG_S": str(HANG_S)}}
+        options = {"stdin": subprocess.PIPE, "env": environment() | {"HANG_S": str(HANG_S), "YEARLY": self.yearly}}
         with (self.directory / "events").open("ab") as events:
             self.workers[id] = [
                 self.enter_context(

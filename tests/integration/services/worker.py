@@ -22,7 +22,7 @@ HANG_S = float(os.environ["HANG_S"])
 EXACT_LIMIT = 5
 PAUSE_S = 0.02
 TICK = timedelta(seconds=1)
-YEARLY = "0 0 1 1 *"
+YEARLY = os.environ["YEARLY"]
 
 
 # The models report from the thread that builds them, since the request loop may be waiting for a write.
