@@ -28,6 +28,7 @@ from .scene import Scene
 from .templates import CONNECTIONS, FLUSH
 
 ARCHIVE = 9
+CACHED = 15  # the default database of `store.cached`
 ITEMS = "DynamoDB"
 ARCHIVED_KEYS = 50  # of one scene
 
@@ -81,6 +82,8 @@ class Walk:
             self.client = stack.enter_context(tenure.connect(leader.engine.redis_address, timeout=HANG_S))
             self.theirs.run("FLUSHALL; FUNCTION FLUSH")
             self.play(f"{seed}/flush", FLUSH)
+            if not leader.engine.config.evictable_databases:  # `cached` would make its own database evictable
+                assert self.wires[0].call("TENURE.EVICTABLE", CACHED, "NO") == b"OK"
             self.wires[0].call("CONFIG", "SET", "notify-keyspace-events", "KEA" * with_events)
             for commands in ("HELLO 3; CLIENT TRACKING ON BCAST; PSUBSCRIBE *", "MONITOR") * with_events:
                 stack.enter_context(listening(self.stores[1], commands))
