@@ -119,6 +119,7 @@ def fail_over(cluster, load, sums):
 
 @pytest.mark.parametrize("reads", ["lease", "everywhere"])
 @pytest.mark.parametrize(("rounds", "sums"), [(2, 4_000), pytest.param(10, 100_000, marks=pytest.mark.release)])
+@pytest.mark.timeout(900)  # the long form has 25 times as many sums
 def test_no_sum_is_wrong_or_stale(clusters, reads, rounds, sums):
     config = without_sync(dataclasses.replace(SHORT_PROMISES, reads=reads, snapshot_every=SNAPSHOT_EVERY))
     cluster = clusters(3, machine=Bank, config=config)
