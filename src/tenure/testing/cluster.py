@@ -99,15 +99,17 @@ class Cluster:
         """Have the first member stand for election at once, and again while the others do not hear it yet."""
         first = self.engines[1]
         until = time.monotonic() + first.config.call_timeout_s
-        stand_at = 0.0
+        stand_at, pause_s = 0.0, STAND_AGAIN_S
         while waiting := [group for group in first.groups if group.leader is None]:
             now = time.monotonic()
             if now > until:
                 raise Timeout("no member leads")
             if now >= stand_at:
+                if any(group.state is State.CANDIDATE for group in waiting):
+                    pause_s *= 2  # a new campaign discards the votes for the last one, which wait for disks
                 for group in waiting:
                     group._core.call(CAMPAIGN, None, 0, time.monotonic_ns() + round(STAND_AGAIN_S * 1e9))
-                stand_at = now + STAND_AGAIN_S
+                stand_at = now + pause_s
             time.sleep(POLL_S)
         self.wait_for_leader()
 
