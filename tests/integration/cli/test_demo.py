@@ -158,8 +158,9 @@ def test_a_member_that_dies_by_itself_fails_the_demo(tmp_path):
 
 def test_ctrl_c_ends_an_endless_demo_with_its_summary(tmp_path):
     with start_demo("--dir", str(tmp_path)) as demo:
-        for _ in range(2):
-            read_until(demo, "leader=[123]")
+        read_until(demo, "leader=[123]")
+        # The summary fails unless a call of each kind has succeeded. A latency is shown after the first one.
+        read_until(demo, " hits=[1-9].* linearizable_read_p50.* write_p50.* redis_get_p50.* redis_incr_p50")
         demo.send_signal(signal.SIGINT)
         output, _ = demo.communicate(timeout=HANG_S)
     assert demo.returncode == 0, output
