@@ -60,6 +60,8 @@ DATABASE = "postgresql://app@db/shop"  # stands for a new one
 FILE_NAME = re.compile(r"# (\S+\.(?:toml|py))\n")
 # This one rests on batches, so it needs the line that `docs/upgrades.md` names for them.
 WITHOUT_BATCHES = re.compile(r"(class Hasty\(Queue\):\n.*\n\n)(?=    def apply)")
+# A member knows a new user once it has applied the change. A reader types slowly enough; the test reads there first.
+AS_NEW_USER = re.compile(r"^(redis-cli .*) --user reports --pass \S+( GET \S+)$", re.MULTILINE)
 EARLIER = [page for page in released() if not page.endswith(tuple(ELSEWHERE))]
 
 
@@ -134,7 +136,8 @@ def test_console_examples(document, folder):
     if missing:
         pytest.skip(f"needs {missing}")
     environment.pop("LD_PRELOAD", None)
-    output = run(["bash", "-eu", "-o", "pipefail"], "\n".join(typed) + "\n", work, environment)
+    script = AS_NEW_USER.sub(r"\1\2\n\g<0>", "\n".join(typed) + "\n")
+    output = run(["bash", "-eu", "-o", "pipefail"], script, work, environment)
     assert "Traceback" not in output
     if document == "README.md":
         assert re.findall(r"new checkout: (\w+)", output) == ["False", "True"]
