@@ -12,7 +12,7 @@ ROOT = Path(__file__).parents[3]
 RELEASED = Path(__file__).parent / "released"  # by commit, the examples of its documents; see `record_examples.py`
 RELEASES = ROOT / "tests" / "releases.txt"
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)  # no language: nothing to run
-PORT = re.compile(r"\b71\d\d\b")
+PORT = re.compile(r"\b7[12]\d\d\b")
 
 
 @dataclass
