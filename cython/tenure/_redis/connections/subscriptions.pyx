@@ -8,7 +8,7 @@ from libcpp.atomic cimport memory_order_relaxed
 from tenure._net.resp cimport emit_array, emit_bulk, emit_integer, emit_nil, emit_raw, resp_format
 from tenure._net.transport cimport transport_send_data
 from tenure._redis.commands.pubsub cimport TO_ALL_KEYS, TO_CHANNEL, TO_KEY, TO_PATTERN, TO_SHARD
-from tenure._redis.connections.addresses cimport MemberAddress, AddressTable, addresses_in, addresses_of
+from tenure._redis.connections.addresses cimport MemberAddress
 from tenure._redis.connections.subscribers cimport (
     listeners_add, listeners_each, listeners_remove, subscribers_change, subscribers_each, subscribers_forget,
     subscribers_report, subscribers_set, subscribers_trackers,
@@ -459,19 +459,16 @@ cdef void send_counts(Front* f, uint64_t peer, const Vec[char]* counts, bint ane
 
 
 cdef void report_subscribers(Front* f, uint64_t peer) noexcept nogil:
-    cdef const AddressTable* table = addresses_in(f.sides[0].addresses)
-    cdef const MemberAddress* all
+    """Changes go to every peer that got the full counts, also if its address for clients is not known yet."""
     cdef Vec[char] counts
-    cdef uint32_t i
+    cdef size_t i
     memset(&counts, 0, sizeof(counts))
     if subscribers_report(f.subscribers, f.member_id, peer != 0, &counts):
         if peer:
             send_counts(f, peer, &counts, True)
-        elif table != NULL and counts.size:
-            all = addresses_of(table)
-            for i in range(table.count):
-                if all[i].id != table.self_id:
-                    send_counts(f, all[i].id, &counts, False)
+        elif counts.size:
+            for i in range(f.transport.peers.size):
+                send_counts(f, f.transport.peers.data[i].id, &counts, False)
     counts.release()
 
 
