@@ -5,27 +5,29 @@ from libc.string cimport memset
 
 from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
 from tenure._host.divergence cimport DATA_HASHES, divergence_agrees, divergence_group
-from tenure._host.forwarder cimport forwarder_data, forwarder_data_group, forwarder_unreachable
+from tenure._host.forwarder cimport forwarder_data, forwarder_data_group, forwarder_reconnected, forwarder_unreachable
 from tenure._host.front_end cimport FIRST_FRONT_DATA, FrontCalls
 from tenure._host.host_state cimport Host, own_member, replica_of
 from tenure._host.member cimport (
-    OUTCOME_BEGUN_ANEW, OUTCOME_DIVERGED, OUTCOME_UNKNOWN, Member, member_fail, member_receive, member_watch_lease,
+    OUTCOME_BEGUN_ANEW, OUTCOME_DIVERGED, OUTCOME_UNKNOWN, Member, member_fail, member_receive, member_reconnected,
+    member_watch_lease,
 )
 from tenure._host.peers.identity cimport identity_assigned, identity_refused
 from tenure._host.peers.links cimport links_data, links_greet
 from tenure._host.peers.peer_info cimport (
-    DATA_IDENTITY, Greeting, peer_info_greeted, peer_info_reached, peer_info_refused, peer_info_refutes,
-    peer_info_shares_group,
+    DATA_IDENTITY, Greeting, PeerInfo, peer_info_greeted, peer_info_of, peer_info_reached, peer_info_refused,
+    peer_info_refutes, peer_info_shares_group,
 )
 from tenure._host.peers.roster cimport DATA_ROSTER
 from tenure._host.replica cimport Replica
 from tenure._host.shared_reads cimport DATA_READS, shared_reads_arrived, shared_reads_group
 from tenure._host.snapshots.transfer cimport DATA_SNAPSHOT, SnapshotData, transfer_data, transfer_data_group, transfer_hold
 from tenure._host.timekeeper cimport timekeeper_catch_up
+from tenure._net.connections cimport find_peer
 from tenure._net.handshake cimport Refused
 from tenure._net.transport cimport PeerStatistics, TransportCallbacks, TransportConfig, transport_open, transport_statistics
 from tenure._raft.membership_status cimport raft_acknowledged_by
-from tenure._raft.raft cimport raft_read_index, raft_report_unreachable
+from tenure._raft.raft cimport raft_report_unreachable
 from tenure._raft.types cimport MSG_SNAP, Message
 
 
@@ -49,20 +51,21 @@ cdef void unreachable(void* context, uint64_t peer) noexcept nogil:
         forwarder_unreachable(host.replicas.data[i].forwarder, peer)
 
 
-cdef void resend_reads(Host* host, uint64_t peer) noexcept nogil:
-    """Ask `peer` again for the unconfirmed reads of the groups that it leads: a request or an answer may have been lost.
+cdef void reconnected(Host* host, uint64_t peer, bint inbound) noexcept nogil:
+    """A connection to or from this peer has opened. What was sent that way before may be lost."""
+    cdef Replica* r
+    cdef uint32_t group
+    for group in range(host.replicas.size):
+        r = replica_of(host, group)
+        member_reconnected(r.member, peer)
+        if inbound:
+            forwarder_reconnected(r.forwarder, peer)
 
-    A read keeps its id. Both requests were sent after the read began, so the answer to either confirms it.
-    """
-    cdef Member* m
-    cdef size_t i, k
-    for i in range(host.replicas.size):
-        m = host.replicas.data[i].member
-        if m.raft.lead == peer and peer != m.id:
-            for k in range(m.reads.size):
-                if not m.reads.data[k].confirmed:
-                    raft_read_index(m.raft, m.reads.data[k].read_id, m.raft.now_ns)
-                    host.replicas.data[i].awake = True
+
+cdef bint is_first_greeting(Host* host, uint64_t peer) noexcept nogil:
+    """Whether the greeting that has just arrived begins its connection. Only then does the peer count it as open."""
+    cdef const PeerInfo* known = peer_info_of(&host.peer_infos, peer)
+    return known == NULL or known.greeted_ns < find_peer(host.transport, peer).inbound.since_ns
 
 
 cdef void deliver_data(void* context, uint64_t peer, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil:
@@ -83,8 +86,9 @@ cdef void deliver_data(void* context, uint64_t peer, uint32_t kind, const char* 
         if r != NULL:
             shared_reads_arrived(r.member, bytes, size)
     elif kind == DATA_ROSTER:
+        if is_first_greeting(host, peer):
+            reconnected(host, peer, True)
         greeted(host, peer, bytes, size, False)
-        resend_reads(host, peer)    # each new connection from a peer begins with its greeting
     elif kind == DATA_IDENTITY:
         identity_assigned(&host.identity, bytes, size)
     elif kind >= FIRST_FRONT_DATA:
@@ -102,7 +106,7 @@ cdef void connected(void* context, uint64_t peer) noexcept nogil:
     cdef uint32_t i
     peer_info_reached(&host.peer_infos, peer)
     links_greet(&host.peer_links, &host.peer_infos, own_member(host), host.transport, peer)
-    resend_reads(host, peer)
+    reconnected(host, peer, False)
     for i in range(host.fronts_count):
         host.fronts[i].reached(host.fronts[i].self, peer)
 

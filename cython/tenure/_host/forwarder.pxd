@@ -132,3 +132,5 @@ cdef void forwarder_data(Forwarder* f, uint64_t peer, uint32_t kind, const char*
 # The group that a frame is for.
 cdef uint32_t forwarder_data_group(uint32_t kind, const char* bytes, uint32_t size) noexcept nogil
 cdef void forwarder_unreachable(Forwarder* f, uint64_t peer) noexcept nogil
+# The peer's own connection has opened. Its answers on an earlier one may be lost.
+cdef void forwarder_reconnected(Forwarder* f, uint64_t peer) noexcept nogil

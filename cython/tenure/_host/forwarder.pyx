@@ -719,15 +719,24 @@ cdef uint32_t forwarder_data_group(uint32_t kind, const char* bytes, uint32_t si
     return 0
 
 
-cdef void forwarder_unreachable(Forwarder* f, uint64_t peer) noexcept nogil:
-    """What was sent to this peer may be lost, unless only a full queue dropped a message."""
-    cdef PeerStatistics link
+cdef void expire_sent(Forwarder* f, uint64_t peer) noexcept nogil:
+    """Soon stop waiting for this peer's answers. Repeatable commands are then sent again."""
     cdef size_t i
-    if transport_statistics(f.transport, peer, &link) and link.connected:
-        return
     for i in range(f.sent.size if f.sent_count else 0):
         if f.sent.data[i].peer == peer:
             f.sent.data[i].deadline_ns = min(f.sent.data[i].deadline_ns, f.pass_ns + LAST_ANSWERS_NS)
+
+
+cdef void forwarder_reconnected(Forwarder* f, uint64_t peer) noexcept nogil:
+    expire_sent(f, peer)
+
+
+cdef void forwarder_unreachable(Forwarder* f, uint64_t peer) noexcept nogil:
+    """What was sent to this peer may be lost, unless only a full queue dropped a message."""
+    cdef PeerStatistics link
+    if transport_statistics(f.transport, peer, &link) and link.connected:
+        return
+    expire_sent(f, peer)
     give_up_waiting(f, peer, NULL)
 
 

@@ -41,6 +41,8 @@ cdef void member_read(Member* m, const Caller* caller, int64_t now_ns) noexcept 
 # One quorum read on behalf of `count` reads of clients.
 cdef void member_read_batch(Member* m, const Caller* caller, uint64_t count, int64_t now_ns) noexcept nogil
 cdef void member_receive(Member* m, Message* message, int64_t now_ns) noexcept nogil
+# A connection to or from this peer has opened. Repeats the requests for reads and votes that the peer has not answered.
+cdef void member_reconnected(Member* m, uint64_t peer) noexcept nogil
 # Counts a lease that has ended since the last check. Call before handling messages that may renew it.
 cdef void member_watch_lease(Member* m, int64_t now_ns) noexcept nogil
 cdef void member_tick(Member* m, int64_t now_ns, int64_t monotonic_ns, int64_t stall_limit_ns) noexcept nogil

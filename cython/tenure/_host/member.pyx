@@ -37,6 +37,7 @@ from tenure._host.snapshots.transfer cimport transfer_adopt, transfer_release, t
 from tenure._host.waiter cimport Caller, caller_answer
 from tenure._net.transport cimport transport_send
 from tenure._raft.conf_change cimport conf_change_decode
+from tenure._raft.election cimport raft_repeat_vote_request
 from tenure._raft.freshness cimport freshness_note
 from tenure._raft.holding cimport raft_want_grants
 from tenure._raft.lease_rule cimport lease_close_dependents
@@ -299,6 +300,15 @@ cdef void member_receive(Member* m, Message* message, int64_t now_ns) noexcept n
         raft_step(m.raft, message, now_ns)
 
 
+cdef void member_reconnected(Member* m, uint64_t peer) noexcept nogil:
+    """A read keeps its id. Each of its requests was sent after it began, so the answer to any confirms it."""
+    cdef size_t i
+    raft_repeat_vote_request(m.raft, peer)
+    for i in range(m.reads.size if m.raft.lead == peer else 0):
+        if not m.reads.data[i].confirmed:
+            raft_read_index(m.raft, m.reads.data[i].read_id, m.raft.now_ns)
+
+
 cdef void member_watch_lease(Member* m, int64_t now_ns) noexcept nogil:
     history_watch_lease(&m.history, m.gauges, m.raft, m.stalled, now_ns)
 
@@ -427,7 +437,7 @@ cdef void take_reads(Member* m, Ready* ready) noexcept nogil:
         if ready.reads.data[i].read_id == m.python.asked_id and ready.reads.data[i].code == OK:
             m.python.asked_index = ready.reads.data[i].index
         read = read_of(m, ready.reads.data[i].read_id)
-        if read == NULL:
+        if read == NULL or read.confirmed:      # a repeated request may be answered twice
             continue
         if ready.reads.data[i].code == OK:
             read.confirmed = True

@@ -199,6 +199,11 @@ cdef void request_votes(Raft* r, uint64_t id, bint pre) noexcept nogil:
             m.founders = founders_digest(&r.configuration)
 
 
+cdef void raft_repeat_vote_request(Raft* r, uint64_t id) noexcept nogil:
+    if r.failed == OK and r.role == CANDIDATE and id != r.config.id and is_voter(r, id) and not is_founding(r):
+        request_votes(r, id, False)
+
+
 cdef void campaign(Raft* r, bint pre, uint64_t release_term) noexcept nogil:
     cdef size_t i
     if pre:

@@ -61,7 +61,7 @@ cdef int raft_propose_host(Raft* r, Blob* payload, int64_t now_ns) noexcept nogi
 # not be applied to this configuration). Contexts are copied.
 cdef int raft_propose_conf_change(
     Raft* r, const ConfChange* change, int64_t now_ns, uint64_t* index, int32_t* refused) noexcept nogil
-# Answered by a ReadState with this id, OK or not, unless a forwarded request is lost. Ids are never used twice.
+# Answered by a ReadState with this id, OK or not, unless a forwarded request is lost. No other read ever has its id.
 cdef int raft_read_index(Raft* r, uint64_t read_id, int64_t now_ns) noexcept nogil
 cdef int raft_transfer(Raft* r, uint64_t target, int64_t now_ns) noexcept nogil
 # Clears the word for the term, releases the promises to the best follower, steps down: graceful stop, stalled disk.

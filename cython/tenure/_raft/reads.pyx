@@ -7,10 +7,10 @@ was after the heartbeats of n, and of every round before, had been handed out. S
     confirmed = the greatest round that a quorum acknowledged;  a read of round <= confirmed may be answered
 
 and a read may join an open round only until its heartbeats leave (H23). Rounds grow monotonically within a term and a
-read's id is never used twice, so a late acknowledgement cannot confirm a retry (H22). A leader that has not committed an
-entry of its own term does not know what its predecessor acknowledged: reads wait for that, bounded in number (H13). With
-leases on, a remote read is answered only when this leader has applied its index, so that no member reads what the lease
-holder cannot (H12).
+read's id is never given to another read, so a late acknowledgement cannot confirm a later one (H22). A leader that has not
+committed an entry of its own term does not know what its predecessor acknowledged: reads wait for that, bounded in number
+(H13). With leases on, a remote read is answered only when this leader has applied its index, so that no member reads what the
+lease holder cannot (H12).
 """
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t

@@ -3,9 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from tests.harness.network import Network
+from tests.harness.timing import NO_ELECTIONS
+from tests.harness.waiting import wait_until
 
+from tenure.engine import State
 from tenure.errors import InvalidArgument, NotLeader, ProposalRefused
 
 
@@ -44,3 +49,22 @@ def test_a_transfer_to_an_invalid_target_or_from_a_follower_is_refused(three):
             leader.transfer_leadership(target)
     with pytest.raises(NotLeader):
         three.following_engines()[0].transfer_leadership(leader.member_id)
+
+
+@pytest.mark.parametrize("link", [(2, 3), (3, 2)], ids=["request", "answer"])
+def test_a_vote_that_was_lost_with_a_connection_waits_for_no_election_timeout(clusters, link):
+    with Network() as network, ThreadPoolExecutor() as pool:
+        cluster = clusters(3, config=NO_ELECTIONS, network=network)
+        leader, successor, voter = cluster.engines.values()
+        written = leader.propose(b"a=1").index
+        wait_until(lambda: min(successor.applied_index, voter.applied_index) >= written)
+        successor.linearizable_read()  # this request follows its acknowledgement, so the leader has that
+        network.cut((2, 1), link)
+        transfer = pool.submit(leader.transfer_leadership, 2)
+        wait_until(lambda: successor.state is State.CANDIDATE)
+        wait_until(lambda: link == (2, 3) or voter.status().term == successor.status().term)
+        network.drop(link)
+        network.heal(link)
+        wait_until(lambda: successor.state is State.LEADER)
+        network.heal()
+        assert transfer.result() == 2

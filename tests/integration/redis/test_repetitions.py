@@ -71,6 +71,26 @@ def test_a_blocked_copy_takes_nothing_after_its_repetition_has_failed(pair: Pair
     assert pair.direct.run("DEL q; RPUSH q job; LRANGE q 0 -1") == [1, 1, [b"job"]]
 
 
+def test_a_blocked_request_survives_the_end_of_the_leaders_connection(pair: Pair) -> None:
+    pair.forwarded.send(encode("BLPOP", "q", 0))
+    wait_until(lambda: pair.leader.core.gauges()["waiting"] == 1)
+    before = pair.sent()
+    pair.network.drop(pair.answers)
+    wait_until(lambda: pair.sent() > before, "the follower has repeated the request")
+    assert pair.direct.call("RPUSH", "q", "job", "next") == 2
+    assert pair.forwarded.reply() == [b"q", b"job"]
+    assert pair.direct.call("LRANGE", "q", 0, -1) == [b"next"]
+
+
+def test_a_write_whose_answer_is_lost_with_the_leaders_connection_takes_effect_once(pair: Pair) -> None:
+    pair.network.cut(pair.answers)
+    pair.forwarded.send(encode("INCR", "n"))
+    assert wait_until(lambda: pair.direct.call("GET", "n")) == b"1"
+    pair.network.drop(pair.answers)
+    pair.network.heal()
+    assert (pair.forwarded.reply(), pair.direct.call("GET", "n")) == (1, b"1")
+
+
 def test_a_member_marks_the_request_of_a_connected_client(pair: Pair) -> None:
     with pair.first_copy_lost():
         pair.forwarded.send(encode("TENURE.CALL", DELETE))
