@@ -311,6 +311,9 @@ cdef void outcome(
     if is_over or code == ERR_TRANSFER or code == ERR_REMOVED:      # a leader that is about to hand over refuses too
         if take_back(d, is_over):
             return
+    elif code == OUTCOME_GIVEN_UP and not d.here and d.flags & REPEATABLE and not caller_gave_up(&d.caller):
+        if take_back(d, False):                           # the leader cancelled it when its own connection broke
+            return
     elif code == OUTCOME_UNKNOWN and may_repeat(d) and mark_repetition(d) and take_back(d, False):
         return
     elif code == OUTCOME_OK and d.flags & AWAIT_APPLY and index > f.member.raft.log.applied and not f.closing:

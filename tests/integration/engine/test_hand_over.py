@@ -54,12 +54,12 @@ def test_a_transfer_to_an_invalid_target_or_from_a_follower_is_refused(three):
 @pytest.mark.parametrize("link", [(2, 3), (3, 2)], ids=["request", "answer"])
 def test_a_vote_that_was_lost_with_a_connection_waits_for_no_election_timeout(clusters, link):
     with Network() as network, ThreadPoolExecutor() as pool:
-        cluster = clusters(3, config=NO_ELECTIONS, network=network)
-        leader, successor, voter = cluster.engines.values()
+        cluster = clusters(4, config=NO_ELECTIONS, network=network)
+        leader, successor, voter, _ = cluster.engines.values()
         written = leader.propose(b"a=1").index
         wait_until(lambda: min(successor.applied_index, voter.applied_index) >= written)
-        successor.linearizable_read()  # this request follows its acknowledgement, so the leader has that
-        network.cut((2, 1), link)
+        wait_until(lambda: all(peer.connected for one in (leader, successor, voter) for peer in one.peers()))
+        network.cut((2, 4), link)  # so the successor needs the third member's vote
         transfer = pool.submit(leader.transfer_leadership, 2)
         wait_until(lambda: successor.state is State.CANDIDATE)
         wait_until(lambda: link == (2, 3) or voter.status().term == successor.status().term)
