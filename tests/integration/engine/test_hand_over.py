@@ -55,7 +55,7 @@ def test_a_transfer_to_an_invalid_target_or_from_a_follower_is_refused(three):
 def test_a_vote_that_was_lost_with_a_connection_waits_for_no_election_timeout(clusters, link):
     with Network() as network, ThreadPoolExecutor() as pool:
         cluster = clusters(4, config=NO_ELECTIONS, network=network)
-        leader, successor, voter, _ = cluster.engines.values()
+        leader, successor, voter = (cluster.engines[id] for id in (1, 2, 3))
         written = leader.propose(b"a=1").index
         wait_until(lambda: min(successor.applied_index, voter.applied_index) >= written)
         wait_until(lambda: all(peer.connected for one in (leader, successor, voter) for peer in one.peers()))

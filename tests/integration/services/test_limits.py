@@ -253,7 +253,7 @@ def test_a_sliding_window_weighs_the_previous_one(connect, monkeypatch, exact, l
 def test_a_pause_before_the_date_is_read_does_not_shorten_a_sliding_window(monkeypatch):
     monkeypatch.setattr(limit_windows, "wall_ms", lambda: int(7.25 * HOUR * 1000))
     resumed = now_s()
-    assert limit_windows.Window(("k", HOUR, True), resumed - 60).end >= resumed + 0.75 * HOUR
+    assert limit_windows.Window((b"k", HOUR, True), resumed - 60).end >= resumed + 0.75 * HOUR
 
 
 # ---------------------------------------------------------------------------------------------------------- the counts
