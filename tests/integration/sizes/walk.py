@@ -14,7 +14,7 @@ from collections import Counter, defaultdict
 
 from tests.harness.dynamo import Database
 from tests.harness.waiting import HANG_S, wait_until
-from tests.harness.wire import Wire
+from tests.harness.wire import Status, Wire
 
 import tenure
 from tenure.adapters.space import StoreSpace
@@ -83,7 +83,7 @@ class Walk:
             self.theirs.run("FLUSHALL; FUNCTION FLUSH")
             self.play(f"{seed}/flush", FLUSH)
             if not leader.engine.config.evictable_databases:  # `cached` would make its own database evictable
-                assert self.wires[0].call("TENURE.EVICTABLE", CACHED, "NO") == b"OK"
+                assert self.wires[0].call("TENURE.EVICTABLE", CACHED, "NO") == Status(b"OK")
             self.wires[0].call("CONFIG", "SET", "notify-keyspace-events", "KEA" * with_events)
             for commands in ("HELLO 3; CLIENT TRACKING ON BCAST; PSUBSCRIBE *", "MONITOR") * with_events:
                 stack.enter_context(listening(self.stores[1], commands))
