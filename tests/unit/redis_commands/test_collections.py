@@ -173,6 +173,11 @@ def test_a_blocking_move_from_another_type_is_refused_once(both: Comparison) -> 
     assert both.call(b"BLMOVE", b"k", b"l", b"LEFT", b"LEFT", b"1").count(b"WRONGTYPE") == 1
 
 
+@pytest.mark.parametrize("sides", [(b"up", b"LEFT"), (b"right", b"")])
+def test_a_blocking_move_from_an_empty_list_checks_its_sides(both: Comparison, sides: tuple[bytes, bytes]) -> None:
+    assert both.call(b"BLMOVE", b"k", b"l", *sides, b"1") == b"-ERR syntax error\r\n"
+
+
 @pytest.mark.parametrize(("command", "end"), [(b"LMPOP", b"left"), (b"ZMPOP", b"MAX")])
 def test_a_pop_from_several_keys_checks_its_arguments_as_redis_does(
     both: Comparison, command: bytes, end: bytes

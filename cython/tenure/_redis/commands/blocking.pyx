@@ -6,7 +6,7 @@ from libc.string cimport strlen
 from tenure._redis.blocked cimport still_lacks, take_timeout, wait_for
 from tenure._redis.call cimport (
     FLAG_BLOCKING, FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_NO_SCRIPT, FLAG_WRITE, GROUP_LIST,
-    GROUP_SORTED_SET, Call, find_typed, parse_integer, reply_array, reply_bulk, reply_nil, reply_nil_array,
+    GROUP_SORTED_SET, Call, find_typed, is_word, parse_integer, reply_array, reply_bulk, reply_nil, reply_nil_array, reply_syntax,
 )
 from tenure._redis.table cimport command_of, declare
 from tenure._store.elements cimport TYPE_LIST, TYPE_SORTED_SET, Type
@@ -130,6 +130,13 @@ cdef void move(Call* c, const char* name) noexcept nogil:
 
 
 cdef void blmove(Call* c) noexcept nogil:
+    cdef Key side
+    cdef uint32_t i
+    for i in range(3, 5):       # LMOVE checks them too, but runs only once there is an element
+        side = c.arguments[i]
+        if not (is_word(side, b"left") or is_word(side, b"right")):
+            reply_syntax(c)
+            return
     move(c, b"lmove")
 
 
