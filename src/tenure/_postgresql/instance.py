@@ -139,7 +139,7 @@ class Instance:
         noted_at, text = self._noted_error
         if self.last_error is None and now_s() > noted_at + REMEMBERED_S:
             ledger = self.copy.ledger
-            if ledger is not None and not all(one.is_leased for one in ledger.prefixes.copy().values()):
+            if ledger is not None and not all(one.is_leased for one in dict(ledger.prefixes).values()):
                 text = LEASE_WAIT
             else:
                 text = (

@@ -45,9 +45,9 @@ GAUGES = {
 
 def values_of(instance: Instance) -> dict[str, float]:
     ledger, maintenance = instance.copy.ledger, instance.maintenance
-    prefixes = [] if ledger is None else list(ledger.prefixes.copy().values())
+    prefixes = [] if ledger is None else list(dict(ledger.prefixes).values())
     return {
-        **instance.counts.copy(),
+        **dict(instance.counts),
         "statements": instance.tables.statements,
         "snapshots": maintenance.snapshots,
         "copy_age_seconds": now_s() - instance.confirmed_at,
@@ -109,6 +109,6 @@ def prefixes_text(ledger: Ledger) -> str:
 
     Their names are omitted, since any visitor of the page sees this.
     """
-    prefixes = [one for prefix, one in ledger.prefixes.copy().items() if prefix != EVERY_KEY]
+    prefixes = [one for prefix, one in dict(ledger.prefixes).items() if prefix != EVERY_KEY]
     leased = sum(one.is_leased for one in prefixes)
     return f"{leased} leased, {len(prefixes) - leased} closing"

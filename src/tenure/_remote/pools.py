@@ -90,4 +90,4 @@ class Links:
             link.retire()
 
     def _all(self) -> list[Link]:
-        return [link for reference in self._links.copy().values() if (link := reference()) is not None]
+        return [link for reference in dict(self._links).values() if (link := reference()) is not None]

@@ -197,7 +197,7 @@ class CommonChannel(Frames):
         finally:
             self.broken = True
             hang_up(self.socket)
-            for tag in self._pending.copy():
+            for tag in dict(self._pending):
                 self._resolve(tag, LOST)
 
     def _read(self) -> None:

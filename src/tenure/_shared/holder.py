@@ -333,7 +333,7 @@ class Holder:
     def _hang_up(self) -> None:
         with self._changed:
             self._has_ended = True
-            serving = self._connections.copy()
+            serving = dict(self._connections)
         for connection in self._leaving:
             connection.close()
         for connection, thread in serving.items():

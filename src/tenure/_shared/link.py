@@ -151,7 +151,7 @@ class Link:
     def _distinct_requests(self) -> list[Request]:
         """Of equal arguments, the first store's. So a store that is opened for each request causes no message."""
         distinct: list[Request] = []
-        for request in self._requests.copy():
+        for request in list(self._requests):
             if all(request[1] != arguments for _, arguments in distinct):
                 distinct.append(request)
         return distinct
@@ -248,7 +248,7 @@ class Link:
         if not self.handshake:
             return Plan(self._arguments)
         running = Plan.from_plain(self.handshake["arguments"]).arguments  # a keeper of release 3757888 echoes the plan
-        own = merged(running, self._requests.copy())  # the former ones may name files of a release that was deleted
+        own = merged(running, list(self._requests))  # the former ones may name files of a release that was deleted
         return Plan(running, own if differences(own, running) else None, refusal=self.handshake.get("refusal"))
 
     def _yields(self) -> bool:

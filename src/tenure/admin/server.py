@@ -243,7 +243,7 @@ class BoundedServer(ThreadingHTTPServer):
 
     def free_slot(self) -> None:
         """Close the connection that has been silent longest, to free its slot."""
-        oldest = next(iter(self._silent.copy()), None)
+        oldest = next(iter(dict(self._silent)), None)
         if oldest is not None:
             self.heard(oldest)
             hang_up(oldest)

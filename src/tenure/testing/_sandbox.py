@@ -136,7 +136,7 @@ class Sandbox:
         await asyncio.to_thread(self.advance, by)
 
     def _held_claims(self) -> list[Claim]:
-        return [claim for claim in renewals().claims.copy() if claim.terms.backend is self._backend and claim.until]
+        return [claim for claim in dict(renewals().claims) if claim.terms.backend is self._backend and claim.until]
 
     def _move(self, by_ms: int) -> None:
         backend = self._backend

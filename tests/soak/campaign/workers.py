@@ -110,7 +110,7 @@ def ask(store: Any, diary: Diary, source: random.Random) -> None:
 
 def strange(call: str, key: str, error: Exception) -> str:
     """Report an invalid answer. The outcome of its operation is unknown."""
-    print(f"{call} {key}: {error!r}", file=sys.stderr, flush=True)
+    print(f"{call} {key}: {''.join(traceback.format_exception(error))}", end="", file=sys.stderr, flush=True)
     return "unknown"
 
 

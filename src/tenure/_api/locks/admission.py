@@ -172,7 +172,7 @@ class Admission:
         caller, terms = Caller(), self._terms
         stopped = [
             one.terms.name
-            for one in renewals().claims.copy()
+            for one in dict(renewals().claims)
             if one.terms.backend is terms.backend and one.terms.family == terms.family and not one.is_over()
             if not caller.is_like(one.block.caller) and one.block.needs_thread_of(caller)
         ]

@@ -111,11 +111,11 @@ class Block:
 
     def is_open(self) -> bool:
         """Whether any entry is still open, so that code is inside the lock."""
-        return any(map(Entry.is_open, self.entries.copy()))
+        return any(map(Entry.is_open, dict(self.entries)))
 
     def has_no_with(self) -> bool:
         """Whether no entry is a `with` statement, so that only an explicit call can end the block."""
-        return all(entry.exit is None for entry in self.entries.copy())
+        return all(entry.exit is None for entry in dict(self.entries))
 
     def was_acquired(self) -> bool:
         """Whether the block began with `acquire` or the like, and not with a `with` that can be re-entered."""
@@ -152,7 +152,7 @@ class Block:
         """Whether the block's code may be running in another thread or task than that of `caller`."""
         if caller.is_like(self.caller) or not self.is_open():
             return False
-        has_with = any(entry.exit is not None for entry in self.entries.copy())
+        has_with = any(entry.exit is not None for entry in dict(self.entries))
         if (task := self.caller.task) is not None:
             return task.get_loop().is_running() and (has_with or not task.done())
         return has_with or self._is_alive is None or self._is_alive()

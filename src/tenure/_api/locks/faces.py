@@ -163,7 +163,7 @@ class LockObject(Generic[L]):
         return True
 
     def _fail(self, claim: Claim, error: BaseException) -> None:
-        entries = claim.block.entries.copy()
+        entries = dict(claim.block.entries)
         renewals().abandon(claim)
         for entry in entries:
             entry.exit = None

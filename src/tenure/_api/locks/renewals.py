@@ -131,7 +131,7 @@ class Renewals:
     ) -> None:
         """Release the locks of `backends`, or all if that is None. The module-level `give_back_all` has the details."""
         self._closing.update(backends or ())
-        claims = [one for one in self.claims.copy() if backends is None or one.terms.backend in backends]
+        claims = [one for one in dict(self.claims) if backends is None or one.terms.backend in backends]
         if backends is None:
             self._ended.update(one.terms.family for one in claims)
             self._last_thread = caller.thread
@@ -190,7 +190,7 @@ class Renewals:
     def _look(self) -> float:
         """Start the renewals and releases that are due. Returns the instant at which the next look is needed."""
         now, next_at = now_s(), math.inf
-        for claim in self.claims.copy():
+        for claim in dict(self.claims):
             if not claim.block.is_open():
                 self._begin(claim, self._give_back)
             elif claim.until and not claim.lose_if_late():
@@ -287,7 +287,7 @@ renewals = all_renewals.get
 def has_claims(backends: Collection[Backend]) -> bool:
     """Whether this process holds a lock of these backends, or waits for one."""
     made = all_renewals.if_made()
-    return made is not None and any(one.terms.backend in backends for one in made.claims.copy())
+    return made is not None and any(one.terms.backend in backends for one in dict(made.claims))
 
 
 def give_back_all(

@@ -72,7 +72,7 @@ class SemaphoreObject:
         return Admission(self._terms, self._size, entry if entry is not None and entry.is_open() else Entry(), deadline)
 
     def _note(self, claim: Claim) -> Claim:
-        for block in self._held.copy():
+        for block in dict(self._held):
             if block is not None and not block.is_open():  # its exit was interrupted
                 self._held.pop(block, None)
         self._held[claim.block] = claim
@@ -87,7 +87,7 @@ class SemaphoreObject:
         if entry is not None and entry.block is not None:
             return self._held.pop(entry.block, None)
         caller = Caller()
-        blocks = [one for one in self._held.copy() if one is not None and one.has_no_with()]
+        blocks = [one for one in dict(self._held) if one is not None and one.has_no_with()]
         for block in [*(one for one in reversed(blocks) if caller.is_like(one.caller)), *blocks]:
             if (claim := self._held.pop(block, None)) is not None:
                 return claim
@@ -110,7 +110,7 @@ def end(claim: Claim | None) -> Claim | None:
     """End a permit's block. Returns the claim if the caller must release the permit."""
     if claim is None or not claim.here[0]:  # the parent process keeps an inherited one
         return None
-    entries = claim.block.entries.copy()
+    entries = dict(claim.block.entries)
     claim.block.entries.clear()
     claim.end()
     for entry in entries:

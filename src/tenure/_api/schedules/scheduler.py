@@ -177,7 +177,7 @@ class Scheduler:
 
     def started(self) -> list[str]:
         """Return the names of the schedules that were started in this process and not stopped."""
-        return list(self._runners.copy())
+        return list(self._runners)
 
     def _take_part(self, runner: Runner) -> None:
         if not has_threads():
@@ -190,13 +190,13 @@ class Scheduler:
 
     def add_inherited(self) -> None:
         """In a new worker, create runners for the schedules of the main process. This makes no call to the store."""
-        for name, (plan, call, settled_at) in self._for_workers.copy().items():
+        for name, (plan, call, settled_at) in dict(self._for_workers).items():
             self._runners.setdefault(name, Runner(self.backend, plan, call, None, None, settled_at))
 
     def start_inherited(self) -> None:
         """In a new worker: start the runners that `add_inherited` has created, if this process may take part."""
         self.backend.attach()
-        for runner in self._runners.copy().values() if takes_part() else ():
+        for runner in dict(self._runners).values() if takes_part() else ():
             self._take_part(runner)
 
     def stop(self, plan: Plan) -> None:
@@ -226,12 +226,12 @@ class Scheduler:
     def stop_all(self) -> None:
         """Start no more runs, and ask those under way to return."""
         self._for_workers.clear()
-        for runner in self._runners.copy().values():
+        for runner in dict(self._runners).values():
             self.stop(runner.plan)
 
     def pause(self, timeout_s: float) -> None:
         """Ask the runs under way to return, and wait for them. The schedules go on."""
-        since, runners = now_s(), [*self._runners.copy().values(), *self._stopped.copy()]
+        since, runners = now_s(), [*dict(self._runners).values(), *self._stopped.copy()]
         for runner in runners:
             runner.pause()
         for runner in runners:
@@ -251,7 +251,7 @@ class Scheduler:
         This polls because a watch would wake this process for every write of the store.
         """
         await asyncio.sleep(REQUESTS_S)
-        while any(runner.is_wanted() for runner in self._runners.copy().values()):
+        while any(runner.is_wanted() for runner in dict(self._runners).values()):
             with contextlib.suppress(TenureError):  # the runners report an outage
                 requests, _ = await reads.range_async(self.backend, *span(REQUESTS, None, None), REQUESTS_S)
                 for key in requests:

@@ -61,7 +61,7 @@ def choose(names: Collection[str]) -> set[str]:
 
     Returns the names of the schedules that will run.
     """
-    declared = [pair for services in in_use.copy() for pair in services.declared.copy().items()]
+    declared = [pair for services in in_use.copy() for pair in dict(services.declared).items()]
     known = {name for name, _ in declared}
     if not known:
         raise InvalidArgument("no schedule is declared: the imported modules must call `store.every`")

@@ -134,7 +134,7 @@ class Services:
 
     def feeds(self) -> list[LiveSettings]:
         """Return the feeds of all settings objects."""
-        return list(self._feeds.copy().values())
+        return list(dict(self._feeds).values())
 
     def begin_in_worker(self) -> None:
         """In a new worker, continue the schedules and settings callbacks of the main process. Returns at once."""
@@ -167,7 +167,7 @@ class Services:
         with contextlib.suppress(Closed):
             if (scheduler := self._scheduler.if_made()) is not None:
                 scheduler.start_inherited()
-            for feed in self._feeds.copy().values():
+            for feed in dict(self._feeds).values():
                 if feed.has_callbacks():
                     feed.resume()
 
@@ -198,7 +198,7 @@ class Services:
             in_use.discard(self)
             self.finish_runs(timeout_s)
             self.send_counts(timeout_s)
-            for feed in self._feeds.copy().values():
+            for feed in dict(self._feeds).values():
                 own_writes.remove(feed)
 
 

@@ -422,7 +422,7 @@ class LiveSettings(SettingsCell):
                 self._told = after
 
     def _call_back(self, before: Any, after: Any) -> None:
-        for callback in self._callbacks.copy():
+        for callback in list(self._callbacks):
             try:
                 if before != after:
                     callback(own_copy(before), own_copy(after))
