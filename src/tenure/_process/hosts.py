@@ -122,7 +122,7 @@ def after_fork() -> None:
 
 
 def begin_worker() -> None:
-    for start in for_workers.copy():
+    for start in list(for_workers):
         start()
 
 

@@ -55,7 +55,7 @@ def test_no_change_is_lost_or_doubled_while_leadership_moves_and_members_restart
     def watch():
         cursor = 0
         while True:
-            store = next(iter(cluster.stores.copy().values()))
+            store = next(iter(dict(cluster.stores).values()))
             with contextlib.suppress(Closed):
                 for change in store.watch("n/", after=cursor):
                     if change.key == b"n/end":

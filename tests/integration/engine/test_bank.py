@@ -82,7 +82,7 @@ class Load:
         while not self.is_over:
             with contextlib.suppress(TenureError):
                 for _ in range(20):
-                    at_least, coordinator = max(self.known.copy().values(), default=0), self.coordinators[id]
+                    at_least, coordinator = max(dict(self.known).values(), default=0), self.coordinators[id]
                     read = coordinator.aio.read if is_asyncio else coordinator.read
                     result = read(audit, timeout=CALL_S)
                     total, transfers = await result if is_asyncio else result

@@ -25,7 +25,7 @@ def store(request, tmp_path):
     if request.param == "postgresql":
         with tenure.open(new_store()) as chosen:
             chosen.waiting = lambda: sum(
-                call.lock_deadline > 0 for call in chosen._backend.instance.calls.writes.copy().values()
+                call.lock_deadline > 0 for call in dict(chosen._backend.instance.calls.writes).values()
             )
             yield chosen
         return

@@ -129,7 +129,7 @@ def test_a_wait_that_a_new_leader_has_begun_anew_ends_with_lock_held(store, is_a
         if locks.kind_of(request) != locks.TAKE or first:
             return request
         first.append(request)
-        claim = next(one for one in renewals.renewals().claims.copy() if one.holder != int(held.holder, 16))
+        claim = next(one for one in dict(renewals.renewals().claims) if one.holder != int(held.holder, 16))
         return claim.request(locks.TAKE, locks.FOR_EVER_MS)
 
     first = []
@@ -169,7 +169,7 @@ def test_a_kept_answer_is_not_taken_for_a_renewal(store, is_async, monkeypatch):
         return request
 
     def holder_in(request):
-        return next(one.holder for one in renewals.renewals().claims.copy() if one.request(locks.KEEP) == request)
+        return next(one.holder for one in dict(renewals.renewals().claims) if one.request(locks.KEEP) == request)
 
     waited, tokens, send = [0], [], store._backend.send
     monkeypatch.setattr(claims, "now_s", lambda: clock.now_s() + waited[0])

@@ -80,7 +80,7 @@ def test_waiters_enter_in_order_and_larger_sizes_do_not_overtake(sandbox):
             order.append(number)
 
     def count_queued():
-        return sum(locks.kind_of(one) == locks.TAKE for one in store._backend.group().machine._waiting.copy().values())
+        return sum(locks.kind_of(one) == locks.TAKE for one in dict(store._backend.group().machine._waiting).values())
 
     large = store.semaphore("order", 5, ttl=LONG_S)
     with ThreadPoolExecutor(4) as pool, large:

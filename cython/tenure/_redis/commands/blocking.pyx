@@ -6,7 +6,8 @@ from libc.string cimport strlen
 from tenure._redis.blocked cimport still_lacks, take_timeout, wait_for
 from tenure._redis.call cimport (
     FLAG_BLOCKING, FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_NO_SCRIPT, FLAG_WRITE, GROUP_LIST,
-    GROUP_SORTED_SET, Call, find_typed, is_word, parse_integer, reply_array, reply_bulk, reply_nil, reply_nil_array, reply_syntax,
+    GROUP_SORTED_SET, Call, find_typed, is_word, parse_integer, reply_array, reply_bulk, reply_nil, reply_nil_array,
+    reply_syntax,
 )
 from tenure._redis.table cimport command_of, declare
 from tenure._store.elements cimport TYPE_LIST, TYPE_SORTED_SET, Type
