@@ -122,7 +122,7 @@ def after_fork() -> None:
 
 
 def begin_worker() -> None:
-    for start in list(for_workers):
+    for start in list(for_workers):  # noqa: PERF101 - a start may add another
         start()
 
 
