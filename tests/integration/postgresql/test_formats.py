@@ -23,7 +23,7 @@ EVERYTHING = Row(
     1, -2, 3, b"\x01\x01", {4: Answer(0, b":5\r\n")}, {b"p/": Prefix(State.LEASED, 1000)},
     Epoch(6, 7, Server(8, 9, 10, 11)), 15, True
 )  # fmt: skip
-quickly = settings(max_examples=300, derandomize=True, deadline=None, database=None)
+quickly = settings(max_examples=300)
 
 
 @pytest.mark.parametrize("dump", RECORDED, ids=lambda path: path.stem)

@@ -37,7 +37,7 @@ def test_truncated_and_overlong_varints_are_refused(data):
         decode_number(data)
 
 
-@settings(max_examples=100, derandomize=True, deadline=None, database=None)
+@settings(max_examples=100)
 @given(some.sampled_from([0, 1, 127, 128, 200]), numbers, numbers, numbers, some.binary(max_size=5))
 def test_split_lock_finds_the_fields_of_a_compiled_request(name_bytes, holder, ttl_ms, timeout_ms, note):
     request = locks.encode(locks.TAKE, b"\xff" * name_bytes, holder, ttl_ms, timeout_ms, note)

@@ -29,7 +29,7 @@ class Echo:
         return key
 
 
-@settings(max_examples=1500, derandomize=True, deadline=None)
+@settings(max_examples=1500)
 @given(TEXTS)
 @example(b"-0")
 @example(b"-0.0")
