@@ -128,6 +128,7 @@ def test_a_store_that_cannot_be_opened_is_tried_again_in_the_background(monkeypa
     assert threads.count(threading.current_thread()) == 1
     is_back.set()
     wait_until(lambda: cache.set("a", 1))
+    wait_until(lambda: "away" not in _cache_opening.unreachable.get(), "the background has stopped trying")
 
 
 def test_where_no_thread_may_stay_a_later_call_ends_the_outage(monkeypatch):
@@ -138,7 +139,7 @@ def test_where_no_thread_may_stay_a_later_call_ends_the_outage(monkeypatch):
     monkeypatch.setattr(outages.Outage, "_start_probe", lambda *_: None)  # an earlier test's thread may still run
     box = Sandbox()
     monkeypatch.setattr(_cache_opening, "store_of", mock.Mock(side_effect=[Timeout("no answer"), box.store]))
-    monkeypatch.setattr(_cache_opening, "keep_opening", mock.AsyncMock())
+    monkeypatch.setattr(_cache_opening, "background", mock.Mock())  # or it would open a real store after the test
     monkeypatch.setattr(_cache_opening, "unreachable", PerProcess(dict))
     cache = TenureCache("away", {"OPTIONS": {"fail_open": True}})
     assert [cache.set("a", 1), cache.set("a", 1)] == [False, True]
