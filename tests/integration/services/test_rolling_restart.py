@@ -12,7 +12,7 @@ import sys
 import threading
 import time
 from collections import defaultdict
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from zoneinfo import ZoneInfo
 
@@ -41,7 +41,7 @@ class Service(contextlib.ExitStack):
         self.peers, self.redis = addresses[:3], addresses[3:]
         self.directory = directory
         self.daily_at = datetime.now(ZoneInfo("Asia/Kolkata")).replace(microsecond=0) + timedelta(seconds=15)
-        self.yearly = f"0 0 1 {(self.daily_at + timedelta(days=180)).month} *"  # never due during the test
+        self.yearly_month = (self.daily_at + timedelta(days=180)).month  # never due during the test
         self.workers = {}
         self.stopped_at = {}  # by pid
         self._events = defaultdict(list)
@@ -50,7 +50,8 @@ class Service(contextlib.ExitStack):
     def start(self, id):
         worker = [sys.executable, Path(__file__).with_name("worker.py")]
         arguments = [f"{self.daily_at:%X}", self.directory / str(id), str(id), ",".join(self.redis), *self.peers]
-        options = {"stdin": subprocess.PIPE, "env": environment() | {"HANG_S": str(HANG_S), "YEARLY": self.yearly}}
+        variables = {"HANG_S": str(HANG_S), "YEARLY": f"0 0 1 {self.yearly_month} *"}
+        options = {"stdin": subprocess.PIPE, "env": environment() | variables}
         with (self.directory / "events").open("ab") as events:
             self.workers[id] = [
                 self.enter_context(
@@ -194,8 +195,9 @@ def check_limits(service):
 @pytest.mark.timeout(900)  # it starts about forty processes, most of them one step after another
 def test_rolling_restart(service, store):
     service.serve_for(1)
+    long_ago_ms = int(datetime(1970, service.yearly_month, 1, tzinfo=UTC).timestamp()) * 1000
     for name in ("caught up", "skipped"):
-        store[f"tenure:schedule:{name}"] = Record(0, "done", 1, 1).encode()
+        store[f"tenure:schedule:{name}"] = Record(long_ago_ms, "done", 1, 1).encode()
     with shell_watch(service, "app/revision") as watched, store.lock("deployment", ttl=60):
         with changing_settings(store) as written:
             for id in INSTANCES:
