@@ -121,8 +121,11 @@ def test_an_outage_is_not_a_held_lock_and_ends_the_wait_in_time(tmp_path, shared
 
 def test_a_lock_that_was_entered_without_with_outlives_its_object(tmp_path):
     async def look_at_all_locks():
+        own = [claim for claim in dict(renewals().claims) if claim.terms.backend is store._backend]
+        assert len(own) == 3
         renewals()._look()
-        await asyncio.gather(*renewals()._busy.values())
+        # Not all steps: the release of an earlier test's lock is repeated for a TTL if its group has gone.
+        await asyncio.gather(*(step for claim, step in renewals()._busy.items() if claim in own))
 
     with tenure.open(tmp_path, config=STABLE) as store, contextlib.ExitStack() as stack:
         store.lock("acquired", ttl=HOUR).acquire()
