@@ -129,11 +129,14 @@ def test_a_wait_that_a_new_leader_has_begun_anew_ends_with_lock_held(store, is_a
         if locks.kind_of(request) != locks.TAKE or first:
             return request
         first.append(request)
-        claim = next(one for one in dict(renewals.renewals().claims) if one.holder != int(held.holder, 16))
+        claim = next(one for one in own_claims() if one.holder != int(held.holder, 16))
         return claim.request(locks.TAKE, locks.FOR_EVER_MS)
 
+    def own_claims():
+        return [one for one in dict(renewals.renewals().claims) if one.terms.backend is store._backend]
+
     first = []
-    wait_until(lambda: not renewals.renewals().claims, "earlier tests have released their locks")
+    wait_until(lambda: not own_claims(), "earlier tests have released their locks")
     with store.lock("till", ttl=ENDLESS_S) as held, ThreadPoolExecutor(1) as pool, changed_requests(store, begin_anew):
         error = pool.submit(hold, store, is_async, bool, timeout=0.6).exception(HANG_S)
     assert type(error) is LockHeld
