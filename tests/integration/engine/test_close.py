@@ -200,9 +200,9 @@ def test_no_thread_and_no_descriptor_is_left(clusters):
     threads_before, descriptors_before = in_use()
     for _ in range(3):
         round_trip()
-    threads, descriptors = in_use()
-    assert threads <= threads_before  # a thread of an earlier test may end meanwhile
-    assert descriptors <= descriptors_before  # and close its event loop
+    # A thread of an earlier test may end meanwhile, and close its event loop.
+    assert in_use()[1] <= descriptors_before
+    wait_until(lambda: in_use()[0] <= threads_before, "the threads have ended")  # `join` returns a moment before that
 
 
 # ------------------------------------------------------------------------------------------------------- processes
