@@ -128,7 +128,10 @@ def test_eventlet_is_refused_in_a_sentence(tmp_path):
     assert "tenure.errors.InvalidArgument: eventlet has replaced the threads" in result.stderr
 
 
-@pytest.mark.uninstrumented  # greenlet copies the stack of a compiled call, which AddressSanitizer reports
+@pytest.mark.skipif(
+    os.environ.get("TENURE_SANITIZED") == "address",
+    reason="greenlet copies the stack of a compiled call, and AddressSanitizer reports its guard bytes",
+)
 def test_a_greenlet_is_not_inside_the_read_of_another(tmp_path):
     result = run(
         START
