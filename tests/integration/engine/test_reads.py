@@ -55,14 +55,16 @@ def test_an_attempt_that_a_stalled_member_never_began_is_repeated(one, monkeypat
 @pytest.mark.parametrize("link", [(2, 1), (1, 2)], ids=["request", "answer"])
 def test_a_read_that_was_lost_with_a_connection_waits_for_no_election_timeout(clusters, link):
     with Network() as network, ThreadPoolExecutor() as pool:
-        follower = clusters(3, config=NO_ELECTIONS, network=network).engines[2]
+        cluster = clusters(3, config=NO_ELECTIONS, network=network)
+        follower = cluster.engines[2]
         follower.linearizable_read()
         network.cut(link)
+        written = cluster.engines[1].propose(b"a=1").index
         reading = pool.submit(follower.linearizable_read)
         assert not wait([reading], 0.3).done
         network.drop(link)
         network.heal()
-        assert reading.result() >= 1
+        assert reading.result() >= written
 
 
 def test_a_read_without_a_leader_is_confirmed_once_there_is_one(clusters):
