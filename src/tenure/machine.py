@@ -197,8 +197,28 @@ def refuse(why: str) -> InvalidArgument:
 
 
 def refusal_to_bytes(refusal: Refused) -> bytes:
-    """Encode a refusal for the caller that sent the command."""
-    return json.dumps([str(refusal), refusal.details], default=str).encode()
+    """Encode a refusal for the caller that sent the command. It never raises: every member would stop.
+
+    A detail that JSON cannot express becomes text.
+    """
+    details = getattr(refusal, "details", None)  # a subclass need not call the constructor of its base
+    items = list(details.items()) if isinstance(details, dict) else []
+    fields = ", ".join(f"{json.dumps(text_of(name))}: {json_of(value)}" for name, value in items)
+    return f"[{json.dumps(text_of(refusal))}, {{{fields}}}]".encode()
+
+
+def json_of(value: object) -> str:
+    try:
+        return json.dumps(value, default=str)
+    except Exception:  # noqa: BLE001 - odd keys, a cycle, or whatever the value's own code raises
+        return json.dumps(text_of(value))
+
+
+def text_of(value: object) -> str:
+    try:
+        return str(value)
+    except Exception:  # noqa: BLE001 - as above
+        return f"<{type(value).__name__}>"
 
 
 def refusal_from_bytes(data: bytes | None) -> Refused:

@@ -75,6 +75,20 @@ def test_a_refusal_reaches_its_caller_and_affects_nothing_else(clusters):
     assert all(machine.restored == 0 for machine in cluster.machines.values()), "a refusal costs nothing"
 
 
+def test_a_refusal_that_json_cannot_express_stops_no_member_now_or_at_a_start(clusters):
+    class Listing(Ledger):
+        def on_order(self, name):
+            raise Refused("not in stock", missing={name.encode(): 1})
+
+    cluster = clusters(3, machine=Listing, config=SHORT_PROMISES)
+    for engine in cluster.engines.values():
+        with pytest.raises(Refused, match="not in stock") as caught:
+            engine.propose(b"order coat")
+        assert caught.value.details == {"missing": "{b'coat': 1}"}
+    restart(cluster)
+    assert [engine.propose(b"add ada 1").value for engine in cluster.engines.values()] == [b"1", b"2", b"3"]
+
+
 # ----------------------------------------------------------------------------------------------------------- exceptions
 
 

@@ -148,6 +148,48 @@ def test_details_that_are_no_json_are_told_as_text():
     assert refusal_from_bytes(refusal_to_bytes(Refused("no", of={1}))).details == {"of": "{1}"}
 
 
+class Unprintable:
+    def __str__(self):
+        raise RuntimeError("no text")
+
+
+def nested(depth):
+    value = []
+    for _ in range(depth):
+        value = [value]
+    return value
+
+
+CYCLE = []
+CYCLE.append(CYCLE)
+
+
+@pytest.mark.parametrize(
+    ("detail", "text"),
+    [
+        ({b"hat": 1}, "{b'hat': 1}"),
+        ({(1, 2): 3}, "{(1, 2): 3}"),
+        (CYCLE, "[[...]]"),
+        (Unprintable(), "<Unprintable>"),
+        (10**5000, "<int>"),
+    ],
+    ids=["bytes as keys", "tuples as keys", "a cycle", "no text", "too many digits"],
+)
+def test_a_detail_that_json_refuses_becomes_text_and_the_others_stay(detail, text):
+    ((_, _, (answer,)),) = run(Machine(raising(Refused("no", odd=detail, left=[1]))), entries(7, b"a"))
+    assert refusal_from_bytes(*answer).details == {"odd": text, "left": [1]}
+
+
+def test_a_refusal_without_text_or_details_is_still_a_refusal():
+    class Bare(Unprintable, Refused):
+        def __init__(self):
+            pass
+
+    refusal = refusal_from_bytes(refusal_to_bytes(Bare()))
+    assert (str(refusal), refusal.details) == ("<Bare>", {})
+    assert refusal_from_bytes(refusal_to_bytes(Refused("no", deep=nested(1_000_000)))).details == {"deep": "<list>"}
+
+
 def test_a_snapshot_is_that_of_the_last_command():
     assert run(Dumped(), entries(1, b"a", b"b"), (DUMP, None)) == [
         ("applied", 2, [b"=a", b"=b"]),
