@@ -17,7 +17,7 @@ Environment:
     CYTHON_CACHE_DIR=DIR             keep what Cython translated there, for other builds (ccache does it for g++)
     TENURE_QUICK=1                   compile without optimization: for tests that ask whether it compiles and works
     TENURE_CLIENT_ONLY=1             compile nothing, as on other systems than Linux: a wheel for `tenure.connect`
-    TENURE_ABI3=1                    build for the stable ABI of CPython 3.12 and later (3.12+, not free-threaded)
+    TENURE_ABI3=1                    build for the stable ABI: for this CPython and later ones (3.12+, with the GIL)
     TENURE_WITHOUT_EXPIRY_CHECK=1    UNSAFE: leases never expire. For the test in tests/faults/ that must fail
                                      without the check; only `build_ext` into build/unguarded accepts it
 """
@@ -131,6 +131,8 @@ DIRECTIVES = {
 }
 ABI3 = os.environ.get("TENURE_ABI3") == "1"
 ABI3_VERSION = (3, 12)
+# A wheel claims no older interpreter than the one that builds it: older ones do not find the modules that 3.15 names.
+ABI3_TAG = "cp{}{}".format(*sys.version_info)
 WITHOUT_EXPIRY_CHECK = os.environ.get("TENURE_WITHOUT_EXPIRY_CHECK") == "1"
 UNGUARDED = Path("build/unguarded")
 # Modules that the copies for the simulator use in the place of others.
@@ -551,5 +553,5 @@ if __name__ == "__main__":
         distclass=Tenure,
         cmdclass={"bdist_wheel": BDistWheel, "build_ext": BuildExt, "build_py": BuildPy},
         ext_modules=[] if CLIENT_ONLY else extensions(),
-        options={"bdist_wheel": {"py_limited_api": "cp{}{}".format(*ABI3_VERSION)}} if ABI3 else {},
+        options={"bdist_wheel": {"py_limited_api": ABI3_TAG}} if ABI3 else {},
     )

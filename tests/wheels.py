@@ -1,9 +1,11 @@
 """Runs the steps of the wheel-building workflow locally. `python -m tests.wheels python3.11 python3.13 client ...`
 
 From the source distribution of this checkout it builds the wheel of each interpreter, or takes one that it has built
-from the same sources and that fits. It installs that into an empty environment outside the checkout, and runs the
-workflow's own test commands there. Then it uses the wheel as the manual says: the microbenchmarks, and the example
-server. What differs from the workflow is the machine: its C library decides on which others a wheel runs.
+from the same sources and that fits. It installs that into an empty environment outside the checkout, and runs
+cibuildwheel's test commands from pyproject.toml there. Then it uses the wheel as the manual says: the benchmarks, and
+the example server. What differs from the workflow is the machine: its C library decides on which others a wheel runs.
+
+A wheel for the stable ABI fits the interpreter that built it and later ones, so name the oldest first.
 
 `client` is the wheel without compiled modules. It must reach a member of this checkout, and then the tests of such
 installations run. The wheels stay in `dist/`.
@@ -14,25 +16,26 @@ from __future__ import annotations
 import argparse
 import hashlib
 import os
+import platform
 import shutil
 import subprocess
 import sys
 import tarfile
 import tempfile
+import tomllib
+from fnmatch import fnmatchcase
 from pathlib import Path
+from typing import Any
 
-import yaml
 from tests.harness.compiled_sources import ROOT, SDIST_LOCK, same_version
 from tests.harness.file_lock import one_at_a_time
 
 import tenure
 
-WORKFLOW = ROOT / ".github" / "workflows" / "wheels.yml"
 BUILT = ROOT / "build" / "wheels"
-KIND = """
+NAME = """
 import sys, sysconfig
-has_stable_abi = sys.version_info >= (3, 12) and not sysconfig.get_config_var("Py_GIL_DISABLED")
-print("abi3" if has_stable_abi else sysconfig.get_config_var("SOABI"))
+print("cp%d%d%s" % (*sys.version_info[:2], "t" if sysconfig.get_config_var("Py_GIL_DISABLED") else ""))
 """
 CLIENT = """
 import sys, tenure
@@ -42,11 +45,18 @@ with tenure.connect(sys.argv[1]) as store, store.lock("lock"):
 BUILD_INPUTS = ("cython", "src/tenure", "setup.py", "pyproject.toml", "README.md")
 
 
-def settings() -> dict[str, str]:
-    """The workflow's settings for cibuildwheel."""
-    steps = yaml.safe_load(WORKFLOW.read_text())["jobs"]["wheels"]["steps"]
-    (found,) = [step["env"] for step in steps if "cibuildwheel" in step.get("uses", "")]
+def settings(interpreter: str = "cp311") -> dict[str, Any]:
+    """The settings of cibuildwheel for an interpreter, which it names like "cp312" or "cp314t"."""
+    found = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["cibuildwheel"]
+    for override in found.pop("overrides"):
+        if fnmatchcase(f"{interpreter}-manylinux_{platform.machine()}", override["select"]):
+            found |= override
     return found
+
+
+def shell_command(commands: list[str], source: Path) -> str:
+    """A list of cibuildwheel's commands, joined as it joins them."""
+    return " && ".join(commands).replace("{package}", str(source))
 
 
 class Environment:
@@ -54,13 +64,15 @@ class Environment:
 
     def __init__(self, python: str, home: Path, **variables: str) -> None:
         self.home = home
+        self.working_folder = home / "empty"  # as in cibuildwheel, the sources are not below it
+        self.working_folder.mkdir()
         self.variables = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"} | variables
         self.run(python, "-m", "venv", home / "venv")
         self.variables["PATH"] = f"{home / 'venv' / 'bin'}:{os.environ['PATH']}"
 
     def run(self, *command: str | Path) -> None:
         print("$", *command, flush=True)
-        subprocess.run([str(word) for word in command], check=True, cwd=self.home, env=self.variables)
+        subprocess.run([str(word) for word in command], check=True, cwd=self.working_folder, env=self.variables)
 
     def install(self, *requirements: str | Path) -> None:
         self.run("python", "-m", "pip", "install", "--quiet", *requirements)
@@ -85,30 +97,40 @@ def digest_of(source: Path) -> str:
     return digest.hexdigest()[:16]
 
 
-def wheel_for(kind: str, source: Path, environment: Environment) -> Path:
-    """Build the wheel with the environment's pip, unless these sources have one of this kind."""
+def fitting_wheel(folder: Path, interpreter: str) -> Path | None:
+    """The wheel of the oldest interpreter that is not newer than this one. The client's wheel fits all."""
+    wheels = sorted((wheel.name.split("-")[2], wheel) for wheel in folder.glob("*.whl"))
+    return next((wheel for tag, wheel in wheels if tag == "py3" or tag <= interpreter), None)
+
+
+def wheel_for(kind: str, interpreter: str, source: Path, environment: Environment) -> Path:
+    """Build the wheel with the environment's pip, unless these sources have one of this kind that fits."""
     folder = BUILT / f"{kind}-{digest_of(source)}"
     with one_at_a_time(BUILT / f"{kind}.lock"):
-        if not list(folder.glob("*.whl")):
+        if fitting_wheel(folder, interpreter) is None:
             # The tests must find nothing that a build leaves.
             copy = shutil.copytree(source, environment.home / "building")
             environment.run("python", "-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", folder, copy)
-    (wheel,) = folder.glob("*.whl")
+    wheel = fitting_wheel(folder, interpreter)
+    assert wheel is not None, f"{interpreter} has built a wheel for later interpreters"
     return wheel
 
 
 def check_wheel(python: str, source: Path, home: Path) -> Path:
     """Build and test the wheel for one interpreter."""
-    kind = subprocess.check_output([python, "-c", KIND], text=True).strip()
-    environment = Environment(python, home, TENURE_ABI3=str(int(kind == "abi3")))
-    wheel, said = wheel_for(kind, source, environment), settings()
-    environment.run("sh", "-c", said["CIBW_BEFORE_TEST"].replace("{package}", str(source)))
-    environment.install(f"{wheel}[{said['CIBW_TEST_EXTRAS']}]", *said["CIBW_TEST_REQUIRES"].split())
-    environment.run("sh", "-c", said["CIBW_TEST_COMMAND"].replace("{package}", str(source)))
+    interpreter = subprocess.check_output([python, "-c", NAME], text=True).strip()
+    said = settings(interpreter)
+    variables = {"TENURE_ABI3": "0"} | said.get("environment", {})
+    environment = Environment(python, home, **variables)
+    wheel = wheel_for("abi3" if variables["TENURE_ABI3"] == "1" else interpreter, interpreter, source, environment)
+    environment.run("sh", "-c", shell_command(said["before-test"], source))
+    environment.install(f"{wheel}[{','.join(said['test-extras'])}]", *said["test-requires"])
+    environment.run("sh", "-c", shell_command(said["test-command"], source))
     environment.install(f"{wheel}[bench]")
     environment.run(
         "python", "-m", "pytest", source / "benchmarks" / "test_cluster.py", "-q", "--benchmark-json=reads.json"
     )
+    environment.run("tenure", "bench", "--leases", "--short", "--plot", "plots")
     environment.run("python", "-m", "pytest", source / "tests" / "integration" / "capi", "-q", "-k", "not wheel")
     return wheel
 
@@ -116,7 +138,7 @@ def check_wheel(python: str, source: Path, home: Path) -> Path:
 def check_client(source: Path, home: Path) -> Path:
     """Build the wheel without compiled modules, and use it beside a member of this checkout."""
     environment = Environment(sys.executable, home, TENURE_CLIENT_ONLY="1")
-    wheel = wheel_for("client", source, environment)
+    wheel = wheel_for("client", "", source, environment)
     assert wheel.name.endswith("-py3-none-any.whl"), wheel
     environment.install(wheel)
     with tenure.open(home / "data", redis="127.0.0.1:0") as member:

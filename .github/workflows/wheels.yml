@@ -57,10 +57,7 @@ jobs:
         libc: [manylinux, musllinux]
         arch: [x86_64, aarch64]
         include:
-          # One wheel serves CPython 3.12 and later: the first of these builds it, the others test it. 3.11 would pay for
-          # the stable ABI in the fence, and free-threaded interpreters have none.
-          - build: cp312
-            abi3: "1"
+          - build: cp312 # one wheel for all of these
             interpreters: "cp{312,313,314,315}"
     steps:
       - uses: actions/download-artifact@v4
@@ -74,28 +71,9 @@ jobs:
         with:
           package-dir: source
           output-dir: wheelhouse
-        env:
+        env: # the other settings are in pyproject.toml
           CIBW_BUILD: ${{ matrix.interpreters || matrix.build }}-${{ matrix.libc }}_${{ matrix.arch }}
           CIBW_ARCHS: ${{ matrix.arch }}
-          CIBW_BUILD_FRONTEND: build
-          CIBW_MANYLINUX_X86_64_IMAGE: manylinux_2_28
-          CIBW_MANYLINUX_AARCH64_IMAGE: manylinux_2_28
-          CIBW_MUSLLINUX_X86_64_IMAGE: musllinux_1_2
-          CIBW_MUSLLINUX_AARCH64_IMAGE: musllinux_1_2
-          CIBW_ENVIRONMENT: TENURE_ABI3=${{ matrix.abi3 || '0' }}
-          # `python -m tests.wheels` runs these for interpreters of one's own.
-          CIBW_TEST_EXTRAS: cli,cron,redis
-          CIBW_TEST_REQUIRES: pytest pytest-timeout pytest-xdist hypothesis tzdata
-          # The wheel has no modules that only tests import: they are compiled beside it.
-          CIBW_BEFORE_TEST: >-
-            python -m pip install "setuptools>=77" "setuptools-scm>=8" "cython>=3.3,<3.4" &&
-            cd {package} && TENURE_ONLY=for-tests python setup.py --quiet build_ext
-            --build-lib "$(python -c 'import sysconfig; print(sysconfig.get_path("platlib"))')"
-          # The tests of the generated C++ read files of a build in place, which a wheel does not come with.
-          CIBW_TEST_COMMAND: >-
-            tenure demo --seconds 3 --plain &&
-            python -m pytest -n auto --dist loadfile -m "not uninstrumented" --ignore {package}/tests/unit/dynamodb
-            --ignore-glob "*/test_generated_cpp.py" {package}/tests/unit
       - uses: actions/upload-artifact@v4
         with:
           name: wheel-${{ matrix.build }}-${{ matrix.libc }}-${{ matrix.arch }}

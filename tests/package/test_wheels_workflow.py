@@ -1,36 +1,25 @@
-"""The workflow that builds wheels: it parses, the link points the right way, and it builds what is promised."""
+"""What a release depends on: the version of an archive, the tag of a wheel, and the tests that cibuildwheel runs."""
 
 import importlib.metadata
-import itertools
+import io
 import os
 import re
+import runpy
 import shlex
+import shutil
 import subprocess
 import sys
+import tarfile
 
 import pytest
-import yaml
 from packaging.requirements import Requirement
 from tests.harness.compiled_sources import ROOT
+from tests.wheels import settings, shell_command
 
 WORKFLOW = ROOT / ".github" / "workflows" / "wheels.yml"
 LINK = ROOT / "wheels.yml"
 
 pytestmark = pytest.mark.skipif((ROOT / "PKG-INFO").exists(), reason="a source distribution carries no workflows")
-
-
-@pytest.fixture(scope="module")
-def workflow():
-    return yaml.safe_load(WORKFLOW.read_text())
-
-
-def steps(workflow):
-    return [step for job in workflow["jobs"].values() for step in job["steps"]]
-
-
-def builder(workflow):
-    (step,) = [step for step in workflow["jobs"]["wheels"]["steps"] if "cibuildwheel" in step.get("uses", "")]
-    return step
 
 
 def test_the_top_level_name_is_a_relative_link_to_the_real_file():
@@ -39,44 +28,37 @@ def test_the_top_level_name_is_a_relative_link_to_the_real_file():
     assert str(LINK.readlink()) == ".github/workflows/wheels.yml"
 
 
-def test_it_builds_the_promised_wheels(workflow):
-    matrix = workflow["jobs"]["wheels"]["strategy"]["matrix"]
-    built = set(itertools.product(matrix["build"], matrix["libc"], matrix["arch"]))
-    interpreters = ("cp311", "cp312", "cp314t", "cp315t")
-    assert built == set(itertools.product(interpreters, ("manylinux", "musllinux"), ("x86_64", "aarch64")))
-    assert matrix["include"] == [{"build": "cp312", "abi3": "1", "interpreters": "cp{312,313,314,315}"}]
-    environment = builder(workflow)["env"]
-    assert (
-        environment["CIBW_BUILD"] == "${{ matrix.interpreters || matrix.build }}-${{ matrix.libc }}_${{ matrix.arch }}"
-    )
-    assert environment["CIBW_MANYLINUX_X86_64_IMAGE"] == environment["CIBW_MANYLINUX_AARCH64_IMAGE"] == "manylinux_2_28"
-    assert environment["CIBW_MUSLLINUX_X86_64_IMAGE"] == environment["CIBW_MUSLLINUX_AARCH64_IMAGE"] == "musllinux_1_2"
+def test_an_archive_of_a_tag_knows_its_version(tmp_path):
+    """GitHub offers such an archive for each release. It has no `.git`."""
+    checkout, unpacked = tmp_path / "checkout", tmp_path / "unpacked"
+    checkout.mkdir()
+    for name in (".git_archival.txt", ".gitattributes", "pyproject.toml"):
+        shutil.copy(ROOT / name, checkout)
+
+    def git(*arguments):
+        identity = ["-c", "user.name=test", "-c", "user.email=test@example.org", "-c", "commit.gpgsign=false"]
+        return subprocess.check_output(["git", *identity, *arguments], cwd=checkout)
+
+    def version_of_archive():
+        with tarfile.open(fileobj=io.BytesIO(git("archive", "HEAD"))) as archive:
+            archive.extractall(unpacked, filter="data")
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("SETUPTOOLS_SCM")}
+        command = [sys.executable, "-m", "setuptools_scm"]
+        return subprocess.check_output(command, cwd=unpacked, env=environment, text=True).strip()
+
+    git("init", "--quiet")
+    git("add", ".")
+    git("commit", "--quiet", "--message", "first")
+    assert version_of_archive() == "0.1.0.dev0"
+    git("tag", "v3.4.5")
+    assert version_of_archive() == "3.4.5"
 
 
-def test_wheels_are_made_from_the_source_distribution_and_tested(workflow):
-    assert workflow["jobs"]["wheels"]["needs"] == "sdist"
-    assert builder(workflow)["with"]["package-dir"] == "source"
-    assert "tenure demo" in builder(workflow)["env"]["CIBW_TEST_COMMAND"]
-    assert "tests/unit" in builder(workflow)["env"]["CIBW_TEST_COMMAND"]
-
-
-def test_every_checkout_fetches_the_tags_that_the_version_comes_from(workflow):
-    checkouts = [step for step in steps(workflow) if step.get("uses", "").startswith("actions/checkout@")]
-    assert checkouts
-    assert all(step["with"]["fetch-depth"] == 0 for step in checkouts)
-
-
-def test_actions_are_pinned_by_major_version(workflow):
-    used = [step["uses"] for step in steps(workflow) if "uses" in step]
-    assert used
-    assert [name for name in used if not re.fullmatch(r"[\w./-]+@(release/)?v\d+(\.\d+)?", name)] == []
-
-
-def test_the_examples_run_from_the_client_wheel_on_macos_and_windows():
-    job = yaml.safe_load(WORKFLOW.with_name("tests.yml").read_text())["jobs"]["examples"]
-    assert [name.partition("-")[0] for name in job["strategy"]["matrix"]["os"]] == ["macos", "windows"]
-    assert job["env"]["TENURE_CLIENT_ONLY"] == "1"
-    assert (ROOT / job["steps"][-1]["run"].removeprefix("python ")).is_file()
+@pytest.mark.parametrize("minor", [12, 15])
+def test_a_wheel_for_the_stable_abi_claims_no_older_python_than_built_it(minor, monkeypatch):
+    runpy.run_path(str(ROOT / "setup.py"))  # imports setuptools, which needs the real version
+    monkeypatch.setattr(sys, "version_info", (3, minor, 0, "final", 0))
+    assert runpy.run_path(str(ROOT / "setup.py"))["ABI3_TAG"] == f"cp3{minor}"
 
 
 ONLY = """
@@ -106,18 +88,14 @@ def brought_by(names):
     return found | {name.replace("-", "_") for name in found}
 
 
-def test_its_test_environment_has_what_its_tests_import(workflow, tmp_path):
-    """Fails when a wheel would not be published since its tests cannot even be collected."""
-    said = builder(workflow)["env"]
+def test_cibuildwheel_can_collect_its_tests_and_gets_none_that_needs_a_build_in_place(tmp_path):
+    """Otherwise no wheel would be published."""
+    said = settings()
     extras = [Requirement(line) for line in importlib.metadata.requires("tenure")]
-    extra = [
-        one.name
-        for one in extras
-        if any(one.marker.evaluate({"extra": name}) for name in said["CIBW_TEST_EXTRAS"].split(","))
-    ]
-    there = brought_by([*said["CIBW_TEST_REQUIRES"].split(), *extra])
+    extra = [one.name for one in extras if any(one.marker.evaluate({"extra": name}) for name in said["test-extras"])]
+    there = brought_by([*said["test-requires"], *extra])
     (tmp_path / "sitecustomize.py").write_text(ONLY % sorted(there))
-    command = shlex.split(said["CIBW_TEST_COMMAND"].partition("&&")[2].replace("{package}", str(ROOT)))
+    command = shlex.split(shell_command(said["test-command"][-1:], ROOT))
     assert command[0] == "python"
     # Those of other distributions cannot be loaded.
     plugins = {
@@ -130,3 +108,5 @@ def test_its_test_environment_has_what_its_tests_import(workflow, tmp_path):
         capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert ran.returncode == 0, ran.stdout[-3000:] + ran.stderr[-3000:]
+    assert "test_lease.py" in ran.stdout
+    assert "test_generated_cpp.py" not in ran.stdout

@@ -13,7 +13,7 @@ from tests.release_check.programs import MOD_WSGI, POSTGRESQL, REDIS_8, VALKEY, 
 PROGRAM = "{program}"  # in a command or a variable: the path of the step's program
 PYTEST = (sys.executable, "-m", "pytest")
 MAKE = ("make", "--no-print-directory")
-INTERPRETERS = ("3.11", "3.12", "3.13", "3.14", "3.14t")
+INTERPRETERS = ("3.11", "3.12", "3.13", "3.14", "3.15", "3.14t")
 
 
 @dataclass(frozen=True)

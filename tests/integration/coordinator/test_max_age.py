@@ -133,7 +133,6 @@ def test_a_connection_takes_max_age_and_wrong_values_are_refused_everywhere(tmp_
                         read(argument, max_age=wrong)
 
 
-@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_neither_a_forked_child_nor_a_stopped_member_answers(tmp_path):
     with pair(tmp_path) as (_, follower):
         follower.get("flags/a")

@@ -383,7 +383,6 @@ def test_a_forked_child_gets_an_error_and_harms_nothing(tmp_path, way):
     assert process.returncode == 0
 
 
-@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_closing_frees_directory_and_port_although_a_forked_child_still_runs(three):
     """The child has copies of the lock and of every socket; the directory, the port and the peers are free of them."""
     engine = three.leading_engine()

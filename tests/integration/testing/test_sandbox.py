@@ -235,7 +235,6 @@ def test_a_value_that_a_member_would_refuse_is_refused(store):
         store.run(lambda transaction: transaction.set("a", large))
 
 
-@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_forked_worker_has_a_store_of_its_own(sandbox, store):
     flags = store.settings("flags/", Flags)
     sandbox.override(flags, beta=True)

@@ -240,7 +240,6 @@ def test_what_was_left_open_is_closed_at_exit_side_by_side():
     assert not all_are_closing.broken
 
 
-@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_forked_child_ends_nothing():
     core = FakeCore()
     lifecycle = Lifecycle(core, HANG_S)
