@@ -142,7 +142,7 @@ class Session:
         began, growth = now_s(), growth or self._statement_timeout
         if began >= self._renew_at:
             self._start_connecting()
-        shortest_s = SILENCE_S + len(text) / BYTES_PER_S
+        shortest_s = SILENCE_S + round(len(text) / BYTES_PER_S)  # `pg_stat_statements` has an entry for each timeout
         limit_s = shortest_s * growth.factor
         self.statements += 1
         self._is_busy = True

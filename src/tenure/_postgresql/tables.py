@@ -35,6 +35,11 @@ WRITING = b"SET TRANSACTION ISOLATION LEVEL READ COMMITTED;"
 # A statement that uses several tables times out first, so that a deadlock never aborts an administrator's statement.
 YIELDING = b"SET LOCAL lock_timeout = 500;"
 MAINTENANCE = WRITING + YIELDING + b"SET LOCAL synchronous_commit = local;"  # a wait for a standby has no timeout
+EXCHANGE = (
+    b"reply := @.exchange_1(a[1]::bigint, a[2], a[3], a[4]::bigint, a[5]::bigint, a[6], a[7], a[8]::bigint,"
+    b" a[9]::bigint[], a[10]::bigint[], a[11]::bigint[], a[12], a[13]::int)"
+)
+ADD_PIECE = b"INSERT INTO @.pieces VALUES (a[1]::bigint, a[2]::int, a[3]::bigint, decode(a[4], 'base64'))"
 INSPECTION = (
     b"SELECT pg_is_in_recovery() OR EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = log), log IS NOT NULL,"
     b" EXISTS (SELECT FROM pg_index WHERE indrelid = log AND indisprimary),"
@@ -62,16 +67,18 @@ def text_of(data: bytes) -> bytes:
     return b2a_base64(data, newline=False)
 
 
-def unlogged(statement: bytes) -> bytes:
-    """Wrap a PL/pgSQL statement so that an error is returned instead of raised (rule 27).
+def concealed(statement: bytes, arguments: bytes) -> bytes:
+    """Run a PL/pgSQL statement so that the server records none of its arguments (rule 27). Returns its `reply`.
 
-    The server would log a failed statement with the user's values in it. The wrapper returns the variable `reply`.
+    The server logs a failed statement, so the block returns an error instead of raising it. `pg_stat_statements` keeps
+    a block's text, so the arguments travel beside it, with `|` between them. The statement finds them in the array `a`.
     """
     return (
-        b"DO $$DECLARE reply text := ''; BEGIN BEGIN %b; EXCEPTION WHEN OTHERS OR query_canceled THEN"
-        b" reply := concat_ws(' ', 'failed', SQLSTATE, SQLERRM); END; PERFORM set_config('tenure.reply', reply, true);"
-        b" END$$; SELECT current_setting('tenure.reply')" % statement
-    )
+        b"SELECT set_config('tenure.arguments', '%b', true) IS NULL; DO $$DECLARE reply text := ''; a text[];"
+        b" BEGIN BEGIN a := string_to_array(current_setting('tenure.arguments'), '|'); %b;"
+        b" EXCEPTION WHEN OTHERS OR query_canceled THEN reply := concat_ws(' ', 'failed', SQLSTATE, SQLERRM); END;"
+        b" PERFORM set_config('tenure.reply', reply, true); END$$; SELECT current_setting('tenure.reply')"
+    ) % (arguments, statement)
 
 
 def list_of(numbers: Iterable[int]) -> bytes:
@@ -211,15 +218,17 @@ class Tables:
             b"%d %d %d %b" % (topic, post.arrived_ms, post.id, text_of(post.encode()))
             for topic, post in sorted(offer.posts, reverse=True)  # the function looks at the first topic
         ])  # fmt: skip
-        call = (
-            b"@.exchange_1(%d,'%b','%b',%d,%d,'%b','%b',%d,'{%b}','{%b}','{%b}','%b',%d)"
-            % (after, text_of(row_hash), server.identity, offer.from_ms, offer.to_ms, text_of(offer.hash),
-               text_of(offer.body), ~author, list_of(offer.answered), list_of(offer.topics), list_of(offer.heeded),
-               posts, offer.rivals)
+        arguments = (
+            after, text_of(row_hash), server.identity, offer.from_ms, offer.to_ms, text_of(offer.hash),
+            text_of(offer.body), ~author, list_of(offer.answered), list_of(offer.topics), list_of(offer.heeded),
+            posts, offer.rivals,
         )  # fmt: skip
         # The function catches its own errors, which is faster. But it may be outdated, or have been dropped.
-        is_trusted = not self._is_outdated and now_s() < self._answered_at + RECENT_S
-        (text,) = await self._row(WRITING + (b"SELECT " + call if is_trusted else unlogged(b"reply := " + call)))
+        if not self._is_outdated and now_s() < self._answered_at + RECENT_S:
+            call = b"SELECT @.exchange_1(%d,'%b','%b',%d,%d,'%b','%b',%d,'{%b}','{%b}','{%b}','%b',%d)" % arguments
+        else:
+            call = concealed(EXCHANGE, b"%d|%b|%b|%d|%d|%b|%b|%d|{%b}|{%b}|{%b}|%b|%d" % arguments)
+        (text,) = await self._row(WRITING + call)
         offer_outcome, posted, outcome, clock_ms, identity, tail = text.split(b" ")
         return Reply(offer_outcome, posted, outcome, int(clock_ms), identity, tail)
 
@@ -311,8 +320,8 @@ class Tables:
 
     async def add_piece(self, snapshot: Snapshot, piece: bytes) -> Snapshot:
         """Write the next chunk of a dump, and return the snapshot's metadata with that chunk counted."""
-        values = b"%d, %d, %d, decode('%b', 'base64')" % (snapshot.id, snapshot.pieces, snapshot.number, text_of(piece))
-        await self._row(MAINTENANCE + unlogged(b"INSERT INTO @.pieces VALUES (%b)" % values), self._bulk)
+        arguments = b"%d|%d|%d|%b" % (snapshot.id, snapshot.pieces, snapshot.number, text_of(piece))
+        await self._row(MAINTENANCE + concealed(ADD_PIECE, arguments), self._bulk)
         return snapshot._replace(pieces=snapshot.pieces + 1)
 
     async def add_snapshot(self, snapshot: Snapshot) -> None:

@@ -192,6 +192,27 @@ def test_a_store_that_one_login_owns_is_shared_after_reassign_owned(site):
     assert site.open(url_of(site.server.port, second)).increment("key") == 2
 
 
+def test_the_statistics_of_statements_get_no_value_and_do_not_grow(stack, monkeypatch):
+    settings = {"shared_preload_libraries": "pg_stat_statements", "pg_stat_statements.track": "all"}
+    site = Site(stack.enter_context(Server(**settings)), stack)
+    site.sql("CREATE EXTENSION pg_stat_statements")
+    store = site.open()
+    store["key"] = SECRET
+    monkeypatch.setattr(tables, "RECENT_S", 0)  # as after a second of quiet
+
+    def texts_after(sizes):
+        for size in sizes:
+            store["key"] = SECRET * size
+            piece = tables.Snapshot(1, b"", size, 0, b""), SECRET * size
+            tenure._process.background.background().run(lambda: instance.tables.add_piece(*piece))  # noqa: B023
+        return [text for (text,) in site.sql("SELECT query FROM pg_stat_statements")]
+
+    instance = site.open()._backend.instance
+    few, many = texts_after(range(1, 4)), texts_after(range(100, 4100, 100))
+    assert len(many) < len(few) + 20  # the store's maintenance may add some, but 80 statements add none
+    assert not [at for at in range(3) if base64.b64encode(SECRET[at : at + 21]).decode() in " ".join(many)]
+
+
 def test_failed_writes_put_no_value_into_the_server_s_log(site, monkeypatch):
     store, instance = site.open(), site.open()._backend.instance
     with psycopg.connect(site.server.url) as slow_commit:
