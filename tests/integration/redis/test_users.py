@@ -299,6 +299,22 @@ def test_a_blocked_or_subscribed_client_is_closed_when_it_loses_its_rights(users
             wire.call("DEL", "app:queue")
 
 
+def test_a_subscriber_is_closed_when_it_loses_its_rights_while_its_thread_is_busy(users: Members) -> None:
+    """The change is applied during a long read, so nothing wakes the thread after it."""
+    with Wire(users.leader().port) as admin:
+        admin.call("SET", "app:long", "ab" * 2500)
+        for _ in range(3):
+            change(users, "alice", "&news*")
+            with entered(users.follower().port) as hearing:
+                hearing.call("HELLO", 3)
+                hearing.call("SUBSCRIBE", "news1")
+                hearing.send(encode("LCS", "app:long", "app:long", "LEN"))
+                assert admin.call("ACL", "SETUSER", "alice", "resetchannels") == Status(b"OK")
+                with pytest.raises((EOFError, ConnectionError)):
+                    hearing.until(None)
+        admin.call("DEL", "app:long")
+
+
 @pytest.mark.parametrize("at", ["leader", "follower"])
 def test_a_transaction_is_checked_when_it_is_carried_out(users: Members, at: str) -> None:
     change(users, "alice", "+get")

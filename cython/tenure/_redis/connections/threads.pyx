@@ -43,6 +43,7 @@ from tenure._redis.connections.clients cimport (
     client_drop, side_admit, side_close, side_flush, side_free, side_learn_addresses, side_new, side_on_event, side_serve,
     side_tick, side_wants_ticks, watch,
 )
+from tenure._redis.connections.authentication cimport notice_users
 from tenure._redis.connections.client_directory cimport directory_has_mail
 from tenure._redis.connections.ops cimport op_answered, op_begin, ops_end
 from tenure._redis.connections.subscriptions cimport hear
@@ -133,6 +134,8 @@ cdef int side_sleep_ms(ClientSide* s) noexcept nogil:
         return 0
     # relaxed: as above
     if s.thread.addresses.load(memory_order_relaxed) != NULL or directory_has_mail(s.front.directory, s.number):
+        return 0
+    if notice_users(s):         # the loop does not wake a thread that was busy when the users changed
         return 0
     if s.outbox.first != NULL:
         return RETRY_MS
