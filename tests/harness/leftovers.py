@@ -1,7 +1,8 @@
-"""Fails the last test of a file that leaves a process running, and ends that process.
+"""At the end of each file, closes the stores that its tests have left open, and ends their processes.
 
-A leftover process slows later tests, may hold a port that they need, and keeps the run from ending. Servers that the
-whole run shares may stay.
+A leftover process slows later tests, may hold a port that they need, and keeps the run from ending. So it fails the
+file's last test. Servers that the whole run shares may stay. A shared store that stayed open would start its keeper
+again, and so fail every later file.
 
 This is a pytest plugin; `conftest.py` registers it.
 """
@@ -12,16 +13,45 @@ import contextlib
 import os
 import signal
 import time
+import weakref
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
 SHARED = ("redis-server", "multiprocessing.resource_tracker", "tenure-tests-shared")
+LASTING = ("tenure.django", "tenure._memory", "tenure.testing")  # their stores have neither a process nor a port
 GRACE_S = 5.0  # time for a process to exit by itself
+
+opened: list[Callable[[], Any]] = []  # each returns a store, or None once that was collected
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _note_opened_stores() -> Iterator[None]:
+    from tenure.store import Store  # not before the check for stale modules
+
+    own = Store._own
+
+    def own_and_note(store, backend):
+        own(store, backend)
+        if type(store).__module__.startswith("tenure._shared"):  # its member would outlive the store
+            opened.append(lambda: store)
+        elif not type(store).__module__.startswith(LASTING):
+            opened.append(weakref.ref(store))
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Store, "_own", own_and_note)
+        yield
+
+
+def close_stores() -> None:
+    while opened:
+        with contextlib.suppress(Exception):  # a test may have broken it on purpose
+            if (store := opened.pop()()) is not None and not store._backend.is_closed():
+                store.close(graceful=False, timeout=GRACE_S)
 
 
 def children() -> dict[int, str]:
@@ -42,6 +72,7 @@ def children() -> dict[int, str]:
 def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> Iterator[None]:
     result = yield
     if nextitem is None or nextitem.path != item.path:
+        close_stores()
         end = time.monotonic() + GRACE_S
         while (left := children()) and time.monotonic() < end:
             time.sleep(0.01)

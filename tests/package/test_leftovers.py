@@ -1,4 +1,4 @@
-"""A test file that leaves a process running fails, and the process is ended."""
+"""A test file that leaves a process running fails, and the process is ended. A store that it leaves is closed."""
 
 import os
 import subprocess
@@ -15,16 +15,39 @@ def test_one():
     child = subprocess.Popen([sys.executable, "-c", "import time; time.sleep(3600)"])
     pathlib.Path("left").write_text(str(child.pid))
 """
+LEAVES_A_STORE = """
+import tenure
+stores = []
+def test_one():
+    stores.append(tenure.open("data", shared=True))
+    tenure.open("other", shared=True)
+"""
+FINDS_IT_CLOSED = """
+import pytest, tenure, test_a
+def test_two():
+    with pytest.raises(tenure.errors.Closed):
+        test_a.stores[0].get("key")
+    tenure.open("other").close()
+"""
+
+
+def run_files(folder, first, second):
+    (folder / "pytest.ini").write_text("[pytest]\n")
+    (folder / "test_a.py").write_text(first)
+    (folder / "test_b.py").write_text(second)
+    return subprocess.run(
+        [sys.executable, "-m", "pytest", "-p", "tests.harness.leftovers", str(folder)],
+        cwd=folder, env={**os.environ, "PYTHONPATH": str(TESTS.parent)}, capture_output=True, text=True, check=False,
+    )  # fmt: skip
+
+
+def test_a_store_that_is_left_open_is_closed_before_the_next_file(tmp_path):
+    ran = run_files(tmp_path, LEAVES_A_STORE, FINDS_IT_CLOSED)
+    assert ran.returncode == 0, ran.stdout + ran.stderr
 
 
 def test_a_process_that_is_left_fails_its_file_and_no_other(tmp_path):
-    (tmp_path / "pytest.ini").write_text("[pytest]\n")
-    (tmp_path / "test_a.py").write_text(LEAVES)
-    (tmp_path / "test_b.py").write_text("def test_two(): pass\n")
-    ran = subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "tests.harness.leftovers", str(tmp_path)],
-        cwd=tmp_path, env={**os.environ, "PYTHONPATH": str(TESTS.parent)}, capture_output=True, text=True, check=False,
-    )  # fmt: skip
+    ran = run_files(tmp_path, LEAVES, "def test_two(): pass\n")
     assert "test_a.py left processes running" in ran.stdout, ran.stdout + ran.stderr
     assert "2 passed, 1 error" in ran.stdout
     pid = int((tmp_path / "left").read_text())

@@ -152,12 +152,16 @@ def test_a_member_whose_log_waits_for_a_descriptor_can_be_closed(worker, directo
 
 def test_a_holder_without_descriptors_says_so_and_admits_the_process_later(holder, directory, monkeypatch):
     def says_so():
-        with pytest.raises(Timeout) as raised:
-            tenure.open(directory, shared=True)
-        return "too many open files" in str(raised.value)
+        """A file that the holder had open for a moment leaves a low descriptor free, which admits the process."""
+        holder.do(f"{RELEASE_ALL}\n{TAKE_ALL}for _ in range(3): os.close(taken.pop())")
+        try:
+            tenure.open(directory, shared=True).close()
+        except Timeout as error:
+            return "too many open files" in str(error)
+        return False
 
     limit(holder)
-    holder.do(TAKE_ALL + "for _ in range(3): os.close(taken.pop())")
+    holder.do("taken = []")
     with monkeypatch.context() as patch:
         patch.setattr(socket_backend, "OPEN_S", 1.5)
         wait_until(says_so, "the holder's reason arrives before the timeout")
