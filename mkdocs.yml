@@ -139,3 +139,4 @@ nav:
           - internals/design/0019-grants.md
           - internals/design/0020-postgresql.md
           - internals/design/0021-eviction.md
+          - internals/design/0022-repetition.md

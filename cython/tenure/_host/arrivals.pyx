@@ -5,13 +5,15 @@ from libc.string cimport memset
 
 from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
 from tenure._host.divergence cimport DATA_HASHES, divergence_agrees, divergence_group
-from tenure._host.forwarder cimport forwarder_data, forwarder_data_group, forwarder_reconnected, forwarder_unreachable
+from tenure._host.forward_frames cimport DATA_ANSWER, group_of_frame
+from tenure._host.forwarder cimport forwarder_answer, forwarder_answers_lost, forwarder_commands_lost
 from tenure._host.front_end cimport FIRST_FRONT_DATA, FrontCalls
 from tenure._host.host_state cimport Host, own_member, replica_of
 from tenure._host.member cimport (
     OUTCOME_BEGUN_ANEW, OUTCOME_DIVERGED, OUTCOME_UNKNOWN, Member, member_fail, member_receive, member_reconnected,
     member_watch_lease,
 )
+from tenure._host.peer_requests cimport peer_requests_cancel, peer_requests_data
 from tenure._host.peers.identity cimport identity_assigned, identity_refused
 from tenure._host.peers.links cimport links_data, links_greet
 from tenure._host.peers.peer_info cimport (
@@ -42,13 +44,16 @@ cdef void deliver(void* context, uint32_t group, Message* message, int64_t now_n
 cdef void unreachable(void* context, uint64_t peer) noexcept nogil:
     cdef Host* host = <Host*>context
     cdef PeerStatistics link
-    cdef size_t i
+    cdef Replica* r
+    cdef uint32_t group
     # If only a full queue dropped a message, the earlier ones still arrive, and the peer reports the gap.
-    if not (transport_statistics(host.transport, peer, &link) and link.connected):
-        for i in range(host.replicas.size):
-            raft_report_unreachable(host.replicas.data[i].member.raft, peer)
-    for i in range(host.replicas.size):
-        forwarder_unreachable(host.replicas.data[i].forwarder, peer)
+    if transport_statistics(host.transport, peer, &link) and link.connected:
+        return
+    for group in range(host.replicas.size):
+        r = replica_of(host, group)
+        raft_report_unreachable(r.member.raft, peer)
+        forwarder_commands_lost(r.forwarder, peer)
+        peer_requests_cancel(r.peer_requests, peer)
 
 
 cdef void reconnected(Host* host, uint64_t peer, bint inbound) noexcept nogil:
@@ -58,8 +63,11 @@ cdef void reconnected(Host* host, uint64_t peer, bint inbound) noexcept nogil:
     for group in range(host.replicas.size):
         r = replica_of(host, group)
         member_reconnected(r.member, peer)
+        peer_requests_cancel(r.peer_requests, peer)
         if inbound:
-            forwarder_reconnected(r.forwarder, peer)
+            forwarder_answers_lost(r.forwarder, peer)
+        else:
+            forwarder_commands_lost(r.forwarder, peer)      # a break right after a full queue is not reported
 
 
 cdef bint is_first_greeting(Host* host, uint64_t peer) noexcept nogil:
@@ -96,9 +104,11 @@ cdef void deliver_data(void* context, uint64_t peer, uint32_t kind, const char* 
             front = &host.fronts[(kind - FIRST_FRONT_DATA) // 16]
             front.data(front.self, peer, kind % 16, bytes, size)
     else:
-        r = replica_of(host, forwarder_data_group(kind, bytes, size))
-        if r != NULL:
-            forwarder_data(r.forwarder, peer, kind, bytes, size)
+        r = replica_of(host, group_of_frame(kind, bytes, size))
+        if r != NULL and kind == DATA_ANSWER:
+            forwarder_answer(r.forwarder, bytes, size)
+        elif r != NULL:
+            peer_requests_data(r.peer_requests, peer, kind, bytes, size)
 
 
 cdef void connected(void* context, uint64_t peer) noexcept nogil:

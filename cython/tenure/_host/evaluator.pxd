@@ -11,6 +11,10 @@ from tenure._core.vec cimport Vec
 from tenure._host.member cimport Member
 from tenure._host.waiter cimport Caller, Completion
 
+cdef enum:
+    # Its caller gave up before it was evaluated. OUTCOME_GIVEN_UP says more: that no earlier copy had left an answer.
+    OUTCOME_DROPPED = 110
+
 cdef struct Request:
     uint64_t ticket             # in order of arrival
     Blob* request

@@ -567,7 +567,11 @@ cdef bint go_on(Evaluator* e, int64_t now_ns) noexcept nogil:
         r = e.held.data[e.held_from]
         e.held_from += 1
         e.held_bytes -= r.request.size
-        evaluate(e, &r, now_ns)
+        if caller_gave_up(&r.caller):       # a blocking command must take nothing for a client that has left
+            blob_release(r.request)
+            tell(e, &r.caller, OUTCOME_DROPPED)
+        else:
+            evaluate(e, &r, now_ns)
         count += 1
     if e.held_from * 2 >= e.held.size:
         drop_evaluated(e)

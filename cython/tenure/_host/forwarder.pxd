@@ -6,36 +6,12 @@ from tenure._core.blob cimport Blob
 from tenure._core.vec cimport Vec
 from tenure._host.evaluator cimport Evaluator
 from tenure._host.member cimport Member
+from tenure._host.repetition cimport Envelope, Shorten
 from tenure._host.waiter cimport Caller, Completion
 from tenure._net.transport cimport Transport
 
 cdef enum:
-    DATA_FORWARD = 1            # the kind of data frame that carries a ForwardHead and a command
-    DATA_ANSWER = 2             # ... an AnswerHead and what the state machine answered
-    DATA_GIVE_UP = 3            # ... a ForwardHead: the caller has given up
-
-cdef enum SubmitFlags:
-    AWAIT_APPLY = 1             # answered once it is applied here, wherever it was applied first
-    # A deduplicated request (_store/deduplication.pxd) that may block without limit. It is resent until its outcome is
-    # known or its caller is gone.
-    REPEATABLE = 2
-    # A deduplicated request that does not block. It is resent as long as no later request has overtaken it.
-    ONCE = 4
-    # With one of the two flags above: a request to the native store that has no deduplication number yet. It gets one
-    # when it leaves this process. A request evaluated here needs none.
-    NUMBERED = 8
-
-cdef enum DeliverArgument:
-    # The argument of SUBMIT_DELIVER, which Python's calls use.
-    DELIVER_REPEATABLE = 1
-    DELIVER_NUMBERED = 2        # the same, and NUMBERED
-
-cdef struct Envelope:
-    # A front end's command that carries a request which its client has numbered.
-    # A new reference to the command with that request marked as a repetition. Null without memory.
-    Blob* (*repetition)(Blob* command) noexcept nogil
-    # Whether this answer only rejects the command, and so says nothing about other copies of the request.
-    bint (*is_refusal)(Blob* answer) noexcept nogil
+    LINE_SLOTS = 1024           # lines that share a slot get more refusals and unknown outcomes, but no wrong ones
 
 cdef struct Delivery:
     # One command, from its caller to its outcome.
@@ -43,25 +19,24 @@ cdef struct Delivery:
     Forwarder* forwarder
     Blob* command               # an owned reference, kept for resending
     const Envelope* envelope    # null: the command is the request itself
-    Caller caller               # empty for a peer's command, whose answer goes to that peer
+    Caller caller
     uint64_t number             # in order of arrival
     uint64_t term               # the term for which it was last sent
     bint here                   # it was last proposed to this member's own log
     uint32_t flags              # SubmitFlags
-    uint32_t lost               # how many sends had an unknown outcome
+    uint32_t lost               # in how many terms a send had an unknown outcome
     uint64_t doubted_term       # the term of the last such send; 0: none is in doubt
     int64_t doubted_ns          # since when it may have been executed (suspend-aware clock); 0: not in doubt
-    # For a command that a peer forwarded here.
-    uint64_t peer               # 0: it came from this host
-    uint64_t incarnation
-    uint64_t request_id
+    uint64_t line               # commands of one line keep their order, even when resent
+    # For a command that may block.
+    Shorten shorten             # null: it does not
+    int64_t timed_from_ns       # CLOCK_MONOTONIC: when the timeout in `command` began; 0: it was not sent yet
     # For a command that took effect but is not applied here yet.
     uint64_t index
     uint64_t index_term
     Blob* value
     # For a NUMBERED command.
-    uint64_t line               # commands of one line keep their order, even when resent (_store/deduplication.pxd)
-    uint64_t dedup_number        # 0: it has not left this process
+    uint64_t dedup_number       # 0: it has not left this process
     uint64_t seat               # the private session of a request that may block; 0: the shared session
     Delivery* older             # list of the open commands of the shared session, in order
     Delivery* newer
@@ -74,6 +49,11 @@ cdef struct Sent:
     uint64_t peer
     int64_t deadline_ns         # no answer is expected after this; INT64_MAX: no deadline
     bint given_up               # the peer was told that the caller has given up
+
+cdef struct AbandonedCopy:
+    # A send of a blocking command whose answer will be ignored.
+    uint64_t peer
+    uint64_t request_id
 
 cdef struct Forwarder:
     Member* member
@@ -91,7 +71,8 @@ cdef struct Forwarder:
     uint64_t term               # the last term for which anything was sent
     uint64_t ended_term         # the leaders of this and earlier terms accept no more commands
     uint32_t under_way          # handed on for `term`, without an outcome
-    int64_t held_up_ns          # since when commands at a former leader have delayed the others; 0: they do not
+    int64_t repeat_ns           # after an interruption: when those are repeated; INT64_MAX: there is no interruption
+    Vec[AbandonedCopy] abandoned    # the leader of `term` must cancel them before it gets anything else
     Vec[Sent] sent
     Vec[uint32_t] free_slots
     uint32_t sent_count
@@ -105,6 +86,7 @@ cdef struct Forwarder:
     Vec[Blob*] payloads         # scratch
     Vec[Caller] callers
     Delivery* free
+    uint64_t answered[LINE_SLOTS]   # for each line, the highest `number` that has an answer
 
 # Null without memory.
 cdef Forwarder* forwarder_new(
@@ -128,9 +110,9 @@ cdef bint forwarder_busy(const Forwarder* f) noexcept nogil
 # Call after the member has stopped. Answers all remaining callers; later commands are refused at once.
 cdef void forwarder_end(Forwarder* f) noexcept nogil
 
-cdef void forwarder_data(Forwarder* f, uint64_t peer, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil
-# The group that a frame is for.
-cdef uint32_t forwarder_data_group(uint32_t kind, const char* bytes, uint32_t size) noexcept nogil
-cdef void forwarder_unreachable(Forwarder* f, uint64_t peer) noexcept nogil
-# The peer's own connection has opened. Its answers on an earlier one may be lost.
-cdef void forwarder_reconnected(Forwarder* f, uint64_t peer) noexcept nogil
+# A frame of the kind DATA_ANSWER.
+cdef void forwarder_answer(Forwarder* f, const char* bytes, uint32_t size) noexcept nogil
+# The connection to this peer has broken or was replaced, so commands may be lost. Answers may still arrive.
+cdef void forwarder_commands_lost(Forwarder* f, uint64_t peer) noexcept nogil
+# The peer's own connection has opened, so answers on an earlier one may be lost.
+cdef void forwarder_answers_lost(Forwarder* f, uint64_t peer) noexcept nogil

@@ -20,10 +20,11 @@ The store keeps answers for a day. A command is not resent after half a day of s
 A refusal applies to one send only. So a command with an earlier send of unknown outcome is *in doubt*: its outcome stays
 unknown unless a leader evaluates it and reports the result.
 
-Nothing overtakes. Commands reach a leader in their order of arrival. After a change of leader, the former leader may
-still return some, and the others wait RETURN_TIMEOUT_NS for that. Then repeatable commands are resent ahead of them, because a
-dead machine's connections may still look open. A command returned after that is refused, because later ones of the same
-caller may have gone ahead. A peer's commands are never forwarded again, since they could travel in circles.
+Nothing overtakes. Commands reach a leader in their order of arrival. A new leader, a broken connection and a lost answer are
+*interruptions*: nothing is sent until the commands under way have their outcomes, or a short time has passed. Then all
+repeatable ones are resent, in order and ahead of the others. A command that a former leader returns after that is refused,
+because later ones of the same caller may have gone ahead. A peer's commands are never forwarded again, since they could travel
+in circles. See docs/internals/design/0022-repetition.md; `peer_requests.pyx` is the leader's side.
 """
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t
@@ -33,15 +34,17 @@ from libcpp.atomic cimport atomic, memory_order_relaxed
 
 from tenure._core.blob cimport blob_new, blob_release, blob_retain
 from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
-from tenure._host.evaluator cimport evaluator_leads, evaluator_propose
+from tenure._host.evaluator cimport OUTCOME_DROPPED, evaluator_leads, evaluator_propose
+from tenure._host.forward_frames cimport (
+    ANSWER_EMPTY, DATA_FORWARD, DATA_GIVE_UP, FORWARD_FLAGGED, FORWARD_MAY_BLOCK, AnswerHead, ForwardHead,
+)
 from tenure._host.gauges cimport gauge_add
 from tenure._host.member cimport (
     OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_LOST, OUTCOME_OK, OUTCOME_REFUSED, OUTCOME_SKIPPED,
     OUTCOME_UNKNOWN, member_propose,
 )
-from tenure._host.waiter cimport (
-    CLAIM_GIVEN_UP, CLAIM_TAKEN, caller_answer, caller_doubt, caller_gave_up, caller_put_back, caller_take,
-)
+from tenure._host.repetition cimport AWAIT_APPLY, FROM_PEER, NUMBERED, ONCE, REPEATABLE
+from tenure._host.waiter cimport caller_answer, caller_doubt, caller_gave_up, caller_put_back, caller_take
 from tenure._net.transport cimport PeerStatistics, transport_send_data, transport_statistics
 from tenure._raft.types cimport (
     ERR_MEMORY, ERR_NOT_LEADER, ERR_OVERLOADED, ERR_REMOVED, ERR_TOO_LARGE, ERR_TRANSFER, LEADER, NO_MEMBER, OK,
@@ -49,13 +52,15 @@ from tenure._raft.types cimport (
 from tenure._store.deduplication cimport (
     MAX_HEAD_BYTES, REPEATED_MS, dedup_head, dedup_join, dedup_repetition, number_in_line,
 )
+from tenure._store.locks cimport lock_shortened, lock_wait_ms
 
 cdef enum:
     WAITING_BYTES = 64 << 20            # the limit for commands that were not sent yet
-    RETURN_TIMEOUT_NS = 200000000
+    RETURN_TIMEOUT_NS = 200000000       # the wait for a former leader; a dead machine's connections may still look open
     ANSWER_LIMIT_NS = 60000000000       # for callers without a timeout: an answer can be lost on an open connection
     CHECK_EVERY_NS = 50000000            # how often to check for callers that gave up a blocked request
-    MAX_LOST = 2
+    MAX_LOST = 2                        # leaders that a command may outlive, in case it crashes them
+    MS = 1000000                        # nanoseconds
     # The wait for answers of a lost peer, which may already be in this host's sockets.
     LAST_ANSWERS_NS = 50000000
     SUSPENDED_NS = 60000000000          # a tick this late means that the process was suspended
@@ -65,25 +70,9 @@ cdef uint64_t SPREAD = <uint64_t>0x9E3779B97F4A7C15      # spaces out the sessio
 
 cdef atomic[int64_t] suspended_ns       # a test seam
 
-cdef struct ForwardHead:
-    uint32_t group
-    uint32_t zero
-    uint64_t incarnation
-    uint64_t request_id
-    uint64_t term                       # only this term's leader may accept it
-
 cdef struct NumberedHead:
     ForwardHead forward
     char once[MAX_HEAD_BYTES]
-
-cdef struct AnswerHead:
-    uint64_t incarnation
-    uint64_t request_id
-    int32_t code
-    uint32_t group
-    uint64_t index
-    uint64_t term
-    uint64_t leader
 
 
 cdef Forwarder* forwarder_new(
@@ -96,6 +85,7 @@ cdef Forwarder* forwarder_new(
         f.incarnation = incarnation
         f.pass_ns = clock_monotonic_ns()
         f.awake_ns = aware_ns()
+        f.repeat_ns = INT64_MAX
     return f
 
 
@@ -113,6 +103,7 @@ cdef void forwarder_free(Forwarder* f) noexcept nogil:
     f.sent.release()
     f.free_slots.release()
     f.free_seats.release()
+    f.abandoned.release()
     f.to_apply.release()
     f.payloads.release()
     f.callers.release()
@@ -196,7 +187,7 @@ cdef Blob* request_of(const Forwarder* f, Delivery* d) noexcept nogil:
 
 cdef bint is_answer(const Delivery* d, int32_t code, uint64_t index, Blob* value) noexcept nogil:
     """Whether the outcome comes from the state machine, whose refusals are in the log."""
-    if d.envelope != NULL and value != NULL and d.envelope.is_refusal(value):
+    if d.envelope != NULL and d.envelope.is_refusal != NULL and value != NULL and d.envelope.is_refusal(value):
         return False
     return code == OUTCOME_OK or (index != 0 and (code == OUTCOME_REFUSED or code == OUTCOME_SKIPPED))
 
@@ -209,17 +200,11 @@ cdef void delivery_end(
         code = OUTCOME_UNKNOWN
         blob_release(value)
         value = NULL
-    elif code == OUTCOME_REFUSED and index == 0 and d.flags & CAME_BACK and d.peer == NO_MEMBER:
-        # The store found that later commands of its line have overtaken it.
-        code = ERR_NOT_LEADER
-    if d.peer != NO_MEMBER and code == OUTCOME_UNKNOWN and f.member.raft.failed == OUTCOME_CLOSED:
-        # Closing the connection reports it, before anything else is sent here.
-        blob_release(value)
-    elif d.peer != NO_MEMBER:
-        answer_peer(f, d.peer, d.incarnation, d.request_id, code, index, term, leader, value)
-        blob_release(value)
-    else:
-        caller_answer(&d.caller, code, index, term, leader, value)
+    elif code == OUTCOME_REFUSED and index == 0 and d.flags & CAME_BACK and not d.flags & FROM_PEER:
+        code = ERR_NOT_LEADER                             # the store found that later commands of its line have overtaken it
+    elif code == OUTCOME_DROPPED and not d.flags & FROM_PEER:
+        code = OUTCOME_GIVEN_UP
+    caller_answer(&d.caller, code, index, term, leader, value)
     blob_release(d.command)
     forget_number(f, d)
     d.next = f.free
@@ -237,7 +222,7 @@ cdef bint term_is_over(int32_t code) noexcept nogil:
 
 cdef void put_back(Delivery* d) noexcept nogil:
     """Return a command to the queue."""
-    if d.doubted_term:
+    if d.doubted_term or d.flags & FROM_PEER:
         caller_doubt(&d.caller)
     else:
         caller_put_back(&d.caller)
@@ -250,7 +235,7 @@ cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
     cdef size_t at = f.returned.size
     # a thread that waits for this one command has sent no later one
     cdef bint stands_alone = d.caller.waiter != NULL and d.caller.waiter.inbox == NULL
-    if (d.peer != NO_MEMBER and is_over) or f.closing or f.member.raft.failed != OK:
+    if (d.flags & FROM_PEER and is_over) or f.closing or f.member.raft.failed != OK:
         return False
     if d.term != f.term and not stands_alone and not d.flags & REPEATABLE:
         return False
@@ -274,10 +259,10 @@ cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
 
 
 cdef bint may_repeat(Delivery* d) noexcept nogil:
-    """Whether to resend a command of unknown outcome. Resends are limited, in case the command crashes leaders."""
+    """Whether to resend a command of unknown outcome. Notes the doubt."""
     if d.flags & NUMBERED and d.dedup_number == 0:
         return False                                      # evaluated here without a number, so it cannot be deduplicated
-    d.lost += 1
+    d.lost += d.doubted_term != d.term
     d.doubted_term = d.term
     if d.doubted_ns == 0:
         d.doubted_ns = d.forwarder.awake_ns
@@ -289,7 +274,10 @@ cdef bint mark_repetition(Delivery* d) noexcept nogil:
     cdef Blob* marked
     if d.flags & NUMBERED or d.forwarder.evaluator == NULL:     # a user's machine has its own format
         return True
-    marked = dedup_repetition(d.command) if d.envelope == NULL else d.envelope.repetition(d.command)
+    if d.envelope != NULL and d.envelope.repetition != NULL:
+        marked = d.envelope.repetition(d.command)
+    else:
+        marked = dedup_repetition(d.command)
     if marked == NULL:
         return False
     blob_release(d.command)
@@ -304,6 +292,8 @@ cdef void outcome(
     cdef bint is_over = term_is_over(code)
     if d.term == f.term:
         f.under_way -= 1
+    if code == OUTCOME_OK and d.flags & ONCE:
+        f.answered[d.line % LINE_SLOTS] = max(f.answered[d.line % LINE_SLOTS], d.number)
     if is_over:
         f.ended_term = max(f.ended_term, d.term)
     if code == OUTCOME_GIVEN_UP and d.term > d.doubted_term:
@@ -311,8 +301,8 @@ cdef void outcome(
     if is_over or code == ERR_TRANSFER or code == ERR_REMOVED:      # a leader that is about to hand over refuses too
         if take_back(d, is_over):
             return
-    elif code == OUTCOME_GIVEN_UP and not d.here and d.flags & REPEATABLE and not caller_gave_up(&d.caller):
-        if take_back(d, False):                           # the leader cancelled it when its own connection broke
+    elif (code == OUTCOME_GIVEN_UP or code == OUTCOME_DROPPED) and not d.here and d.flags & REPEATABLE:
+        if take_back(d, False):                           # if its caller still waits, a broken connection cancelled it
             return
     elif code == OUTCOME_UNKNOWN and may_repeat(d) and mark_repetition(d) and take_back(d, False):
         return
@@ -350,7 +340,18 @@ cdef void forwarder_submit_in_line(
     d.flags = flags
     d.line = line
     d.envelope = envelope
+    if f.evaluator == NULL:
+        if flags & NUMBERED:                              # a user's machine would take the number for part of the command
+            d.flags &= ~(NUMBERED | REPEATABLE | ONCE)
+    elif envelope != NULL:
+        d.shorten = envelope.shorten
+    elif flags & REPEATABLE and lock_wait_ms(command.bytes(), command.size):
+        d.shorten = shorten_lock_wait
     admit(f, d)
+
+
+cdef Blob* shorten_lock_wait(Blob* command, uint64_t waited_ms) noexcept nogil:
+    return lock_shortened(command.bytes(), command.size, waited_ms)
 
 
 cdef void admit(Forwarder* f, Delivery* d) noexcept nogil:
@@ -386,31 +387,44 @@ cdef bint anything_waits(const Forwarder* f) noexcept nogil:
     return f.waiting_head != f.waiting.size or f.returned.size != 0
 
 
-cdef void make_again(Forwarder* f) noexcept nogil:
-    """Resend the repeatable commands that a former leader has not answered."""
-    cdef Delivery* d
+cdef inline bint is_repeatable(const Delivery* d) noexcept nogil:
+    return (d.flags & (REPEATABLE | ONCE)) != 0
+
+
+cdef void interrupt(Forwarder* f, int64_t wait_ns) noexcept nogil:
+    """Send nothing until the commands under way have their outcomes. After `wait_ns`, repeat those that have none."""
+    f.repeat_ns = min(f.repeat_ns, f.pass_ns + wait_ns)
+
+
+cdef bint end_interruption(Forwarder* f) noexcept nogil:
+    """False while the commands under way still have time to answer."""
     cdef uint32_t slot
+    if f.repeat_ns == INT64_MAX:
+        return True
+    if f.under_way and f.pass_ns < f.repeat_ns:
+        return False
+    f.repeat_ns = INT64_MAX
     for slot in range(<uint32_t>f.sent.size if f.sent_count else 0):
-        d = f.sent.data[slot].delivery
-        if d != NULL and d.term == f.term and d.flags & (REPEATABLE | ONCE):
-            answered(f, slot, OUTCOME_UNKNOWN, 0, 0, 0, NULL)
+        if f.sent.data[slot].delivery != NULL and is_repeatable(f.sent.data[slot].delivery):
+            abandon(f, slot)
+    return True
 
 
 cdef bint may_hand_on(Forwarder* f) noexcept nogil:
-    """Whether a leader accepts commands now, and no earlier command may still come back."""
+    """Whether commands wait, a leader accepts them now, and no earlier command may still come back."""
     cdef uint64_t term = f.member.raft.term
-    if term <= f.ended_term or not (anything_waits(f) or (f.sent_count and term != f.term)):
+    cdef bint has_leader = term > f.ended_term and (
+        leads(f) if f.member.raft.role == LEADER else f.member.raft.lead != NO_MEMBER)
+    cdef bint is_new = has_leader and term != f.term and (anything_waits(f) or f.sent_count or f.abandoned.size)
+    if is_new:
+        interrupt(f, RETURN_TIMEOUT_NS)
+    if not end_interruption(f):
         return False
-    if not (leads(f) if f.member.raft.role == LEADER else f.member.raft.lead != NO_MEMBER):
-        return False
-    if term == f.term or f.under_way == 0:
-        return True
-    if f.held_up_ns == 0:
-        f.held_up_ns = f.pass_ns
-    if f.pass_ns - f.held_up_ns < RETURN_TIMEOUT_NS:
-        return False
-    make_again(f)
-    return True
+    if is_new:
+        f.term = term
+        f.under_way = 0
+        f.abandoned.clear()                               # a former leader can commit nothing new
+    return has_leader and anything_waits(f)
 
 
 cdef bint line_up(Forwarder* f) noexcept nogil:
@@ -438,15 +452,51 @@ cdef bint is_too_old(const Delivery* d) noexcept nogil:
     return d.doubted_term != 0 and aware_ns() - d.doubted_ns > <int64_t>REPEATED_MS * 1000000
 
 
+cdef inline bint is_overtaken(const Forwarder* f, const Delivery* d) noexcept nogil:
+    """Whether a later command of its line has an answer. The store knows that only of commands that changed something."""
+    return d.flags & ONCE and f.answered[d.line % LINE_SLOTS] > d.number
+
+
+cdef bint keep_deadline(Forwarder* f, Delivery* d) noexcept nogil:
+    """Shorten the timeout of a waiting command by the time since its first send. False without memory."""
+    cdef int64_t waited_ms = (f.pass_ns - d.timed_from_ns) // MS
+    cdef Blob* shorter
+    if d.shorten == NULL or waited_ms <= 0:
+        return True
+    shorter = d.shorten(d.command, <uint64_t>waited_ms)
+    if shorter == NULL:
+        return False
+    f.waiting_bytes = f.waiting_bytes - d.command.size + shorter.size
+    blob_release(d.command)
+    d.command = shorter
+    d.timed_from_ns += waited_ms * MS
+    return True
+
+
+cdef int32_t prepare(Forwarder* f, Delivery* d) noexcept nogil:
+    """Make a waiting command ready to be handed on. Returns OK, or the code that refuses it."""
+    if caller_gave_up(&d.caller):
+        return OUTCOME_DROPPED
+    if not d.flags & CAME_BACK:
+        return OK
+    if is_too_old(d):
+        return OUTCOME_DROPPED
+    if is_overtaken(f, d):
+        return ERR_NOT_LEADER
+    return <int32_t>OK if keep_deadline(f, d) else <int32_t>ERR_MEMORY
+
+
 cdef Delivery* next_waiting(Forwarder* f) noexcept nogil:
-    """The first command whose caller still waits, or null."""
+    """The first command that may be handed on, or null. Refuses those before it."""
     cdef Delivery* d
+    cdef int32_t code
     while f.waiting_head != f.waiting.size:
         d = f.waiting.data[f.waiting_head]
-        if not caller_gave_up(&d.caller) and not is_too_old(d):
+        code = prepare(f, d)
+        if code == OK:
             return d
         drop_first(f)
-        refuse(d, OUTCOME_GIVEN_UP)
+        refuse(d, code)
     return NULL
 
 
@@ -465,6 +515,8 @@ cdef void note_handed_on(Forwarder* f, Delivery* d, bint here) noexcept nogil:
     d.term = f.term
     d.here = here
     f.under_way += 1
+    if d.timed_from_ns == 0:
+        d.timed_from_ns = f.pass_ns
 
 
 cdef void propose_here(Forwarder* f) noexcept nogil:
@@ -484,7 +536,7 @@ cdef void propose_here(Forwarder* f) noexcept nogil:
             break
         drop_first(f)
         if not caller_take(&d.caller):
-            refuse(d, OUTCOME_GIVEN_UP)
+            refuse(d, OUTCOME_DROPPED)
             continue
         request = request_of(f, d)
         if request == NULL:
@@ -517,7 +569,7 @@ cdef bint send(Forwarder* f, Delivery* d, uint64_t leader) noexcept nogil:
     slot = f.free_slots.data[f.free_slots.size - 1]
     entry = &f.sent.data[slot]
     head.forward.group = f.member.group
-    head.forward.zero = 0
+    head.forward.flags = FORWARD_FLAGGED | (FORWARD_MAY_BLOCK if d.shorten != NULL else 0)
     head.forward.incarnation = f.incarnation
     head.forward.request_id = <uint64_t>(entry.generation + 1) << 32 | slot
     head.forward.term = f.term
@@ -547,7 +599,7 @@ cdef void send_there(Forwarder* f, uint64_t leader) noexcept nogil:
     cdef PeerStatistics link
     cdef uint64_t available
     cdef Delivery* d
-    if not transport_statistics(f.transport, leader, &link) or not link.connected:
+    if f.abandoned.size or not transport_statistics(f.transport, leader, &link) or not link.connected:
         return
     available = f.transport.max_queued_bytes // 2
     available -= min(available, link.queued_bytes)
@@ -565,12 +617,12 @@ cdef void send_there(Forwarder* f, uint64_t leader) noexcept nogil:
 
 
 cdef void refuse_some(Forwarder* f, Vec[Delivery*]* list, size_t begin, int32_t code) noexcept nogil:
-    """Refuse peers' commands (ERR_NOT_LEADER), or those whose caller is gone (OUTCOME_GIVEN_UP)."""
+    """Refuse peers' commands (ERR_NOT_LEADER), or those whose caller is gone (OUTCOME_DROPPED)."""
     cdef size_t i, kept = begin
     cdef Delivery* d
     for i in range(begin, list.size):
         d = list.data[i]
-        if d.peer != NO_MEMBER if code == ERR_NOT_LEADER else caller_gave_up(&d.caller):
+        if (d.flags & FROM_PEER) != 0 if code == ERR_NOT_LEADER else caller_gave_up(&d.caller):
             if list == &f.waiting:
                 f.waiting_bytes -= d.command.size
             refuse(d, code)
@@ -582,21 +634,21 @@ cdef void refuse_some(Forwarder* f, Vec[Delivery*]* list, size_t begin, int32_t 
 
 cdef void forwarder_step(Forwarder* f, int64_t monotonic_ns) noexcept nogil:
     cdef const Member* m = f.member
-    f.pass_ns = monotonic_ns
-    if not anything_waits(f) and f.sent_count == 0:
+    cdef bint may_send
+    f.pass_ns = max(f.pass_ns, monotonic_ns)
+    if not anything_waits(f) and f.sent_count == 0 and f.abandoned.size == 0:
         return
     if m.raft.failed != OK or m.stopped:
+        end_interruption(f)
         refuse_all(f, code_of_the_end(f))
         return
     if m.raft.role != LEADER:
         refuse_some(f, &f.waiting, f.waiting_head, ERR_NOT_LEADER)
         refuse_some(f, &f.returned, 0, ERR_NOT_LEADER)
-    if not may_hand_on(f) or not line_up(f):
+    may_send = may_hand_on(f)
+    cancel_abandoned(f)
+    if not may_send or not line_up(f):
         return
-    if m.raft.term != f.term:
-        f.term = m.raft.term
-        f.under_way = 0
-    f.held_up_ns = 0
     if m.raft.role == LEADER:
         propose_here(f)
     else:
@@ -605,70 +657,32 @@ cdef void forwarder_step(Forwarder* f, int64_t monotonic_ns) noexcept nogil:
 
 # ---------------------------------------------------------------------------------------------------- between hosts
 
-cdef void answer_peer(
-        Forwarder* f, uint64_t peer, uint64_t incarnation, uint64_t request_id, int32_t code, uint64_t index, uint64_t term,
-        uint64_t leader, Blob* value) noexcept nogil:
-    """Best effort: where an answer is lost, the outcome is unknown."""
-    cdef AnswerHead head
-    head.incarnation = incarnation
-    head.request_id = request_id
-    head.code = code
-    head.group = f.member.group
-    head.index = index
-    head.term = term
-    head.leader = leader
-    transport_send_data(
-        f.transport, peer, DATA_ANSWER, <const char*>&head, sizeof(head), value.bytes() if value != NULL else NULL,
-        value.size if value != NULL else 0)
+cdef inline uint64_t request_id_of(const Forwarder* f, uint32_t slot) noexcept nogil:
+    return <uint64_t>f.sent.data[slot].generation << 32 | slot
 
 
-cdef void on_forward(Forwarder* f, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil:
-    cdef ForwardHead head
-    cdef Delivery* d = NULL
-    cdef Blob* command
-    cdef int32_t code = ERR_OVERLOADED
-    if size <= sizeof(head):                              # a command has at least one byte
-        return
-    memcpy(&head, bytes, sizeof(head))
-    if head.group != f.member.group or f.member.raft.role != LEADER or f.member.raft.term != head.term:
-        code = ERR_NOT_LEADER
-    else:
-        command = blob_new(bytes + sizeof(head), size - <uint32_t>sizeof(head))
-        if command != NULL:
-            d = delivery_new(f, command)
-        if d != NULL:
-            d.peer = peer
-            d.completion.behind = NULL                    # no local caller: the completion holds its own claim
-            d.completion.claim = CLAIM_TAKEN
-            d.incarnation = head.incarnation
-            d.request_id = head.request_id
-            admit(f, d)
-            return
-        blob_release(command)
-    answer_peer(f, peer, head.incarnation, head.request_id, code, 0, f.member.raft.term, f.member.raft.lead, NULL)
+cdef bint send_give_up(Forwarder* f, uint64_t peer, uint64_t request_id) noexcept nogil:
+    cdef ForwardHead head = ForwardHead(f.member.group, 0, f.incarnation, request_id, 0)
+    cdef PeerStatistics link
+    return (
+        transport_statistics(f.transport, peer, &link) and link.connected
+        and transport_send_data(f.transport, peer, DATA_GIVE_UP, <const char*>&head, sizeof(head), NULL, 0))
 
 
-cdef void give_up_waiting(Forwarder* f, uint64_t peer, const ForwardHead* head) noexcept nogil:
-    """Cancel one blocked request of a peer, or all of them if `head` is null."""
-    cdef const Completion* completion
-    cdef Delivery* d
-    cdef size_t i
-    for i in range(f.evaluator.waiting.size if f.evaluator != NULL else 0):
-        completion = f.evaluator.waiting.data[i].caller.completion
-        if completion == NULL or completion.done != delivery_logged:
-            continue
-        d = <Delivery*>completion
-        if d.peer == peer and (head == NULL or (d.incarnation == head.incarnation and d.request_id == head.request_id)):
-            d.completion.claim = CLAIM_GIVEN_UP
+cdef void abandon(Forwarder* f, uint32_t slot) noexcept nogil:
+    """Stop waiting for the answer to a send. Its command is repeated, or its outcome is unknown."""
+    cdef const Sent* entry = &f.sent.data[slot]
+    if entry.delivery.shorten != NULL:
+        f.abandoned.push(AbandonedCopy(entry.peer, request_id_of(f, slot)))
+    answered(f, slot, OUTCOME_UNKNOWN, 0, 0, 0, NULL)
 
 
-cdef void on_give_up(Forwarder* f, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil:
-    cdef ForwardHead head
-    if size != sizeof(head):
-        return
-    memcpy(&head, bytes, sizeof(head))
-    if head.group == f.member.group:
-        give_up_waiting(f, peer, &head)
+cdef void cancel_abandoned(Forwarder* f) noexcept nogil:
+    cdef size_t count = 0
+    while count < f.abandoned.size and send_give_up(f, f.abandoned.data[count].peer, f.abandoned.data[count].request_id):
+        count += 1
+    if count:
+        f.abandoned.remove(0, count)
 
 
 cdef void answered(
@@ -681,7 +695,7 @@ cdef void answered(
     outcome(d, code, index, term, leader, value)
 
 
-cdef void on_answer(Forwarder* f, const char* bytes, uint32_t size) noexcept nogil:
+cdef void forwarder_answer(Forwarder* f, const char* bytes, uint32_t size) noexcept nogil:
     cdef AnswerHead head
     cdef uint32_t slot
     cdef Blob* value = NULL
@@ -694,53 +708,40 @@ cdef void on_answer(Forwarder* f, const char* bytes, uint32_t size) noexcept nog
         or f.sent.data[slot].generation != head.request_id >> 32
     ):
         return                                            # too late: it was given up
-    if size > sizeof(head):
+    if size > sizeof(head) or head.code == ANSWER_EMPTY:
         value = blob_new(bytes + sizeof(head), size - <uint32_t>sizeof(head))
         if value == NULL:
             head.code = OUTCOME_UNKNOWN                   # it was executed, but its result is lost
+        elif head.code == ANSWER_EMPTY:
+            head.code = OUTCOME_OK
+    if head.code == OUTCOME_UNKNOWN and is_repeatable(f.sent.data[slot].delivery):
+        interrupt(f, LAST_ANSWERS_NS)
     answered(f, slot, head.code, head.index, head.term, head.leader, value)
 
 
-cdef void forwarder_data(Forwarder* f, uint64_t peer, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil:
-    if kind == DATA_FORWARD:
-        on_forward(f, peer, bytes, size)
-    elif kind == DATA_GIVE_UP:
-        on_give_up(f, peer, bytes, size)
-    elif kind == DATA_ANSWER:
-        on_answer(f, bytes, size)
-
-
-cdef uint32_t forwarder_data_group(uint32_t kind, const char* bytes, uint32_t size) noexcept nogil:
-    cdef ForwardHead head
-    cdef AnswerHead answer
-    if kind == DATA_ANSWER and size >= sizeof(answer):
-        memcpy(&answer, bytes, sizeof(answer))
-        return answer.group
-    if kind != DATA_ANSWER and size >= sizeof(head):
-        memcpy(&head, bytes, sizeof(head))
-        return head.group
-    return 0
-
-
-cdef void expire_sent(Forwarder* f, uint64_t peer) noexcept nogil:
-    """Soon stop waiting for this peer's answers. Repeatable commands are then sent again."""
+cdef void note_loss(Forwarder* f, uint64_t peer, int64_t wait_ns) noexcept nogil:
+    """Repeat what this peer has not answered after `wait_ns`. Other commands get a last moment for their answers."""
+    cdef Sent* entry
     cdef size_t i
+    f.pass_ns = max(f.pass_ns, clock_monotonic_ns())      # the loop may have slept since its last pass
     for i in range(f.sent.size if f.sent_count else 0):
-        if f.sent.data[i].peer == peer:
-            f.sent.data[i].deadline_ns = min(f.sent.data[i].deadline_ns, f.pass_ns + LAST_ANSWERS_NS)
+        entry = &f.sent.data[i]
+        if entry.delivery == NULL or entry.peer != peer:
+            continue
+        if is_repeatable(entry.delivery):
+            interrupt(f, wait_ns)
+        else:
+            entry.deadline_ns = min(entry.deadline_ns, f.pass_ns + LAST_ANSWERS_NS)
 
 
-cdef void forwarder_reconnected(Forwarder* f, uint64_t peer) noexcept nogil:
-    expire_sent(f, peer)
+cdef void forwarder_commands_lost(Forwarder* f, uint64_t peer) noexcept nogil:
+    note_loss(f, peer, LAST_ANSWERS_NS)
 
 
-cdef void forwarder_unreachable(Forwarder* f, uint64_t peer) noexcept nogil:
-    """What was sent to this peer may be lost, unless only a full queue dropped a message."""
-    cdef PeerStatistics link
-    if transport_statistics(f.transport, peer, &link) and link.connected:
-        return
-    expire_sent(f, peer)
-    give_up_waiting(f, peer, NULL)
+cdef void forwarder_answers_lost(Forwarder* f, uint64_t peer) noexcept nogil:
+    """An answer on the new connection would overtake the lost ones, so the commands are taken back at once."""
+    note_loss(f, peer, 0)
+    end_interruption(f)
 
 
 # ------------------------------------------------------------------------------------------------- the rest of a pass
@@ -763,16 +764,10 @@ cdef bint forwarder_applied(Forwarder* f) noexcept nogil:
 cdef bint give_up_there(Forwarder* f, uint32_t slot) noexcept nogil:
     """Ask the leader to cancel a request that may block; its answer gives the outcome. False for other requests."""
     cdef Sent* entry = &f.sent.data[slot]
-    cdef ForwardHead head
     if not entry.delivery.flags & REPEATABLE:
         return False
     if not entry.given_up:
-        memset(&head, 0, sizeof(head))
-        head.group = f.member.group
-        head.incarnation = f.incarnation
-        head.request_id = <uint64_t>entry.generation << 32 | slot
-        entry.given_up = transport_send_data(
-            f.transport, entry.peer, DATA_GIVE_UP, <const char*>&head, sizeof(head), NULL, 0)
+        entry.given_up = send_give_up(f, entry.peer, request_id_of(f, slot))
         entry.deadline_ns = min(entry.deadline_ns, f.pass_ns + ANSWER_LIMIT_NS)
     return True
 
@@ -793,10 +788,10 @@ cdef void note_time(Forwarder* f) noexcept nogil:
 cdef void forwarder_tick(Forwarder* f, int64_t monotonic_ns) noexcept nogil:
     cdef uint32_t slot
     cdef Sent* entry
-    f.pass_ns = monotonic_ns
+    f.pass_ns = max(f.pass_ns, monotonic_ns)
     note_time(f)
-    refuse_some(f, &f.waiting, f.waiting_head, OUTCOME_GIVEN_UP)
-    refuse_some(f, &f.returned, 0, OUTCOME_GIVEN_UP)
+    refuse_some(f, &f.waiting, f.waiting_head, OUTCOME_DROPPED)
+    refuse_some(f, &f.returned, 0, OUTCOME_DROPPED)
     if f.waiting_head == f.waiting.size:
         f.waiting.clear()
         f.waiting_head = 0
@@ -805,15 +800,20 @@ cdef void forwarder_tick(Forwarder* f, int64_t monotonic_ns) noexcept nogil:
             entry = &f.sent.data[slot]
             if entry.delivery == NULL:
                 continue
-            if entry.deadline_ns <= monotonic_ns or (
-                    caller_gave_up(&entry.delivery.caller) and not give_up_there(f, slot)):
-                answered(f, slot, OUTCOME_UNKNOWN, 0, 0, 0, NULL)
+            if caller_gave_up(&entry.delivery.caller):
+                if not give_up_there(f, slot) or entry.deadline_ns <= monotonic_ns:
+                    abandon(f, slot)
+            elif entry.deadline_ns <= monotonic_ns:
+                if is_repeatable(entry.delivery):
+                    interrupt(f, 0)
+                else:
+                    abandon(f, slot)
 
 
 cdef int64_t forwarder_due_ns(const Forwarder* f) noexcept nogil:
-    if f.sent_count > f.patient_count or anything_waits(f):
+    if f.sent_count > f.patient_count or anything_waits(f) or f.abandoned.size:
         return 0
-    return f.pass_ns + CHECK_EVERY_NS if f.sent_count else INT64_MAX
+    return min(f.pass_ns + CHECK_EVERY_NS, f.repeat_ns) if f.sent_count else INT64_MAX
 
 
 cdef bint forwarder_busy(const Forwarder* f) noexcept nogil:
@@ -822,6 +822,7 @@ cdef bint forwarder_busy(const Forwarder* f) noexcept nogil:
 
 cdef void refuse_all(Forwarder* f, int32_t code) noexcept nogil:
     cdef size_t i
+    f.abandoned.clear()
     for i in range(f.returned.size):
         refuse(f.returned.data[i], code)
     for i in range(f.waiting_head, f.waiting.size):

@@ -16,6 +16,7 @@ from tenure._host.host_state cimport Host, HostConfig, host_threads_free, host_t
 from tenure._host.log_writer cimport writer_start, writer_stop
 from tenure._host.loop cimport WAKEUP_TOKEN, loop_body
 from tenure._host.member cimport OUTCOME_CLOSED, ApplyBatch, member_release
+from tenure._host.peer_requests cimport peer_requests_free
 from tenure._host.peers.links cimport links_release
 from tenure._host.peers.peer_info cimport peer_info_release
 from tenure._host.python_machine cimport apply_batch_free
@@ -138,6 +139,7 @@ cdef void host_free(Host* host) noexcept nogil:
     for i in range(host.replicas.size):
         forwarder_free(host.replicas.data[i].forwarder)
         evaluator_free(host.replicas.data[i].evaluator)
+        peer_requests_free(host.replicas.data[i].peer_requests)
         member_release(host.replicas.data[i].member)
     links_release(&host.peer_links)
     peer_info_release(&host.peer_infos)

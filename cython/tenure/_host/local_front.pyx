@@ -26,9 +26,10 @@ from tenure._core.posix cimport (
 )
 from tenure._core.reserve cimport RANK_EXTRA, RANK_VITAL, takes_reserve
 from tenure._core.vec cimport Vec
-from tenure._host.forwarder cimport AWAIT_APPLY, REPEATABLE, forwarder_submit, forwarder_tick
+from tenure._host.forwarder cimport forwarder_submit, forwarder_tick
 from tenure._host.front_end cimport FIRST_FRONT_TAG, FrontCalls, FrontEnd, HostContext
 from tenure._host.member cimport OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_UNKNOWN, member_read
+from tenure._host.repetition cimport AWAIT_APPLY, REPEATABLE
 from tenure._host.waiter cimport CLAIM_GIVEN_UP, CLAIM_OPEN, Caller, Completion
 from tenure._net.buffer cimport (
     Buffer, buffer_commit, buffer_consume, buffer_free_bytes, buffer_front, buffer_release, buffer_reserve, buffer_size,

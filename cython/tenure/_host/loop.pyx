@@ -41,6 +41,7 @@ from tenure._host.member cimport (
     OUTCOME_CLOSED, OUTCOME_UNKNOWN, Member, member_due_ns, member_fail, member_members_changed, member_process,
     member_rest_ticks, member_send_early, member_status_changed, member_tick, member_watch_lease, member_written,
 )
+from tenure._host.peer_requests cimport peer_requests_due_ns, peer_requests_tick
 from tenure._host.peers.group_sync cimport group_sync_tick
 from tenure._host.peers.identity cimport identity_done, identity_step
 from tenure._host.peers.links cimport links_due_ns, links_follow, links_tick
@@ -178,6 +179,7 @@ cdef void tick_one(Host* host, Replica* r, int64_t count, int64_t now_ns, int64_
     if r.evaluator != NULL:
         evaluator_tick(r.evaluator, now_ns, monotonic_ns)
     forwarder_tick(r.forwarder, monotonic_ns)
+    peer_requests_tick(r.peer_requests)
     r.awake = (
         r.awake or raft_has_ready(m.raft) or forwarder_due_ns(r.forwarder) <= monotonic_ns
         or (r.evaluator != NULL and evaluator_busy(r.evaluator)))
@@ -239,7 +241,7 @@ cdef int64_t rest_ticks(const Host* host, int64_t next_tick_ns) noexcept nogil:
             due_ns = min(due_ns, member_due_ns(r.member, host.config.stall_limit_ns))
         if r.evaluator != NULL:
             due_ns = min(due_ns, evaluator_due_ns(r.evaluator), shared_reads_due_ns(r.member))
-        due_ns = min(due_ns, forwarder_due_ns(r.forwarder))
+        due_ns = min(due_ns, forwarder_due_ns(r.forwarder), peer_requests_due_ns(r.peer_requests))
     due_ns = min(due_ns, links_due_ns(&host.peer_links))
     for i in range(host.fronts_count):
         due_ns = min(due_ns, host.fronts[i].due_ns(host.fronts[i].self))

@@ -7,9 +7,11 @@ that front ends use.
 from tenure._host.evaluator cimport Evaluator
 from tenure._host.forwarder cimport Forwarder
 from tenure._host.member cimport Member
+from tenure._host.peer_requests cimport PeerRequests
 
 cdef struct Replica:
     Member* member
     Evaluator* evaluator        # null: the machine decides in apply
     Forwarder* forwarder
+    PeerRequests* peer_requests
     bint awake                  # something may have happened to it since its last turn

@@ -15,7 +15,7 @@ from tenure._core.queue cimport PUSHED, queue_pop_batch, queue_push
 from tenure._core.wakeup cimport loop_wakeup_notify
 from tenure._host.divergence cimport divergence_add
 from tenure._host.evaluator cimport evaluator_propose
-from tenure._host.forwarder cimport AWAIT_APPLY, DELIVER_NUMBERED, NUMBERED, REPEATABLE, forwarder_submit
+from tenure._host.forwarder cimport forwarder_submit
 from tenure._host.gauges cimport gauge_set
 from tenure._host.host_state cimport MAX_GROUPS, Host, replica_of
 from tenure._host.member cimport (
@@ -25,6 +25,7 @@ from tenure._host.member cimport (
 from tenure._host.peers.links cimport links_meet, links_peers
 from tenure._host.peers.peer_info cimport DATA_IDENTITY, peer_info_report
 from tenure._host.python_machine cimport pieces_free
+from tenure._host.repetition cimport AWAIT_APPLY, DELIVER_NUMBERED, NUMBERED, REPEATABLE
 from tenure._host.replica cimport Replica
 from tenure._host.skipped_commands cimport skipping_raised
 from tenure._host.snapshots.scheduling cimport snapshots_dumped, snapshots_request

@@ -27,6 +27,9 @@ cdef enum:
     RENEWED_MS = 3600000        # the expiry is only renewed if that extends it by this much
     DROPPED = 16                # old answers dropped per write: more than are added, but bounded
     MAX_UNCHANGED_BYTES = 4096  # a longer answer that changed nothing is not worth its place in the log
+    MAX_IN_LINE_BYTES = 1 << 20 # the same for a change in a line: a pipeline may have thousands of answers stored at once
+    RESERVE_BYTES = 1 << 15     # half of what an entry may have beyond the largest value
+    SHORT_BYTES = 64            # such an answer fits into the other half
 
 
 cdef inline void in_order(uint64_t number, char* into) noexcept nogil:
@@ -169,12 +172,24 @@ cdef inline uint64_t id_of(const Deduplication* o) noexcept nogil:
     return digest_bytes(<const char*>&o.number, sizeof(o.number), digest_bytes(o.name, sizeof(o.name), 0)) | 1
 
 
+cdef bint is_worth_keeping(const Store* s, uint64_t number, size_t size, bint changed) noexcept nogil:
+    """Whether an answer of this size is stored whole. Otherwise a repetition is refused, and its outcome is unknown."""
+    cdef uint64_t limit = s.head.max_value_size + min(s.head.max_value_size // 4, <uint64_t>RESERVE_BYTES)
+    if size <= SHORT_BYTES:
+        return True
+    if s.entry.size + size > s.request_begins_at + limit:
+        return False                            # the log could refuse the request because of its answer
+    if not changed:
+        return size <= MAX_UNCHANGED_BYTES
+    return size <= MAX_IN_LINE_BYTES or number >> 62 != 1
+
+
 cdef int end_request(Store* s, Deduplication* o, int code, Vec[char]* answer, bint is_final) noexcept nogil:
     """Finish the inner request with its result. `is_final`: keep the answer even if nothing changed."""
     cdef bint changed = store_changed(s)
     if code != EVALUATION_DONE or not (changed or is_final):
         return code
-    if not keep_answer(s, session_key(o), o.number, o.below, answer, changed or answer.size <= MAX_UNCHANGED_BYTES):
+    if not keep_answer(s, session_key(o), o.number, o.below, answer, is_worth_keeping(s, o.number, answer.size, changed)):
         store_undo(s, &o.before)
         answer.clear()
         return EVALUATION_NO_MEMORY

@@ -28,7 +28,59 @@ number padded. Earlier releases do not pad it, but a client's own release has no
 a repetition was answered, since the client has come back on another connection and relies on that answer.
 """
 
+from libc.stdint cimport uint32_t, uint64_t
+
+from tenure._core.blob cimport Blob, blob_begin, blob_finish, blob_new
+from tenure._core.vec cimport Vec
+from tenure._store.codec cimport Reader, number_bytes, put_number, reader_of, take_bytes, take_number
+from tenure._store.deduplication cimport is_padded, pad
+
+cdef enum:
+    LOCK_NAME = 4               # the language (machine.pxd)
+    LONGEST_MS = 0x10000000000000       # a time to wait from which there is no limit
+
 cdef enum LockRequest:
     LOCK_TAKE = 1               # acquire, after all earlier requests
     LOCK_KEEP = 2               # renew the TTL
     LOCK_GIVE_BACK = 3
+
+
+cdef inline Reader reader_at_wait(const char* request, uint32_t size) noexcept nogil:
+    """Skip what precedes the time to wait. The reader is bad unless the request is a LOCK_TAKE."""
+    cdef Reader r = reader_of(request, size)
+    if size < 2 or request[0] != LOCK_NAME or request[1] != LOCK_TAKE:
+        r.bad = True
+        return r
+    r.at += 2
+    take_bytes(&r)
+    take_number(&r)
+    take_number(&r)
+    return r
+
+
+cdef inline uint64_t lock_wait_ms(const char* request, uint32_t size) noexcept nogil:
+    """How long a request in any language may wait for a lock; 0: not at all."""
+    cdef Reader r = reader_at_wait(request, size)
+    return 0 if r.bad else take_number(&r)
+
+
+cdef inline Blob* lock_shortened(const char* request, uint32_t size, uint64_t waited_ms) noexcept nogil:
+    """A copy of the request that waits `waited_ms` less, but at least a millisecond. Null without memory."""
+    cdef Reader r = reader_at_wait(request, size)
+    cdef size_t before = r.at - request
+    cdef uint64_t wait_ms = 0 if r.bad else take_number(&r)
+    cdef Vec[char] out
+    cdef Blob* shorter
+    if not 0 < wait_ms < LONGEST_MS:
+        return blob_new(request, size)
+    cdef bint padded = is_padded(r.at)
+    wait_ms -= min(waited_ms, wait_ms - 1)
+    shorter = blob_begin(&out, before + number_bytes(wait_ms) + padded + (r.end - r.at))
+    if shorter == NULL:
+        return NULL
+    out.put(request, before)
+    put_number(&out, wait_ms)
+    if padded:
+        pad(&out)
+    out.put(r.at, r.end - r.at)
+    return blob_finish(shorter, &out)

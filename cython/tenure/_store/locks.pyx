@@ -26,7 +26,6 @@ from tenure._store.versions cimport Savepoint
 cdef enum:
     MAX_NAME = 1024
     MAX_NOTE = 1024
-    LONGEST_MS = 0x10000000000000
     ANSWER_KEY_BYTES = 12
     LOCK_REVOKE = 4             # follows the kinds of LockRequest
     NOTE_OFFSET = 24

@@ -37,6 +37,7 @@ from tenure._host.gauges cimport gauge_set
 from tenure._host.host cimport host_free, host_new, host_start, host_stop
 from tenure._host.host_state cimport MAX_GROUPS, HostConfig
 from tenure._host.member cimport Event, Member, gauges_new
+from tenure._host.peer_requests cimport peer_requests_new
 from tenure._host.peers.identity cimport Identity
 from tenure._host.peers.links cimport links_follow, links_give
 from tenure._host.peers.roster cimport ROSTER_FULL, ROSTER_MALFORMED, ROSTER_MEMBERS, RosterCode, roster_claim, roster_set
@@ -394,7 +395,8 @@ cdef class HostCore(GroupCore):
             replica = &self.host.replicas.data[i]
             replica.member.transport = self.host.transport
             replica.forwarder = forwarder_new(replica.member, self.host.transport, replica.evaluator, random_word())
-            if replica.forwarder == NULL:
+            replica.peer_requests = peer_requests_new(replica.forwarder)
+            if replica.forwarder == NULL or replica.peer_requests == NULL:
                 raise MemoryError("no memory for a forwarder")
         return 0
 

@@ -3,7 +3,8 @@ left. Loop thread only, unless noted.
 """
 
 from tenure._core.blob cimport Blob
-from tenure._host.forwarder cimport Envelope, Forwarder
+from tenure._host.forwarder cimport Forwarder
+from tenure._host.repetition cimport Envelope
 from tenure._redis.call cimport Call
 from tenure._store.watching cimport KeyChange
 

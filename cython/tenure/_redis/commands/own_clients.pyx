@@ -24,7 +24,8 @@ from libcpp.atomic cimport memory_order_relaxed
 from tenure._core.blob cimport blob_begin, blob_finish, blob_new, blob_retain
 from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_NO_MEMORY, EVALUATION_TOO_LARGE, EVALUATION_BLOCKED
 from tenure._core.vec cimport Vec
-from tenure._host.forwarder cimport REPEATABLE, forwarder_submit
+from tenure._host.forwarder cimport forwarder_submit
+from tenure._host.repetition cimport REPEATABLE
 from tenure._host.waiter cimport Caller
 from tenure._redis.call cimport (
     FLAG_BLOCKING, FLAG_DEDUPLICATED, FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, GROUP_SERVER,
@@ -404,6 +405,7 @@ cdef bint is_error_reply(Blob* answer) noexcept nogil:
 cdef Envelope envelope
 envelope.repetition = call_repetition
 envelope.is_refusal = is_error_reply
+envelope.shorten = NULL
 
 
 cdef const Envelope* call_envelope() noexcept nogil:

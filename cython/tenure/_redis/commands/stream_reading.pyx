@@ -21,6 +21,9 @@ from tenure._redis.table cimport declare
 from tenure._store.elements cimport TYPE_STREAM, Element, Walk, walk_next
 from tenure._store.node cimport Key
 
+cdef enum:
+    ID_BYTES = 42               # two numbers, a hyphen and the zero of `snprintf`
+
 cdef struct Reading:
     bint by_group
     bint forgets                # NOACK
@@ -161,6 +164,26 @@ cdef bint take_cursor(Call* c, const Reading* r, uint32_t i, StreamCursor* curso
         cursor.fresh = True
         return True
     return take_id(c, text, &cursor.behind)
+
+
+cdef bint fix_stream_ids(Call* c, FixedIds* into) noexcept nogil:
+    cdef StreamCursor cursor
+    cdef Reading r
+    cdef Key* id
+    cdef uint32_t i
+    if c.command.run != xread or not take_reading(c, False, &r) or not r.waits:
+        return True
+    if not into.arguments.assign(c.arguments, c.count) or not into.texts.reserve(<size_t>r.streams * ID_BYTES):
+        return False
+    for i in range(r.streams):
+        id = &into.arguments.data[r.keys + r.streams + i]
+        c.undecided = False     # it is set for a key that may have expired, which only the leader can tell
+        if id.size == 1 and id.bytes[0] in b"$+" and take_cursor(c, &r, i, &cursor) and not c.undecided:
+            id.bytes = into.texts.extend(ID_BYTES)
+            id.size = snprintf(
+                <char*>id.bytes, ID_BYTES, b"%llu-%llu", <unsigned long long>cursor.behind.ms,
+                <unsigned long long>cursor.behind.sequence)
+    return True
 
 
 # -------------------------------------------------------------------------------------------------------------- replies

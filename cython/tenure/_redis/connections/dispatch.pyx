@@ -15,9 +15,11 @@ from tenure._redis.connections.client_commands cimport end_client
 from tenure._redis.connections.monitor_lines cimport monitors_watched
 from tenure._redis.connections.monitors cimport show_request
 from tenure._redis.connections.pauses cimport is_paused
-from tenure._redis.connections.reading cimport READING_DONE, READING_ENDED, Reading, read_here, value_bytes_of
+from tenure._redis.connections.reading cimport (
+    READING_DONE, READING_ENDED, Reading, read_here, request_for_leader, value_bytes_of,
+)
 from tenure._redis.connections.replies cimport op_new, op_read, op_write, reply_in_turn
-from tenure._redis.connections.rights cimport is_forbidden, request_of
+from tenure._redis.connections.rights cimport is_forbidden
 from tenure._redis.connections.wording cimport error, is_word
 from tenure._redis.connections.sentinel cimport awaits_election
 from tenure._redis.connections.session cimport session_execute
@@ -71,7 +73,7 @@ cdef bint begin_write(
     if c.tracking.flags & TRACKING_NOLOOP and not blocks and not (
             command.flags & (FLAG_READ | FLAG_WHILE_PAUSED | FLAG_NO_MULTI)):
         return write_marked(s, c, command, arguments, count) or refuse_memory(s, c)
-    request = request_of(c, command, c.database, arguments, count)
+    request = request_for_leader(s, c, command, c.database, arguments, count)
     op = op_new(s, c, OP_IS_WRITE, command) if request != NULL else NULL
     if op == NULL:
         blob_release(request)

@@ -16,31 +16,28 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libcpp.atomic cimport memory_order_relaxed
 
-from tenure._host.forwarder cimport forwarder_tick
-from tenure._redis.commands.own_clients cimport call_envelope, withdraw
-
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.clock cimport clock_now_ns
 from tenure._core.fence cimport fence
-from tenure._host.forwarder cimport AWAIT_APPLY, NUMBERED, ONCE, REPEATABLE, Envelope, forwarder_submit_in_line
+from tenure._host.forwarder cimport forwarder_submit_in_line, forwarder_tick
 from tenure._host.member cimport (
     OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_OK, OUTCOME_UNKNOWN, member_read_batch,
 )
+from tenure._host.repetition cimport AWAIT_APPLY
 from tenure._host.shared_reads cimport share_reads
 from tenure._host.waiter cimport CLAIM_GIVEN_UP, CLAIM_OPEN, Caller, Completion
 from tenure._raft.types cimport (
     ERR_MEMORY, ERR_NO_LEADER, ERR_NOT_LEADER, ERR_STEPPED_DOWN, ERR_TRANSFER, LEADER, NO_MEMBER, OK,
 )
-from tenure._redis.call cimport FLAG_ADMIN, FLAG_DEDUPLICATED, FLAG_SHOWS_USE
+from tenure._redis.call cimport FLAG_ADMIN, FLAG_SHOWS_USE
+from tenure._redis.commands.own_clients cimport withdraw
 from tenure._redis.connections.polls cimport poll_finish, poll_park, polls_release, polls_step
 from tenure._redis.connections.types cimport (
     OP_IS_FANOUT, OP_IS_POLL, OP_IS_WRITE, OP_LISTED, Client, OpChain, OpList, ReadBatch, chain_add, count_abandoned,
     op_last_holder,
 )
+from tenure._redis.repetition cimport repetition_envelope, repetition_flags
 
-cdef enum:
-    # Limit for a deduplicated request and its answer, which share an entry with their changes.
-    MAX_KEPT = 1 << 20
 
 # --------------------------------------------------------------------------------------------------------------- ops
 
@@ -231,18 +228,11 @@ cdef void write_done(
 
 
 cdef void begin_write(Front* f, Op* op) noexcept nogil:
-    """The leader may die with the answer: a small request is sent again, and carried out once."""
+    """The leader may die with the answer: the request is then sent again, and takes effect once."""
     cdef Caller caller
     cdef Blob* command = op.payload
-    cdef uint32_t flags = REPEATABLE if op.blocks else ONCE
-    cdef const Envelope* envelope = NULL
+    cdef uint32_t flags = repetition_flags(op.command, op.blocks)
     op.payload = NULL
-    if op.command.flags & FLAG_DEDUPLICATED:
-        envelope = call_envelope()
-    else:
-        flags |= NUMBERED
-    if not op.blocks and op.held_bytes >= MAX_KEPT:
-        flags = 0
     if op.command.flags & FLAG_ADMIN or op.configures:
         flags |= AWAIT_APPLY                              # AUTH, ACL and CONFIG GET read this member's state without a fence
     if op.blocks and count_abandoned(&op.abandoned):
@@ -253,7 +243,9 @@ cdef void begin_write(Front* f, Op* op) noexcept nogil:
     f.gauges.writes.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
     if f.member.raft.role != LEADER:
         f.gauges.forwarded.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
-    forwarder_submit_in_line(f.forwarder, command, &caller, flags, <uint64_t>op.seat * f.sides_count + op.side.number, envelope)
+    forwarder_submit_in_line(
+        f.forwarder, command, &caller, flags, <uint64_t>op.seat * f.sides_count + op.side.number,
+        repetition_envelope(op.command, op.blocks))
 
 
 # ------------------------------------------------------------------------------------------------------------- reads

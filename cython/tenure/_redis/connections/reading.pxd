@@ -5,6 +5,7 @@ Runs on the thread that serves the client.
 
 from libc.stdint cimport uint32_t, uint64_t
 
+from tenure._core.blob cimport Blob
 from tenure._redis.call cimport Command
 from tenure._redis.connections.types cimport Client, ClientSide
 from tenure._store.node cimport Key
@@ -16,6 +17,10 @@ cdef enum Reading:
 
 cdef Reading read_here(
     ClientSide* s, Client* c, const Command* command, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil
-# About how many bytes of the first key's value a reply could have. An estimate.
+# As `request_of`, with `$` in a blocking XREAD replaced by its meaning here. Such a command has always passed a fence.
+cdef Blob* request_for_leader(
+    ClientSide* s, const Client* c, const Command* command, uint32_t database, const Key* arguments,
+    uint32_t count) noexcept nogil
+# About how many bytes of the first key's value a reply could have. It only limits what a client may have under way.
 cdef uint64_t value_bytes_of(
     ClientSide* s, const Command* command, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil

@@ -7,8 +7,11 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libc.string cimport memset, strcmp
 from libcpp.atomic cimport memory_order_relaxed
 
-from tenure._redis.call cimport MAX_REPLY, Call
-from tenure._redis.connections.rights cimport user_of
+from tenure._core.blob cimport Blob
+from tenure._core.vec cimport Vec
+from tenure._redis.call cimport FLAG_BLOCKING, FLAG_READ, MAX_REPLY, Call
+from tenure._redis.commands.stream_reading cimport FixedIds, fix_stream_ids
+from tenure._redis.connections.rights cimport request_of, user_of
 from tenure._redis.connections.wording cimport error
 from tenure._redis.execute cimport execute_read
 from tenure._store.effects cimport key_find
@@ -33,6 +36,10 @@ cdef inline void close_root(ClientSide* s, int32_t slot) noexcept nogil:
         versions_unpin(s.front.store.versions, slot)
 
 
+cdef inline int64_t time_of_read_ms(const ClientSide* s, const Root* root) noexcept nogil:
+    return max(s.now_ms, <int64_t>root.time_ms, received_time_ms(s.front.store.versions.shared))
+
+
 cdef Reading read_here(
         ClientSide* s, Client* c, const Command* command, uint32_t database, const Key* arguments,
         uint32_t count) noexcept nogil:
@@ -52,8 +59,7 @@ cdef Reading read_here(
     call.for_user = user_of(c)
     if not c.no_touch or strcmp(command.name, b"touch") == 0:
         call.reads = s.front.store.reads
-    cdef int64_t now_ms = max(s.now_ms, <int64_t>root.time_ms, received_time_ms(s.front.store.versions.shared))
-    done = execute_read(&call, s.front.store.versions.base, root, now_ms)
+    done = execute_read(&call, s.front.store.versions.base, root, time_of_read_ms(s, root))
     close_root(s, slot)
     if done:                    # otherwise the leader counts them
         s.keys_found += call.found
@@ -64,6 +70,38 @@ cdef Reading read_here(
         return READING_DONE if done and error(
             &c.output, b"ERR the reply would be too large: ask for less at once") else READING_MEMORY
     return READING_DONE if done else READING_ENDED
+
+
+cdef Blob* request_for_leader(
+        ClientSide* s, const Client* c, const Command* command, uint32_t database, const Key* arguments,
+        uint32_t count) noexcept nogil:
+    cdef Blob* request = NULL
+    cdef Vec[char] errors       # the leader reports them
+    cdef FixedIds fixed
+    cdef Call call
+    cdef int32_t slot
+    if not command.flags & FLAG_BLOCKING or not command.flags & FLAG_READ:
+        return request_of(c, command, database, arguments, count)
+    memset(&errors, 0, sizeof(errors))
+    memset(&fixed, 0, sizeof(fixed))
+    memset(&call, 0, sizeof(call))
+    call.command = command
+    call.arguments = arguments
+    call.count = count
+    call.database = database
+    call.reply = &errors
+    call.base = s.front.store.versions.base
+    call.root = open_root(s, &slot)
+    call.now_ms = time_of_read_ms(s, call.root)
+    if fix_stream_ids(&call, &fixed):
+        if fixed.arguments.size:
+            arguments = fixed.arguments.data
+        request = request_of(c, command, database, arguments, count)
+    close_root(s, slot)
+    errors.release()
+    fixed.arguments.release()
+    fixed.texts.release()
+    return request
 
 
 cdef uint64_t value_bytes_of(

@@ -24,8 +24,8 @@ from tenure._raft.types cimport (
 from tenure._redis.blocked cimport asks_to_wait
 from tenure._redis.commands.own_clients cimport withdrawal_new
 from tenure._redis.connections.ops cimport op_begin, op_release
-from tenure._redis.connections.reading cimport READING_DONE, READING_MEMORY, Reading, read_here
-from tenure._redis.connections.rights cimport is_forbidden, request_of
+from tenure._redis.connections.reading cimport READING_DONE, READING_MEMORY, Reading, read_here, request_for_leader
+from tenure._redis.connections.rights cimport is_forbidden
 from tenure._redis.connections.wording cimport error
 from tenure._redis.connections.slowlog cimport SLOW_NS, note_slow
 from tenure._redis.connections.statistics cimport COUNT_FAILED, COUNT_NS, count_command, count_error
@@ -214,7 +214,7 @@ cdef bint run_read(ClientSide* s, Client* client, Op* op, bint* away) noexcept n
     if s.ending:
         op.code = OUTCOME_CLOSED
         return reply_code(&client.output, op)
-    op.payload = request_of(client, op.command, op.database, arguments, op.arguments)
+    op.payload = request_for_leader(s, client, op.command, op.database, arguments, op.arguments)
     if op.payload == NULL:
         return False
     s.gauges.ended_keys.fetch_add(1, memory_order_relaxed)  # relaxed: statistics

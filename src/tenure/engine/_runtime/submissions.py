@@ -184,7 +184,7 @@ class Submissions:
 
 
 def repetition(repeatable: bool, once: bool) -> int:
-    """Encode whether a command may be resent, as `DeliverArgument` of `_host/forwarder.pxd`."""
+    """Encode whether a command may be resent, as `DeliverArgument` of `_host/repetition.pxd`."""
     return ONCE if once else REPEATABLE if repeatable else 0
 
 

@@ -1,0 +1,45 @@
+"""The data frames between a follower's forwarder and the leader's `peer_requests`. Declarations only."""
+
+from libc.stdint cimport int32_t, uint32_t, uint64_t
+from libc.string cimport memcpy
+
+cdef enum:
+    DATA_FORWARD = 1            # the kind of data frame that carries a ForwardHead and a command
+    DATA_ANSWER = 2             # ... an AnswerHead and what the state machine answered
+    DATA_GIVE_UP = 3            # ... a ForwardHead: cancel this copy, if it blocks
+
+cdef enum ForwardFlags:
+    # Releases up to 39ca597c send none of these, and ignore them.
+    FORWARD_FLAGGED = 1         # the sender knows the flags, and the codes ANSWER_EMPTY and OUTCOME_DROPPED
+    FORWARD_MAY_BLOCK = 2
+
+cdef enum:
+    ANSWER_EMPTY = 111          # OUTCOME_OK with an empty value, which a frame cannot tell from no value
+
+cdef struct ForwardHead:
+    uint32_t group
+    uint32_t flags
+    uint64_t incarnation
+    uint64_t request_id
+    uint64_t term               # only this term's leader may accept it
+
+cdef struct AnswerHead:
+    uint64_t incarnation
+    uint64_t request_id
+    int32_t code
+    uint32_t group
+    uint64_t index
+    uint64_t term
+    uint64_t leader
+
+
+cdef inline uint32_t group_of_frame(uint32_t kind, const char* bytes, uint32_t size) noexcept nogil:
+    cdef ForwardHead head
+    cdef AnswerHead answer
+    if kind == DATA_ANSWER and size >= sizeof(answer):
+        memcpy(&answer, bytes, sizeof(answer))
+        return answer.group
+    if kind != DATA_ANSWER and size >= sizeof(head):
+        memcpy(&head, bytes, sizeof(head))
+        return head.group
+    return 0

@@ -1,0 +1,120 @@
+"""A follower repeats its clients' commands after a broken connection: in order, once, and with their first meaning.
+
+`tests/simulation/test_repetition.py` searches for violations. These tests check that a real host keeps the rules.
+"""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.harness.waiting import wait_until
+from tests.harness.wire import Error, Status, Wire, encode
+
+if TYPE_CHECKING:
+    from .cluster import Member, Members
+
+MIB = 1 << 20
+
+
+@pytest.fixture(scope="module")
+def io_threads() -> int:
+    return 2
+
+
+def gauge(member: Member, name: str) -> int:
+    return member.core.gauges()[name]
+
+
+def has_blocked_clients(member: Member) -> bool:
+    with Wire(member.port) as wire:
+        return b"blocked_clients:0" not in wire.call("INFO", "clients")
+
+
+def reset(members: Members, sender: Member, receiver: Member) -> None:
+    members.network.drop((sender.id, receiver.id))
+    members.network.heal()
+
+
+def send_and_await_forwarding(follower: Member, wire: Wire, *arguments) -> None:
+    forwarded = gauge(follower, "forwarded")
+    wire.send(encode(*arguments))
+    wait_until(lambda: gauge(follower, "forwarded") > forwarded)
+
+
+@pytest.mark.parametrize("broken", ["commands", "answers"])
+def test_a_worker_that_has_left_after_a_reset_takes_no_job(held_apart: Members, broken: str) -> None:
+    leader, follower = held_apart.leader(), held_apart.follower()
+    with Wire(follower.port) as wire:
+        with Wire(follower.port) as worker:
+            worker.send(encode("BRPOP", "jobs", 0))
+            wait_until(lambda: gauge(leader, "waiting") == 1)
+            forwarded = gauge(follower, "forwarded")
+            reset(held_apart, *((follower, leader) if broken == "commands" else (leader, follower)))
+            wait_until(lambda: gauge(follower, "forwarded") > forwarded)
+        wait_until(lambda: not has_blocked_clients(follower))
+        assert wire.run("RPUSH jobs one; LLEN jobs") == [1, 1]
+
+
+def test_no_command_is_sent_before_the_lost_ones_are_repeated(held_apart: Members) -> None:
+    leader, follower = held_apart.leader(), held_apart.follower()
+    with Wire(follower.port) as wire:
+        for turn in range(3):
+            held_apart.network.cut((follower.id, leader.id))
+            send_and_await_forwarding(follower, wire, "SET", "colour", turn)
+            reset(held_apart, follower, leader)
+            for _ in range(30):  # one of them finds the new connection just open
+                time.sleep(0.003)
+                wire.send(encode("GET", "colour"))
+            assert [wire.reply() for _ in range(31)] == [Status(b"OK")] + [b"%d" % turn] * 30
+
+
+@pytest.mark.parametrize("id", ["$", "+"])
+def test_a_repeated_xread_skips_no_entry(held_apart: Members, id: str) -> None:
+    leader, follower = held_apart.leader(), held_apart.follower()
+    with Wire(leader.port) as writer, Wire(follower.port) as reader:
+        writer.run("XADD events 1-0 n 1; XDEL events 1-0")
+        reader.send(encode("XREAD", "COUNT", 1, "BLOCK", 0, "STREAMS", "other", "events", "$", id))
+        wait_until(lambda: gauge(leader, "waiting") == 1)
+        held_apart.network.cut((leader.id, follower.id))
+        writer.run("XADD events 2-0 n 2; XADD events 3-0 n 3")
+        reset(held_apart, leader, follower)
+        assert reader.reply() == [[b"events", [[b"2-0", [b"n", b"2"]]]]]
+
+
+def test_a_blocking_command_ends_although_it_is_repeated_more_often_than_it_would_time_out(held_apart: Members) -> None:
+    leader, follower = held_apart.leader(), held_apart.follower()
+    with Wire(follower.port) as worker:
+        began = time.monotonic()
+        send_and_await_forwarding(follower, worker, "BLPOP", "jobs", 2.5)
+
+        def has_ended() -> bool:
+            forwarded = gauge(follower, "forwarded")
+            time.sleep(0.3)
+            reset(held_apart, follower, leader)
+            wait_until(lambda: gauge(follower, "forwarded") > forwarded or not has_blocked_clients(follower))
+            return not has_blocked_clients(follower)
+
+        wait_until(has_ended)
+        assert worker.reply() is None
+        assert time.monotonic() - began >= 2.5
+
+
+def test_the_real_answer_decides_what_a_repetition_gets(held_apart: Members) -> None:
+    """A large key and a large command are no obstacle. A large answer is not kept, and its command never runs again."""
+    leader, follower = held_apart.leader(), held_apart.follower()
+    with Wire(leader.port) as direct, Wire(follower.port) as wire:
+        direct.call("EVAL", "for i = 1, 40000 do redis.call('HSET', KEYS[1], i, 0) end", 1, "wide")
+        direct.call("RPUSH", "large", b"x" * (MIB + 1), b"y")
+        held_apart.local.converge()
+        held_apart.network.cut((leader.id, follower.id))
+        wire.send(encode("HINCRBY", "wide", "n", 1) + encode("APPEND", "long", b"x" * 2 * MIB))
+        wire.pipeline("LPOP large; SET done 1")
+        wait_until(lambda: direct.call("GET", "done"))
+        reset(held_apart, leader, follower)
+        counted, appended, popped, done = (wire.reply() for _ in range(4))
+        assert (counted, appended, done) == (1, 2 * MIB, Status(b"OK"))
+        assert isinstance(popped, Error)
+        assert popped.startswith(b"UNKNOWN")
+        assert direct.run("HGET wide n; STRLEN long; LRANGE large 0 -1") == [b"1", 2 * MIB, [b"y"]]
