@@ -3,6 +3,7 @@
 Every `cython/tenure/**/X.pyx` becomes the extension module of the same dotted name. The pure Raft sources are built a
 second time under `tenure._dev.proof.raft`, and the host's evaluator as `tenure._dev.proof.evaluator`, with the guard
 switches compiled in (TENURE_PROOF): these copies are what the simulator checks, and no production module links them.
+The forwarder and its neighbours are copied to `tenure._dev.forwarding` likewise, for the seeded test of repetition.
 
 Cython runs when `build_ext` does, so that metadata and source distributions cost nothing.
 
@@ -140,6 +141,12 @@ PROOF_NAMES = dict.fromkeys(("tenure._raft", "tenure._dev.raft"), "tenure._dev.p
 STAGE_NAMES = dict.fromkeys(
     ("tenure._host.member", "tenure._core.clock", "tenure._core.fence"), "tenure._dev.proof.stage"
 )
+# The same for the copies that the seeded test of repetition runs.
+FORWARDING = ("evaluator", "forwarder", "peer_requests")
+FORWARDING_NAMES = {f"tenure._host.{name}": f"tenure._dev.forwarding.{name}" for name in FORWARDING} | {
+    f"tenure.{name}": "tenure._dev.forwarding.stage"
+    for name in ("_host.member", "_core.clock", "_core.fence", "_net.transport", "_raft.raft", "_raft.group_time")
+}
 CIMPORT = re.compile(r"^[ \t]*(?:from (tenure[\w.]+) cimport|cimport (tenure[\w.]+))", re.MULTILINE)
 LIBRARY_CIMPORT = re.compile(r"^from ((?:libc|libcpp|posix)\.\w+) cimport", re.MULTILINE)
 INCLUDE = re.compile(r'(?:include|cdef extern from)\s+"(tenure/[^"]+)"')
@@ -199,7 +206,7 @@ def copy_source(source: Path, target: Path, names: dict[str, str]) -> None:
 
 
 def generate_proof_sources() -> None:
-    """Copy what the simulator checks, sources and stubs, under its second name: `_raft`, and the host's evaluator."""
+    """Copy what the simulators check, sources and stubs, under other names: `_raft`, and parts of the host."""
     for source_root, target_root, suffixes in (
         (SOURCES, PROOF_SOURCES, {".pyx", ".pxd", ".hpp"}),
         (PACKAGES, PACKAGES, {".pyi"}),
@@ -216,6 +223,9 @@ def generate_proof_sources() -> None:
         for source in (source_root / "tenure" / "_host").glob("evaluator.*"):
             if source.suffix in suffixes:
                 copy_source(source, target_root / "tenure" / "_dev" / "proof" / source.name, PROOF_NAMES | STAGE_NAMES)
+    for name in FORWARDING:
+        for source in (SOURCES / "tenure" / "_host").glob(f"{name}.p[xy][dx]"):
+            copy_source(source, PROOF_SOURCES / "tenure" / "_dev" / "forwarding" / source.name, FORWARDING_NAMES)
 
 
 def extensions() -> list[Extension]:

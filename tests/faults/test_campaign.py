@@ -13,6 +13,7 @@ from tests.soak.guests.campaign import Guests
 from tests.soak.hosts.campaign import FaultsOfHosts
 from tests.soak.queues.campaign import Queues
 from tests.soak.queues.libraries import WORKERS, lacking
+from tests.soak.resets.campaign import BrokenConnections
 from tests.soak.site.campaign import Site
 
 pytestmark = pytest.mark.timeout(900)  # a campaign waits for many events, one after the other
@@ -27,6 +28,13 @@ def test_everything_is_explained(tmp_path: Path, seed: int, long: bool, reads: s
     assert not report.wrong, "\n\n".join(report.wrong)
     assert report.operations["of forked workers"] > 0
     fast_enough(not report.slow, "; ".join(report.slow))
+
+
+def test_no_job_is_lost_and_no_write_reordered_by_a_reset(tmp_path: Path, seed: int, long: bool) -> None:
+    """Fails when a command overtakes a lost one, or a repetition takes effect twice or for a client that has left."""
+    report = BrokenConnections(tmp_path, seed).run(rounds=10 if long else 1)
+    print(report)
+    assert not report.wrong, "\n\n".join(report.wrong)
 
 
 def holding(took: int, held: int, token: int) -> Holding:

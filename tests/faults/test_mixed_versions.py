@@ -28,6 +28,7 @@ from tests.harness.timing import FAILOVER
 from tests.harness.tree import ROOT
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import Worker, keepers
+from tests.soak.resets.campaign import BrokenConnections
 
 CONFIG = replace(
     FAILOVER,
@@ -172,6 +173,17 @@ def test_a_rolling_change_of_build_under_load(tmp_path: Path, book: Book, seed: 
             f"refusals {load.codes()}"
         )
         check_cluster(cluster, book)
+
+
+@pytest.mark.uninstrumented
+@pytest.mark.timeout(900)
+def test_either_build_forwards_to_the_other_across_resets(tmp_path: Path, seed: int, former: Path) -> None:
+    """Each member leads in turn. Fails when one build misreads the other's repetitions, cancellations or answers."""
+    if not any("member_reconnected" in file.read_text() for file in former.parent.glob("cython/tenure/_host/*.pxd")):
+        pytest.skip("that build does not repeat a command whose answer was lost with the leader's connection")
+    report = BrokenConnections(tmp_path, seed, former={1: former}).run(rounds=2)
+    print(report)
+    assert not report.wrong, "\n\n".join(report.wrong)
 
 
 @pytest.mark.uninstrumented

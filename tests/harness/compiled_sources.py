@@ -22,6 +22,19 @@ PLAIN_IMPORT = re.compile(r"^[ \t]*(c?)import[ \t]+([\w., \t]+)", re.MULTILINE)
 INCLUDE = re.compile(r"""(?:#\s*include|cdef extern from|^include)\s+["'](tenure/[^"']+)["']""", re.MULTILINE)
 
 
+# Modules of the host that `setup.py` compiles again under another name, outside `cython/`.
+HOST_COPIES = {"tenure._dev.proof.evaluator": "tenure._host.evaluator"} | {
+    f"tenure._dev.forwarding.{name}": f"tenure._host.{name}" for name in ("evaluator", "forwarder", "peer_requests")
+}
+
+
+def original_of(name: str) -> str:
+    """A dotted name, with a copied module in it replaced by its original."""
+    for copy, original in {"tenure._dev.proof.raft": "tenure._raft", **HOST_COPIES}.items():
+        name = name.replace(copy, original)
+    return name
+
+
 def module_name(source: Path, root: Path = SOURCES) -> str:
     return ".".join(source.relative_to(root).with_suffix("").parts)
 
@@ -34,7 +47,7 @@ def compiled_modules() -> dict[str, Path]:
         for name, source in found.items()
         if name.startswith(("tenure._raft.", "tenure._dev.raft."))
     }
-    return found | copies | {"tenure._dev.proof.evaluator": found["tenure._host.evaluator"]}
+    return found | copies | {copy: found[original] for copy, original in HOST_COPIES.items()}
 
 
 def imported_names(source: Path, *, when_compiled: bool = False) -> Iterator[str]:
@@ -67,8 +80,7 @@ def named_in(source: Path) -> frozenset[Path]:
     if source.suffix != ".hpp":
         for name in imported_names(source, when_compiled=True):
             # The proof build cimports generated copies outside `cython/`. Their originals are inside it.
-            name = name.replace("tenure._dev.proof.raft", "tenure._raft")
-            parts = name.replace("tenure._dev.proof.evaluator", "tenure._host.evaluator").split(".")
+            parts = original_of(name).split(".")
             found += (SOURCES.joinpath(*parts[:length]).with_suffix(".pxd") for length in (len(parts), len(parts) - 1))
     return frozenset(filter(Path.exists, set(found)))
 

@@ -12,7 +12,7 @@ from importlib import metadata
 from pathlib import Path, PurePosixPath
 
 import pytest
-from tests.harness.compiled_sources import PACKAGES, ROOT, compiled_modules, has_stub, imported_names
+from tests.harness.compiled_sources import PACKAGES, ROOT, compiled_modules, has_stub, imported_names, original_of
 from tests.harness.waiting import HANG_S
 
 # Nothing in the package imports the first: `capi.hpp` does, in other people's modules. The second one is imported where
@@ -79,7 +79,7 @@ def test_the_source_distribution_has_what_a_build_and_a_test_run_need(distributi
     with tarfile.open(sdist) as archive:
         names = {name.partition("/")[2] for name in archive.getnames()}
     assert names >= {"setup.py", "pyproject.toml", "LICENSE", "README.md", "tests/conftest.py", "src/tenure/py.typed"}
-    copies = {name for name in compiled_modules() if ".proof.raft." in name or name == "tenure._dev.proof.evaluator"}
+    copies = {name for name in compiled_modules() if original_of(name) != name}
     sources = {f"cython/{name.replace('.', '/')}.pyx" for name in compiled_modules().keys() - copies}
     assert names >= sources
     drivers = {str(path.relative_to(ROOT)) for path in (ROOT / "tests").rglob("*.cpp")}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from tests.circles import python_imports
-from tests.harness.compiled_sources import FROM_IMPORT, PACKAGES, SOURCES, imported_names, module_name
+from tests.harness.compiled_sources import FROM_IMPORT, PACKAGES, SOURCES, imported_names, module_name, original_of
 
 # Each may use those after it. `_bench` and `_dev` measure and test the others, which do not know of them.
 COMPILED_ORDER = (
@@ -47,10 +47,7 @@ def test_a_compiled_source_uses_only_what_stands_below_it():
 
 def cimported_without_declarations(path) -> list[str]:
     named = [package for package, compiled, _ in FROM_IMPORT.findall(path.read_text()) if compiled]
-    copies = {"_dev.proof.raft": "_raft", "_dev.proof.evaluator": "_host.evaluator"}
-    ours = {package for package in named if package.startswith("tenure")}
-    for copy, source in copies.items():
-        ours = {package.replace(copy, source) for package in ours}
+    ours = {original_of(package) for package in named if package.startswith("tenure")}
     return [name for name in sorted(ours) if not (SOURCES / name.replace(".", "/")).with_suffix(".pxd").exists()]
 
 
