@@ -143,7 +143,7 @@ class Clients:
             "token": ("RPUSH", "tokens", name),
             "job": ("RPUSH", "jobs", name),
             "event": ("XADD", "events", "*", "name", name),
-            "count": ("HINCRBY", "counts", name, 1),
+            "count": ("APPEND", "counts", name),
         }[kind]
         self.send(kind, name, host, *arguments)
 
@@ -204,7 +204,7 @@ class Clients:
         """Raises AssertionError if a rule is broken. Returns how often each kind of fault and outcome occurred."""
         self.ask("XGROUP", "CREATE", "idle", "block", "$", "MKSTREAM")
         if self.sends_large:
-            self.ask("HSET", "counts", LARGE, 0)
+            self.ask("SET", "counts", LARGE)  # a large key whose commands have short answers
         actions = {self.send_in_line: 10, self.produce: 3, self.block: 1.5, self.leave: 0.7}
         for _ in range(storms):
             began_ms = self.world.now_ms
@@ -245,8 +245,7 @@ class Clients:
             check_order(line.calls, lists[line.number])
         taken = {call: self.ask("LRANGE", call.name, 0, -1) for call in calls if call.kind == "worker"}
         events = [fields[1] for _, fields in self.ask("XRANGE", "events", "-", "+")]
-        counts = self.ask("HGETALL", "counts")
-        stored = Counter({name: int(count) for name, count in zip(counts[::2], counts[1::2], strict=True)})
+        stored = Counter(re.findall(rb"count:\d+;", self.ask("GET", "counts") or b""))
         rest = (self.ask("LRANGE", "tokens", 0, -1), self.ask("LRANGE", "jobs", 0, -1), events)
         stored.update(itertools.chain(*lists.values(), *taken.values(), *rest))
         large_takers = {line.number for line in self.lines if any(len(one) > len(LARGE) for one in lists[line.number])}
