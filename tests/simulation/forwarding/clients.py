@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import itertools
 import re
+import struct
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
-from tests.simulation.forwarding.world import IDS, World
+from tests.simulation.forwarding.world import IDS, Connection, World
 
 from tenure._store import locks
+from tenure._wire.varints import decode_varint
 
 OK, UNKNOWN = 0, 101
 LARGE = b"." * (1 << 20)
 LINES = 6
+FORWARD = 1
+FORWARD_HEAD = struct.Struct("<24xQBQ")  # the term, and the language and session of a numbered request
 EVENT = re.compile(rb"event:\d+;")
 TAKER = re.compile(rb"taker:\d+;")
 STORM_STEPS = 200
@@ -88,6 +92,7 @@ class Clients:
         self.cancelled: defaultdict[int, set[bytes]] = defaultdict(set)  # the takers that each host knows to have left
         self.sends_large = self.random.random() < 0.1
         world.on_entry, world.on_commit, world.on_restart = self.check_entry, self.note_commit, self.lose_clients
+        world.on_frame = self.check_frame
 
     def new_line(self) -> Line:
         self.lines.append(Line(len(self.lines) + 1, self.random.choice(IDS)))
@@ -149,7 +154,7 @@ class Clients:
 
     def block(self) -> None:
         host, number = self.random.choice(IDS), next(self.numbers)
-        name, ms = b"taker:%d;" % number, self.random.choice((0, 30, 500, 4000, 6000))
+        name, ms = b"taker:%d;" % number, self.random.choice((0, 30, 500, 2000, 4000))
         kind = self.random.choice(("worker", "worker", "reader", "lock", "idle"))
         if kind == "lock":
             request = locks.encode(locks.TAKE, b"lock", number, 700, ms or locks.FOR_EVER_MS, name)
@@ -173,7 +178,8 @@ class Clients:
         return [call for call in self.open.values() if call.timeout_ms is not None and not call.has_left]
 
     def leave(self) -> None:
-        if not (blocked := self.blocked()):
+        """Half of the clients with a timeout wait until it is over."""
+        if not (blocked := [call for call in self.blocked() if not call.timeout_ms or call.sent_ms % 2]):
             return
         call = self.random.choice(blocked[-3:] if self.random.random() < 0.5 else blocked)
         call.has_left = True
@@ -225,6 +231,15 @@ class Clients:
     def check_entry(self, entry: bytes) -> None:
         gone = self.cancelled[self.world.leader].intersection(TAKER.findall(entry))
         assert not gone, f"one copy: {gone} took something after the leader could know that it had left"
+
+    def check_frame(self, connection: Connection, kind: int, frame: bytes) -> None:
+        if kind != FORWARD:
+            return
+        term, _, session = FORWARD_HEAD.unpack_from(frame)
+        number, _ = decode_varint(frame, FORWARD_HEAD.size)
+        sent = connection.numbers.setdefault((term, session, number % (1 << 16)), {0})
+        assert number in sent or number > max(sent), "order: a new command was sent before a lost one was repeated"
+        sent.add(number)
 
     def check_calm(self, storm_began_ms: int) -> None:
         world, blocked = self.world, self.blocked()

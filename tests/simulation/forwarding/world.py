@@ -26,11 +26,12 @@ class Connection:
     is_open: bool = False  # as its sender sees it
     is_broken: bool = False
     frames: deque = field(default_factory=deque)  # (kind, bytes), GREETING, or a function to call at its arrival
+    numbers: dict = field(default_factory=dict)  # for the checker: what was sent since it opened
     notices: list = field(default_factory=list)  # such functions that have not arrived yet
 
 
 class World:
-    """`on_entry` is called with each entry that the current leader proposes, and `on_commit` when one is committed."""
+    """The `on_` attributes report an entry of the current leader, its commit, a sent frame and a restart."""
 
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)
@@ -43,7 +44,7 @@ class World:
         self.commit = self.first_index = self.term = self.leader = 0
         self.known_term = dict.fromkeys(IDS, 0)
         self.faults: Counter[str] = Counter()
-        self.on_entry = self.on_commit = self.on_restart = lambda _: None
+        self.on_entry = self.on_commit = self.on_frame = self.on_restart = lambda *_: None
         self.elect()
 
     def new_host(self, id: int) -> Host:
@@ -58,7 +59,8 @@ class World:
 
     def send_frames(self, sender: int) -> None:
         for receiver, kind, frame in self.hosts[sender].take_frames():
-            if not (connection := self.connections[sender, receiver]).is_broken:
+            self.on_frame(connection := self.connections[sender, receiver], kind, frame)
+            if not connection.is_broken:
                 connection.frames.append((kind, frame))
 
     def deliver(self, sender: int, receiver: int, count: int) -> None:
@@ -101,6 +103,7 @@ class World:
             connection.is_open, connection.is_broken = not connection.is_open and not connection.is_broken, False
             if connection.is_open:
                 self.lose_frames(connection, 0)
+                connection.numbers.clear()
                 connection.frames.append(GREETING)
         self.hosts[sender].set_link(receiver, connected=connection.is_open)
 
