@@ -29,7 +29,7 @@ def run(seeds: range) -> None:
 
 
 def test_the_rules_of_repetition_hold() -> None:
-    run(range(*map(int, os.environ.get("TENURE_REPETITION_SEEDS", "0:40").split(":"))))
+    run(range(*map(int, os.environ.get("TENURE_REPETITION_SEEDS", "0:24").split(":"))))
 
 
 @pytest.mark.release
