@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import weakref
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 from tenure._api import commands, key_reads, readiness, spans
@@ -93,7 +94,7 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
     """
 
     transactions: Transactions
-    _aio: AsyncKeyValue | None = None
+    _find_aio: Callable[[], AsyncKeyValue | None] | None = None
 
     def __init__(self, coordinator: Groups | Backend | BackendSource, machine: KeyValueMachine | None) -> None:
         self._groups = groups = groups_of(coordinator, machine)
@@ -646,13 +647,14 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
 
         If your program has replaced tenure's Raft engine by its own, that engine needs an `aio` attribute.
         """
-        if self._aio is not None:
-            return self._aio
-        for backend in self._groups.backends:
-            backend.check_async()
+        if self._find_aio is None:
+            for backend in self._groups.backends:
+                backend.check_async()
+        elif (found := self._find_aio()) is not None:
+            return found
         aio = self._new_aio()
-        if self._background is not None:  # without services, the cycle would keep a forgotten store open
-            self._aio = aio
+        # Without services, a cycle would keep a forgotten store open.
+        self._find_aio = weakref.ref(aio) if self._background is None else lambda: aio
         return aio
 
     def _new_aio(self) -> AsyncKeyValue:

@@ -10,17 +10,17 @@ from tenure._api.commands import left_of, outcome
 from tenure._api.monitor import Monitor
 from tenure._api.reads import as_a_read
 from tenure._process.background import background
+from tenure.engine.aio import AsyncEngine  # noqa: TC001 - an upgrade may replace the file before its first use
 from tenure.engine.group import GroupEngine
 from tenure.engine.protocol import State
 from tenure.errors import Closed, InvalidArgument
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Awaitable, Mapping, Sequence
 
     from tenure._core.fence import ClosableFence
     from tenure._store.machine import KeyValueMachine
     from tenure._store.reading import View
-    from tenure.engine.aio import AsyncEngine
     from tenure.engine.protocol import Engine, ProposalResult
 
 __all__ = ["MemberBackend", "awaited"]
@@ -32,6 +32,7 @@ class Dispatcher(Protocol):
     engine: Engine
     fence: ClosableFence | None
     how: Mapping[str, Any]
+    _how_once: Mapping[str, Any]
 
     def check(self) -> None: ...
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None: ...
@@ -39,10 +40,9 @@ class Dispatcher(Protocol):
     def linearizable_read(self, timeout: float | None = None) -> int: ...
     def dispatch(self, command: bytes, *, timeout: float | None = None) -> ProposalResult: ...
     def dispatch_once(self, request: bytes, *, timeout: float | None = None) -> ProposalResult: ...
-    async def dispatch_once_for_asyncio(self, request: bytes, timeout_s: float | None) -> ProposalResult: ...
-    async def _propose_async(
+    def _propose_async(
         self, command: bytes, timeout_s: float | None, how: Mapping[str, Any]
-    ) -> ProposalResult: ...
+    ) -> Awaitable[ProposalResult]: ...
     async def _confirm_async(self, timeout_s: float | None) -> int: ...
 
 
@@ -80,6 +80,9 @@ class MemberBackend(Backend):
         """Use the member that follows a failed one. A read takes its fence and its machine from one of the two."""
         self._current = Member(coordinator, machine)
         self._coordinator = coordinator
+        # Without calls for asyncio, an engine still serves the background thread: helper threads wait for it.
+        engine = coordinator.engine
+        self._lacks_aio = not isinstance(engine, GroupEngine) and getattr(engine, "aio", None) is None
         self.lease_source = (coordinator.fence, machine)
 
     def check(self) -> None:
@@ -109,9 +112,10 @@ class MemberBackend(Backend):
 
     async def send_async(self, request: bytes, timeout_s: float | None) -> bytes:
         """See `Backend`."""
-        if not self._has_aio():
+        if self._lacks_aio and background().is_current_thread():
             return await background().aside(self.send, request, timeout_s)
-        return (await self._coordinator.dispatch_once_for_asyncio(request, timeout_s)).value or b""
+        coordinator = self._coordinator
+        return (await coordinator._propose_async(request, timeout_s, coordinator._how_once)).value or b""
 
     def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
         """See `Backend`."""
@@ -120,10 +124,9 @@ class MemberBackend(Backend):
 
     async def query_async(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
         """See `Backend`."""
-        if not self._has_aio():
+        if self._lacks_aio and background().is_current_thread():
             return await background().aside(self.query, command, timeout_s)
         coordinator = self._coordinator
-        coordinator.check()
         with as_a_read():
             result = await coordinator._propose_async(encode(command), timeout_s, coordinator.how)
         return outcome(result.value or b"")
@@ -139,7 +142,7 @@ class MemberBackend(Backend):
         """See `Backend`."""
         coordinator, machine = self._current
         if coordinator.try_local_read() is None:
-            if not self._has_aio():
+            if self._lacks_aio and background().is_current_thread():
                 return await background().aside(self.fence, deadline)
             coordinator.check()
             await coordinator._confirm_async(left_of(deadline))
@@ -157,10 +160,6 @@ class MemberBackend(Backend):
         if coordinator.engine.state in {State.CLOSED, State.FAILED}:
             raise Closed("the member has stopped: continue on another one, after the last change that you have seen")
         return machine.view
-
-    def _has_aio(self) -> bool:
-        """Without calls for asyncio, an engine still serves the background thread: helper threads wait for it."""
-        return getattr(self._coordinator.engine, "aio", None) is not None or not background().is_current_thread()
 
 
 class MemberMonitor(Monitor[MemberBackend]):

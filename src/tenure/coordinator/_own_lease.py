@@ -12,7 +12,7 @@ has been reported. An engine must commit nothing while the target can still take
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tenure._core.clock import granularity_ns, now_ns
 from tenure._core.lease import Lease
@@ -20,8 +20,10 @@ from tenure.engine.protocol import State
 from tenure.errors import Closed, MemberFailed, NotLeader
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Mapping
 
+    from tenure.config import Duration
+    from tenure.engine.aio import AsyncEngine
     from tenure.engine.protocol import Engine, LeaseProvider, ProposalResult
 
 __all__ = ["OwnLease"]
@@ -68,6 +70,14 @@ class OwnLease:
         except (NotLeader, MemberFailed, Closed):
             self.lease.invalidate()
             raise
+
+    async def propose_async(
+        self, engine: AsyncEngine, command: bytes, timeout_s: Duration | None, how: Mapping[str, Any]
+    ) -> ProposalResult:
+        """Await a proposal inside `committing`."""
+        with self.committing() as committed:
+            committed(result := await engine.propose(command, timeout=timeout_s, **how))
+        return result
 
     @contextlib.contextmanager
     def confirming(self) -> Iterator[None]:

@@ -16,7 +16,6 @@ import inspect
 import logging
 from datetime import timedelta
 from functools import cached_property
-from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from tenure._core.applied_index import AppliedIndex
@@ -35,7 +34,7 @@ from tenure.engine.protocol import LeaseProvider, LeaseReader
 from tenure.errors import Closed, InvalidArgument
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Awaitable, Callable, Mapping
 
     from tenure._api.keyvalue import KeyValue
     from tenure._api.transactions import Transaction
@@ -48,7 +47,7 @@ logger = logging.getLogger("tenure.coordinator")
 
 T = TypeVar("T")
 
-ONCE: Mapping[str, Any] = MappingProxyType({"once": True})
+ONCE: Mapping[str, Any] = {"once": True}
 LEASE_PROVIDER_NAMES = ("lease_duration_ns", "applied_index", "register_leader_loss_callback")
 
 
@@ -91,6 +90,7 @@ class Coordinator:
         # an engine that never forwards need not accept this keyword
         self.how: Mapping[str, Any] = {} if forward else {"forward": False}
         self._repeats = forward and takes_deduplicated(engine)
+        self._how_once = ONCE if self._repeats else self.how
         self._closed = False
         self._own: OwnLease | None = None
         self.fence: ClosableFence | None = None
@@ -171,7 +171,7 @@ class Coordinator:
             timeout_s: seconds to wait; None: the engine's default.
         """
         self.check()
-        return await self._propose_async(request, timeout_s, ONCE if self._repeats else self.how)
+        return await self._propose_async(request, timeout_s, self._how_once)
 
     def _propose(self, command: bytes, timeout_s: float | None, how: Mapping[str, Any]) -> ProposalResult:
         if self._own is None:
@@ -180,15 +180,15 @@ class Coordinator:
             committed(result := self.engine.propose(command, timeout=timeout_s, **how))
         return result
 
-    async def _propose_async(
+    def _propose_async(
         self, command: bytes, timeout_s: Duration | None, how: Mapping[str, Any]
-    ) -> ProposalResult:
-        engine = awaited(self.engine)
-        if self._own is None:
-            return await engine.propose(command, timeout=timeout_s, **how)
-        with self._own.committing() as committed:
-            committed(result := await engine.propose(command, timeout=timeout_s, **how))
-        return result
+    ) -> Awaitable[ProposalResult]:
+        """Not a coroutine itself, since each one between a task and its future costs the event loop time."""
+        if self._closed:
+            self.check()
+        if self._own is not None:
+            return self._own.propose_async(awaited(self.engine), command, timeout_s, how)
+        return awaited(self.engine).propose(command, timeout=timeout_s, **how)
 
     # ------------------------------------------------------------------------------------------------------- reads
 

@@ -7,23 +7,30 @@ completion always fits.
 After a cancellation or timeout, a submission that has started continues, but its caller does not learn the outcome. One
 that has not started never will. A read under the lease never suspends.
 
+The calls of a loop share one timer, which is set for the earliest deadline. A call that ends in time leaves it alone.
+
+They also share wakeups of the host. A host that is woken for each call takes it and sleeps again, and each wakeup costs
+more than the rest of the call. So only a lone call wakes the host at once. Beside calls in progress, the wakeup follows
+the tasks that are ready to run. If those block the loop, the host's next tick finds the call.
+
 An `AsyncEngine` may be used from any number of event loops. Only a loop's own thread touches that loop's state.
 """
 
 from __future__ import annotations
 
 import asyncio
+import heapq
 import itertools
 import math
 import time
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from tenure._docstrings import complete_docstrings
 from tenure._host.python.completions import CompletionInbox
 from tenure._host.python.host_core import DELIVER, PROPOSE, READ, STEP_DOWN, TRANSFER
 from tenure._process.mutex import new_mutex
 from tenure.engine._runtime.outcome import OK, Call, given_up, is_transient, timed_out
-from tenure.engine._runtime.submissions import repetition
+from tenure.engine._runtime.submissions import ONCE, REPEATABLE
 from tenure.engine.protocol import Engine, ProposalResult
 from tenure.errors import Closed, Overloaded, Timeout
 
@@ -35,55 +42,74 @@ if TYPE_CHECKING:
 
 __all__ = ["AsyncEngine"]
 
-
-class Pending(NamedTuple):
-    """An outstanding submission and its timeout timer."""
-
-    future: asyncio.Future[Outcome]
-    timer: asyncio.TimerHandle | None
+WRITE = Call.WRITE
+WAKE_EVERY = 32  # calls, so that the host works beside a long run of them
 
 
 class LoopInbox:
-    """The completions of one event loop. Use only from that loop's thread."""
+    """The completions and the deadlines of one event loop. Use only from that loop's thread."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, calls: Submissions) -> None:
+        """`calls` is not kept, since the loop would then keep an unreferenced engine open."""
         self.loop = loop
+        self._diagnosis = calls.diagnosis
+        self._wake_host = calls.wake
+        self._will_wake = False
         self._inbox = CompletionInbox()
         self._capacity = self._inbox.capacity
-        self._pending: dict[int, Pending] = {}
+        # By tag, in the order of the tags. A call stays until its completion arrives, even if the caller gives up. That
+        # bounds the inbox.
+        self._pending: dict[int, tuple[asyncio.Future[Outcome], Claim, Call, float]] = {}
+        # A heap of deadlines with their tags. It gets only the calls that are pending when the timer fires.
+        self._deadlines: list[tuple[float, int]] = []
+        self._last_in_heap = 0
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_due = math.inf
         self._finished: list[tuple[int, Outcome]] = []
         self._tags = itertools.count(1)
         self._retiring = False
         self._reading = True
         loop.add_reader(self._inbox.fileno(), self._drain)
 
-    async def call(
+    def submit(
         self, calls: Submissions, call: Call, kind: int, data: bytes | None, argument: int, timeout_s: float
-    ) -> Outcome:
-        """Submit and wait for the outcome. At the deadline, raise the error that fits this kind of call."""
-        if len(self._pending) >= self._capacity:
+    ) -> tuple[asyncio.Future[Outcome], Claim]:
+        """Return the future of the outcome, and the claim that a cancelled caller must give up.
+
+        At the deadline, the future gets the error that fits this kind of call.
+        """
+        loop, pending = self.loop, self._pending
+        if timeout_s <= 0:
+            raise Timeout("the deadline passed before anything was submitted")
+        if len(pending) >= self._capacity:
             raise Overloaded("this event loop has too many calls in progress", limit="inbox")
-        tag = next(self._tags)
-        future: asyncio.Future[Outcome] = self.loop.create_future()
-        claim = calls.post(kind, data, argument, self._inbox, tag)
-        timer = None if math.isinf(timeout_s) else self.loop.call_later(timeout_s, expire, future, calls, call, claim)
-        # The entry stays until its completion arrives, even if the caller gives up. That bounds the inbox.
-        self._pending[tag] = Pending(future, timer)
-        try:
-            return await future
-        except asyncio.CancelledError:
-            claim.give_up()
-            raise
+        tag, deadline, future = next(self._tags), loop.time() + timeout_s, loop.create_future()
+        if deadline < self._timer_due:
+            self._set_timer(deadline)
+        wakes = not pending or tag % WAKE_EVERY == 0
+        if not (wakes or self._will_wake):
+            loop.call_soon(self._wake)
+            self._will_wake = True
+        claim = calls.post(kind, data, argument, self._inbox, tag, wakes)
+        pending[tag] = future, claim, call, deadline
+        return future, claim
+
+    def _wake(self) -> None:
+        self._will_wake = False
+        self._wake_host()
 
     def _drain(self) -> None:
         # Deliver completions. If Ctrl-C interrupts this callback, none is lost or delivered twice.
+        pending = self._pending
         try:
+            self._will_wake = False  # in case Ctrl-C has interrupted `_wake`
             self._inbox.drain(self._finished)
             for tag, outcome in self._finished:
-                pending = self._pending.get(tag)
-                if pending is not None and not pending.future.done():
-                    pending.future.set_result(outcome)
-                self._forget(tag)
+                if tag in pending:
+                    future = pending[tag][0]
+                    if not future.done():
+                        future.set_result(outcome)
+                    del pending[tag]
             self._finished.clear()
         except BaseException:
             self.loop.call_soon(self._drain)
@@ -91,10 +117,39 @@ class LoopInbox:
         if self._retiring:
             self.retire()
 
-    def _forget(self, tag: int) -> None:
-        pending = self._pending.pop(tag, None)
-        if pending is not None and pending.timer is not None:
-            pending.timer.cancel()
+    def _set_timer(self, due: float) -> None:
+        former = self._timer
+        self._timer = None if due == math.inf else self.loop.call_at(due, self._expire, due)
+        self._timer_due = due
+        if former is not None:
+            former.cancel()
+
+    def _expire(self, due: float) -> None:
+        """Fail the calls whose deadline has passed, and set the timer for the next one."""
+        try:
+            self._collect_deadlines()
+            deadlines, pending = self._deadlines, self._pending
+            now = max(due, self.loop.time())  # a loop may run a timer early, within its clock's resolution
+            while deadlines and (deadlines[0][0] <= now or deadlines[0][1] not in pending):
+                if (late := pending.get(heapq.heappop(deadlines)[1])) is not None and not late[0].done():
+                    future, claim, call, _ = late
+                    error = given_up if claim.give_up() else timed_out
+                    future.set_exception(error(call, self._diagnosis()))
+            self._set_timer(deadlines[0][0] if deadlines else math.inf)
+        except BaseException:  # such as Ctrl-C; the other calls still need the timer
+            self.loop.call_soon(self._expire, due)
+            raise
+
+    def _collect_deadlines(self) -> None:
+        """Add the calls that the heap lacks. Once most of its calls have ended, it is made anew."""
+        pending = self._pending
+        if len(self._deadlines) > 2 * len(pending):
+            self._last_in_heap, self._deadlines = 0, []
+        for tag in reversed(pending):
+            if tag <= self._last_in_heap:
+                break
+            heapq.heappush(self._deadlines, (pending[tag][3], tag))
+        self._last_in_heap = next(reversed(pending), self._last_in_heap)
 
     def retire(self) -> None:
         """Deliver the last completions and stop reading. Call after the host has stopped."""
@@ -104,13 +159,7 @@ class LoopInbox:
         elif self._reading and not self._pending:
             self._reading = False
             self.loop.remove_reader(self._inbox.fileno())
-
-
-def expire(future: asyncio.Future[Outcome], calls: Submissions, call: Call, claim: Claim) -> None:
-    """Fail a submission whose deadline has passed."""
-    if not future.done():
-        error = given_up if claim.give_up() else timed_out
-        future.set_exception(error(call, calls.diagnosis()))
+            self._set_timer(math.inf)
 
 
 class AsyncEngine:
@@ -123,21 +172,22 @@ class AsyncEngine:
     def __init__(self, calls: Submissions) -> None:
         self._calls = calls
         self._lock = new_mutex()
-        self._inboxes: dict[int, LoopInbox] = {}
+        self._inboxes: dict[int, LoopInbox] = {}  # by the loop's id; an inbox keeps its loop, so no id is reused
         self._retired = False
 
     def _inbox(self) -> LoopInbox:
+        """Return the running loop's inbox. Raises if the engine cannot be used."""
+        self._calls.check()
         loop = asyncio.get_running_loop()
-        inbox = self._inboxes.get(id(loop))
-        if inbox is not None and inbox.loop is loop:
+        if (inbox := self._inboxes.get(id(loop))) is not None:
             return inbox
         with self._lock:
-            for key, old in list(self._inboxes.items()):  # includes a closed loop whose id was reused
+            for key, old in list(self._inboxes.items()):
                 if old.loop.is_closed():
                     del self._inboxes[key]
             if self._retired:  # closed after the caller's check
                 raise Closed("the engine is closed")
-            inbox = self._inboxes[id(loop)] = LoopInbox(loop)
+            inbox = self._inboxes[id(loop)] = LoopInbox(loop, self._calls)
         return inbox
 
     def retire(self) -> None:
@@ -152,11 +202,13 @@ class AsyncEngine:
             except RuntimeError:  # that event loop is closed, so it has no callers left
                 continue
 
-    async def _call(self, call: Call, kind: int, data: bytes | None, argument: int, timeout_s: float) -> Outcome:
-        self._calls.check()
-        if timeout_s <= 0:
-            raise Timeout("the deadline passed before anything was submitted")
-        return await self._inbox().call(self._calls, call, kind, data, argument, timeout_s)
+    async def _call(self, call: Call, kind: int, argument: int, timeout_s: float) -> Outcome:
+        future, claim = self._inbox().submit(self._calls, call, kind, None, argument, timeout_s)
+        try:
+            return await future
+        except asyncio.CancelledError:
+            claim.give_up()
+            raise
 
     async def propose(
         self,
@@ -184,13 +236,19 @@ class AsyncEngine:
             OutcomeUnknown: a leader received it, but its outcome is not known.
             Refused: any other refusal; the command never takes effect. `GroupEngine.propose` lists them.
         """
-        data = self._calls.command(data)
-        kind = DELIVER if forward else PROPOSE
-        code, index, term, leader, value = await self._call(
-            Call.WRITE, kind, data, repetition(repeatable, once), self._calls.limit_s(timeout)
-        )
+        calls = self._calls
+        if type(data) is not bytes or not data:
+            data = calls.command(data)
+        kind, argument = DELIVER if forward else PROPOSE, ONCE if once else REPEATABLE if repeatable else 0
+        limit_s = calls.call_timeout_s if timeout is None else calls.limit_s(timeout)
+        future, claim = self._inbox().submit(calls, WRITE, kind, data, argument, limit_s)
+        try:
+            code, index, term, leader, value = await future
+        except asyncio.CancelledError:
+            claim.give_up()
+            raise
         if code != OK:
-            raise self._calls.error(Call.WRITE, code, leader, size_bytes=len(data), index=index, value=value)
+            raise calls.error(WRITE, code, leader, size_bytes=len(data), index=index, value=value)
         return ProposalResult(index, term, value)
 
     async def linearizable_read(self, *, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
@@ -210,7 +268,7 @@ class AsyncEngine:
             if left <= 0:
                 raise calls.unconfirmed() from error
             try:
-                outcome = await self._call(Call.READ, READ, None, 0, min(left, calls.attempt_s))
+                outcome = await self._call(Call.READ, READ, 0, min(left, calls.attempt_s))
             except Timeout as late:
                 error = late
                 continue
@@ -258,7 +316,7 @@ class AsyncEngine:
         deadline = time.monotonic() + calls.limit_s(timeout)
         kind = STEP_DOWN if target is None else TRANSFER
         code, _, term, leader, _ = await self._call(
-            Call.CONTROL, kind, None, calls.member(target), deadline - time.monotonic()
+            Call.CONTROL, kind, calls.member(target), deadline - time.monotonic()
         )
         if code != OK:
             raise calls.error(Call.CONTROL, code, leader)

@@ -50,7 +50,7 @@ class State(enum.StrEnum):
     CLOSED = "closed"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, init=False)
 class ProposalResult:
     """The result of an applied command.
 
@@ -63,6 +63,15 @@ class ProposalResult:
     index: int
     term: int
     value: bytes | None
+
+    def __init__(self, index: int, term: int, value: bytes | None) -> None:
+        # Every write makes one. The generated constructor would search for each slot, and take twice as long.
+        _set_index(self, index)
+        _set_term(self, term)
+        _set_value(self, value)
+
+
+_set_index, _set_term, _set_value = (vars(ProposalResult)[name].__set__ for name in ("index", "term", "value"))
 
 
 @dataclass(frozen=True, slots=True)

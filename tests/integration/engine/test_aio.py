@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from tests.harness.timing import SHORT_PROMISES
-from tests.harness.waiting import HANG_S, wait_until_async
+from tests.harness.waiting import HANG_S, wait_until, wait_until_async
 
 from tenure import errors
 from tenure.engine import State, aio
@@ -103,6 +103,109 @@ def test_a_late_write_is_unknown_and_a_late_read_times_out(one):
     one.machines[1].gate.set()
     asyncio.run(engine.aio.propose(b"b=1"))
     assert one.machines[1].values == {b"a": b"1", b"b": b"1"}
+
+
+@contextlib.contextmanager
+def stuck(one):
+    """Yields an engine whose state machine applies nothing inside the block."""
+    one.machines[1].gate.clear()
+    try:
+        yield one.engines[1]
+    finally:
+        one.machines[1].gate.set()
+
+
+LATE = (errors.OutcomeUnknown, errors.Timeout)
+
+
+@pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, "uvloop"], ids=["asyncio", "uvloop"])
+def test_each_call_has_its_own_deadline_in_whatever_order_they_come(one, new_loop):
+    if new_loop == "uvloop":
+        new_loop = pytest.importorskip("uvloop").new_event_loop
+
+    async def late_by(engine, limit_s):
+        due = asyncio.get_running_loop().time() + limit_s
+        with pytest.raises(LATE):
+            await engine.aio.propose(b"a=1", timeout=limit_s)
+        return asyncio.get_running_loop().time() - due
+
+    async def main():
+        engine = one.engines[1]
+        await engine.aio.propose(b"a=0", timeout=0.5 * HANG_S)  # it leaves the timer set
+        with stuck(one):
+            patient = [asyncio.create_task(engine.aio.propose(b"b=1", timeout=limit)) for limit in (math.inf, 3600)]
+            for _ in range(2):  # the second time, the timer has already seen the patient ones
+                hasty = asyncio.gather(*(late_by(engine, timeout) for timeout in (0.15, 0.05, 0.1, 0.05, 0.2)))
+                assert min(await asyncio.wait_for(hasty, HANG_S)) > -0.002  # uvloop's clock counts milliseconds
+            assert not any(task.done() for task in patient)
+        await asyncio.gather(*patient)
+
+    with asyncio.Runner(loop_factory=new_loop) as runner:
+        runner.run(main())
+
+
+def test_a_call_times_out_after_the_timer_has_fired_for_one_that_ended(one):
+    async def main():
+        with contextlib.suppress(*LATE):
+            await one.engines[1].aio.propose(b"a=1", timeout=0.2)
+        with stuck(one) as engine, pytest.raises(LATE):
+            await asyncio.wait_for(asyncio.shield(engine.aio.propose(b"a=2", timeout=0.3)), HANG_S)
+
+    asyncio.run(main())
+
+
+class CountingLoop(asyncio.SelectorEventLoop):
+    timers = 0
+
+    def call_at(self, *arguments, **options):
+        self.timers += 1
+        return super().call_at(*arguments, **options)
+
+
+def test_many_calls_share_a_timer_and_the_wakeups_of_the_host(one, monkeypatch):
+    engine = one.engines[1]
+    calls, wakeups = engine._calls, []
+    post, wake = calls.post, calls.wake
+    monkeypatch.setattr(calls, "post", lambda *arguments: (wakeups.append(arguments[-1]), post(*arguments))[1])
+    monkeypatch.setattr(calls, "wake", lambda: (wakeups.append(True), wake()))
+
+    async def main():
+        await engine.aio.propose(b"a=1", timeout=3600)
+        assert wakeups == [True], "a lone call wakes the host at once"
+        await asyncio.gather(*(engine.aio.propose(b"%d=x" % i, timeout=3600) for i in range(1000)))
+        assert wakeups[-1], "no call is left for the host's tick"
+        assert sum(wakeups) < 50
+        assert asyncio.get_running_loop().timers == 1
+
+    with asyncio.Runner(loop_factory=CountingLoop) as runner:
+        runner.run(main())
+
+
+def test_a_write_is_carried_out_while_a_later_task_blocks_the_loop(one):
+    engine = one.engines[1]
+
+    async def block():
+        wait_until(lambda: len(one.machines[1].values) == 3)
+
+    async def main():
+        await asyncio.gather(*(engine.aio.propose(b"%d=x" % i) for i in range(3)), block())
+
+    asyncio.run(main())
+
+
+def test_the_deadlines_of_calls_that_have_ended_do_not_pile_up(one):
+    engine = one.engines[1]
+
+    async def main():
+        for _ in range(10):
+            with stuck(one):
+                writes = asyncio.gather(*(engine.aio.propose(b"a=1", timeout=3600) for _ in range(100)))
+                with contextlib.suppress(*LATE):
+                    await engine.aio.propose(b"a=2", timeout=0.01)
+            await writes
+            assert len(engine.aio._inbox()._deadlines) <= 310
+
+    asyncio.run(main())
 
 
 def test_reads_find_the_next_leader(clusters):
@@ -259,7 +362,7 @@ class CtrlC:
         sys.settrace(None)
 
     def look(self, frame, event, _):
-        if frame.f_code.co_filename != aio.__file__ or frame.f_code.co_name not in ("submit", "_drain"):
+        if frame.f_code.co_filename != aio.__file__ or frame.f_code.co_name not in ("submit", "_wake", "_drain"):
             return None
         if event == "line" and self.left > 0:
             self.left -= 1

@@ -24,5 +24,5 @@ cdef class GroupCore:
     cdef int check_fork(self) except -1
     cdef bint wait_for(self, Waiter* waiter, int64_t deadline_ns) except -1
     cdef Waiter* submit(
-            self, int kind, bytes data, uint64_t argument, CompletionInbox inbox, uint64_t tag, Lease lease=*
+            self, int kind, bytes data, uint64_t argument, CompletionInbox inbox, uint64_t tag, Lease lease=*, bint wakes=*
     ) except NULL

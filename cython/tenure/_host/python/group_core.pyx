@@ -15,6 +15,8 @@ from tenure._core.blob cimport Blob, blob_new, blob_release
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.lease cimport Lease, lease_retain
 from tenure._core.posix cimport getpid
+from tenure._core.queue cimport PUSHED, queue_push
+from tenure._core.wakeup cimport loop_wakeup_notify
 from tenure._host.gauges cimport gauge_get, gauges_copy
 from tenure._host.timings cimport history_report
 from tenure._host.member cimport OUTCOME_GIVEN_UP, MemberGauges
@@ -97,7 +99,7 @@ cdef class GroupCore:
     # ---- submissions
 
     cdef Waiter* submit(
-            self, int kind, bytes data, uint64_t argument, CompletionInbox inbox, uint64_t tag, Lease lease=None
+            self, int kind, bytes data, uint64_t argument, CompletionInbox inbox, uint64_t tag, Lease lease=None, bint wakes=True
     ) except NULL:
         cdef Submission* s
         cdef Waiter* waiter
@@ -122,7 +124,7 @@ cdef class GroupCore:
         if inbox is not None:
             waiter.inbox = inbox_retain(inbox.inbox)
             waiter.tag = <void*>tag
-        if not host_submit(self.host, s):
+        if not (host_submit(self.host, s) if wakes else queue_push(&self.host.shared.submissions, s) == PUSHED):
             s.waiter = NULL
             submission_free(s)
             waiter_release(waiter)
@@ -209,12 +211,19 @@ cdef class GroupCore:
             return None
         return decode_members(outcome[4])
 
-    def post(self, int kind, bytes data, uint64_t argument, CompletionInbox inbox not None, uint64_t tag) -> Claim:
-        """Submit; the outcome comes into `inbox` under `tag`."""
+    def post(
+            self, int kind, bytes data, uint64_t argument, CompletionInbox inbox not None, uint64_t tag, bint wakes=True
+    ) -> Claim:
+        """Submit; the outcome comes into `inbox` under `tag`. Unless `wakes`, a sleeping host waits for `wake` or its tick."""
         cdef Claim claim = Claim.__new__(Claim)
         # the caller's reference; the answering side's goes into the inbox with the outcome
-        claim.waiter = self.submit(kind, data, argument, inbox, tag)
+        claim.waiter = self.submit(kind, data, argument, inbox, tag, None, wakes)
         return claim
+
+    def wake(self) -> None:
+        """Make the host take what was posted. In a forked child, the descriptor may be another file by now."""
+        if getpid() == self.pid:
+            loop_wakeup_notify(&self.host.shared.wakeup)
 
     def gauges(self) -> dict:
         """The gauges of the member and its host. Each is exact, but they are not read at the same instant."""

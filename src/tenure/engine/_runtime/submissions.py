@@ -24,21 +24,24 @@ if TYPE_CHECKING:
     from tenure.engine._runtime.outcome import Call, Outcome, Outcomes
     from tenure.errors import TenureError
 
-__all__ = ["ENDLESS_S", "ONCE", "REPEATABLE", "Submissions", "check_member_id", "repetition"]
+__all__ = ["ENDLESS_S", "ONCE", "REPEATABLE", "Submissions", "check_member_id"]
 
 NO_DEADLINE = -1
 ENDLESS_S = 1e9  # a longer timeout is none
-REPEATABLE, ONCE = 1, 2  # see `repetition`
+REPEATABLE, ONCE = 1, 2  # whether a command may be resent, as `DeliverArgument` of `_host/repetition.pxd`
 
 
 class Submissions:
     """Submits calls to the core of one member.
 
     Attributes:
+        call_timeout_s: the default time limit.
         attempt_s: how long a quorum read waits before it is sent again, under a new id.
         retry_s: how long to wait before retrying after a temporary refusal.
+        check: raises `Closed` or `ForkedProcess` if the engine cannot be used.
         diagnosis: returns what keeps calls from being answered, as a suffix for an error message.
         try_local_read: the compiled fence.
+        wake: makes the host take what was posted.
     """
 
     def __init__(
@@ -48,11 +51,13 @@ class Submissions:
         self._lifecycle = lifecycle
         self._group = group
         self._outcomes = outcomes
-        self._config = config
+        self.check = lifecycle.check
         self.diagnosis = outcomes.diagnosis
+        self.call_timeout_s = config.call_timeout_s
         self.attempt_s = config.election_timeout_s
         self.retry_s = config.tick_s
         self.try_local_read = core.fence.try_local_read
+        self.wake = core.wake
         self.note_miss = core.fence.note_miss
 
     @property
@@ -61,10 +66,6 @@ class Submissions:
         if self._lifecycle.closing.is_set() or self._lifecycle.forked:
             return None
         return self._core.gauges()["leader"] or None
-
-    def check(self) -> None:
-        """Raise `Closed` or `ForkedProcess` if the engine cannot be used."""
-        self._lifecycle.check()
 
     def command(self, data: bytes | bytearray | memoryview) -> bytes:
         """Convert `data` to bytes. It must not be empty, because empty entries are reserved for the core."""
@@ -76,7 +77,7 @@ class Submissions:
     def limit_s(self, timeout_s: Duration | None) -> float:
         """The time limit of a call in seconds."""
         if timeout_s is None:
-            return self._config.call_timeout_s
+            return self.call_timeout_s
         return as_seconds("timeout", timeout_s)
 
     def member(self, target: int | None) -> int:
@@ -115,10 +116,12 @@ class Submissions:
             raise ProposalRefused(f"member {target} did not take over in time; this one leads")
         return leader if leader and gauges["term"] > term else None
 
-    def post(self, kind: int, data: bytes | None, argument: int, inbox: CompletionInbox, tag: int) -> Claim:
-        """Submit for an event loop."""
+    def post(
+        self, kind: int, data: bytes | None, argument: int, inbox: CompletionInbox, tag: int, wakes: bool = True
+    ) -> Claim:
+        """Submit for an event loop. Unless `wakes`, call `wake` soon."""
         try:
-            return self._core.post(kind, data, argument, inbox, tag)
+            return self._core.post(kind, data, argument, inbox, tag, wakes)
         except Overloaded:
             self._lifecycle.check()
             raise
@@ -181,11 +184,6 @@ class Submissions:
         left_s = self.retry_s if deadline_ns < 0 else (deadline_ns - time.monotonic_ns()) / 1e9
         if self._lifecycle.closing.wait(min(self.retry_s, max(0.0, left_s))):
             raise self._lifecycle.closed()
-
-
-def repetition(repeatable: bool, once: bool) -> int:
-    """Encode whether a command may be resent, as `DeliverArgument` of `_host/repetition.pxd`."""
-    return ONCE if once else REPEATABLE if repeatable else 0
 
 
 def check_member_id(field: str, id: object) -> int:
