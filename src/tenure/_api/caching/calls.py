@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Literal
 
 from tenure._api.caching.computation import CLAIM_TTL_S, Policy
-from tenure._api.caching.functions import SERIALIZERS, Decorator, mark_evictable
 from tenure._api.commands import NO_TTL, duration_ms
 from tenure._api.databases import DATABASES
 from tenure.config import as_seconds, refuse, timeout_seconds
 
 if TYPE_CHECKING:
+    from tenure._api.caching.functions import Decorator
     from tenure.config import Duration
 
 __all__ = ["CacheCalls"]
@@ -53,6 +53,8 @@ class CacheCalls:
         Raises:
             InvalidArgument: from a call: an argument's type cannot be part of a cache key, or the result is not JSON.
         """
+        from tenure._api.caching.functions import SERIALIZERS, Decorator, mark_evictable
+
         if serializer not in SERIALIZERS:
             raise refuse("serializer", f'expected "json" or "pickle", not {serializer!r}')
         if type(database) is not int or not 0 < database < DATABASES:

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, ParamSpec, TypeVar
 from tenure._api.commands import key_bytes
 from tenure._api.locks.blocks import Caller
 from tenure._api.locks.renewals import BLOCKS_S, give_back_all, has_claims
-from tenure._api.schedules.plans import Plan
 from tenure._api.services.registry import Services
 
 if TYPE_CHECKING:
@@ -70,6 +69,8 @@ class ServiceCalls:
         Raises:
             InvalidArgument: an argument is not valid, or this process already takes part in a schedule of this name.
         """
+        from tenure._api.schedules.plans import Plan
+
         self._groups.only("every")
         plan = Plan(every, name, tz, catch_up=catch_up, retry=retry, ttl=ttl, time_limit=time_limit)
         return lambda function: self._services().schedule(plan, function, on_loop=False, take_part=take_part)
@@ -135,6 +136,8 @@ class AsyncServiceCalls:
 
         See `KeyValue.every`.
         """
+        from tenure._api.schedules.plans import Plan
+
         self._store._groups.only("every")
         plan = Plan(every, name, tz, catch_up=catch_up, retry=retry, ttl=ttl, time_limit=time_limit)
         return lambda function: self._store._services().schedule(plan, function, on_loop=True, take_part=take_part)

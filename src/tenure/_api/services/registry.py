@@ -3,6 +3,8 @@
 A server such as gunicorn may declare them in its main process, and then fork *workers*, which continue them. A *feed*
 is the `LiveSettings` that keeps one *settings object* (what `store.settings` returns) current. A *run* is one execution
 of a scheduled function.
+
+Schedules and settings are imported when the first is declared. Limits are not declared, so they are imported here.
 """
 
 from __future__ import annotations
@@ -13,9 +15,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 
 from tenure._api.limits.limiter import Limiter
-from tenure._api.schedules.scheduler import Schedule, Scheduler
 from tenure._api.settings import own_writes
-from tenure._api.settings.live import LiveSettings
 from tenure._process import celery_pool, ending
 from tenure._process.background import background
 from tenure._process.clock import now_s
@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 
     from tenure._api.groups import Groups
     from tenure._api.schedules.plans import Plan
-    from tenure._api.settings.live import Stored
+    from tenure._api.schedules.scheduler import Schedule, Scheduler
+    from tenure._api.settings.live import LiveSettings, Stored
     from tenure.config import Duration
 
 __all__ = ["Services"]
@@ -60,7 +61,7 @@ class Services:
         self._groups = groups
         self._store = store
         self._for_workers: dict[str, Any] = {}
-        self._scheduler = PerProcess(lambda: Scheduler(groups.only("every"), self._for_workers))
+        self._scheduler = PerProcess(self._new_scheduler)
         self._feeds: dict[tuple[bytes, int, bool], LiveSettings] = {}
         self._outage_until = 0.0
         self.declared: dict[str, Schedule[Any, Any]] = {}
@@ -77,12 +78,19 @@ class Services:
             in_use.add(self)
         return self
 
+    def _new_scheduler(self) -> Scheduler:
+        from tenure._api.schedules.scheduler import Scheduler
+
+        return Scheduler(self._groups.only("every"), self._for_workers)
+
     def _new_limiter(self) -> Limiter:
         ending.prepare()
         return Limiter(self._groups.only("limit"))
 
     def schedule(self, plan: Plan, function: Callable[P, R], *, on_loop: bool, take_part: bool) -> Schedule[P, R]:
         """Create and return a `Schedule` for `function`. With `take_part`, also start it in this process."""
+        from tenure._api.schedules.scheduler import Schedule
+
         schedule = Schedule(self._scheduler.get, plan, function, on_loop=on_loop)
         serve_workers()
         if take_part:
@@ -113,6 +121,8 @@ class Services:
     def _new_feed(
         self, prefix: bytes, model: type, timeout: Duration | None, *, strict: bool
     ) -> tuple[LiveSettings, Callable[[], Coroutine[Any, Any, Stored]]]:
+        from tenure._api.settings.live import LiveSettings
+
         backend = self._groups.only("settings")
         backend.attach()
         feed = LiveSettings(backend, prefix, model, serve_workers, strict=strict)

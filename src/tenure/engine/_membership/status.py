@@ -6,13 +6,12 @@ and ends. Meanwhile it appears in the status, in `/health` and in the metrics. B
 
 from __future__ import annotations
 
-import dataclasses
 import enum
 import logging
 import struct
 import time
 from collections import Counter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._process.mutex import new_mutex
 from tenure.engine._network.addresses import format_address
@@ -81,8 +80,7 @@ class Refusal(enum.IntEnum):
     BEHIND = 4
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Other:
+class Other(NamedTuple):
     """What is known of another host.
 
     Attributes:
@@ -112,8 +110,7 @@ class Other:
     groups: int = 0
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Report:
+class Report(NamedTuple):
     """What the host reports: this member's situation, the founders that it waits for, and the others by id."""
 
     situation: Situation
@@ -124,8 +121,7 @@ class Report:
 NOTHING = Report(Situation.BELONGS, (), {})
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class Remedies:
+class Remedies(NamedTuple):
     """The remedies that notices suggest, which depend on how the member is run."""
 
     add: str
@@ -372,12 +368,12 @@ class MembershipStatus:
         address_counts = Counter([format_address(host, port) for _, host, port, *_ in peers] + [self._address()])
         alone = {id for id, host, port, *_ in peers if address_counts[format_address(host, port)] == 1}
         others = {
-            id: dataclasses.replace(other, refused_there=Handshake.NONE)
+            id: other._replace(refused_there=Handshake.NONE)
             if id not in alone and other.refused_there == Handshake.TARGET
             else other
             for id, other in report.others.items()
         }
-        return dataclasses.replace(report, others=others)
+        return report._replace(others=others)
 
     def refresh(self) -> None:
         """Fetch the host's report, and log new and resolved notices."""

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import dataclasses
-
 __all__ = ["ReadCounts"]
 
 
-@dataclasses.dataclass(slots=True)
 class ReadCounts:
     """Any thread. Counting takes no lock, so two event loops that count at the same instant may lose one.
 
@@ -16,5 +13,6 @@ class ReadCounts:
         misses: reads that had to wait for other members.
     """
 
-    hits: int = 0
-    misses: int = 0
+    def __init__(self) -> None:
+        self.hits = 0
+        self.misses = 0

@@ -1,0 +1,51 @@
+"""The processor time of a process that opens a store, writes a key and ends, against one that imports asyncio and ssl.
+
+Run `python benchmarks/start.py`. The processes alternate, and the ratio is the median of the pairs' ratios. The goal is
+2. Both find their bytecode cached, as after `pip install`. `python -X importtime` shows where the time goes.
+"""
+
+from __future__ import annotations
+
+import os
+import resource
+import subprocess
+import sys
+import tempfile
+from statistics import median
+
+import options
+
+GOAL = 2.0
+REFERENCE = "import asyncio, ssl"
+PROGRAM = """
+import sys, tenure
+with tenure.open(sys.argv[1]) as store:
+    store["key"] = b"value"
+"""
+
+
+def children_ms() -> float:
+    used = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return (used.ru_utime + used.ru_stime) * 1e3
+
+
+def processor_ms(program: str) -> float:
+    environment = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
+    with tempfile.TemporaryDirectory() as folder:
+        before = children_ms()
+        subprocess.run([sys.executable, "-c", program, f"{folder}/data"], env=environment, check=True)
+        return children_ms() - before
+
+
+def main() -> None:
+    rounds = 1 if options.is_quick(__doc__) else 21
+    processor_ms(PROGRAM)  # writes the bytecode
+    pairs = [(processor_ms(PROGRAM), processor_ms(REFERENCE)) for _ in range(rounds)]
+    ratio = median(own / reference for own, reference in pairs)
+    print(f"{REFERENCE:22} {median(reference for _, reference in pairs):6.1f} ms")
+    print(f"{'open, write, close':22} {median(own for own, _ in pairs):6.1f} ms")
+    print(f"{'ratio':22} {ratio:6.2f}      goal {GOAL:g}   {'met' if ratio <= GOAL else 'MISSED'}")
+
+
+if __name__ == "__main__":
+    main()
