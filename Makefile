@@ -109,13 +109,15 @@ demo:
 .PHONY: bench
 bench: build $(TOOLS)
 	$(BIN)/python -m tenure.cli bench --goals --json build/bench/findings.json --plot build/bench
+	$(BIN)/python -m tenure.cli bench --leases --goals --json build/bench/leases.json --plot build/bench
 	$(BIN)/python -m pytest --speed $(PYTEST_ARGS)
 
 # Lease reads beside ReadIndex under pytest-benchmark: a table, and reads.json and reads.png under build/microbenchmarks.
 .PHONY: microbenchmarks
 microbenchmarks: build
 	mkdir -p build/microbenchmarks
-	$(BIN)/python -m pytest benchmarks/test_cluster.py --quiet --benchmark-json build/microbenchmarks/reads.json \
+	$(BIN)/python -m pytest benchmarks/test_cluster.py benchmarks/test_leases.py --quiet \
+		--benchmark-json build/microbenchmarks/reads.json \
 		--benchmark-columns median,iqr,min,rounds --benchmark-sort mean --benchmark-name short $(PYTEST_ARGS)
 
 ruff: $(READY)

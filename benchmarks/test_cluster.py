@@ -28,11 +28,6 @@ LIMIT_S = 30
 READS = pytest.mark.benchmark(group="reads", warmup=True, warmup_iterations=200)
 
 
-def read(label: str):
-    """Puts a case into the table of reads, and under this label into the plot."""
-    return lambda case: READS(pytest.mark.plotted(label)(case))
-
-
 @contextlib.contextmanager
 def three_members(folder, **options):
     """Member 1, and the processes of the others. `options` are for member 1."""
@@ -113,29 +108,29 @@ def bare(tmp_path_factory):
         close_all(remotes)
 
 
-@read("lease read")
-def test_lease_read(benchmark, leader):
-    assert benchmark(leader.engine.lease_read) > 0
+@READS
+def test_lease_read(plotted, leader):
+    assert plotted("lease read", leader.engine.lease_read) > 0
 
 
-@read("get, leader")
-def test_get_on_the_leader(benchmark, leader):
-    assert benchmark(leader.coordinator.kv.get, KEY) == VALUE
+@READS
+def test_get_on_the_leader(plotted, leader):
+    assert plotted("get, leader", leader.coordinator.kv.get, KEY) == VALUE
 
 
-@read("ReadIndex")
-def test_linearizable_read_by_read_index(benchmark, leader):
-    assert benchmark(leader.engine.linearizable_read) > 0
+@READS
+def test_linearizable_read_by_read_index(plotted, leader):
+    assert plotted("ReadIndex", leader.engine.linearizable_read) > 0
 
 
-@read("get, follower")
-def test_get_on_a_follower(benchmark, follower):
-    assert benchmark(follower.coordinator.kv.get, KEY) == VALUE
+@READS
+def test_get_on_a_follower(plotted, follower):
+    assert plotted("get, follower", follower.coordinator.kv.get, KEY) == VALUE
 
 
-@read("get, grant")
-def test_get_on_a_follower_with_a_grant(benchmark, holder):
-    assert benchmark(holder.coordinator.kv.get, KEY) == VALUE
+@READS
+def test_get_on_a_follower_with_a_grant(plotted, holder):
+    assert plotted("get, grant", holder.coordinator.kv.get, KEY) == VALUE
 
 
 @READS
@@ -179,11 +174,10 @@ def test_skeleton_of_read_index(benchmark, bare):
 
 
 @pytest.mark.benchmark(group="writes")
-@pytest.mark.plotted("durable write")
-def test_durable_write(benchmark, leader):
+def test_durable_write(plotted, leader):
     keys = [b"key:%012d" % (i * 7919 % KEY_SPACE) for i in range(512)]
     store, turn = leader.coordinator.kv, iter(range(10**9))
-    benchmark(lambda: store.set(keys[next(turn) % 512], VALUE))
+    plotted("durable write", lambda: store.set(keys[next(turn) % 512], VALUE))
     assert store.get(keys[0]) == VALUE
 
 

@@ -21,7 +21,20 @@ if TYPE_CHECKING:
 
     from tenure._bench.results import Finding, Shape
 
-__all__ = ["MissingMatplotlib", "write_html", "write_png"]
+__all__ = [
+    "BARE_COLOUR",
+    "COLOURS",
+    "GRID",
+    "INK",
+    "MUTED",
+    "MissingMatplotlib",
+    "label_decades",
+    "new_figure",
+    "spoken",
+    "tidy",
+    "write_html",
+    "write_png",
+]
 
 COLOURS = ("#0f766e", "#4f46e5", "#c2410c", "#a21caf", "#0369a1", "#4d7c0f")
 BARE_COLOUR = "#94a3b8"
@@ -92,8 +105,8 @@ def subtitle() -> str:
 # ---------------------------------------------------------------------------------------------------------------- PNG
 
 
-def write_png(shapes: Sequence[Shape], path: Path, caption: str = DENSITIES) -> None:
-    """Draw the distributions.
+def new_figure(height: float) -> Any:
+    """An empty figure that is `height` inches high.
 
     Raises:
         MissingMatplotlib: the extra `bench` is not installed.
@@ -103,11 +116,17 @@ def write_png(shapes: Sequence[Shape], path: Path, caption: str = DENSITIES) -> 
         from matplotlib.figure import Figure
     except ModuleNotFoundError as error:
         raise MissingMatplotlib("the picture needs the extra `bench`: pip install matplotlib") from error
+    figure = Figure(figsize=(11, height), dpi=150, facecolor="white")
+    FigureCanvasAgg(figure)
+    return figure
+
+
+def write_png(shapes: Sequence[Shape], path: Path, caption: str = DENSITIES) -> None:
+    """Draw the distributions. Raises as `new_figure` does."""
     low, high = decades(shapes)
     rows = max(3, len(shapes)) / 3  # each needs the same height for its labels
     taller = (1.25 * rows + 1) / 2.25
-    figure = Figure(figsize=(11, 8.2 * taller), dpi=150, facecolor="white")
-    FigureCanvasAgg(figure)
+    figure = new_figure(8.2 * taller)
     upper, lower = figure.subplots(2, 1, gridspec_kw={"height_ratios": [1.25 * rows, 1], "hspace": 0.3 / taller})
     figure.subplots_adjust(left=0.135, right=0.965, top=1 - 0.15 / taller, bottom=0.065 / taller)
     figure.text(0.03, 1 - 0.045 / taller, "How long a call takes", fontsize=17, fontweight="bold", color=INK)

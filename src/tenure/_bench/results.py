@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
     from tenure._bench.timing import Summary
 
-__all__ = ["Finding", "Goal", "Shape", "explanations", "found_in_turns", "number", "ratio_at_most"]
+__all__ = ["Finding", "Goal", "Shape", "explanations", "found_in_turns", "number", "ratio_at_most", "times"]
 
 UNIT_NS = {"ns": 1.0, "us": 1e3, "ms": 1e6}
 TERMS = {
@@ -155,3 +155,8 @@ def number(value: float | None) -> str:
     if value is None:
         return ""
     return f"{value:,.0f}" if abs(value) >= 1000 else f"{value:.4g}"
+
+
+def times(ratio: float) -> str:
+    """A ratio of any size: 1.25, 22.4, 85,000."""
+    return f"{ratio:,.0f}" if ratio >= 99.5 else f"{ratio:.3g}"

@@ -15,6 +15,7 @@ __all__ = [
     "Rounds",
     "Summary",
     "call_ns",
+    "clock_cost_ns",
     "each_call_ns",
     "in_turns",
     "percentile",
@@ -78,6 +79,9 @@ class Rounds:
     def __len__(self) -> int:
         return len(self._rounds)
 
+    def __iter__(self) -> Iterator[array[int]]:
+        return iter(self._rounds)
+
     def percentiles(self, fraction: float) -> list[float]:
         """The percentile of each round. Empty unless every round has ten timings above it.
 
@@ -139,6 +143,12 @@ def call_ns(call: Callable[[], object], count: int) -> float:
         call()
         call()
     return (time.perf_counter_ns() - begin) / (len(turns) * 8)
+
+
+def clock_cost_ns() -> float:
+    """The nanoseconds that reading the clock adds to the timing of a single call."""
+    clock = time.perf_counter_ns
+    return median(ended - began for began, ended in [(clock(), clock()) for _ in range(1001)])
 
 
 def each_call_ns(call: Callable[[], object], count: int) -> array[int]:

@@ -1,7 +1,7 @@
 """`tenure bench`: run the suite on this machine and show what was found.
 
-The exit code says whether it ran, not how fast: 0 when every measurement was taken, 1 when one failed.
-With `--strict` a missed floor counts as a failure too.
+The exit code says whether it ran, not how fast: 0 when every measurement was taken, 1 when one failed or a
+read was stale. With `--strict` a missed floor counts as a failure too.
 """
 
 from __future__ import annotations
@@ -11,21 +11,24 @@ import os
 import sys
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING, NoReturn, TypeVar
 
 import click
 
 from tenure.cli.directory_type import Directory
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
     from rich.console import Console
+    from rich.table import Table
 
     from tenure._bench.results import Finding
     from tenure._bench.suite import Report
 
 __all__ = ["bench"]
+
+T = TypeVar("T")
 
 EXIT_FAILED = 1
 EXIT_MISSING_EXTRA = 69  # EX_UNAVAILABLE
@@ -41,7 +44,7 @@ FILE_COLUMNS = 140  # a file has no width: the whole table
     "--plot",
     "plot_directory",
     type=Directory(Path.is_dir, path_type=Path),
-    help="Write latency.png and latency.html to this directory.",
+    help="Write latency.png and latency.html to this directory; with --leases, delays.png and timeline.png.",
 )
 @click.option(
     "--directory",
@@ -57,6 +60,11 @@ FILE_COLUMNS = 140  # a file has no width: the whole table
 )
 @click.option("--goals", is_flag=True, help="Also show the developers' goals, which are set for an idle machine.")
 @click.option("--strict", is_flag=True, help="Show the goals, and end with exit code 1 if a result misses its floor.")
+@click.option(
+    "--leases",
+    is_flag=True,
+    help="Instead, compare lease reads with ReadIndex under delays between the members, and cut off a leader.",
+)
 @click.option("--redis-types", is_flag=True, help="Instead, measure Redis's data types and compare with redis-server.")
 @click.option("--groups", is_flag=True, help="Instead, measure 1, 16 and 256 groups on the same hosts.")
 @click.option(
@@ -72,6 +80,7 @@ def bench(
     busy_poll: int | None,
     goals: bool,
     strict: bool,
+    leases: bool,
     redis_types: bool,
     groups: bool,
     etcd: bool,
@@ -88,32 +97,64 @@ def bench(
     from tenure._bench import etcd_comparison
     from tenure._bench import groups as many
     from tenure._bench import redis_types as types
-    from tenure._bench.processes import RemoteFailure
     from tenure._bench.suite import FULL, SHORT, run
 
     console = Console()
     if not console.is_terminal and "COLUMNS" not in os.environ:
         console.width = FILE_COLUMNS
-    try:
-        others = {types.run: redis_types, many.run: groups, etcd_comparison.run: etcd}
-        chosen = [suite for suite, wanted in others.items() if wanted]
-        if len(chosen) > 1:
-            raise click.UsageError("one thing instead of the usual ones, not several")
+    others = {types.run: redis_types, many.run: groups, etcd_comparison.run: etcd}
+    chosen = [suite for suite, wanted in others.items() if wanted]
+    if len(chosen) + leases > 1:
+        raise click.UsageError("one thing instead of the usual ones, not several")
+    if leases and busy_poll is not None:
+        raise click.UsageError("--leases measures members with the default settings: leave out --busy-poll")
+    if leases:
+        findings = compare_leases(console, directory, json_file, plot_directory, short=short, goals=goals or strict)
+    else:
         usual = partial(run, SHORT if short else FULL, directory, busy_poll_s=busy_poll and busy_poll / 1e6)
         report = measured(console, partial(chosen[0], directory) if chosen else usual)
-    except KeyboardInterrupt:
-        leave("tenure: interrupted", EXIT_INTERRUPTED)
-    except (RemoteFailure, RuntimeError, OSError) as error:
-        leave(f"tenure: the benchmark failed: {error}", EXIT_FAILED)
-    show(console, report, goals=goals or strict)
-    if json_file is not None:
-        json_file.parent.mkdir(parents=True, exist_ok=True)
-        json_file.write_text(json.dumps([finding.as_dict() for finding in report.findings], indent=2) + "\n")
-        console.print(f"[dim]findings:[/] {json_file}")
-    if plot_directory is not None:
-        draw(console, report, plot_directory, goals=goals or strict)
-    if strict and any(finding.floor_met is False for finding in report.findings):
+        findings = report.findings
+        show(console, report, goals=goals or strict)
+        if json_file is not None:
+            write_json(console, [finding.as_dict() for finding in findings], json_file)
+        if plot_directory is not None:
+            draw(console, report, plot_directory, goals=goals or strict)
+    if strict and any(finding.floor_met is False for finding in findings):
         sys.exit(EXIT_FAILED)
+
+
+def compare_leases(
+    console: Console, directory: Path | None, json_file: Path | None, plots: Path | None, *, short: bool, goals: bool
+) -> list[Finding]:
+    """Run `--leases`, and show and write its results. A stale read then ends the command."""
+    from tenure._bench.leases import comparison, pictures
+    from tenure._bench.leases.tables import show_comparison
+
+    found = measured(console, partial(comparison.run, comparison.SHORT if short else comparison.FULL, directory))
+    show_comparison(console, found)
+    if goals:
+        console.print(table_of(found.findings, goals=True), "")
+    show_notes(console, found.skipped, found.seconds)
+    if json_file is not None:
+        write_json(console, found.as_dict(), json_file)
+    if plots is not None:
+        plots.mkdir(parents=True, exist_ok=True)
+        pictures.write_delays(found, plots / "delays.png")
+        pictures.write_timeline(found.timeline, plots / "timeline.png")
+        console.print(f"[dim]pictures:[/] {plots / 'delays.png'}, {plots / 'timeline.png'}")
+    if stale := found.timeline.stale_reads:
+        leave(
+            f"tenure: {len(stale):,} reads were stale, so leases are not safe on this machine: "
+            'use reads="read_index" here, and report this with the output',
+            EXIT_FAILED,
+        )
+    return found.findings
+
+
+def write_json(console: Console, findings: object, path: Path) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(json.dumps(findings, indent=2) + "\n")
+    console.print(f"[dim]findings:[/] {path}")
 
 
 def require_matplotlib() -> None:
@@ -126,22 +167,42 @@ def require_matplotlib() -> None:
         leave("tenure: --plot needs the extra `bench`: pip install matplotlib", EXIT_MISSING_EXTRA)
 
 
-def measured(console: Console, suite: Callable[[Callable[[str, float], None]], Report]) -> Report:
-    """Run the suite under a progress bar."""
+def measured(console: Console, suite: Callable[[Callable[[str, float], None]], T]) -> T:
+    """Run the suite under a progress bar. If it fails or is interrupted, the command ends."""
     from rich.progress import BarColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 
     columns = (SpinnerColumn(), TextColumn("{task.description:<40}"), BarColumn(bar_width=40), TimeElapsedColumn())
-    # a refresh takes a core for a moment, on a machine that may have two: rarely
-    with Progress(*columns, console=console, transient=True, refresh_per_second=2) as progress:
-        task = progress.add_task("fence", total=1.0)
-        return suite(lambda what, done: progress.update(task, description=what, completed=done))
+    try:
+        # a refresh takes a core for a moment, on a machine that may have two: rarely
+        with Progress(*columns, console=console, transient=True, refresh_per_second=2) as progress:
+            task = progress.add_task("fence", total=1.0)
+            return suite(lambda what, done: progress.update(task, description=what, completed=done))
+    except KeyboardInterrupt:
+        leave("tenure: interrupted", EXIT_INTERRUPTED)
+    except (RuntimeError, OSError) as error:
+        leave(f"tenure: the benchmark failed: {error}", EXIT_FAILED)
 
 
 def show(console: Console, report: Report, *, goals: bool) -> None:
     """Print the table, and what its terms mean."""
+    from tenure._bench.results import explanations
+
+    console.print(table_of(report.findings, goals=goals), "")
+    for term, meaning in explanations(report.findings).items():
+        console.print(f"[bold]{term}[/]: {meaning}", highlight=False)
+    show_notes(console, report.skipped, report.seconds)
+
+
+def show_notes(console: Console, skipped: Iterable[str], seconds: float) -> None:
+    for one in skipped:
+        console.print(f"[dim]left out:[/] {one}")
+    console.print(f"[dim]Measured in {seconds:.0f} s. Other work on this machine makes the values worse.[/]")
+
+
+def table_of(findings: Iterable[Finding], *, goals: bool) -> Table:
     from rich.table import Table
 
-    from tenure._bench.results import explanations, number
+    from tenure._bench.results import number
 
     table = Table(box=None, header_style="dim", padding=(0, 1), pad_edge=False)
     table.add_column("name", no_wrap=True)
@@ -149,7 +210,7 @@ def show(console: Console, report: Report, *, goals: bool) -> None:
         table.add_column(
             heading, justify="right" if heading in {"value", "ratio", "reference"} else "left", no_wrap=True
         )
-    for finding in report.findings:
+    for finding in findings:
         table.add_row(
             finding.name,
             f"[bold]{number(finding.value)}[/]",
@@ -158,12 +219,7 @@ def show(console: Console, report: Report, *, goals: bool) -> None:
             "" if finding.ratio is None else f"{finding.ratio:.2f}",
             *((str(finding.goal or ""), goal_text(finding)) if goals else ()),
         )
-    console.print(table, "")
-    for term, meaning in explanations(report.findings).items():
-        console.print(f"[bold]{term}[/]: {meaning}", highlight=False)
-    for skipped in report.skipped:
-        console.print(f"[dim]left out:[/] {skipped}")
-    console.print(f"[dim]Measured in {report.seconds:.0f} s. Other work on this machine makes the values worse.[/]")
+    return table
 
 
 def goal_text(finding: Finding) -> str:

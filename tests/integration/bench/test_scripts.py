@@ -22,6 +22,7 @@ SCRIPTS = sorted({path.stem for path in FOLDER.glob("*.py") if not path.stem.sta
 ENDS = {
     "apply": r"get of one key, Python, ns +\d",
     "attached": r"holder killed, leader of three +\d",
+    "awaited_writes": r"Coordinator.aio.dispatch +\d",
     "backlogs": r"elections: \d",
     "cached": r'reads="everywhere" +\d',
     "checker": r"very high: .* \d",
@@ -43,6 +44,7 @@ ENDS = {
     "segments": r"60 KiB +\d",
     "signed_reads": r"GetItem a second: [1-9]",
     "snapshots": r"with dumps: p50 \d",
+    "start": r"ratio +\d",
     "threads": r"a field of settings +\d",
     "wal": r"64 entries of 1 KiB +off +\d",
     "watches": r"a change reaches settings +\d",
@@ -79,17 +81,23 @@ def test_a_script_has_a_quick_mode(name, tmp_path):
 
 def test_the_microbenchmarks_run_without_timing(tmp_path):
     printed = run("-m", "pytest", FOLDER, "--benchmark-disable", "-p", "no:cacheprovider", cwd=tmp_path)
-    assert re.search(r"\b13 passed, 3 skipped\b", printed), printed
+    assert re.search(r"\b38 passed, 3 skipped\b", printed), printed
 
 
 def test_the_microbenchmarks_print_reads_side_by_side_and_save_them(tmp_path):
     arguments = ["--benchmark-max-time=0.02", "--benchmark-json=reads.json", "-p", "no:cacheprovider"]
-    printed = run("-m", "pytest", FOLDER / "test_cluster.py", *arguments, cwd=tmp_path)
+    printed = run("-m", "pytest", FOLDER / "test_cluster.py", FOLDER / "test_leases.py", *arguments, cwd=tmp_path)
     table = printed.partition("benchmark 'reads'")[2].partition("benchmark '")[0]
-    saved = {one["name"]: one["stats"] for one in json.loads((tmp_path / "reads.json").read_text())["benchmarks"]}
+    cases = {one["name"]: one for one in json.loads((tmp_path / "reads.json").read_text())["benchmarks"]}
+    saved = {name: case["stats"] for name, case in cases.items()}
     from_memory = ["test_lease_read", "test_get_on_the_leader", "test_get_with_max_age_on_a_follower"]
     from_memory += ["test_get_on_a_follower_with_a_grant", "test_get_of_lmdb"]
     by_quorum = ["test_linearizable_read_by_read_index", "test_get_on_a_follower"]
     assert [name for name in (*from_memory, *by_quorum) if name not in table] == []
     assert max(saved[name]["min"] for name in from_memory) < min(saved[name]["min"] for name in by_quorum)
     assert (tmp_path / "reads.png").read_bytes().startswith(b"\x89PNG")
+    assert ">1000" not in printed
+    delayed = cases["test_delayed[Lua script-10ms-read_index]"]
+    assert delayed["stats"]["iterations"] == 1
+    assert delayed["extra_info"]["quorum_rounds_per_read"] > 0
+    assert min(delayed["extra_info"]["p50_ns"], delayed["extra_info"]["round_trip_ns"]) > 20e6

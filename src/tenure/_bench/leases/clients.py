@@ -1,0 +1,122 @@
+"""Clients of Redis's and DynamoDB's protocols that send one prepared request, so that they add little time."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+import socket
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
+
+from tenure._bench.leases.loads import timed
+from tenure._bench.leases.relay import HOST, without_nagle
+from tenure._wire.resp import encode_command, encode_reply
+
+if TYPE_CHECKING:
+    from array import array
+    from collections.abc import Callable, Iterator
+
+    from tenure._bench.leases.loads import Load
+
+__all__ = [
+    "KEY",
+    "VALUE",
+    "Clients",
+    "Exchange",
+    "connected",
+    "prepared_get",
+    "prepared_get_item",
+    "prepared_script",
+    "prepared_set",
+]
+
+KEY, VALUE = b"flag", b"v" * 64
+SCRIPT = b"if redis.call('EXISTS', KEYS[1]) == 1 then return redis.call('GET', KEYS[1]) end"
+TABLE, ITEM_KEY = "flags", {"name": {"S": KEY.decode()}}
+HTTP_OK = b"HTTP/1.1 200"
+REPLY_LIMIT_S = 20.0
+
+
+class Exchange(NamedTuple):
+    """A request to a port, and how its reply begins and ends."""
+
+    port: int
+    request: bytes
+    beginning: bytes
+    ending: bytes
+
+
+def ask(connection: socket.socket, exchange: Exchange) -> None:
+    connection.sendall(exchange.request)
+    reply = b""
+    while not reply.endswith(exchange.ending):
+        chunk = connection.recv(4096)
+        reply += chunk
+        if not chunk or not exchange.beginning.startswith(reply[: len(exchange.beginning)]):
+            raise RuntimeError(f"the member answered {reply!r} to {exchange.request!r}")
+
+
+@contextlib.contextmanager
+def connected(exchange: Exchange) -> Iterator[Callable[[], None]]:
+    """Yield a function that makes the exchange over a connection of its own."""
+    with without_nagle(socket.create_connection((HOST, exchange.port), REPLY_LIMIT_S)) as connection:
+        yield partial(ask, connection, exchange)
+
+
+def once(exchange: Exchange) -> None:
+    with connected(exchange) as call:
+        call()
+
+
+def redis_exchange(port: int, reply: object, *command: bytes) -> Exchange:
+    encoded = encode_reply(reply)
+    return Exchange(port, encode_command(command), encoded, encoded)
+
+
+def dynamodb_exchange(port: int, operation: str, ending: bytes, **arguments: object) -> Exchange:
+    body = json.dumps({"TableName": TABLE, **arguments})
+    head = (
+        f"POST / HTTP/1.1\r\nHost: {HOST}:{port}\r\nContent-Type: application/x-amz-json-1.0\r\n"
+        f"X-Amz-Target: DynamoDB_20120810.{operation}\r\nX-Amz-Date: 20260101T000000Z\r\n"
+        "Authorization: AWS4-HMAC-SHA256 Credential=bench/20260101/us-east-1/dynamodb/aws4_request, "
+        f"SignedHeaders=host;x-amz-date;x-amz-target, Signature=00\r\nContent-Length: {len(body)}\r\n\r\n"
+    )
+    return Exchange(port, (head + body).encode(), HTTP_OK, ending)
+
+
+def prepared_set(port: int) -> Exchange:
+    """Return the `SET` of the key that is read."""
+    return redis_exchange(port, "OK", b"SET", KEY, VALUE)
+
+
+def prepared_get(port: int) -> Exchange:
+    """Return the `GET` of that key."""
+    return redis_exchange(port, VALUE, b"GET", KEY)
+
+
+def prepared_script(port: int) -> Exchange:
+    """Load a script that reads that key twice, and return its `EVALSHA`."""
+    digest = hashlib.sha1(SCRIPT, usedforsecurity=False).hexdigest().encode()
+    once(redis_exchange(port, digest, b"SCRIPT", b"LOAD", SCRIPT))
+    return redis_exchange(port, VALUE, b"EVALSHA", digest, b"1", KEY)
+
+
+def prepared_get_item(port: int) -> Exchange:
+    """Create a table with one item, and return the consistent `GetItem` of that."""
+    schema = {
+        "KeySchema": [{"AttributeName": "name", "KeyType": "HASH"}],
+        "AttributeDefinitions": [{"AttributeName": "name", "AttributeType": "S"}],
+    }
+    once(dynamodb_exchange(port, "CreateTable", b"}", BillingMode="PAY_PER_REQUEST", **schema))
+    once(dynamodb_exchange(port, "PutItem", b"{}", Item={**ITEM_KEY, "value": {"S": VALUE.decode()}}))
+    return dynamodb_exchange(port, "GetItem", b'"}}}', Key=ITEM_KEY, ConsistentRead=True)
+
+
+class Clients:
+    """Lives in a process of its own, as the clients of a member do."""
+
+    def time(self, exchange: Exchange, load: Load, seconds: float) -> array[int]:
+        """Return the nanoseconds of each exchange under this load."""
+        with contextlib.ExitStack() as stack:
+            return timed([stack.enter_context(connected(exchange)) for _ in range(load.callers)], load, seconds)

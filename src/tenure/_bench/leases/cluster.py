@@ -1,0 +1,145 @@
+"""`Cluster`: three members in three processes, whose connections to each other pass a `Relay` in a fourth."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import socket
+import time
+from importlib.util import find_spec
+from itertools import permutations
+from typing import TYPE_CHECKING, Any, Protocol, Self
+
+from tenure._bench.leases import clients
+from tenure._bench.leases.member import Member
+from tenure._bench.leases.relay import HOST, Relay, without_nagle
+from tenure._bench.processes import Remote, close_all
+from tenure._bench.timing import each_call_ns
+from tenure.engine._network.ports import reserved_ports
+
+if TYPE_CHECKING:
+    from array import array
+    from collections.abc import Callable
+    from pathlib import Path
+
+    from tenure._bench.leases.clients import Exchange
+    from tenure._bench.leases.member import Reads
+
+__all__ = ["CALLS", "GET", "Cluster", "lacking_extra", "wait_until"]
+
+GET, REDIS_GET, SCRIPT, GET_ITEM = CALLS = ("get", "Redis GET", "Lua script", "GetItem")
+EXTRAS = {SCRIPT: ("redis", "lupa"), GET_ITEM: ("dynamodb", "httptools msgspec")}
+IDS = (1, 2, 3)
+LINKS = tuple(permutations(IDS, 2))  # the relay's routes, from a member to a member; one for the probe follows
+WAIT_LIMIT_S = 30.0
+
+
+class Served(Protocol):
+    """A `Remote`, or an object of this process that is called in the same way."""
+
+    def call(self, method: str, *arguments: Any) -> Any: ...
+    def close(self) -> None: ...
+
+
+def lacking_extra(call: str) -> str | None:
+    """Say what must be installed for one of `CALLS`; None if nothing is missing."""
+    extra, packages = EXTRAS.get(call, ("", ""))
+    if all(map(find_spec, packages.split())):
+        return None
+    return f"{call}, which needs the extra `{extra}`: pip install {packages}"
+
+
+def wait_until(condition: Callable[[], object], what: str) -> None:
+    """Poll `condition`. Raises `RuntimeError` if it stays false."""
+    deadline = time.monotonic() + WAIT_LIMIT_S
+    while not condition():
+        if time.monotonic() > deadline:
+            raise RuntimeError(f"waited {WAIT_LIMIT_S:g} s for {what}")
+        time.sleep(0.02)
+
+
+class Cluster:
+    """Member 1 leads, and serves the reads. A context manager.
+
+    Attributes:
+        leader: member 1.
+        followers: the other two.
+        exchanges: the request of each of `CALLS` that a client makes over a socket, if its extra is installed.
+        write: the request of a writer.
+    """
+
+    def __init__(self, directory: Path, reads: Reads, start_leader: Callable[..., Served] = Remote) -> None:
+        """`start_leader` takes the arguments of `Remote`."""
+        with contextlib.ExitStack() as stack:
+            probed = stack.enter_context(socket.create_server((HOST, 0)))
+            ports = dict(zip(IDS, stack.enter_context(reserved_ports(len(IDS))), strict=True))
+            self._relay = Remote("relay", Relay, [*(ports[target] for _, target in LINKS), probed.getsockname()[1]])
+            stack.callback(self._relay.close)
+            *link_ports, probe_port = self._relay.call("ports")
+            self._near = stack.enter_context(without_nagle(socket.create_connection((HOST, probe_port), WAIT_LIMIT_S)))
+            probed.settimeout(WAIT_LIMIT_S)
+            self._far = stack.enter_context(without_nagle(probed.accept()[0]))
+            self._far.settimeout(WAIT_LIMIT_S)
+            through, cluster_id = dict(zip(LINKS, link_ports, strict=True)), os.urandom(16)
+
+            def arguments(id: int) -> tuple[Any, ...]:
+                addresses = {other: f"{HOST}:{through.get((id, other), ports[id])}" for other in IDS}
+                return f"member-{id}", Member, str(directory / f"{reads}-{id}"), cluster_id, id, addresses, reads
+
+            self.followers: list[Remote] = []
+            stack.callback(close_all, self.followers)
+            self.followers.extend(Remote(*arguments(id)) for id in IDS[1:])
+            self.leader = start_leader(*arguments(1))
+            stack.callback(self.leader.close)
+            self.await_leader()
+            self._prepare()
+            self._closing = stack.pop_all()
+
+    def _prepare(self) -> None:
+        self.leader.call("set_key")
+        port = self.leader.call("redis_port")
+        self.write = clients.prepared_set(port)
+        self.exchanges: dict[str, Exchange] = {REDIS_GET: clients.prepared_get(port)}
+        if lacking_extra(SCRIPT) is None:
+            self.exchanges[SCRIPT] = clients.prepared_script(port)
+        if lacking_extra(GET_ITEM) is None:
+            self.exchanges[GET_ITEM] = clients.prepared_get_item(self.leader.call("serve_dynamodb"))
+
+    def await_leader(self) -> None:
+        """Wait until member 1 leads. Another leader is asked to hand over."""
+
+        def leads() -> object:
+            for follower in self.followers:
+                if follower.call("leads"):
+                    follower.call("hand_over", 1)
+            return self.leader.call("leads")
+
+        wait_until(leads, "member 1 to lead")
+
+    def set_delay(self, delay_ms: int) -> None:
+        """Delay all bytes between the members, in each direction."""
+        self._relay.call("set_delay", delay_ms / 1e3)
+
+    def round_trips(self, count: int) -> array[int]:
+        """Return the nanoseconds that a byte takes through the relay and back, `count` times."""
+
+        def there_and_back() -> None:
+            self._near.sendall(b".")
+            self._far.sendall(self._far.recv(1))
+            self._near.recv(1)
+
+        return each_call_ns(there_and_back, count)
+
+    def cut_off_leader(self) -> None:
+        """Keep back all bytes from and to member 1."""
+        self._relay.call("cut", [route for route, link in enumerate(LINKS) if 1 in link])
+
+    def reconnect(self) -> None:
+        """End the cut."""
+        self._relay.call("cut", [])
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        self._closing.close()

@@ -1,0 +1,80 @@
+"""The loads that make calls and time them. Each timing is that of a single call, with one reading of the clock."""
+
+from __future__ import annotations
+
+import threading
+import time
+from array import array
+from concurrent.futures import ThreadPoolExecutor
+from itertools import chain
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+__all__ = ["Load", "nothing", "timed"]
+
+MAX_CALLS = 3000  # of a caller without a rate, in one round
+START_LIMIT_S = 20.0
+
+
+class Load(NamedTuple):
+    """How calls are made.
+
+    Attributes:
+        name: for tables.
+        callers: how many threads call, each with a connection of its own.
+        rate: the calls of all callers in a second. None: one caller makes each call when the last has returned.
+        has_writers: whether other clients write meanwhile.
+    """
+
+    name: str
+    callers: int = 1
+    rate: int | None = None
+    has_writers: bool = False
+
+
+def nothing() -> None:
+    """The call whose timings show what the clock and the load cost by themselves."""
+
+
+def timed(calls: Sequence[Callable[[], object]], load: Load, seconds: float) -> array[int]:
+    """Return the nanoseconds of each call. `calls` has one function for each caller."""
+    if load.rate is None:
+        return one_after_another(calls[0], seconds)
+    return at_fixed_rate(calls, load.rate, seconds)
+
+
+def one_after_another(call: Callable[[], object], seconds: float) -> array[int]:
+    clock, found = time.perf_counter_ns, array("q")
+    end = clock() + seconds * 1e9
+    for _ in range(MAX_CALLS):
+        began = clock()
+        call()
+        ended = clock()
+        found.append(ended - began)
+        if ended > end:
+            break
+    return found
+
+
+def at_fixed_rate(calls: Sequence[Callable[[], object]], rate: int, seconds: float) -> array[int]:
+    """Time each call from when it was due, so that a stall also counts against the calls that it held up."""
+    clock, gap_ns = time.perf_counter_ns, 10**9 // rate
+    start: list[int] = []
+    # The first call is due once the barrier has woken all threads.
+    all_exist = threading.Barrier(len(calls), lambda: start.append(clock() + 10_000_000), START_LIMIT_S)
+
+    def caller(number: int) -> list[int]:
+        call, found = calls[number], []
+        all_exist.wait()
+        for due in range(start[0] + number * gap_ns, start[0] + round(seconds * 1e9), len(calls) * gap_ns):
+            if (early_ns := due - clock()) > 0:
+                time.sleep(early_ns / 1e9)
+            call()
+            found.append(clock() - due)
+        time.sleep(max(0.0, (start[0] - clock()) / 1e9 + seconds))  # a thread that ends would hold up the others' calls
+        return found
+
+    with ThreadPoolExecutor(len(calls)) as threads:
+        return array("q", chain.from_iterable(threads.map(caller, range(len(calls)))))

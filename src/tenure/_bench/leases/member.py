@@ -1,0 +1,187 @@
+"""`Member`: one member of the comparison, with the calls that must be made inside its process."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import TYPE_CHECKING, Generic, Literal, NamedTuple, TypeVar
+
+from tenure._api import commands
+from tenure._bench.leases.clients import KEY, VALUE
+from tenure._bench.leases.loads import nothing, timed
+from tenure._bench.leases.relay import HOST
+from tenure._bench.live import STALL_LIMIT_S
+from tenure._core.clock import now_ns
+from tenure._store.machine import KeyValueMachine
+from tenure.config import Config
+from tenure.engine import NativeEngine, State
+from tenure.errors import TenureError
+from tenure.store import Store
+
+if TYPE_CHECKING:
+    from array import array
+    from collections.abc import Callable
+
+    from tenure._bench.leases.loads import Load
+
+__all__ = ["Counts", "Member", "Read", "Reads", "Write"]
+
+T = TypeVar("T")
+
+Reads = Literal["lease", "read_index"]
+
+COUNTER = b"counter"
+READ_PAUSE_S, WRITE_PAUSE_S = 0.0002, 0.01
+READ_LIMIT_S = 0.1
+
+
+class Counts(NamedTuple):
+    """What a member's reads have cost so far.
+
+    Attributes:
+        rounds: how often the member has asked a quorum. Reads that arrive together can share a round.
+        misses: the reads that no lease covered.
+    """
+
+    rounds: int
+    misses: int
+
+
+class Read(NamedTuple):
+    """A read of the counter. Instants are those of the lease clock, which all processes of a machine share."""
+
+    began_ns: int
+    ended_ns: int
+    value: int | None  # None: the read failed
+    lease_expiry_ns: int
+
+
+class Write(NamedTuple):
+    """An acknowledged increment of the counter."""
+
+    acknowledged_ns: int
+    value: int
+    term: int
+
+
+class Recording(Generic[T]):
+    """Repeats a call in a thread, and keeps the results that are not None."""
+
+    def __init__(self, call: Callable[[], T | None], pause_s: float) -> None:
+        self.results: list[T] = []
+        self._is_over = threading.Event()
+        self._thread = ThreadPoolExecutor(1)
+        self._outcome = self._thread.submit(self._repeat, call, pause_s)
+
+    def _repeat(self, call: Callable[[], T | None], pause_s: float) -> None:
+        while not self._is_over.wait(pause_s):
+            if (result := call()) is not None:
+                self.results.append(result)
+
+    def stop(self) -> list[T]:
+        """Return the results, or raise the exception that has ended the thread."""
+        self._is_over.set()
+        self._thread.shutdown()
+        self._outcome.result()
+        return self.results
+
+
+class Member:
+    """A member with the default timers. See `Cluster`."""
+
+    def __init__(self, directory: str, cluster_id: bytes, id: int, addresses: dict[int, str], reads: Reads) -> None:
+        """`addresses` are those at which this member reaches the others."""
+        logging.getLogger("tenure").setLevel(logging.ERROR)  # a leader is cut off on purpose
+        config = Config(reads=reads, tells_address=False, stall_limit_s=STALL_LIMIT_S)
+        self.engine = NativeEngine(
+            KeyValueMachine(),
+            directory=directory,
+            cluster_id=cluster_id,
+            member_id=id,
+            members=addresses,
+            redis=f"{HOST}:0",
+            config=config,
+        )
+        self._closing = contextlib.ExitStack()
+        self._closing.callback(self.engine.close, graceful=False)
+        self.store = Store(self.engine)
+        self._recording: Recording[Read | Write] | None = None
+
+    def leads(self) -> bool:
+        """Whether this member leads, and holds a lease if its reads use one."""
+        has_lease = self.engine.try_lease_read() is not None
+        return self.engine.state is State.LEADER and (has_lease or self.engine.config.reads == "read_index")
+
+    def hand_over(self, target: int) -> None:
+        """Try to make `target` the leader."""
+        with contextlib.suppress(TenureError):
+            self.engine.transfer_leadership(target)
+
+    def term(self) -> int:
+        """This member's Raft term."""
+        return self.engine.status().term
+
+    def set_key(self) -> None:
+        """Write the key that is read."""
+        self.store.set(KEY, VALUE)
+
+    def redis_port(self) -> int:
+        """The port for Redis clients."""
+        return int(str(self.engine.redis_address).rpartition(":")[2])
+
+    def serve_dynamodb(self) -> int:
+        """Listen for DynamoDB clients. Returns the port."""
+        from tenure.adapters.dynamodb import serve
+
+        return self._closing.enter_context(serve(self.store, f"{HOST}:0", upkeep=False)).port
+
+    def counts(self) -> Counts:
+        """See `Counts`."""
+        misses = self.engine._core.fence.read_counts()[1] + self.engine.redis_counters["lease_misses"]
+        return Counts(self.engine.status().counters["reads"], misses)
+
+    def time_get(self, load: Load, seconds: float) -> array[int]:
+        """Return the nanoseconds of each `get` under this load."""
+        return timed([partial(self.store.get, KEY)] * load.callers, load, seconds)
+
+    def time_nothing(self, load: Load, seconds: float) -> array[int]:
+        """The same for an empty function."""
+        return timed([nothing] * load.callers, load, seconds)
+
+    def start_reading(self) -> None:
+        """Read the counter until `stop`."""
+        self._recording = Recording(self._read, READ_PAUSE_S)
+
+    def start_writing(self) -> None:
+        """Increment the counter until `stop`."""
+        self._recording = Recording(self._write, WRITE_PAUSE_S)
+
+    def latest(self) -> Read | Write | None:
+        """The last read or write so far."""
+        return self._recording.results[-1] if self._recording is not None and self._recording.results else None
+
+    def stop(self) -> list[Read | Write]:
+        """Stop reading or writing. Returns all reads or writes."""
+        recording, self._recording = self._recording, None
+        return [] if recording is None else recording.stop()
+
+    def _read(self) -> Read:
+        began_ns, value = now_ns(), None
+        with contextlib.suppress(TenureError):
+            value = int(self.store.get(COUNTER, b"0", timeout=READ_LIMIT_S))
+        return Read(began_ns, now_ns(), value, self.engine._core.lease.expiry_ns)
+
+    def _write(self) -> Write | None:
+        try:
+            result = self.store.coordinator.dispatch_once(commands.increment(COUNTER, 1))
+        except TenureError:
+            return None
+        return Write(now_ns(), commands.outcome(result.value or b""), result.term)
+
+    def close(self) -> None:
+        """Stop at once."""
+        self._closing.close()
+        self.stop()

@@ -1,0 +1,137 @@
+"""The two plots of the comparison of leases: latency against delay, and the timeline of a leader that is cut off."""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Any
+
+from tenure._bench.leases.comparison import BESIDE_WRITERS, ONE_CALLER
+from tenure._bench.leases.timeline import DELAY_MS
+from tenure._bench.picture import BARE_COLOUR, COLOURS, GRID, INK, MUTED, label_decades, new_figure, spoken, tidy
+from tenure._bench.results import times
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from pathlib import Path
+
+    from tenure._bench.leases.results import Comparison, Row, Side
+    from tenure._bench.leases.timeline import Timeline
+
+__all__ = ["write_delays", "write_timeline"]
+
+LEASE, READ_INDEX, WRITE, STALE = COLOURS[0], COLOURS[1], COLOURS[2], "#dc2626"
+
+
+def titled(height: float, title: str, caption: str) -> Any:
+    """A figure that is `height` inches high."""
+    figure = new_figure(height)
+    figure.text(0.03, 1 - 0.4 / height, title, fontsize=17, fontweight="bold", color=INK)
+    figure.text(0.03, 1 - 0.55 / height, caption, fontsize=9.5, color=MUTED, va="top", linespacing=1.4)
+    return figure
+
+
+def write_delays(comparison: Comparison, path: Path) -> None:
+    """Draw a panel for each call: above for one caller, and below for many callers beside writers."""
+    trips = ", ".join(map(spoken, comparison.round_trips_ns.values()))
+    figure = titled(
+        8.0,
+        "What a lease saves, as the members move apart",
+        "A line is the median of single calls, and its band reaches up to p99. "
+        "A number is ReadIndex's median against the lease's.\n"
+        f"The measured round trips are {trips}. A timing includes {spoken(comparison.clock_ns)} for the clock;\n"
+        f"with 64 callers it begins when the call was due, and includes {spoken(comparison.wakeup_ns)} for waking up.",
+    )
+    calls = list(dict.fromkeys(row.call for row in comparison.rows))
+    panels = figure.subplots(2, len(calls), sharex=True, sharey="row", squeeze=False)
+    figure.subplots_adjust(left=0.1, right=0.98, top=0.81, bottom=0.08, hspace=0.12, wspace=0.08)
+    labels = ("one caller", f"{BESIDE_WRITERS.callers} callers beside writers")
+    for line, load, label in zip(panels, (ONE_CALLER, BESIDE_WRITERS), labels, strict=True):
+        rows = [row for row in comparison.rows if row.load == load]
+        sides = [side for row in rows for side in (row.lease, row.read_index)]
+        low = math.floor(math.log10(min(side.median_ns for side in sides)))
+        high = math.ceil(math.log10(max(map(top_of, sides))))
+        for axes, call in zip(line, calls, strict=True):
+            draw_panel(axes, [row for row in rows if row.call == call])
+        line[0].set_ylim(10.0**low, 10.0**high)
+        line[0].set_ylabel(label, color=INK, fontsize=10.5, fontweight="bold")
+        label_decades(line[0].yaxis, low, high)
+    for axes, call in zip(panels[0], calls, strict=True):
+        axes.set_title(call, fontsize=11, fontweight="bold", color=INK)
+    figure.legend(*panels[0][0].get_legend_handles_labels(), loc="upper right", frameon=False, ncols=2, fontsize=10.5)
+    figure.supxlabel("delay between the members, each way", color=MUTED, fontsize=10)
+    figure.savefig(path)
+
+
+def top_of(side: Side) -> float:
+    """The upper edge of a band. A short run has too few calls for a p99."""
+    return side.percentiles_ns()["p99"] or side.median_ns
+
+
+def draw_panel(axes: Any, rows: Sequence[Row]) -> None:
+    x = range(len(rows))
+    axes.set_yscale("log")
+    for name, colour, sides in (
+        ("ReadIndex", READ_INDEX, [row.read_index for row in rows]),
+        ("lease", LEASE, [row.lease for row in rows]),
+    ):
+        medians = [side.median_ns for side in sides]
+        axes.fill_between(x, medians, list(map(top_of, sides)), color=colour, alpha=0.13, linewidth=0)
+        axes.plot(x, medians, color=colour, linewidth=2, marker="o", markersize=5, label=name)
+    for at, row in enumerate(rows):
+        axes.annotate(
+            f"{times(row.ratio)}\N{MULTIPLICATION SIGN}", (at, row.read_index.median_ns), xytext=(-3, 10),
+            textcoords="offset points", ha="center", fontsize=9.5, fontweight="bold", color=INK,
+        )  # fmt: skip
+    axes.set_xticks(x, [f"{row.delay_ms} ms" for row in rows])
+    axes.set_xlim(-0.4, len(rows) - 0.6)
+    axes.grid(axis="y", color=GRID, linewidth=0.8)
+    tidy(axes)
+
+
+def write_timeline(timeline: Timeline, path: Path) -> None:
+    """Draw a lane each for the leader's reads, its lease, and the group's writes."""
+    events, stale, ms = timeline.events_ms, timeline.stale_reads, timeline.ms
+    figure = titled(
+        4.8,
+        "A leader is cut off",
+        "It answers from memory until its lease ends. The others elect a new leader only after that.\n"
+        f"Stale reads: {len(stale):,} of {len(timeline.reads):,}. The delay between the members is {DELAY_MS} ms.",
+    )
+    axes = figure.subplots()
+    figure.subplots_adjust(left=0.16, right=0.98, top=0.76, bottom=0.12)
+    answered = [read for read in timeline.reads if read.value is not None]
+    start, end = ms(timeline.reads[0].began_ns), ms(timeline.reads[-1].ended_ns)
+    for lane, colour, instants in (
+        (2, LEASE, [read.began_ns for read in answered if read.ended_ns < timeline.reconnected_ns]),
+        (2, READ_INDEX, [read.ended_ns for read in answered if read.ended_ns >= timeline.reconnected_ns]),
+        (2, STALE, [read.began_ns for read in stale]),
+        (0, WRITE, [write.acknowledged_ns for write in timeline.writes]),
+    ):
+        axes.vlines(list(map(ms, instants)), lane - 0.17, lane + 0.17, color=colour, linewidth=0.9)
+    failed = [ms(read.ended_ns) for read in timeline.reads if read.value is None]
+    axes.plot(failed, [2] * len(failed), linestyle="", marker="x", color=BARE_COLOUR, markeredgewidth=1.6)
+    axes.barh(1, events["lease_end"] - start, 0.34, start, color=LEASE, alpha=0.3)
+    for at, name in ((0.0, "cut off"), (events["reconnected"], "reconnected")):
+        axes.axvline(at, color=INK, linewidth=1, linestyle=(0, (4, 3)))
+        axes.text(at, 2.72, name, ha="center", fontsize=9.5, color=INK)
+    for lane, event, name in (
+        (2, "last_lease_read", "last lease read"),
+        (1, "lease_end", "the lease ends"),
+        (0, "first_write", "the new leader's first write"),
+    ):
+        axes.plot([events[event]] * 2, [lane - 0.17, lane + 0.42], color=INK, linewidth=1.2)
+        axes.annotate(
+            f"{name}: {events[event]:,.1f} ms", (events[event], lane + 0.27), xytext=(-4, 0),
+            textcoords="offset points", ha="right", fontsize=9.5, fontweight="bold", color=INK,
+        )  # fmt: skip
+    axes.axvspan(events["lease_end"], events["first_write"], color=GRID, alpha=0.5, linewidth=0, zorder=0)
+    if failed:
+        axes.text((failed[0] + failed[-1]) / 2, 1.66, "reads time out", ha="center", fontsize=9, color=MUTED)
+    axes.text(end, 1.66, "by ReadIndex", ha="right", fontsize=9, color=READ_INDEX)
+    axes.set_yticks([0, 1, 2], ["acknowledged writes", "its lease", "its reads"])
+    axes.set_xlim(start, end)
+    axes.set_ylim(-0.4, 2.65)
+    axes.set_xlabel("milliseconds after the cut", color=MUTED, fontsize=10)
+    tidy(axes)
+    axes.tick_params(axis="y", labelsize=10.5, labelcolor=INK)
+    figure.savefig(path)

@@ -1,0 +1,143 @@
+"""What the comparison of leases finds, how that reads in JSON, and the goals that it is judged by."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from statistics import median
+from typing import TYPE_CHECKING, Any
+
+from tenure._bench.results import Finding, Goal, found_in_turns, ratio_at_most
+from tenure._bench.timing import Rounds, percentile
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tenure._bench.leases.loads import Load
+    from tenure._bench.leases.timeline import Timeline
+
+__all__ = ["Comparison", "Row", "Side"]
+
+PERCENTILES = {"p50": (0.5, 1), "p99": (0.99, 100), "p99.9": (0.999, 1000)}  # with the calls that each needs
+MAX_SLOWDOWN = ratio_at_most(1.2)
+MAX_PERCENT_WITH_MESSAGES = Goal("value", "<=", 0.01)
+
+
+@dataclass(slots=True)
+class Side:
+    """The calls of one row under one setting of `reads`."""
+
+    timings: Rounds = field(default_factory=Rounds)
+    rounds: int = 0  # of the quorum
+    misses: int = 0
+    writes: int = 0
+
+    @property
+    def calls(self) -> int:
+        """How many calls were timed."""
+        return len(self.timings.all())
+
+    @property
+    def median_ns(self) -> float:
+        """The p50 of all calls."""
+        return percentile(sorted(self.timings.all()), 0.5)
+
+    def percentiles_ns(self) -> dict[str, float | None]:
+        """p50, p99 and p99.9 of all calls. None where there are too few calls for one."""
+        ordered = sorted(self.timings.all())
+        return {
+            name: percentile(ordered, fraction) if len(ordered) >= needed else None
+            for name, (fraction, needed) in PERCENTILES.items()
+        }
+
+    def as_dict(self) -> dict[str, Any]:
+        """For JSON."""
+        return {
+            "calls": self.calls,
+            **{f"{name}_ns": value for name, value in self.percentiles_ns().items()},
+            "quorum_rounds_per_read": round(self.rounds / self.calls, 6),
+            "reads_without_a_lease": self.misses,
+            "writes": self.writes,
+        }
+
+
+@dataclass(slots=True)
+class Row:
+    """One call under one load and one delay."""
+
+    call: str
+    load: Load
+    delay_ms: int
+    lease: Side = field(default_factory=Side)
+    read_index: Side = field(default_factory=Side)
+
+    @property
+    def ratio(self) -> float:
+        """ReadIndex's p50 as a multiple of the lease's."""
+        return self.read_index.median_ns / self.lease.median_ns
+
+    def as_dict(self) -> dict[str, Any]:
+        """For JSON."""
+        return {
+            "call": self.call,
+            "load": self.load.name,
+            "callers": self.load.callers,
+            "calls_per_s": self.load.rate,
+            "delay_ms": self.delay_ms,
+            "lease": self.lease.as_dict(),
+            "read_index": self.read_index.as_dict(),
+            "ratio": round(self.ratio, 2),
+        }
+
+
+@dataclass(frozen=True, slots=True)
+class Comparison:
+    """All results of a run.
+
+    Attributes:
+        rows: in the order of the table.
+        round_trips_ns: the median round trip through the relay, by the delay in milliseconds.
+        clock_ns: what reading the clock adds to each timing.
+        wakeup_ns: the median timing of an empty function at the fixed rate, where a caller must first wake up.
+        timeline: of the leader that was cut off.
+        skipped: the calls that were left out, each with the remedy.
+        seconds: how long the run took.
+    """
+
+    rows: list[Row]
+    round_trips_ns: dict[int, float]
+    clock_ns: float
+    wakeup_ns: float
+    timeline: Timeline
+    skipped: list[str]
+    seconds: float
+
+    @property
+    def findings(self) -> list[Finding]:
+        """The results that have a goal."""
+        sides = [row.lease for row in self.rows if row.load.has_writers]
+        calls, asked = sum(side.calls for side in sides), sum(max(side.misses, side.rounds) for side in sides)
+        goal = MAX_PERCENT_WITH_MESSAGES
+        name = f"of {calls:,} reads beside writers, those that sent a message"
+        return [*self._slowdowns(), Finding(name, 100 * asked / calls, "%", goal=goal, floor=goal)]
+
+    def _slowdowns(self) -> Iterator[Finding]:
+        """The lease's p50 at the longest delay against that at none, round by round."""
+        undelayed = {(row.call, row.load): row for row in self.rows if row.delay_ms == 0}
+        for row in self.rows:
+            if row.delay_ms == max(self.round_trips_ns):
+                pairs = zip(row.lease.timings, undelayed[row.call, row.load].lease.timings, strict=True)
+                turns = [(median(far) / 1e3, median(near) / 1e3) for far, near in pairs]
+                name = f"{row.call} under a lease at {row.delay_ms} ms, {row.load.name}, p50"
+                yield found_in_turns(name, "us", turns, "without delay", goal=MAX_SLOWDOWN, floor=MAX_SLOWDOWN)
+
+    def as_dict(self) -> dict[str, Any]:
+        """For JSON."""
+        return {
+            "rows": [row.as_dict() for row in self.rows],
+            "round_trips": [{"delay_ms": delay, "p50_ns": trip} for delay, trip in self.round_trips_ns.items()],
+            "clock_ns": self.clock_ns,
+            "wakeup_ns": self.wakeup_ns,
+            "timeline": self.timeline.as_dict(),
+            "findings": [finding.as_dict() for finding in self.findings],
+            "left_out": self.skipped,
+        }

@@ -1,0 +1,74 @@
+"""The comparison of leases as tables and sentences for a terminal. It needs the extra `cli`."""
+
+from __future__ import annotations
+
+from itertools import groupby
+from typing import TYPE_CHECKING
+
+from rich.table import Table
+
+from tenure._bench.leases.comparison import WRITERS
+from tenure._bench.picture import spoken
+from tenure._bench.results import times
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Mapping
+
+    from rich.console import Console
+
+    from tenure._bench.leases.loads import Load
+    from tenure._bench.leases.results import Comparison, Row, Side
+
+__all__ = ["show_comparison", "table_of"]
+
+TERMS = {
+    "rounds": "how often the leader asked a quorum, for each read",
+    "ratio": "ReadIndex's p50 divided by the lease's",
+    "-": "too few calls for this percentile",
+}
+
+
+def cells_of(side: Side) -> Iterator[str]:
+    yield from ("-" if value is None else spoken(value) for value in side.percentiles_ns().values())
+    yield f"{side.rounds / side.calls:.2g}"
+
+
+def table_of(rows: Iterable[Row], round_trips_ns: Mapping[int, float]) -> Table:
+    """Return the table of rows with the same load. Each has two lines, so that it fits 80 columns."""
+    table = Table(box=None, header_style="dim", padding=(0, 1, 0, 0), pad_edge=False)
+    for heading in ("call", "delay", "round trip", "reads", "p50", "p99", "p99.9", "rounds", "ratio"):
+        table.add_column(heading, justify="left" if heading in {"call", "reads"} else "right", no_wrap=True)
+    for row in rows:
+        delay = f"{row.delay_ms} ms", spoken(round_trips_ns[row.delay_ms])
+        table.add_row(row.call, *delay, "lease", *cells_of(row.lease))
+        table.add_row("", "", "", "read_index", *cells_of(row.read_index), f"[bold]{times(row.ratio)}[/]")
+    return table
+
+
+def heading_of(load: Load, comparison: Comparison) -> str:
+    if load.rate is None:
+        return f"[bold]One caller.[/] Each timing includes {spoken(comparison.clock_ns)} for the clock."
+    if load.has_writers:
+        return f"[bold]The same beside writers[/], which set the Redis key {WRITERS.rate} times a second."
+    return (
+        f"[bold]{load.callers} callers[/] make {load.rate:,} calls a second, each timed from when it was due. "
+        f"That includes {spoken(comparison.wakeup_ns)} for waking up."
+    )
+
+
+def show_comparison(console: Console, comparison: Comparison) -> None:
+    """Print a table for each load, and the events of the timeline."""
+    for load, rows in groupby(comparison.rows, lambda row: row.load):
+        console.print(heading_of(load, comparison), table_of(rows, comparison.round_trips_ns), "", highlight=False)
+    for term, meaning in TERMS.items():
+        console.print(f"[bold]{term}[/]: {meaning}", highlight=False)
+    timeline, events = comparison.timeline, comparison.timeline.events_ms
+    console.print(
+        f"\n[bold]The leader was cut off.[/] It answered {len(timeline.lease_reads):,} more reads from memory.",
+        f"  {events['last_lease_read']:8,.1f} ms  its last lease read began",
+        f"  {events['lease_end']:8,.1f} ms  its lease ended",
+        f"  {events['first_write']:8,.1f} ms  the new leader's first write was acknowledged",
+        f"Stale reads: {len(timeline.stale_reads):,} of {len(timeline.reads):,}.\n",
+        sep="\n",
+        highlight=False,
+    )

@@ -1,0 +1,127 @@
+"""Cuts off a leader that holds a lease, records what it reads meanwhile, and finds the reads that were stale.
+
+The leader reads a counter all the time, and a follower increments it. A read is stale if it returns less than an
+increment that was acknowledged before the read began.
+"""
+
+from __future__ import annotations
+
+import time
+from bisect import bisect_left
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from tenure._bench.leases.cluster import wait_until
+from tenure._core.clock import now_ns
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from tenure._bench.leases.cluster import Cluster
+    from tenure._bench.leases.member import Read, Write
+
+__all__ = ["DELAY_MS", "Timeline", "record"]
+
+DELAY_MS = 1
+MARGIN_S = 0.3  # of each phase, beyond the event that it waits for
+ATTEMPTS = 5
+
+
+@dataclass(frozen=True, slots=True)
+class Timeline:
+    """What happened around one cut. `term` is the cut-off leader's, and `writes` are in their order."""
+
+    term: int
+    cut_ns: int
+    reconnected_ns: int
+    reads: Sequence[Read]
+    writes: Sequence[Write]
+
+    def ms(self, instant_ns: int) -> float:
+        """Convert an instant to milliseconds after the cut."""
+        return round((instant_ns - self.cut_ns) / 1e6, 3)
+
+    @property
+    def lease_reads(self) -> list[Read]:
+        """The reads that the leader answered while it was cut off."""
+        answered = (read for read in self.reads if read.value is not None)
+        return [read for read in answered if self.cut_ns < read.began_ns and read.ended_ns < self.reconnected_ns]
+
+    @property
+    def stale_reads(self) -> list[Read]:
+        """The reads that missed an acknowledged write."""
+        instants = [write.acknowledged_ns for write in self.writes]
+        return [
+            read
+            for read in self.reads
+            if read.value is not None
+            and (before := bisect_left(instants, read.began_ns))
+            and read.value < self.writes[before - 1].value
+        ]
+
+    @property
+    def events_ms(self) -> dict[str, float]:
+        """The events after the cut, by name. The last lease read counts from when it began."""
+        first_write = next(write for write in self.writes if write.term > self.term)
+        expiry_ns = max(read.lease_expiry_ns for read in self.reads if read.ended_ns < self.reconnected_ns)
+        return {
+            "last_lease_read": self.ms(self.lease_reads[-1].began_ns),
+            "lease_end": self.ms(expiry_ns),
+            "first_write": self.ms(first_write.acknowledged_ns),
+            "reconnected": self.ms(self.reconnected_ns),
+        }
+
+    def as_dict(self) -> dict[str, Any]:
+        """For JSON."""
+        return {
+            "delay_ms": DELAY_MS,
+            "ms_after_the_cut": self.events_ms,
+            "reads": len(self.reads),
+            "lease_reads_after_the_cut": len(self.lease_reads),
+            "failed_reads": sum(read.value is None for read in self.reads),
+            "stale_reads": len(self.stale_reads),
+            "writes": len(self.writes),
+        }
+
+
+def record(cluster: Cluster) -> Timeline:
+    """Cut the leader off until another one has written, and then reconnect it."""
+    cluster.set_delay(DELAY_MS)
+    for _ in range(ATTEMPTS):
+        timeline = attempt(cluster)
+        if timeline.lease_reads:  # otherwise the machine stalled, and the lease had ended before the leader read again
+            return timeline
+        if timeline.stale_reads:
+            raise RuntimeError(f"{len(timeline.stale_reads)} reads were stale")
+    raise RuntimeError(f"in {ATTEMPTS} attempts, the leader answered no read after it was cut off")
+
+
+def attempt(cluster: Cluster) -> Timeline:
+    reader, writer = cluster.leader, cluster.followers[0]
+
+    def has_written_after(term: int) -> bool:
+        return (write := writer.call("latest")) is not None and write.term > term
+
+    def has_read_after(instant_ns: int, *, answered: bool) -> bool:
+        read = reader.call("latest")
+        return read is not None and read.began_ns > instant_ns and (read.value is not None or not answered)
+
+    cluster.await_leader()
+    term = reader.call("term")
+    reader.call("start_reading")
+    writer.call("start_writing")
+    wait_until(lambda: has_written_after(0), "a write")
+    time.sleep(MARGIN_S)
+
+    cluster.cut_off_leader()
+    cut_ns = now_ns()
+    wait_until(lambda: has_written_after(term), "a write of a new leader")
+    written_ns = now_ns()
+    wait_until(lambda: has_read_after(written_ns, answered=False), "a read of the former leader")
+    time.sleep(MARGIN_S)
+
+    reconnected_ns = now_ns()
+    cluster.reconnect()
+    wait_until(lambda: has_read_after(reconnected_ns, answered=True), "the former leader to answer again")
+    time.sleep(MARGIN_S)
+    return Timeline(term, cut_ns, reconnected_ns, reader.call("stop"), writer.call("stop"))

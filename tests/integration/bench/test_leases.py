@@ -1,0 +1,181 @@
+"""`tenure bench --leases` runs, counts quorum rounds, and fails on a stale read. No speed is judged."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import socket
+import threading
+import time
+
+import pytest
+from click.testing import CliRunner
+from tests.harness.waiting import HANG_S
+
+from tenure._bench.leases import clients, cluster, comparison
+from tenure._bench.leases.loads import Load, timed
+from tenure._bench.leases.member import Read, Write
+from tenure._bench.leases.relay import HOST, Relay
+from tenure._bench.leases.results import Comparison, Row, Side
+from tenure._bench.leases.timeline import Timeline
+from tenure._bench.results import times
+from tenure.cli.bench import bench
+
+from .test_bench import tenure
+
+pytestmark = pytest.mark.undisturbed("a benchmark measures time")
+
+MS = 1_000_000
+
+
+@pytest.fixture(scope="module")
+def short_run(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("leases")
+    files = ("--json", folder / "found.json", "--plot", folder / "plots", "--directory", folder)
+    done = tenure("bench", "--leases", "--short", "--goals", *files, env={"COLUMNS": "80"})
+    assert done.returncode == 0, done.stdout + done.stderr
+    return folder, done.stdout, json.loads((folder / "found.json").read_text())
+
+
+def test_every_call_is_measured_under_every_load_and_delay(short_run):
+    rows = short_run[2]["rows"]
+    assert {row["call"] for row in rows} == {"get", "Redis GET", "Lua script", "GetItem"}
+    assert {(row["load"], row["delay_ms"]) for row in rows} == {
+        *((load, delay_ms) for load in ("one caller", "beside writers") for delay_ms in (0, 1, 10)),
+        ("64 callers", 1),
+    }
+    for row in rows:
+        assert row["ratio"] == round(row["read_index"]["p50_ns"] / row["lease"]["p50_ns"], 2)
+        assert (row["lease"]["writes"] > 0) == (row["read_index"]["writes"] > 0) == (row["load"] == "beside writers")
+
+
+def test_read_index_asks_a_quorum_across_the_delay_and_a_lease_does_not(short_run):
+    """A slow machine only adds to a delay, and may let a lease lapse now and then."""
+    found = short_run[2]
+    assert all(trip["p50_ns"] > 2 * trip["delay_ms"] * MS for trip in found["round_trips"])
+    for row in found["rows"]:
+        assert row["read_index"]["quorum_rounds_per_read"] > 0
+        assert row["read_index"]["p50_ns"] > 2 * row["delay_ms"] * MS
+    for call in cluster.CALLS:
+        assert any(row["lease"]["quorum_rounds_per_read"] == 0 for row in found["rows"] if row["call"] == call)
+
+
+def test_the_lease_ends_between_its_last_read_and_the_new_leaders_first_write(short_run):
+    timeline = short_run[2]["timeline"]
+    events = timeline["ms_after_the_cut"]
+    assert 0 <= events["last_lease_read"] <= events["lease_end"] < events["first_write"] < events["reconnected"]
+    assert timeline["stale_reads"] == 0
+    assert timeline["failed_reads"] > 0
+
+
+def test_it_prints_tables_draws_two_plots_and_removes_its_members(short_run):
+    folder, printed, _ = short_run
+    assert "for the clock" in printed
+    assert "Stale reads: 0 of" in printed
+    assert printed.count("read_index ") == 28
+    assert sorted(path.name for path in folder.iterdir()) == ["found.json", "plots"]
+    for name in ("delays.png", "timeline.png"):
+        assert (folder / "plots" / name).read_bytes().startswith(b"\x89PNG")
+
+
+def timeline_with(*reads):
+    """The leader is cut off at 0, its lease ends at 8 ms, and the next one writes the value 2 at 10 ms."""
+    lease_read = Read(1 * MS, 2 * MS, 1, 8 * MS)
+    return Timeline(1, 0, 20 * MS, [lease_read, *reads], [Write(-5 * MS, 1, 1), Write(10 * MS, 2, 2)])
+
+
+@pytest.mark.parametrize(
+    ("began_ms", "value", "is_stale"),
+    [(11, 1, True), (25, 1, True), (3, 0, True), (9, 1, False), (11, 2, False), (11, None, False), (-6, 0, False)],
+)
+def test_a_read_is_stale_if_it_misses_a_write_that_was_acknowledged_before_it_began(began_ms, value, is_stale):
+    read = Read(began_ms * MS, (began_ms + 2) * MS, value, 0)
+    assert timeline_with(read).stale_reads == [read] * is_stale
+
+
+def side_of(*timings, **counts):
+    side = Side(**counts)
+    side.timings.add(timings)
+    return side
+
+
+def run_with(monkeypatch, timeline, *arguments, misses=0):
+    rows = [
+        Row("get", load, delay_ms, side_of(100, misses=misses), side_of(20 * MS, rounds=1))
+        for load in (comparison.ONE_CALLER, comparison.BESIDE_WRITERS)
+        for delay_ms in (0, 10)
+    ]
+    found = Comparison(rows, {0: 50_000, 10: 20 * MS}, 30, 60_000, timeline, skipped=[], seconds=1)
+    monkeypatch.setattr(comparison, "run", lambda *_: found)
+    return CliRunner().invoke(bench, ["--leases", *arguments])
+
+
+def test_a_stale_read_fails_the_run_after_its_results_were_written(monkeypatch, tmp_path):
+    stale = timeline_with(Read(11 * MS, 12 * MS, 1, 0))
+    result = run_with(monkeypatch, stale, "--json", str(tmp_path / "found.json"), "--plot", str(tmp_path))
+    assert result.exit_code == 1
+    assert "reads were stale" in result.output
+    assert json.loads((tmp_path / "found.json").read_text())["timeline"]["stale_reads"] == 1
+    assert (tmp_path / "timeline.png").exists()
+
+
+def test_a_missed_goal_fails_only_a_strict_run(monkeypatch):
+    assert run_with(monkeypatch, timeline_with(), "--strict").exit_code == 0
+    assert run_with(monkeypatch, timeline_with(), "--strict", misses=1).exit_code == 1
+    result = run_with(monkeypatch, timeline_with(), misses=1)
+    assert result.exit_code == 0
+    assert "200,000" in result.output
+
+
+@pytest.mark.parametrize("other", [["--etcd"], ["--busy-poll", "20"]])
+def test_options_that_do_not_apply_are_refused(other):
+    assert CliRunner().invoke(bench, ["--leases", *other]).exit_code == 2
+
+
+def test_a_call_whose_extra_is_missing_says_what_to_install(monkeypatch):
+    monkeypatch.setattr(cluster, "find_spec", lambda name: None)
+    assert cluster.lacking_extra("get") is None
+    assert cluster.lacking_extra("Lua script").endswith("pip install lupa")
+
+
+def test_a_percentile_needs_enough_calls():
+    assert side_of(*range(1, 1000)).percentiles_ns() == {"p50": 500, "p99": 990, "p99.9": None}
+    assert side_of(*range(1, 1001)).percentiles_ns()["p99.9"] == 999
+
+
+def test_ratios_of_any_size_are_numbers():
+    assert list(map(times, (1.254, 22.44, 99.96, 1000.4, 85_000))) == ["1.25", "22.4", "100", "1,000", "85,000"]
+
+
+def test_a_stall_counts_against_the_calls_that_were_due_meanwhile():
+    stalls = iter([0.1])
+    timings = timed([lambda: time.sleep(next(stalls, 0))], Load("fixed", rate=100), 0.05)
+    assert len(timings) == 5
+    assert all(timing >= (100 - 10 * number) * MS for number, timing in enumerate(timings))
+
+
+def test_a_wrong_reply_is_an_error_and_not_a_timing():
+    near, far = socket.socketpair()
+    with near, far:
+        far.sendall(b"-ERR no leader\r\n")
+        with pytest.raises(RuntimeError, match="no leader"):
+            clients.ask(near, clients.prepared_get(0))
+
+
+def test_the_relay_keeps_bytes_back_during_a_cut_and_then_delivers_them_in_order():
+    with contextlib.ExitStack() as stack:
+        listener = stack.enter_context(socket.create_server((HOST, 0)))
+        relay = stack.enter_context(contextlib.closing(Relay([listener.getsockname()[1]])))
+        near = stack.enter_context(socket.create_connection((HOST, relay.ports()[0])))
+        far = stack.enter_context(listener.accept()[0])
+        far.settimeout(HANG_S)
+        relay.cut([0])
+        near.sendall(b"one")
+        near.sendall(b"two")
+        near.shutdown(socket.SHUT_WR)
+        began = time.monotonic()
+        reconnecting = threading.Timer(0.1, relay.cut, [[]])
+        reconnecting.start()
+        stack.callback(reconnecting.join)
+        assert b"".join(iter(lambda: far.recv(16), b"")) == b"onetwo"
+        assert time.monotonic() - began >= 0.1
