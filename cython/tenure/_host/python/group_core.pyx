@@ -99,7 +99,8 @@ cdef class GroupCore:
     # ---- submissions
 
     cdef Waiter* submit(
-            self, int kind, bytes data, uint64_t argument, CompletionInbox inbox, uint64_t tag, Lease lease=None, bint wakes=True
+            self, int kind, bytes data, uint64_t argument, CompletionInbox inbox, uint64_t tag,
+            Lease lease=None, bint wakes=True
     ) except NULL:
         cdef Submission* s
         cdef Waiter* waiter

@@ -88,15 +88,16 @@ def record(cluster: Cluster) -> Timeline:
     """Cut the leader off until another one has written, and then reconnect it."""
     cluster.set_delay(DELAY_MS)
     for _ in range(ATTEMPTS):
-        timeline = attempt(cluster)
-        if timeline.lease_reads:  # otherwise the machine stalled, and the lease had ended before the leader read again
+        timeline, has_led = attempt(cluster)
+        if has_led and timeline.lease_reads:  # otherwise the machine has stalled for as long as a lease lasts
             return timeline
         if timeline.stale_reads:
             raise RuntimeError(f"{len(timeline.stale_reads)} reads were stale")
     raise RuntimeError(f"in {ATTEMPTS} attempts, the leader answered no read after it was cut off")
 
 
-def attempt(cluster: Cluster) -> Timeline:
+def attempt(cluster: Cluster) -> tuple[Timeline, bool]:
+    """Returns the timeline, and whether the member still led when it was cut off."""
     reader, writer = cluster.leader, cluster.followers[0]
 
     def has_written_after(term: int) -> bool:
@@ -107,7 +108,6 @@ def attempt(cluster: Cluster) -> Timeline:
         return read is not None and read.began_ns > instant_ns and (read.value is not None or not answered)
 
     cluster.await_leader()
-    term = reader.call("term")
     reader.call("start_reading")
     writer.call("start_writing")
     wait_until(lambda: has_written_after(0), "a write")
@@ -115,7 +115,8 @@ def attempt(cluster: Cluster) -> Timeline:
 
     cluster.cut_off_leader()
     cut_ns = now_ns()
-    wait_until(lambda: has_written_after(term), "a write of a new leader")
+    term, has_led = reader.call("term"), reader.call("leads")
+    wait_until(lambda: has_written_after(term) or not has_led, "a write of a new leader")
     written_ns = now_ns()
     wait_until(lambda: has_read_after(written_ns, answered=False), "a read of the former leader")
     time.sleep(MARGIN_S)
@@ -124,4 +125,4 @@ def attempt(cluster: Cluster) -> Timeline:
     cluster.reconnect()
     wait_until(lambda: has_read_after(reconnected_ns, answered=True), "the former leader to answer again")
     time.sleep(MARGIN_S)
-    return Timeline(term, cut_ns, reconnected_ns, reader.call("stop"), writer.call("stop"))
+    return Timeline(term, cut_ns, reconnected_ns, reader.call("stop"), writer.call("stop")), has_led
