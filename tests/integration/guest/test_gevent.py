@@ -141,6 +141,7 @@ def test_an_engines_thread_takes_no_lock_of_a_log_handler():
 def test_a_process_whose_hub_is_blocked_takes_no_run(tmp_path):
     body = """
         from tenure._api import problems
+        import tenure._api.schedules.runner
         tenure._api.schedules.runner.SETTLING_S = 0
         tenure._api.schedules.runner.HUB_S = 0.1
         reports, ran = [], gevent.event.Event()

@@ -22,7 +22,7 @@ CRASH = re.compile(
     r"|\bTraceback(?!.*\n.*mark_as_worker_lost)"  # Celery prints that one if a child is recycled just after its answer
 )
 FIRST_RUN_S = 0.5  # a process takes no run before that; `services/test_schedules.py` has the real two seconds
-PREPARATION = f"{LENGTHEN}; tenure._api.schedules.runner.SETTLING_S = {FIRST_RUN_S}"
+PREPARATION = f"{LENGTHEN}; pkgutil.resolve_name('tenure._api.schedules.runner').SETTLING_S = {FIRST_RUN_S}"
 SHORT_TTL_S = 2  # of the role, for hosts whose workers end without releasing it; otherwise only a release frees it
 LONG_TTL_S = 24  # for hosts that may skip the release; at least two thirds of it are left when a holder ends
 FREED_S = 8  # so only a release frees the role in time

@@ -13,6 +13,7 @@ pytestmark = pytest.mark.uninstrumented
 APPLICATION = f"""
 import json, os, tenure
 {LENGTHEN}
+import tenure._api.schedules.runner
 tenure._api.schedules.runner.SETTLING_S = 0
 store = tenure.open("data", shared=True)
 

@@ -12,6 +12,7 @@ from tests.integration.cli.processes import environment
 MODULE = """
 import os, time, tenure
 {lengthen}
+import tenure._api.schedules.runner
 tenure._api.schedules.runner.SETTLING_S = 0
 tenure._api.services.registry.RUNS_S = 0  # an ordinary exit would not wait
 store = tenure.connect({addresses!r})

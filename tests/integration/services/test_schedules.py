@@ -161,6 +161,7 @@ def test_a_run_whose_process_is_killed(addresses, connect, retry):
     store[KEY] = LONG_AGO
     program = """
         import datetime, signal
+        import tenure._api.schedules.runner
         tenure._api.schedules.runner.SETTLING_S = 0
         store.every(datetime.timedelta(days=20_000), name="job", ttl=4)(lambda: os.kill(os.getpid(), 9))
         signal.pause()
@@ -428,6 +429,7 @@ def test_only_a_process_that_has_loaded_its_module_and_stays_takes_a_run(cluster
     head = f"""
         import queue, sys
         sys.path.append({str(tmp_path)!r})
+        import tenure._api.schedules.plans
         tenure._api.schedules.plans.LATE_MS = 6000
         store.get("connected")
         runs, began = queue.Queue(), time.monotonic()
