@@ -178,6 +178,8 @@ class Config:
             loses acknowledged writes. Values: "always" or "never".
         stall_limit_s: A leader whose disk takes longer than this for a write gives up leadership. None:
             `election_timeout_s`. Values: above 0.
+        apply_limit_s: A state machine in Python counts as hung once one call of its `apply` has run for this long. Its
+            member is then unhealthy, and gives up leadership if another voter can take over. Values: above 0.
         call_timeout_s: The default timeout of calls, except for waiting for a lock. Values: above 0.
         shutdown_timeout_s: How long a graceful stop may take. Values: above 0.
         busy_poll_s: How long a member polls for answers of its peers and its disk before it sleeps. 0.00002 makes
@@ -232,6 +234,7 @@ class Config:
     max_stream_bytes: int | None = None
     fsync: Literal["always", "never"] = "always"
     stall_limit_s: float | None = None
+    apply_limit_s: float = 10.0
     call_timeout_s: float = 10.0
     shutdown_timeout_s: float = 2.0
     busy_poll_s: float | None = None

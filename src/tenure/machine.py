@@ -39,7 +39,7 @@ class StateMachine(Protocol):
     """The method that every state machine needs. tenure does not interpret the commands.
 
     A single thread calls the machine, one call at a time. Every member applies the same commands, so the machine must
-    be deterministic: no clocks, random numbers or network access.
+    be deterministic: no clocks, random numbers or network access. Give each engine a new object, in its initial state.
     """
 
     def apply(self, batch: Sequence[Command]) -> Sequence[Answer]:
@@ -91,6 +91,14 @@ class HashedMachine(StateMachine, Protocol):
         ...
 
 
+class WrongAnswer(TypeError):
+    """`apply` has run to its end, but one of its `answers` has a wrong type."""
+
+    def __init__(self, message: str, answers: Sequence[object] = ()) -> None:
+        super().__init__(message)
+        self.answers = answers
+
+
 class CheckedMachine:
     """Wraps a state machine and checks its results. Exceptions propagate; an invalid result raises TypeError.
 
@@ -137,7 +145,7 @@ class CheckedMachine:
             raise TypeError(f"apply returned {len(answers)} answers to {len(batch)} commands")
         for answer in answers:
             if answer is not None and not isinstance(answer, bytes | Refused):
-                raise TypeError(f"apply returned {type(answer).__name__} instead of bytes or None")
+                raise WrongAnswer(f"apply returned {type(answer).__name__} instead of bytes or None", answers)
         return answers
 
     def snapshot(self) -> list[bytes]:

@@ -9,6 +9,7 @@ from tenure._host.forward_frames cimport DATA_ANSWER, group_of_frame
 from tenure._host.forwarder cimport forwarder_answer, forwarder_answers_lost, forwarder_commands_lost
 from tenure._host.front_end cimport FIRST_FRONT_DATA, FrontCalls
 from tenure._host.host_state cimport Host, own_member, replica_of
+from tenure._host.hung_apply cimport DATA_HUNG, hung_apply_reported
 from tenure._host.member cimport (
     OUTCOME_BEGUN_ANEW, OUTCOME_DIVERGED, OUTCOME_UNKNOWN, Member, member_fail, member_receive, member_reconnected,
     member_watch_lease,
@@ -93,6 +94,8 @@ cdef void deliver_data(void* context, uint64_t peer, uint32_t kind, const char* 
         r = replica_of(host, shared_reads_group(bytes, size))
         if r != NULL:
             shared_reads_arrived(r.member, bytes, size)
+    elif kind == DATA_HUNG:
+        hung_apply_reported(own_member(host), peer, bytes, size)
     elif kind == DATA_ROSTER:
         if is_first_greeting(host, peer):
             reconnected(host, peer, True)

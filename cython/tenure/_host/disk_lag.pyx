@@ -28,9 +28,9 @@ cdef uint64_t best_without(const Raft* r) noexcept nogil:
         if p.id == r.config.id or p.match <= r.log.stable:
             continue
         ahead += 1
-        if best == NULL or p.match > best.match:
+        if not p.is_hung and (best == NULL or p.match > best.match):
             best = p
-    return best.id if ahead > voters // 2 else 0
+    return best.id if best != NULL and ahead > voters // 2 else 0
 
 
 cdef uint64_t disk_lag_successor(DiskLag* lag, const Raft* r, int64_t monotonic_ns) noexcept nogil:

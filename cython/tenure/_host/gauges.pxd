@@ -38,6 +38,9 @@ cdef struct MemberGauges:
     uint64_t diverged_hash      # its own hash at that index
     uint64_t leader_hash
     uint64_t raised_index       # of the last command for which the state machine raised an exception
+    uint64_t hung_index         # of the command for which `apply` has run longer than its limit; 0 = none
+    uint64_t hung_applies
+    uint64_t hung_peers         # other members that report such a call now
     uint64_t snapshots
     uint64_t snapshots_failed
     uint64_t snapshots_damaged

@@ -26,6 +26,8 @@ from tenure._core.wakeup cimport wakeup_notify
 from tenure._host.disk_lag cimport disk_lag_successor
 from tenure._host.divergence cimport divergence_note
 from tenure._host.gauges cimport gauge_add, gauge_set
+from tenure._host.hung_apply cimport hung_apply_reconnected, hung_apply_tick
+from tenure._host.member_state cimport EVENT_HUNG_APPLY
 from tenure._host.timings cimport histogram_add, history_count_reads, history_watch_lease
 from tenure._host.log_writer cimport WriteJob, write_job_free, writer_has_capacity, writer_push
 from tenure._host.peers.roster cimport roster_encode, roster_learn
@@ -304,6 +306,7 @@ cdef void member_reconnected(Member* m, uint64_t peer) noexcept nogil:
     """A read keeps its id. Each of its requests was sent after it began, so the answer to any confirms it."""
     cdef size_t i
     raft_repeat_vote_request(m.raft, peer)
+    hung_apply_reconnected(m, peer)
     for i in range(m.reads.size if m.raft.lead == peer else 0):
         if not m.reads.data[i].confirmed:
             raft_read_index(m.raft, m.reads.data[i].read_id, m.raft.now_ns)
@@ -329,6 +332,8 @@ cdef void member_tick(Member* m, int64_t now_ns, int64_t monotonic_ns, int64_t s
     else:
         m.stalled = False
     give_way_to_faster_disks(m, now_ns, monotonic_ns)
+    if m.python.present and hung_apply_tick(m, now_ns, monotonic_ns):
+        emit(m, EVENT_HUNG_APPLY, 0)
 
 
 cdef void give_way_to_faster_disks(Member* m, int64_t now_ns, int64_t monotonic_ns) noexcept nogil:

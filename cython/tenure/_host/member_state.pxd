@@ -36,6 +36,8 @@ cdef enum Outcome:
     OUTCOME_REFUSED = 121       # the state machine refused the command; the value says why
     OUTCOME_SKIPPED = 122       # the state machine raised for the command, and all members skip it
     OUTCOME_RAISED = 123        # why a member failed: its machine raised and cannot roll back
+    OUTCOME_NO_ANSWER = 124     # the command took effect, but the machine's answer cannot be passed on
+    OUTCOME_HUNG_TARGET = 125   # refused: the state machine of a transfer's target hangs
 
 cdef enum EventKind:
     EVENT_ROLE = 1              # role, leader or term changed
@@ -45,6 +47,7 @@ cdef enum EventKind:
     EVENT_STALLED = 4           # the disk stalled past its limit; leadership was given up
     EVENT_MEMBERSHIP_STATUS = 6          # this member's membership status changed
     EVENT_SLOW_DISK = 7         # this disk was slower than the others': leadership is being handed over to `leader`
+    EVENT_HUNG_APPLY = 8        # the gauge `hung_index` changed
 
 cdef struct Event:
     int32_t kind
@@ -71,7 +74,7 @@ cdef struct ApplyBatch:
 cdef struct Applied:
     # The result of one entry.
     Blob* value
-    int32_t code                # OUTCOME_OK or OUTCOME_REFUSED
+    int32_t code                # OUTCOME_OK, OUTCOME_REFUSED or OUTCOME_NO_ANSWER
 
 cdef struct SkipEntry:
     uint64_t index              # the index of the skipped command
@@ -99,6 +102,12 @@ cdef struct PythonMachine:
     uint64_t asked_id           # the ReadIndex about it, and its answer
     uint64_t asked_index
     int64_t asked_ns            # CLOCK_MONOTONIC
+    # See hung_apply.pyx. Times are CLOCK_MONOTONIC. The machine's thread writes the first two, as gauges.
+    uint64_t call_index         # of the first command of the latest call of `apply`
+    uint64_t call_due_ns        # when the running call counts as hung; 0 = none is running
+    uint64_t offered_index      # the hung command for which this member last began to hand over
+    uint64_t yielded_index      # the last one for which another member then led
+    int64_t report_due_ns
 
 cdef struct PendingProposal:
     uint64_t index

@@ -18,10 +18,12 @@ from tenure._host.evaluator cimport evaluator_propose
 from tenure._host.forwarder cimport forwarder_submit
 from tenure._host.gauges cimport gauge_set
 from tenure._host.host_state cimport MAX_GROUPS, Host, replica_of
+from tenure._host.hung_apply cimport is_known_to_hang
 from tenure._host.member cimport (
     OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_OK, OUTCOME_UNKNOWN, Member, member_applied, member_change,
     member_fail, member_members, member_propose, member_read,
 )
+from tenure._host.member_state cimport OUTCOME_HUNG_TARGET
 from tenure._host.peers.links cimport links_meet, links_peers
 from tenure._host.peers.peer_info cimport DATA_IDENTITY, peer_info_report
 from tenure._host.python_machine cimport pieces_free
@@ -75,6 +77,8 @@ cdef void take_one(Host* host, Member* m, Submission* s, int64_t now_ns) noexcep
         caller.completion = NULL
         member_read(m, &caller, now_ns)
         s.waiter = NULL
+    elif s.kind == SUBMIT_TRANSFER and m.raft.role == LEADER and is_known_to_hang(m, s.argument):
+        answer(s, m, OUTCOME_HUNG_TARGET)
     elif s.kind == SUBMIT_TRANSFER:
         code = raft_transfer(m.raft, s.argument, now_ns)
         # A caller that sees the answer, and no transferee, knows that the transfer failed.

@@ -220,7 +220,7 @@ cdef void campaign(Raft* r, bint pre, uint64_t release_term) noexcept nogil:
 
 cdef void hup(Raft* r, uint64_t release_term) noexcept nogil:
     """Campaign, unless something forbids it. `release_term` != 0: asked to by the leader of that term."""
-    if r.role == LEADER or not promotable(r) or has_unapplied_change(r):
+    if r.role == LEADER or r.abstains or not promotable(r) or has_unapplied_change(r):
         return
     if raft_is_behind(r) or (is_founding(r) and not is_first_founder(r)) or r.founders == FOUNDERS_LOST_DISK:
         return
@@ -247,7 +247,7 @@ cdef void step_down(Raft* r) noexcept nogil:
         p = &r.progress.data[i]
         if p.id == r.config.id or p.is_learner or p.silent_ticks > 2 * r.config.heartbeat_ticks:
             continue
-        if is_voter(r, p.id) and (best == NULL or p.match > best.match):
+        if is_voter(r, p.id) and (best == NULL or (best.is_hung if p.is_hung != best.is_hung else p.match > best.match)):
             best = p
     if best != NULL:
         m = outbox(r, MSG_TIMEOUT_NOW, best.id)

@@ -81,6 +81,7 @@ cdef void progress_reset(Progress* p, uint64_t last_index, bint is_self) noexcep
     p.word_term = before.word_term
     p.word_index = before.word_index
     p.refusal = before.refusal
+    p.is_hung = before.is_hung
     p.agreed = before.agreed
     p.wall_ahead_ns = before.wall_ahead_ns
     p.wall_heard_ns = before.wall_heard_ns

@@ -481,7 +481,7 @@ cdef int32_t campaign_timeout(const Raft* r) noexcept nogil:
 cdef void tick_other(Raft* r) noexcept nogil:
     r.election_elapsed += 1
     r.leader_silent_ticks += 1
-    if not promotable(r):
+    if r.abstains or not promotable(r):
         return
     if r.campaign_at_ns != 0 and r.now_ns >= r.campaign_at_ns:
         r.campaign_at_ns = 0

@@ -66,6 +66,7 @@ cdef struct Progress:
     uint64_t word_term      # the last entry that it acknowledged to this process, compared like votes; 0 = none
     uint64_t word_index
     uint8_t refusal         # Refusal: what its last reply said
+    bint is_hung            # it has reported that its state machine hangs, so another voter is a better successor
     uint8_t agreed          # founding: rounds left in which its last consent counts as fresh
     int64_t wall_ahead_ns   # its wall clock minus this member's clock, when it was heard (own clock); 0 = never
     int64_t wall_heard_ns
@@ -249,6 +250,7 @@ cdef struct Raft:
     Vec[LeaseWord*] dependents      # leases of others that rest on this leadership; one reference each
     bint lease_cleared      # for the rest of the term
     bint lease_suspended    # the state machine is behind `applied` for a while: no lease covers a read of it
+    bint abstains           # its state machine hangs, so it does not stand for election
     bint lease_late_clear   # proof build, H19 off
     uint64_t told_commit    # highest commit index any message carried in this term
     uint64_t rate_alarms    # peers newly refused for their clock's rate, ever

@@ -20,7 +20,7 @@ __all__ = ["NOT_SHARED", "invitation_of"]
 # Settings that concern only one machine, or that each operator must choose explicitly.
 NOT_SHARED = frozenset({"fsync", "insecure", "call_timeout_s", "shutdown_timeout_s", "secret", *CREDENTIAL_FILES})
 # A host of an earlier release refuses these names, so an invitation has them only if they are used.
-NEWER_DEFAULTS = (("eviction_policy", "noeviction"), ("evictable_databases", ()))
+NEWER_DEFAULTS = (("eviction_policy", "noeviction"), ("evictable_databases", ()), ("apply_limit_s", 10.0))
 
 
 def invitation_of(cluster: str, directory: str | os.PathLike[str], config: Config) -> dict[str, Any]:

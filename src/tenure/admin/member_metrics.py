@@ -38,7 +38,12 @@ GRANTS = {
     "grants_given": "on the leader: the followers whose reports each write waits for, since they hold grants",
     "awaited_holder": "on the leader: the id of the follower that a stored write is waiting for now; 0 for none",
 }
+HANGS = {
+    "hung_index": "the log index for which a Python machine's `apply` has run longer than `apply_limit_s`; 0 for none",
+    "hung_peers": "other members that report such a call now",
+}
 COUNTERS = {
+    "hung_applies": "calls of a Python machine's `apply` that ran longer than `apply_limit_s`",
     "grant_pauses": "times that a follower was refused grants for a while, since it had delayed writes",
     "missed_ticks": "steps of the member's timers that were skipped because it was late",
     "passes": "rounds of the member's main loop",
@@ -171,7 +176,8 @@ def read_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
         for name, count in counts.items():
             yield single(f"{reader}_lease_{name}_total", "counter", LEASE_READS[reader, name], count)
     counters = report.get("counters", {})
-    yield from (single(name, "gauge", meaning, counters[name]) for name, meaning in GRANTS.items() if name in counters)
+    gauges = (GRANTS | HANGS).items()
+    yield from (single(name, "gauge", meaning, counters[name]) for name, meaning in gauges if name in counters)
 
 
 def histogram_samples(histogram: Mapping[str, Any]) -> Iterator[Sample]:

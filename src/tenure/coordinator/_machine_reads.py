@@ -8,6 +8,7 @@ not fence again. This object does not refer to its coordinator, so that an unref
 
 from __future__ import annotations
 
+import logging
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from tenure._api.commands import max_age_s
@@ -25,6 +26,8 @@ if TYPE_CHECKING:
     from tenure.engine.protocol import Engine
 
 __all__ = ["MachineReads"]
+
+logger = logging.getLogger("tenure.coordinator")
 
 T = TypeVar("T")
 
@@ -49,12 +52,15 @@ class MachineReads:
         if result is BUSY and index is None:
             index = self._engine.linearizable_read(timeout=deadline_s - now_s())
             result = self._try_call(function, index)
-        while result is BUSY:
-            assert index is not None
-            if self._machine.has_stopped():  # the engine's error names the cause
-                self._engine.linearizable_read(timeout=self._left_s(deadline_s))
-            self._machine.wait(index, began_s, self._left_s(deadline_s))
-            result = self._try_call(function, index)
+        try:
+            while result is BUSY:
+                assert index is not None
+                if self._machine.has_stopped():  # the engine's error names the cause
+                    self._engine.linearizable_read(timeout=self._left_s(deadline_s))
+                self._machine.wait(index, began_s, self._left_s(deadline_s))
+                result = self._try_call(function, index)
+        finally:
+            self._machine.stop_waiting(began_s)
         return result
 
     async def read_async(self, function: Callable[[Any], T], timeout_s: Duration | None, max_age: Duration | None) -> T:
@@ -65,12 +71,15 @@ class MachineReads:
         if result is BUSY and index is None:
             index = await awaited(self._engine).linearizable_read(timeout=deadline_s - now_s())
             result = self._try_call(function, index)
-        while result is BUSY:
-            assert index is not None
-            if self._machine.has_stopped():
-                await awaited(self._engine).linearizable_read(timeout=self._left_s(deadline_s))
-            await self._machine.wait_async(index, began_s, self._left_s(deadline_s))
-            result = self._try_call(function, index)
+        try:
+            while result is BUSY:
+                assert index is not None
+                if self._machine.has_stopped():
+                    await awaited(self._engine).linearizable_read(timeout=self._left_s(deadline_s))
+                await self._machine.wait_async(index, began_s, self._left_s(deadline_s))
+                result = self._try_call(function, index)
+        finally:
+            self._machine.stop_waiting(began_s)
         return result
 
     def check_outside(self, call: str) -> None:
@@ -92,6 +101,8 @@ class MachineReads:
         """Return an index that satisfies the read without a quorum, or None."""
         if self._is_closed:
             raise Closed("the coordinator is closed")
+        if self._machine.is_changing_it():  # without a lease, the fence would wait for this very command
+            raise read_by_the_machine()
         limit_s = 0.0 if max_age is None else max_age_s(max_age)
         index = self._try_local_read()
         if index is None and limit_s > 0:
@@ -101,10 +112,22 @@ class MachineReads:
     def _left_s(self, deadline_s: float) -> float:
         """Return how long the caller may still wait for the machine. Raises if it may not."""
         if self._machine.is_apply_thread():
-            raise InvalidArgument("read cannot be called by the state machine itself; look at its attributes instead")
+            raise read_by_the_machine()
         if (left_s := deadline_s - now_s()) <= 0:
             raise Timeout(
                 "the state machine was not free in time: a command, a restore or a rollback is running, "
                 "or a command waits for another reader's function"
             )
         return left_s
+
+
+def read_by_the_machine() -> InvalidArgument:
+    """The error is a `Refused`, as the logs of earlier releases need. So no rollback reports it, and it is logged."""
+    message = "read cannot be called by the state machine itself; look at its attributes instead"
+    logger.error(
+        "%s. The command counts as refused, but keeps what it has changed",
+        message,
+        stack_info=True,
+        extra={"event": "read_in_apply"},
+    )
+    return InvalidArgument(message)

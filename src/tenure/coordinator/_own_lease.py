@@ -91,7 +91,8 @@ class OwnLease:
     def close(self) -> None:
         """End the lease permanently."""
         self.lease.close()
-        for deregister in self._deregister:
+        registered, self._deregister = self._deregister, []  # an engine need not accept a second call
+        for deregister in registered:
             deregister()
 
     def _count_loss(self) -> None:

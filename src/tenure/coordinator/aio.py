@@ -25,6 +25,7 @@ class BlockingCoordinator(Dispatcher, Protocol):
 
     def _check_may_wait(self, call: str) -> None: ...
     def _machine_reads(self) -> MachineReads: ...
+    async def _close_async(self, graceful: bool, timeout_s: float | None) -> None: ...
 
 
 class AsyncCoordinator:
@@ -87,3 +88,10 @@ class AsyncCoordinator:
         if self._needs_threads:
             return await asyncio.to_thread(coordinator.linearizable_read, timeout_seconds(timeout))
         return await coordinator._confirm_async(timeout_seconds(timeout))
+
+    async def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:  # noqa: ASYNC109
+        """Close the lease and, unless `close_engine` was False, the engine. Once that is done, a call does nothing.
+
+        See `Coordinator.close`.
+        """
+        await self._coordinator._close_async(graceful, timeout_seconds(timeout))

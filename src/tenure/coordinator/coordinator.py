@@ -12,6 +12,7 @@ them.
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import logging
 from datetime import timedelta
@@ -25,11 +26,12 @@ from tenure._core.read_source import ReadHandle, ReadSource
 from tenure._core.state_lock import LeasedRead
 from tenure._core.state_machine import NativeMachine
 from tenure._docstrings import complete_docstrings
-from tenure.config import timeout_seconds
+from tenure.config import refuse, timeout_seconds
 from tenure.coordinator._backend import MemberBackend, awaited
 from tenure.coordinator._machine_reads import MachineReads
 from tenure.coordinator._own_lease import OwnLease
 from tenure.coordinator.aio import AsyncCoordinator
+from tenure.engine.group import GroupEngine
 from tenure.engine.protocol import LeaseProvider, LeaseReader
 from tenure.errors import Closed, InvalidArgument
 
@@ -89,9 +91,11 @@ class Coordinator:
         self._close_engine = close_engine
         # an engine that never forwards need not accept this keyword
         self.how: Mapping[str, Any] = {} if forward else {"forward": False}
-        self._repeats = forward and takes_deduplicated(engine)
+        self._repeats = forward and takes_deduplicated(engine) and not hasattr(engine, "_guarded_machine")
         self._how_once = ONCE if self._repeats else self.how
         self._closed = False
+        self._has_closed_engine = False
+        self._unwatch: list[Callable[[], None]] = []
         self._own: OwnLease | None = None
         self.fence: ClosableFence | None = None
         duration_ns = lease_duration_ns_of(engine)
@@ -146,8 +150,8 @@ class Coordinator:
     def dispatch_once(self, request: bytes, *, timeout: Duration | None = None) -> ProposalResult:
         """Replicate a request to the built-in store, and resend it after a lost answer. It takes effect only once.
 
-        With `forward=False`, or an engine without deduplication, the request is sent only once. The result and the
-        errors are those of `dispatch`.
+        With a state machine in Python, `forward=False`, or an engine without deduplication, this is `dispatch`: the
+        request is sent only once. The result and the errors are those of `dispatch`.
 
         Args:
             request: an encoded request to the `KeyValueMachine`.
@@ -155,8 +159,8 @@ class Coordinator:
         """
         if not self._repeats:
             return self.dispatch(request, timeout=timeout)
-        if self._closed or self._reads is not None:  # otherwise it has nothing to check
-            self._check_may_wait("dispatch_once")
+        if self._closed:
+            self.check()
         if self._own is not None:
             return self._propose(request, timeout_seconds(timeout), ONCE)
         engine: Any = self.engine
@@ -170,7 +174,7 @@ class Coordinator:
             request: an encoded request to the `KeyValueMachine`.
             timeout_s: seconds to wait; None: the engine's default.
         """
-        self.check()
+        self._check_may_wait("dispatch_once")
         return await self._propose_async(request, timeout_s, self._how_once)
 
     def _propose(self, command: bytes, timeout_s: float | None, how: Mapping[str, Any]) -> ProposalResult:
@@ -326,15 +330,64 @@ class Coordinator:
         """
         return self.kv.run(function, timeout=timeout)
 
+    # -------------------------------------------------------------------------------------------------- leadership
+
+    def on_leadership_change(self, callback: Callable[[bool], object]) -> Callable[[], None]:
+        """Call `callback(True)` when this member becomes the leader, and `callback(False)` when that ends.
+
+        The calls alternate, begin with True, and never overlap. If the member leads already, the first is made before
+        this method returns. The others run on the engine's own thread, so keep them short. Exceptions are logged.
+
+        A report comes after the change, so two members can believe for a moment that they lead. Whatever must happen
+        only once belongs in a command.
+
+        Args:
+            callback: a plain function that takes whether this member leads. Closing the engine is a loss, too.
+
+        Returns:
+            A function that unregisters the callback.
+
+        Raises:
+            InvalidArgument: the callback is a coroutine function, or the engine is not one of tenure's own.
+        """
+        self.check()
+        if inspect.iscoroutinefunction(callback):
+            raise refuse("callback", "give a plain function; it can reach an event loop by call_soon_threadsafe")
+        if not isinstance(self.engine, GroupEngine):
+            raise refuse("engine", "only tenure's own engines report gains of leadership")
+        self.engine._calls.check()
+        self._unwatch.append(unwatch := self.engine._events.watch.add(callback))
+        return unwatch
+
     # --------------------------------------------------------------------------------------------------------- end
 
     def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:
-        """Close the lease and, unless `close_engine` was False, the engine. May be called repeatedly.
+        """Close the lease and, unless `close_engine` was False, the engine. Once that is done, a call does nothing.
 
         Args:
             graceful: whether a leader hands leadership over, and accepted calls may finish.
             timeout: seconds until the engine's stop is forced; None: the engine's default.
         """
+        self._close_reads()
+        if self._close_engine and not self._has_closed_engine:
+            self.engine.close(graceful=graceful, timeout=timeout_seconds(timeout))
+        self._finish_closing()
+
+    async def _close_async(self, graceful: bool, timeout_s: float | None) -> None:
+        self._close_reads()
+        if self._close_engine and not self._has_closed_engine:
+            if isinstance(self.engine, GroupEngine):
+                await self.engine.aio.close(graceful=graceful, timeout=timeout_s)
+            else:
+                await asyncio.to_thread(self.engine.close, graceful=graceful, timeout=timeout_s)
+        self._finish_closing()
+
+    def _finish_closing(self) -> None:
+        self._has_closed_engine = True
+        for unwatch in self._unwatch:
+            unwatch()
+
+    def _close_reads(self) -> None:
         self._closed = True
         self.lease_read = self._read_by_quorum  # which raises `Closed`, even if the engine stays open
         self.try_lease_read = self.try_local_read = no_lease
@@ -344,8 +397,6 @@ class Coordinator:
             self._own.close()
         if self._reads is not None:
             self._reads.close()
-        if self._close_engine:
-            self.engine.close(graceful=graceful, timeout=timeout_seconds(timeout))
 
     def check(self) -> None:
         """Raise `Closed` if the coordinator was closed."""
@@ -364,6 +415,13 @@ class Coordinator:
 
     def __exit__(self, *exc_info: Any) -> None:
         self.close()
+
+    async def __aenter__(self) -> Self:
+        self.check()
+        return self
+
+    async def __aexit__(self, *exc_info: Any) -> None:
+        await self.aio.close()
 
     def __repr__(self) -> str:
         return f"<Coordinator over {self.engine!r}>"

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
     from tenure.engine._arguments import MemberArguments
     from tenure.engine._network.front_ends import FrontEndFactory
+    from tenure.machine import StateMachine
 
 __all__ = ["free_addresses", "open_engine"]
 
@@ -32,8 +33,9 @@ def open_engine(
     given: MemberArguments,
     front_ends: Sequence[FrontEndFactory] = (),
     groups: int = 1,
+    machine: StateMachine | None = None,
 ) -> NativeEngine:
-    """Start a member in this process. A sole voter leads when this returns."""
+    """Start a member in this process, by default with the key-value store. A sole voter leads when this returns."""
     members = given.members
     if members is not None and given.cluster is None:
         raise InvalidArgument('cluster: a name that all its members share is needed: cluster="shop"', field="cluster")
@@ -41,7 +43,7 @@ def open_engine(
     for attempt in range(ATTEMPTS):
         try:
             engine = NativeEngine(
-                KeyValueMachine(),
+                KeyValueMachine() if machine is None else machine,
                 directory=directory,
                 cluster_id=UNNAMED if given.cluster is None else given.cluster,
                 member_id=member_id,

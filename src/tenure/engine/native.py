@@ -18,7 +18,7 @@ from tenure._core.state_machine import NativeMachine
 from tenure._docstrings import complete_docstrings
 from tenure._host.python.host_core import CoreError, HostCore
 from tenure._host.python.machine_edge import MachineEdge
-from tenure.config import Config, checked_config, refuse
+from tenure.config import Config, checked_config
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.engine._directory.conversion import convert_former
 from tenure.engine._directory.machine_file import note_machine
@@ -43,6 +43,7 @@ from tenure.engine._runtime.events import (
     ROLES,
     EventPump,
     Leadership,
+    hang_notices,
 )
 from tenure.engine._runtime.first_release import EarlierCalls
 from tenure.engine._runtime.full_store import FullStore
@@ -50,11 +51,12 @@ from tenure.engine._runtime.greenlets import check_threads, gevent_aware
 from tenure.engine._runtime.lifecycle import Lifecycle
 from tenure.engine._runtime.machines import checked_machines, warn_about_groups
 from tenure.engine._runtime.outcome import OK, Code, Outcomes, failure_name, opening_error, stopped_by
+from tenure.engine._runtime.starting_state import start_machine
 from tenure.engine._runtime.submissions import Submissions, check_member_id
 from tenure.engine._runtime.wall_clock import clock_notices
 from tenure.engine.group import GroupEngine, without_owning
 from tenure.engine.protocol import Change, MemberChange, Members, Membership, Notice, PeerInfo, State
-from tenure.errors import InvalidArgument, StorageError, Timeout
+from tenure.errors import DirectoryLocked, InvalidArgument, Timeout
 
 if TYPE_CHECKING:
     import uuid
@@ -71,6 +73,11 @@ if TYPE_CHECKING:
 __all__ = ["NativeEngine"]
 
 logger = logging.getLogger("tenure.engine")
+
+ONE_PROCESS = (
+    "A member with your own state machine belongs to one process, so a server cannot have several workers: "
+    'see "Deploying" in docs/engine.md'
+)
 
 
 class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
@@ -98,7 +105,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         """Open the directory, start listening, and take part in the group.
 
         Args:
-            state_machine: receives the committed commands. A compiled machine can be used by only one engine, once.
+            state_machine: receives the committed commands. Give each engine a new one, in its initial state.
             directory: this member's data directory. It is created, with its parents, if needed. `~` is expanded.
             cluster_id: the cluster's name, the same for all its members, or its UUID.
             member_id: this member's id, above 0; the directory belongs to it for good.
@@ -188,6 +195,10 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
             )
         except CoreError as failure:
             raise opening_error(failure) from failure
+        except DirectoryLocked as error:
+            if machines.in_python is not None:
+                error.args = (f"{error}. {ONE_PROCESS}", *error.args[1:])
+            raise
         except ValueError as failure:  # more members than a group can have
             raise InvalidArgument(f"members: {failure}", field="members") from failure
         return core, roster
@@ -256,33 +267,19 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
             GuardedMachine,
         )  # imports asyncio, which a keeper does without
 
-        found = edge.start_with()
-        first: list[bytes] = []
-        try:
-            if found is not None:
-                machine.restore(found[1])
-            elif machine.dumps:
-                first = machine.snapshot()
-        except StorageError:
-            raise
-        except Exception as error:
-            what = (
-                "snapshot raised"
-                if found is None
-                else f"restore raised an exception for the snapshot at index {found[0]}:"
-            )
-            raise refuse("state_machine", f"{what} {type(error).__name__}: {error}") from error
-        applied = 0 if found is None else found[0]
+        sync = self._config.fsync != "never"
+        applied, first = start_machine(machine, edge, self._directory, sync=sync)
         member, lifecycle = self.member_id, self._lifecycle
         self._guarded_machine = guard = GuardedMachine(
-            machine.machine,
+            getattr(machine.machine, "_shown_to_readers", machine.machine),
             applied,
             applied=self._core.applied,
             lifecycle=lifecycle,
             config=self._config,
             member=member,
         )
-        return ApplyPump(edge, lifecycle, machine, guard, member=member, applied=applied, first=first)
+        limit_s = self._config.apply_limit_s
+        return ApplyPump(edge, lifecycle, machine, guard, member=member, applied=applied, first=first, limit_s=limit_s)
 
     def _run(self, events: EventPump, applying: ApplyPump | None) -> None:
         self._lifecycle.pump("tenure-events", events.run)
@@ -318,7 +315,13 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         clock = clock_notices(self._core.member_id, self.state_machine)
         certificates = certificate_notices(self._core.member_id, self._credentials.expiries)
         full = self._full_store.notices()
-        return (*self._membership_status.notices, *self._replacer.notices, *clock, *certificates, *full)
+        hung = hang_notices(self._core.member_id, self._hung_index)
+        return (*self._membership_status.notices, *self._replacer.notices, *clock, *certificates, *full, *hung)
+
+    @property
+    def _hung_index(self) -> int:
+        """The index of the command for which `apply` has exceeded its limit; 0 if none."""
+        return self._core.gauges()["hung_index"]
 
     @property
     def port(self) -> int:

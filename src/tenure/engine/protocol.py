@@ -318,8 +318,9 @@ class Engine(Protocol):
 
 
 def healthy(engine: Engine) -> bool:
-    """Whether a member takes part in its group and knows a leader."""
-    return engine.state not in (State.FAILED, State.CLOSED) and engine.leader is not None
+    """Whether a member takes part in its group and knows a leader, and its state machine does not hang."""
+    takes_part = engine.state not in (State.FAILED, State.CLOSED) and engine.leader is not None
+    return takes_part and not getattr(engine, "_hung_index", 0)
 
 
 @runtime_checkable

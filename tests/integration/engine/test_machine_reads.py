@@ -19,7 +19,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tenure._store.machine import KeyValueMachine
 from tenure.coordinator import Coordinator
 from tenure.engine._runtime import guarded_machine
-from tenure.errors import Closed, CommandFailed, InvalidArgument, MemberFailed, TenureError, Timeout
+from tenure.errors import Closed, CommandFailed, InvalidArgument, MemberFailed, Refused, TenureError, Timeout
 
 from .ledger import GatedLedger, Ledger, PlainLedger
 
@@ -267,6 +267,48 @@ def test_a_machine_that_reads_itself_gets_an_error_instead_of_a_deadlock(shop):
 
     shop.engine.state_machine.on_read = on_read
     assert shop.dispatch(b"read").value == b"refused"
+
+
+def test_a_read_inside_apply_is_a_refusal_on_every_member_and_is_logged(clusters, caplog):
+    cluster = clusters(3, machine=Ledger)
+    members = [Coordinator(engine) for engine in cluster.engines.values()]
+    for member in members:
+        member.engine.state_machine.on_read = lambda member=member: member.read(accounts, timeout=float("inf"))
+    for member in members:
+        with pytest.raises(Refused, match="by the state machine itself"):
+            member.dispatch(b"read")
+        member.dispatch(b"add a 1")
+    errors = [record for record in caplog.records if getattr(record, "event", "") == "read_in_apply"]
+    assert len(errors) >= 3
+    assert {record.levelname for record in errors} == {"ERROR"}
+
+
+def test_a_reader_in_a_busy_loop_gets_a_turn_under_steady_writes(shop, pool):
+    """The backlog outlasts the read's timeout, and a turn of the loop outlasts the first pauses."""
+    ledger, has_read = shop.engine.state_machine, threading.Event()
+    ledger.on_slow = lambda: (has_read.wait(0.03), ledger.on_add("a", 1))[1]
+
+    async def send_all():
+        await asyncio.gather(*(shop.aio.dispatch(b"slow", timeout=4 * HANG_S) for _ in range(4000)))
+
+    def other_requests():
+        threading.Event().wait(0.04)
+        asyncio.get_running_loop().call_soon(other_requests)
+
+    async def read_in_a_busy_loop():
+        other_requests()
+        return [(await shop.aio.read(accounts))["a"] for _ in range(2)]
+
+    with stalled(shop, pool, b"pause b"):
+        sent = pool.submit(asyncio.run, send_all())
+        wait_until(lambda: shop.engine.status().commit_index >= shop.engine.applied_index + 4001)
+    try:
+        wait_until(lambda: "a" in ledger.accounts)
+        first, second = asyncio.run(read_in_a_busy_loop())
+    finally:
+        has_read.set()
+    sent.result(HANG_S)
+    assert first <= second < 1024, "the apply thread's first batch has so many commands"
 
 
 def test_asyncio_does_not_suspend_under_a_lease_and_does_not_block_without_one(shop, pool):

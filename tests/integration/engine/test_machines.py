@@ -12,6 +12,7 @@ import pytest
 from tests.harness.timing import FAILOVER, SHORT_PROMISES, STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
+from tenure.coordinator import Coordinator
 from tenure.engine import State
 from tenure.errors import CommandFailed, InvalidArgument, MemberFailed, OutcomeUnknown, Refused, StateDiverged, Timeout
 
@@ -87,6 +88,72 @@ def test_a_refusal_that_json_cannot_express_stops_no_member_now_or_at_a_start(cl
         assert caught.value.details == {"missing": "{b'coat': 1}"}
     restart(cluster)
     assert [engine.propose(b"add ada 1").value for engine in cluster.engines.values()] == [b"1", b"2", b"3"]
+
+
+# -------------------------------------------------------------------------------------------------------------- answers
+
+
+class Text(bytes):
+    pass
+
+
+class Echo:
+    """Answers with the value of the expression in a command. It has no snapshots."""
+
+    def __init__(self):
+        self.received = []
+
+    def apply(self, batch):
+        self.received.append(batch[0].data)
+        return [eval(batch[0].data)]
+
+
+def test_every_member_returns_the_answer_that_apply_gave(clusters):
+    cluster = clusters(3, machine=Echo)
+    for engine in cluster.engines.values():
+        for command, answer in {b"None": None, b"b'a'": b"a", b"Text(b'a')": b"a"}.items():
+            assert engine.propose(command).value == answer
+            assert asyncio.run(engine.aio.propose(command)).value == answer
+
+
+def test_dispatch_once_gives_the_machine_the_bytes_that_were_sent(clusters):
+    cluster = clusters(3, machine=Echo)
+    for engine in cluster.engines.values():
+        member = Coordinator(engine)
+        assert member.dispatch_once(b"b'a'").value == b"a"
+        assert asyncio.run(member.dispatch_once_for_asyncio(b"b'b'", None)).value == b"b"
+    assert Coordinator(cluster.engines[1]).read(lambda echo: list(echo.received)) == [b"b'a'", b"b'b'"] * 3
+
+
+@pytest.mark.parametrize("command", [b"'text'", b"(b'a',)", b"()"])
+def test_an_answer_that_cannot_be_encoded_stops_no_member_without_snapshots(clusters, command):
+    cluster = clusters(3, machine=Echo)
+    for engine in cluster.engines.values():
+        with pytest.raises(OutcomeUnknown, match=r"applied the command at index \d+, but its answer"):
+            engine.propose(command)
+    assert [engine.propose(b"b'a'").value for engine in cluster.engines.values()] == [b"a"] * 3
+
+
+@pytest.mark.uninstrumented  # elsewhere, the pages of the answer are never touched
+def test_an_answer_of_four_gibibytes_stops_no_member(clusters):
+    engine = clusters(1, machine=Echo).engines[1]
+    with pytest.raises(OutcomeUnknown, match="less than 4 GiB"):
+        engine.propose(b"bytes(4 << 30)")
+    assert engine.propose(b"b'a'").value == b"a"
+
+
+def test_a_snapshot_may_return_what_restore_was_given(clusters):
+    class Keeper(Echo):
+        held = Text(b"a")
+
+        def snapshot(self):
+            return [self.held]
+
+        def restore(self, pieces):
+            self.held = pieces
+
+    engine = clusters(1, machine=Keeper).engines[1]
+    assert engine.propose(b"None").index <= engine.take_snapshot()
 
 
 # ----------------------------------------------------------------------------------------------------------- exceptions

@@ -444,6 +444,22 @@ def test_close_ends_the_lease_and_the_registration_and_may_leave_the_engine_open
         coordinator.lease_read()
 
 
+def test_a_second_close_calls_nothing_of_another_engine():
+    class Strict(DurationEngine):
+        def register_leader_loss_callback(self, fn):
+            self.callbacks.append(fn)
+            return lambda: self.callbacks.remove(fn)
+
+    async def use(coordinator):
+        async with coordinator:
+            with pytest.raises(InvalidArgument, match="own engines"):
+                coordinator.on_leadership_change(print)
+
+    asyncio.run(use(coordinator := Coordinator(engine := Strict())))
+    coordinator.close()
+    assert (engine.callbacks, engine.closed_with) == ([], [True])
+
+
 def test_a_closed_coordinator_reads_nothing_although_its_engine_runs():
     engine = LeaseKeepingEngine()
     coordinator = Coordinator(engine, close_engine=False)

@@ -23,6 +23,7 @@ cdef class MachineEdge:
     cdef Directory directory        # a copy: the host's own is gone when it has stopped
     cdef uint64_t first_index       # of the snapshot that the member begins with; 0 = none
     cdef uint64_t first_term
+    cdef readonly bint has_log      # the directory had entries or a snapshot when it was opened
     cdef uint32_t generation        # of the batch that was taken last
     cdef ApplyBatch* ahead          # taken from the queue, but not handed out yet
     cdef bint raised                # the rest of this generation is ignored

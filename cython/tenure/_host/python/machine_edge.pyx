@@ -6,8 +6,8 @@ full queue.
 """
 
 cimport cython
-from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.stdint cimport int64_t, uint64_t
+from cpython.bytes cimport PyBytes_AsString, PyBytes_FromStringAndSize, PyBytes_Size
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc
 from libc.string cimport memcpy, memset
 from libcpp.atomic cimport memory_order_acquire
@@ -15,12 +15,15 @@ from libcpp.atomic cimport memory_order_acquire
 from tenure._core.blob cimport Blob, blob_new
 from tenure._core.clock cimport clock_monotonic_ns
 from tenure._core.wakeup cimport wakeup_wait
+from tenure._host.gauges cimport gauge_set
 from tenure._host.member cimport BATCH_DUMP, BATCH_ENTRIES, BATCH_RESTORE, OUTCOME_OK, OUTCOME_REFUSED, Applied, ApplyBatch
+from tenure._host.member_state cimport OUTCOME_NO_ANSWER
 from tenure._host.python.host_core cimport HostCore
 from tenure._host.python_machine cimport PIECES_MAGIC, apply_batch_free, pieces_add, pieces_new
 from tenure._host.submissions cimport (
     SUBMIT_APPLIED, SUBMIT_DUMPED, SUBMIT_FAIL, SUBMIT_HASHED, SUBMIT_RAISED, Submission, host_submit, submission_free,
 )
+from tenure._raft.raft cimport raft_last_index
 from tenure._raft.types cimport Entry, entry_bytes
 from tenure._storage.error cimport STORAGE_OK, StorageError, storage_exception
 from tenure._storage.snapshot_file cimport SnapshotName, snapshot_open, snapshot_read, snapshot_source_close
@@ -110,14 +113,11 @@ cdef class SnapshotPieces:
         return taken
 
 
-cdef Blob* blob_of(bytes data) except NULL:
-    cdef Blob* blob
-    if len(data) > 0xFFFFFFF0:
-        raise OverflowError("an answer must be smaller than 4 GiB")
-    blob = blob_new(data, len(data))
-    if blob == NULL:
-        raise MemoryError("no memory for an answer")
-    return blob
+cdef Blob* blob_of(object data) noexcept:
+    """Null for what is not bytes, for 4 GiB or more, and without memory."""
+    if not isinstance(data, bytes) or PyBytes_Size(data) > 0xFFFFFFF0:
+        return NULL
+    return blob_new(PyBytes_AsString(data), <uint32_t>PyBytes_Size(data))
 
 
 cdef size_t append_entries(const ApplyBatch* batch, list entries) except? 0:
@@ -144,6 +144,7 @@ cdef class MachineEdge:
         self.directory = core.host.directory[0]
         self.first_index = core.member.snapshots.latest.index
         self.first_term = core.member.snapshots.latest.term
+        self.has_log = raft_last_index(core.member.raft) != 0
 
     def __dealloc__(self):
         apply_batch_free(self.ahead)
@@ -210,6 +211,15 @@ cdef class MachineEdge:
         """The pieces of the snapshot that a RESTORE names."""
         return SnapshotPieces(self, index, term)
 
+    def begin_call(self, uint64_t index, int64_t limit_ns) -> None:
+        """`apply` is called now, for the commands from `index` on. After `limit_ns`, the loop takes it for hung."""
+        gauge_set(&self.core.member.python.call_index, index)
+        gauge_set(&self.core.member.python.call_due_ns, clock_monotonic_ns() + limit_ns)
+
+    def end_call(self) -> None:
+        """`apply` has returned or raised."""
+        gauge_set(&self.core.member.python.call_due_ns, 0)
+
     # ---- what came of it
 
     cdef Submission* prepare(self, int kind, uint64_t argument) except NULL:
@@ -236,6 +246,7 @@ cdef class MachineEdge:
         """Everything up to `index` is applied.
 
         `results`: for each of the last entries, in order, None, bytes, or the reason for a refusal, again as bytes, in a tuple.
+        Of any other, and of one that is too large, the caller learns that it is lost.
         """
         cdef tuple fixed = tuple(results)     # a private copy
         cdef Submission* s = self.prepare(SUBMIT_APPLIED, index)
@@ -251,6 +262,8 @@ cdef class MachineEdge:
                 s.results[i].code = OUTCOME_REFUSED if refused else OUTCOME_OK
                 if fixed[i] is not None:
                     s.results[i].value = blob_of(fixed[i][0] if refused else fixed[i])
+                    if s.results[i].value == NULL:
+                        s.results[i].code = OUTCOME_NO_ANSWER
         except BaseException:
             submission_free(s)
             raise
@@ -264,12 +277,11 @@ cdef class MachineEdge:
     def dumped(self, uint64_t index, list pieces) -> None:
         """The snapshot that was asked for, everything up to `index` applied; None: it could not be taken."""
         cdef Submission* s = self.prepare(SUBMIT_DUMPED, index)
-        cdef bytes piece
         try:
             if pieces is not None:
                 s.dump = pieces_new()
                 for piece in pieces:
-                    if s.dump == NULL or not pieces_add(s.dump, piece, len(piece)):
+                    if s.dump == NULL or not pieces_add(s.dump, PyBytes_AsString(piece), PyBytes_Size(piece)):
                         raise MemoryError("no memory for a snapshot")
         except BaseException:
             submission_free(s)

@@ -224,7 +224,7 @@ def write(directory: str | os.PathLike[str], roster: Roster, *, sync: bool = Tru
     replace_file(Path(directory) / FILE_NAME, text, sync=sync)
 
 
-def replace_file(path: Path, text: str, *, sync: bool = True) -> None:
+def replace_file(path: Path, content: str | bytes, *, sync: bool = True) -> None:
     """Replace a small file atomically, and durably unless `sync` is off.
 
     Raises:
@@ -232,9 +232,9 @@ def replace_file(path: Path, text: str, *, sync: bool = True) -> None:
     """
     temporary = path.with_name(f"{path.name}.new")
     try:
-        with temporary.open("w", encoding="utf-8") as stream:
+        with temporary.open("wb") as stream:
             keep_owner(temporary)
-            stream.write(text)
+            stream.write(content.encode() if isinstance(content, str) else content)
             stream.flush()
             if sync:
                 os.fsync(stream.fileno())

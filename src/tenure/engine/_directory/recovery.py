@@ -27,7 +27,7 @@ from tenure._storage.directory import DirectoryLock, identity_of
 from tenure._storage.records import Snapshot
 from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import WriteAheadLog
-from tenure.engine._directory import members_file, swap
+from tenure.engine._directory import initial_state_file, members_file, swap
 from tenure.engine._directory.machine_file import has_python_machine, note_machine
 from tenure.engine._directory.members_file import Roster, RosterEntry, sync_directory
 from tenure.engine._network.addresses import format_address, parse_dial_address
@@ -227,6 +227,8 @@ def build(
     )
     members_file.write(built, roster)
     note_machine(str(built), in_python=has_python_machine(folder), sync=True)
+    if (initial := folder / initial_state_file.FILE_NAME).exists():
+        members_file.replace_file(built / initial.name, initial.read_bytes())
     about = {"cluster_id": str(new_cluster), "member_id": member_id, "base_index": last_index}
     swap.complete(folder, BUILT, KEPT, about)
 

@@ -16,7 +16,7 @@ from tenure._host.python.machine_edge import DUMP, ENTRIES, RESTORE
 from tenure.engine._runtime.events import slice_end_ns
 from tenure.engine._runtime.outcome import Code
 from tenure.errors import Refused
-from tenure.machine import Command, refusal_to_bytes
+from tenure.machine import Command, WrongAnswer, refusal_to_bytes
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from tenure._host.python.machine_edge import MachineEdge
     from tenure.engine._runtime.guarded_machine import GuardedMachine
     from tenure.engine._runtime.lifecycle import Lifecycle
-    from tenure.machine import Answer, CheckedMachine
+    from tenure.machine import CheckedMachine
 
     Entry = tuple[int, int, int, bytes | None]  # index, term, kind, command
 
@@ -51,8 +51,12 @@ class ApplyPump:
         member: int,
         applied: int,
         first: list[bytes],
+        limit_s: float,
     ) -> None:
-        """The machine has applied everything up to `applied`. If that is 0, `first` is its initial snapshot."""
+        """The machine has applied everything up to `applied`. If that is 0, `first` is its initial snapshot.
+
+        After `limit_s`, a call of `apply` counts as hung.
+        """
         self._edge = edge
         self._lifecycle = lifecycle
         self._machine = machine
@@ -60,6 +64,7 @@ class ApplyPump:
         self._member = member
         self._applied = self._hashed = applied
         self._first = first
+        self._limit_ns = round(limit_s * 1e9)
         self._singly_to = 0  # commands up to here are applied one by one, to find the one that raises
 
     def run(self) -> None:
@@ -105,14 +110,14 @@ class ApplyPump:
     def _apply(self, entries: Sequence[Entry]) -> bool:
         """Returns False if the engine stopped while a reader held the machine."""
         first, last = entries[0][0], entries[-1][0]
-        results: list[bytes | tuple[bytes] | None] = [None] * len(entries)
+        results: list[object] = [None] * len(entries)
         for group in self._groups(entries):
             begin = group[0].index
             self._hash((begin - 1) // HASH_EVERY * HASH_EVERY)
             if not self._guard.lock_for_commands(begin - 1):
                 return False
             try:
-                answers = self._machine.apply(group)
+                answers = self._call(group)
             except BaseException as error:  # noqa: BLE001 - a command that makes it exit would end all members
                 if begin > first:
                     self._edge.applied(begin - 1, results[: begin - first])
@@ -124,6 +129,19 @@ class ApplyPump:
         self._guard.unlock(last)  # first, so that a caller that has its answer does not wait to read
         self._edge.applied(last, results)
         return True
+
+    def _call(self, group: list[Command]) -> Sequence[object]:
+        self._edge.begin_call(group[0].index, self._limit_ns)
+        try:
+            return self._machine.apply(group)
+        except WrongAnswer as error:
+            if self._machine.dumps:
+                raise
+            # This machine cannot roll back, but its state is whole. So only the answer is lost.
+            logger.error("member %d: %s.%s, at index %d", self._member, self._machine.name, error, group[0].index)
+            return error.answers
+        finally:
+            self._edge.end_call()
 
     def _raised(self, group: list[Command], error: BaseException) -> None:
         index = group[0].index
@@ -209,6 +227,8 @@ class ApplyPump:
         self._edge.fail(code)
 
 
-def told(answer: Answer) -> bytes | tuple[bytes] | None:
+def told(answer: object) -> object:
     """Convert an answer to the form that the host expects."""
-    return (refusal_to_bytes(answer),) if isinstance(answer, Refused) else answer
+    if isinstance(answer, Refused):
+        return (refusal_to_bytes(answer),)
+    return NotImplemented if isinstance(answer, tuple) else answer  # the host takes a tuple for a refusal

@@ -14,6 +14,7 @@ import time
 from typing import TYPE_CHECKING
 
 from tenure._process.mutex import new_mutex
+from tenure.engine._runtime.leadership_watch import LeadershipWatch
 from tenure.engine._runtime.memory_limit import MemoryMonitor
 from tenure.engine._runtime.outcome import (
     Code,
@@ -23,7 +24,7 @@ from tenure.engine._runtime.outcome import (
     log_is_newer,
     state_diverged,
 )
-from tenure.engine.protocol import State
+from tenure.engine.protocol import Notice, State
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -40,6 +41,7 @@ __all__ = [
     "ROLES",
     "EventPump",
     "Leadership",
+    "hang_notices",
     "slice_end_ns",
 ]
 
@@ -47,7 +49,7 @@ logger = logging.getLogger("tenure.engine")
 
 # Event kinds of `_host/member_state.pxd`, roles of `_raft/types.pxd`.
 EVENT_ROLE, EVENT_LEADER_LOST, EVENT_FAILED, EVENT_STALLED, EVENT_MEMBERS, EVENT_MEMBERSHIP_STATUS = 1, 2, 3, 4, 5, 6
-EVENT_SLOW_DISK = 7
+EVENT_SLOW_DISK, EVENT_HUNG_APPLY = 7, 8
 ROLES = (State.FOLLOWER, State.PRE_CANDIDATE, State.CANDIDATE, State.LEADER)
 
 SLICE_NS = 500_000_000  # how often an idle thread checks whether it should end
@@ -68,8 +70,22 @@ def slice_end_ns(lifecycle: Lifecycle) -> int:
     return time.monotonic_ns() + (CLOSING_SLICE_NS if lifecycle.closing.is_set() else SLICE_NS)
 
 
+def hang_notices(member: int, index: int) -> tuple[Notice, ...]:
+    """Return the notice of a member whose `apply` hangs at `index`; none if that is 0."""
+    message = (
+        f"member {member} applies nothing, since its state machine has been busy with the command at index {index} for "
+        "longer than apply_limit_s; a leader hands over if it can. Restart the member if the call is blocked, or raise "
+        "the limit if commands take so long"
+    )
+    return (Notice("hung_apply", (member,), message),) if index else ()
+
+
 class Leadership:
-    """Logs one member's events, and runs the registered callbacks in order when it loses leadership."""
+    """Logs one member's events, and runs the registered callbacks in order when it loses leadership.
+
+    Attributes:
+        watch: reports gains as well as losses.
+    """
 
     def __init__(
         self,
@@ -87,6 +103,8 @@ class Leadership:
         self._callbacks: dict[int, Callable[[], None]] = {}
         self._tickets = itertools.count()
         self._led_term = 0  # the term that this member is known to lead; 0 = none
+        self.watch = LeadershipWatch()
+        self._hung_index = 0
         self._seen = (State.FOLLOWER, 0, 0)
         self._group = group
         self._of_group = f" of group {group}" if group else ""  # messages do not name the first group
@@ -130,7 +148,19 @@ class Leadership:
                 self._of_group,
                 extra={"event": "slow_disk", "member": member, "term": term, "group": self._group},
             )
+        elif kind == EVENT_HUNG_APPLY:
+            self._hang_changed()
         self._follow(kind, code)
+
+    def _hang_changed(self) -> None:
+        member, index = self._core.member_id, self._core.gauges()["hung_index"]
+        before, self._hung_index = self._hung_index, index
+        if index and index != before:
+            about = {"event": "hung_apply", "member": member, "index": index}
+            logger.error("%s", hang_notices(member, index)[0].message, extra=about)
+        elif not index:
+            about = {"event": "apply_returned", "member": member}
+            logger.warning("member %d: the call of apply that exceeded apply_limit_s has returned", member, extra=about)
 
     def _failed(self, code: int) -> None:
         failure = failure_name(code)
@@ -154,6 +184,7 @@ class Leadership:
             self.lose()
         if state is State.LEADER:
             self._led_term = term
+            self.watch.update(True)
         if (state, term, leader) == self._seen:
             return
         self._seen = (state, term, leader)
@@ -195,6 +226,7 @@ class Leadership:
                 fn()
             except Exception:
                 logger.exception("a callback for the loss of leadership raised an exception")
+        self.watch.update(False)
 
 
 class EventPump(Leadership):

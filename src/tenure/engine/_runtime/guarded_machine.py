@@ -4,13 +4,13 @@ The apply thread holds the lock while it changes the machine. It admits readers 
 least as new as every state before. So the lock stays held from a failed command until the rollback has caught up.
 
 Taking the lock for each command would cost a thread switch each. The apply thread therefore keeps it for a batch, and
-pauses between two commands once a reader has waited for `TURN_S`.
+pauses between two commands once a reader has waited for `TURN_S`. A reader in a busy event loop may miss that pause. So
+a pause may last as long as the reader has waited, and commands then get as much time as the pause took.
 """
 
 from __future__ import annotations
 
 import logging
-import math
 import sys
 from typing import TYPE_CHECKING
 
@@ -32,7 +32,7 @@ __all__ = ["GuardedMachine"]
 logger = logging.getLogger("tenure.engine")
 
 TURN_S = 0.002
-MAX_PAUSE_S = 0.01  # for a reader whose thread or event loop is busy; it gets another turn
+MIN_PAUSE_S, MAX_PAUSE_S = 0.01, 1.0  # the limit of a pause; a reader that misses it gets another turn
 POLL_S = 0.0001
 SLOW_READER_S = 1.0
 REMINDER_STEPS = 30  # of `SLOW_READER_S`
@@ -60,11 +60,11 @@ class GuardedMachine:
         self._slowest_rate = float(1 - config.clock_rate_bound)
         self._sleep: Callable[[float], None] = unpatched("time", "sleep")
         self._unlocked = Notifier()
-        self._waiting_since_s = math.inf  # of a reader that has not entered since
+        self._waiting: set[float] = set()  # for each reader that asks for a turn, when its call began
         # Only the apply thread changes these:
         self._newest_index = index  # of all states so far
         self._is_locked = False
-        self._paused_s = 0.0
+        self._next_pause_s = 0.0
         self._apply_thread = 0
 
     # -------------------------------------------------------------------------------------------- the apply thread
@@ -77,7 +77,7 @@ class GuardedMachine:
         """Keep readers out of the state, which is whole at `index`. Returns False if the engine stopped meanwhile."""
         if index >= self._newest_index:
             self._newest_index = index
-            if self._waiting_since_s != math.inf and now_s() - max(self._waiting_since_s, self._paused_s) >= TURN_S:
+            if self._waiting and now_s() >= self._next_pause_s:
                 self._pause(index)
         return self._is_locked or self.lock_for_restore()
 
@@ -110,18 +110,30 @@ class GuardedMachine:
             self._unlocked.notify()
 
     def _pause(self, index: int) -> None:
+        began_s, readers = now_s(), set(self._waiting)
+        waited_s = began_s - min(readers, default=began_s)
+        if waited_s < TURN_S:
+            self._next_pause_s = began_s + TURN_S - waited_s
+            return
         self.unlock(index)
-        until_s = now_s() + MAX_PAUSE_S
-        while self._waiting_since_s != math.inf and now_s() < until_s:
+        until_s = began_s + min(max(waited_s, MIN_PAUSE_S), MAX_PAUSE_S)
+        while not readers.isdisjoint(self._waiting) and now_s() < until_s:
             self._sleep(POLL_S)
-        self._waiting_since_s = math.inf
-        self._paused_s = now_s()
+        self._waiting.difference_update(
+            readers
+        )  # a reader whose loop is blocked must not cause one pause after another
+        ended_s = now_s()
+        self._next_pause_s = ended_s + max(TURN_S, ended_s - began_s)
 
     # ----------------------------------------------------------------------------------------------------- readers
 
     def is_apply_thread(self) -> bool:
         """Whether the caller is one of the machine's own methods."""
         return thread_id() == self._apply_thread and not self._lifecycle.stopped
+
+    def is_changing_it(self) -> bool:
+        """Whether the caller is the machine's own `apply` or `restore`."""
+        return self._is_locked and self.is_apply_thread()
 
     def has_stopped(self) -> bool:
         """Whether the member has failed or is closed, so that the lock may never be released."""
@@ -135,20 +147,25 @@ class GuardedMachine:
         return self._applied.index
 
     def wait(self, index: int, since_s: float, limit_s: float) -> None:
-        """Wait until a reader of `index` should try again, for at most `limit_s`. It has waited from `since_s` on."""
+        """Wait until a reader of `index` should try again, for at most `limit_s`. It has waited from `since_s` on.
+
+        The reader calls `stop_waiting` after its last attempt.
+        """
         self._unlocked.wait_for(lambda: self._admits(index, since_s), min(limit_s, FAILURE_CHECK_S))
-        self._waiting_since_s = math.inf
 
     async def wait_async(self, index: int, since_s: float, limit_s: float) -> None:
         """Like `wait`, for asyncio."""
         await self._unlocked.wait_for_async(lambda: self._admits(index, since_s), min(limit_s, FAILURE_CHECK_S))
-        self._waiting_since_s = math.inf
+
+    def stop_waiting(self, since_s: float) -> None:
+        """The reader that has waited from `since_s` on needs no turn any more."""
+        self._waiting.discard(since_s)
 
     def _admits(self, index: int, since_s: float) -> bool:
-        """A reader that is not admitted asks for a turn. If two ask at once, either instant will do."""
+        """A reader that is not admitted asks for a turn."""
         if self.lock.admits(index):
             return True
-        self._waiting_since_s = min(self._waiting_since_s, since_s)
+        self._waiting.add(since_s)
         return False
 
 

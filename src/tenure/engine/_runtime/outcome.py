@@ -99,6 +99,8 @@ class Code(enum.IntEnum):
     REFUSED = 121
     SKIPPED = 122
     RAISED = 123
+    NO_ANSWER = 124
+    HUNG_TARGET = 125
     STORAGE_IO = 201
     STORAGE_FULL = 202
     STORAGE_CORRUPT = 203
@@ -243,6 +245,13 @@ class Outcomes:
                     f"the state machine raised an exception for the command at index {index}: no member applies it",
                     index=index,
                 )
+            case Code.NO_ANSWER if call is Call.WRITE:
+                return OutcomeUnknown(
+                    f"the state machine applied the command at index {index}, but its answer cannot be passed on: "
+                    "answer with None, a Refused, or less than 4 GiB of bytes"
+                )
+            case Code.HUNG_TARGET:
+                return ProposalRefused("the target's state machine hangs: choose another voter, or restart that one")
             case Code.NOT_LEADER:
                 return self._not_leader("this member does not lead", leader)
             case Code.NO_LEADER:

@@ -1,0 +1,60 @@
+"""`LeadershipWatch`: tells callbacks when a member gains and loses leadership, in order.
+
+The events thread reports each change, and a thread that registers a callback reports the present role. A lock for each
+callback keeps those two apart, so a callback gets True and False in turn, and never runs beside itself.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from tenure._process.mutex import new_mutex
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+__all__ = ["LeadershipWatch"]
+
+logger = logging.getLogger("tenure.engine")
+
+
+class Watcher:
+    """One callback, and what it was last told."""
+
+    def __init__(self, callback: Callable[[bool], object]) -> None:
+        self.callback = callback
+        self.lock = new_mutex()
+        self.leads = False
+
+
+class LeadershipWatch:
+    """`update` is for the events thread, `add` for any."""
+
+    def __init__(self) -> None:
+        self._leads = False
+        self._watchers: dict[Watcher, None] = {}  # in the order of registration
+
+    def add(self, callback: Callable[[bool], object]) -> Callable[[], None]:
+        """Register a callback, and call it if the member leads. Returns a function that unregisters it."""
+        watcher = Watcher(callback)
+        self._watchers[watcher] = None
+        self._report(watcher)
+        return lambda: self._watchers.pop(watcher, None)
+
+    def update(self, leads: bool) -> None:
+        """Report the member's role to the callbacks that do not know it yet."""
+        self._leads = leads
+        for watcher in list(self._watchers):
+            self._report(watcher)
+
+    def _report(self, watcher: Watcher) -> None:
+        with watcher.lock:
+            leads = self._leads
+            if watcher.leads == leads or watcher not in self._watchers:
+                return
+            watcher.leads = leads
+            try:
+                watcher.callback(leads)
+            except Exception:
+                logger.exception("a callback for changes of leadership raised an exception")

@@ -1,0 +1,118 @@
+"""The state on top of which a start applies the log, also if the machine is not a new object."""
+
+from __future__ import annotations
+
+import pytest
+from tests.harness.ports import free_addresses
+
+from tenure.coordinator import Coordinator
+from tenure.engine import NativeEngine
+from tenure.engine._directory import initial_state_file
+from tenure.engine._directory.recovery import recover
+from tenure.errors import CommandFailed, InvalidArgument, StorageError
+
+from .ledger import Ledger, PlainLedger
+
+REUSED = "another engine has used this"
+
+
+@pytest.fixture
+def address():
+    return free_addresses([1])[1]
+
+
+@pytest.fixture
+def start(tmp_path, address):
+    def member(machine, name="data", cluster="shop"):
+        members = {1: address}
+        return Coordinator(
+            NativeEngine(machine, directory=tmp_path / name, cluster_id=cluster, member_id=1, members=members)
+        )
+
+    return member
+
+
+def funded(cents=100, kind=Ledger):
+    ledger = kind()
+    ledger.accounts["ada"] = cents
+    return ledger
+
+
+def balance(shop):
+    return shop.read(lambda ledger: ledger.accounts["ada"])
+
+
+def pay_in(start, ledger, **how):
+    with start(ledger, **how) as shop:
+        shop.dispatch(b"add ada 5")
+        return balance(shop)
+
+
+def test_a_reused_machine_is_reset_to_its_initial_state(start, caplog):
+    ledger = funded()
+    assert [pay_in(start, ledger) for _ in range(3)] == [105, 110, 115]
+    with start(ledger) as shop:
+        with pytest.raises(CommandFailed):
+            shop.dispatch(b"break ada")
+        assert balance(shop) == 115, "a rollback returns to the same state"
+        shop.engine.take_snapshot()
+    assert pay_in(start, ledger) == 120
+    assert REUSED not in caplog.text
+
+
+def test_the_stored_initial_state_counts_and_an_equal_one_is_not_restored(start):
+    assert pay_in(start, funded()) == 105
+    same, other = funded(), funded(7)
+    assert (pay_in(start, same), same.restored) == (110, 0)
+    assert (pay_in(start, other), other.restored) == (115, 1)
+
+
+def test_a_directory_without_the_file_opens_as_before_and_reuse_is_reported(start, tmp_path, caplog):
+    pay_in(start, funded())
+    (path := tmp_path / "data" / initial_state_file.FILE_NAME).unlink()
+    ledger = funded(200)
+    assert pay_in(start, ledger) == 210
+    assert REUSED not in caplog.text
+    pay_in(start, ledger)
+    assert REUSED in caplog.text
+    assert not path.exists()
+
+
+def test_the_state_of_a_used_machine_is_not_stored_as_initial(start, caplog):
+    pay_in(start, ledger := funded())
+    pay_in(start, ledger, name="other")
+    assert REUSED in caplog.text
+    assert pay_in(start, funded(), name="other") == 110
+
+
+def test_reusing_a_machine_without_snapshots_is_reported(start, caplog):
+    pay_in(start, ledger := funded(kind=PlainLedger))
+    assert REUSED not in caplog.text
+    pay_in(start, ledger)
+    assert "cannot be reset without snapshot and restore" in caplog.text
+
+
+def test_recovery_keeps_the_initial_state(start, tmp_path, address):
+    pay_in(start, ledger := funded())
+    made = recover(tmp_path / "data", 1, address)
+    assert pay_in(start, ledger, cluster=made.cluster_id) == 110
+
+
+def test_a_damaged_file_or_a_failing_restore_refuses_the_start(start, tmp_path):
+    pay_in(start, funded())
+    amnesiac = funded(7)
+    amnesiac.restore = lambda pieces: 1 / 0
+    with pytest.raises(InvalidArgument, match="initial-state: ZeroDivisionError"):
+        start(amnesiac)
+    path = tmp_path / "data" / initial_state_file.FILE_NAME
+    path.write_bytes(path.read_bytes().replace(b"100", b"900"))
+    with pytest.raises(StorageError, match="is damaged: delete it"):
+        start(funded())
+    path.unlink()
+    assert pay_in(start, funded()) == 110
+
+
+@pytest.mark.parametrize("pieces", [[], [b""], [b"a", b"", bytes(70_000)]])
+def test_the_file_returns_the_pieces_as_they_were(tmp_path, pieces):
+    initial_state_file.write(tmp_path, pieces, sync=False)
+    assert initial_state_file.read(tmp_path) == pieces
