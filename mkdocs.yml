@@ -99,6 +99,7 @@ nav:
           - reference/simulator.md
           - reference/django.md
           - reference/endpoints.md
+          - reference/replicated.md
           - reference/coordinator.md
           - reference/engine.md
       - settings.md

@@ -9,11 +9,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 from urllib.parse import unquote
 
-from bank import Bank
+from bank import Bank, Declined
 
-from tenure.coordinator import Coordinator
-from tenure.engine import NativeEngine
 from tenure.errors import OutcomeUnknown, Refused, TenureError
+from tenure.replicated import Replicated
 
 MAX_BODY_BYTES = 4096
 MAX_CENTS = 10**12
@@ -21,7 +20,7 @@ MAX_CENTS = 10**12
 Reply = tuple[HTTPStatus, dict[str, Any]]
 
 
-def get(bank: Coordinator, path: str) -> Reply:
+def get(bank: Replicated[Bank], path: str) -> Reply:
     """Answer from this member's memory. `read` makes that safe, and returns the function's result."""
     if path == "/accounts":
         return HTTPStatus.OK, bank.read(lambda state: dict(state.balances))
@@ -30,8 +29,8 @@ def get(bank: Coordinator, path: str) -> Reply:
     return (HTTPStatus.NOT_FOUND, {"error": "no such account"}) if cents is None else (HTTPStatus.OK, {"cents": cents})
 
 
-def post(bank: Coordinator, path: str, body: bytes) -> Reply:
-    """Check the request, since a command that raises in the machine costs a rollback. Then replicate it."""
+def post(bank: Replicated[Bank], path: str, body: bytes) -> Reply:
+    """Check the request, since a command that raises an exception costs a rollback. Then replicate it."""
     fields = {"/deposits": ["payee"], "/transfers": ["payer", "payee"]}.get(path)
     if fields is None:
         return HTTPStatus.NOT_FOUND, {"error": "post to /deposits or /transfers"}
@@ -42,14 +41,15 @@ def post(bank: Coordinator, path: str, body: bytes) -> Reply:
         return HTTPStatus.BAD_REQUEST, {"error": f"send a JSON object with {', '.join(fields)} and cents"}
     if type(cents) is not int or not 0 < cents <= MAX_CENTS or not all(type(name) is str for name in names.values()):
         return HTTPStatus.BAD_REQUEST, {"error": f"names are texts, and cents a whole number from 1 to {MAX_CENTS}"}
-    result = bank.dispatch(json.dumps([names.get("payer"), names["payee"], cents]).encode())
-    return HTTPStatus.OK, {"cents": int(result.value or 0)}
+    if "payer" in names:
+        return HTTPStatus.OK, {"cents": bank.call(Bank.transfer, names["payer"], names["payee"], cents)}
+    return HTTPStatus.OK, {"cents": bank.call(Bank.deposit, names["payee"], cents)}
 
 
 class Handler(BaseHTTPRequestHandler):
     """Turns requests into calls, and tenure's errors into statuses."""
 
-    bank: Coordinator
+    bank: Replicated[Bank]
     timeout = 10
 
     def do_GET(self) -> None:
@@ -67,9 +67,10 @@ class Handler(BaseHTTPRequestHandler):
             return
         try:
             self._reply(*post(self.bank, self.path, self.rfile.read(int(size))))
-        except Refused as error:  # the machine's own refusals are of this very class; tenure's are subclasses
-            status = HTTPStatus.CONFLICT if type(error) is Refused else HTTPStatus.SERVICE_UNAVAILABLE
-            self._reply(status, {"error": str(error)})
+        except Declined as error:
+            self._reply(HTTPStatus.CONFLICT, {"error": str(error)})
+        except Refused as error:
+            self._reply(HTTPStatus.SERVICE_UNAVAILABLE, {"error": str(error)})
         except OutcomeUnknown as error:
             self._reply(HTTPStatus.GATEWAY_TIMEOUT, {"error": str(error)})
 
@@ -92,10 +93,9 @@ def main() -> None:
     given = parser.parse_args()
     members = dict(enumerate(given.members, 1))
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    engine = NativeEngine(Bank(), directory=given.directory, cluster_id="bank", member_id=given.id, members=members)
     with (
         contextlib.suppress(KeyboardInterrupt),
-        Coordinator(engine) as Handler.bank,
+        Replicated(Bank, given.directory, cluster="bank", member_id=given.id, members=members) as Handler.bank,
         ThreadingHTTPServer(("127.0.0.1", given.http), Handler) as server,
     ):
         server.serve_forever()

@@ -183,6 +183,20 @@ class CommandFailed(Refused):
         self.index = index
 
 
+class CommandUnavailable(Refused):
+    """Some members run a version of the replicated class that lacks this command. Nothing was submitted.
+
+    Finish the upgrade of `members`, or remove those that are gone for good. Then repeat the call.
+    """
+
+    code = "command_unavailable"
+    retryable = True
+
+    def __init__(self, message: str = "", /, *, members: tuple[int, ...] = ()) -> None:
+        super().__init__(message, members=members)
+        self.members = members
+
+
 class CredentialsError(InvalidArgument):
     """A secret, certificate, key or token cannot be used.
 

@@ -17,6 +17,9 @@ from tenure._store.machine import KeyValueMachine
 from tenure.config import UnsafeConfigWarning
 from tenure.engine import NativeEngine, State
 from tenure.errors import TenureError
+from tenure.replicated import Replicated
+from tenure.replicated._commands import commands_of
+from tenure.replicated._machine import ReplicatedMachine
 from tenure.store import Store
 
 if TYPE_CHECKING:
@@ -84,7 +87,8 @@ class LocalCluster(tenure.testing.Cluster, Cluster):
         """The arguments replace those of the cluster, for this start."""
         assert id not in self.running(), f"member {id} is already running"
         machine = engine_arguments.pop("state_machine", None)
-        self.machines[id] = machine = self.machine() if machine is None else machine
+        machine = self.machine() if machine is None else machine
+        self.machines[id] = machine = ReplicatedMachine(machine) if commands_of(type(machine)) else machine
         usual = {
             "directory": self.directory / str(id),
             "cluster_id": CLUSTER_ID,
@@ -97,6 +101,8 @@ class LocalCluster(tenure.testing.Cluster, Cluster):
         self.engines[id] = engine = NativeEngine(machine, **usual | self._engine_arguments | engine_arguments)
         if isinstance(machine, KeyValueMachine):
             self.stores[id] = Store(engine)
+        elif isinstance(machine, ReplicatedMachine):
+            self.replicas[id] = Replicated._over(engine)
         return engine
 
     def kill(self, id: int) -> None:

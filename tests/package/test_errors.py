@@ -27,6 +27,7 @@ STABLE = {
     "credentials": False,
     "tls_unavailable": False,
     "command_failed": False,
+    "command_unavailable": True,
     "change_in_progress": True,
     "would_lose_quorum": False,
     "unknown_member": False,

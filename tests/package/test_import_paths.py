@@ -37,6 +37,7 @@ PUBLIC = {
     "tenure.keeper",
     "tenure.machine",
     "tenure.prometheus",
+    "tenure.replicated",
     "tenure.sim",
     "tenure.sim.founding",
     "tenure.sim.guards",

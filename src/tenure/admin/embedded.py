@@ -46,7 +46,8 @@ def coordinators_of(source: object) -> tuple[Coordinator, ...]:
     else:
         found = ()
     if not found or not all(isinstance(one, Coordinator) for one in found):
-        raise refuse("store", f"a {type(source).__name__} is no store or coordinator; wrap an engine in a Coordinator")
+        remedy = "pass its `coordinator`" if hasattr(source, "coordinator") else "wrap an engine in a Coordinator"
+        raise refuse("store", f"a {type(source).__name__} is no store or coordinator; {remedy}")
     if len(found) > 1 and tuple(one.engine for one in found) != getattr(found[0].engine, "groups", None):
         raise refuse("store", "its groups are not those of one engine, in their order: pass the coordinator of each")
     return found

@@ -122,8 +122,11 @@ class MachineViolation:
         return f"{self.at_ns / 1e6:.3f} ms: {self.what}{where}: {self.detail}"
 
 
-def state_of(value: object, depth: int = 0) -> object:
-    """Return a canonical form that ignores the order of sets and dicts. Raises TypeError if there is none."""
+def state_of(value: object, depth: int = 0, other: Callable[[object], object] | None = None) -> object:
+    """Return a canonical form that ignores the order of sets and dicts.
+
+    `other` converts the values that have no fields. Without it, such a value raises TypeError.
+    """
     if value is None or isinstance(value, bool | int | float | str | bytes):
         return value
     if depth > MAX_DEPTH:
@@ -131,16 +134,18 @@ def state_of(value: object, depth: int = 0) -> object:
     if isinstance(value, bytearray):
         return bytes(value)
     if isinstance(value, list | tuple | collections.deque):
-        return [type(value).__name__, *(state_of(one, depth + 1) for one in value)]
+        return [type(value).__name__, *(state_of(one, depth + 1, other) for one in value)]
     if isinstance(value, set | frozenset):
-        return ["set", *sorted((state_of(one, depth + 1) for one in value), key=repr)]
+        return ["set", *sorted((state_of(one, depth + 1, other) for one in value), key=repr)]
     if isinstance(value, dict):
-        pairs = [[state_of(key, depth + 1), state_of(one, depth + 1)] for key, one in value.items()]
+        pairs = [[state_of(key, depth + 1, other), state_of(one, depth + 1, other)] for key, one in value.items()]
         return ["dict", *sorted(pairs, key=lambda pair: repr(pair[0]))]
     fields = getattr(value, "__dict__", None)
     if fields is None or callable(value):
+        if other is not None:
+            return other(value)
         raise TypeError(f"no way to compare a {type(value).__name__}: give the machine a method state_hash")
-    return [type(value).__name__, state_of(fields, depth + 1)]
+    return [type(value).__name__, state_of(fields, depth + 1, other)]
 
 
 def can_be_asked(method: Any) -> bool:

@@ -21,15 +21,16 @@ from tenure.engine import NativeEngine, State
 from tenure.engine._directory.names import directory_named, holds_member
 from tenure.engine._network.ports import reserved_ports
 from tenure.errors import InvalidArgument, Timeout
+from tenure.replicated import Replicated
+from tenure.replicated._commands import commands_of
+from tenure.replicated._machine import ReplicatedMachine
 from tenure.store import Store
 
 if TYPE_CHECKING:
     import os
     from collections.abc import Callable, Mapping
 
-    from tenure._core.state_machine import NativeMachine
     from tenure.config import Config, Duration
-    from tenure.machine import StateMachine
 
 __all__ = ["Cluster"]
 
@@ -45,13 +46,14 @@ class Cluster:
         addresses: where the members reach each other, by id.
         engines: the running members, by id.
         stores: each running member's key-value store, by id.
+        replicas: each running member's `Replicated`, by id, if `machine` is a class with commands.
     """
 
     def __init__(
         self,
         size: int = 3,
         *,
-        machine: Callable[[], StateMachine | NativeMachine] = KeyValueMachine,
+        machine: Callable[[], object] = KeyValueMachine,
         directory: str | os.PathLike[str] | None = None,
         config: Config | None = None,
         redis: bool = False,
@@ -61,7 +63,8 @@ class Cluster:
 
         Args:
             size: the number of members.
-            machine: creates each member's state machine, available as `engines[id].state_machine`.
+            machine: creates each member's state machine, available as `engines[id].state_machine`. It may also be a
+                class for `Replicated`, available as `replicas[id]`.
             directory: the parent of the members' data directories. None: a temporary one that `close` removes.
             config: the settings of every member.
             redis: whether to serve Redis clients and `tenure.connect`, at `engines[id].redis_address`.
@@ -82,6 +85,7 @@ class Cluster:
         self.addresses: Mapping[int, str] = {}
         self.engines: dict[int, NativeEngine] = {}
         self.stores: dict[int, Store] = {}
+        self.replicas: dict[int, Replicated[Any]] = {}
         try:
             self._open(size)
             self._found()
@@ -113,19 +117,21 @@ class Cluster:
             time.sleep(POLL_S)
         self.wait_for_leader()
 
-    def start(self, id: int) -> NativeEngine:
+    def start(self, id: int, *, machine: Callable[[], object] | None = None) -> NativeEngine:
         """Start a member, or restart a stopped one from its data directory, and return its engine.
 
         Args:
             id: the member's id, from 1 to the cluster's size.
+            machine: replaces the cluster's for this start, as in an upgrade.
 
         Raises:
             InvalidArgument: the member is already running.
         """
         if id in self.engines:
             raise InvalidArgument(f"id: member {id} is already running", field="id")
+        made: Any = (self._machine if machine is None else machine)()
         engine = NativeEngine(
-            self._machine(),
+            ReplicatedMachine(made) if commands_of(type(made)) else made,
             directory=self.directory / str(id),
             cluster_id="test",
             member_id=id,
@@ -137,6 +143,8 @@ class Cluster:
         self.engines[id] = engine
         if isinstance(engine.state_machine, KeyValueMachine):
             self.stores[id] = Store(engine)
+        elif isinstance(engine.state_machine, ReplicatedMachine):
+            self.replicas[id] = Replicated._over(engine)
         return engine
 
     def stop(self, id: int, *, graceful: bool = True) -> None:
@@ -151,6 +159,7 @@ class Cluster:
         """
         engine = self.engines.pop(id)
         self.stores.pop(id, None)
+        self.replicas.pop(id, None)
         engine.close(graceful=graceful)
 
     def wait_for_leader(self, *, timeout: Duration | None = None) -> int:

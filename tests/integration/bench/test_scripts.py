@@ -40,6 +40,7 @@ ENDS = {
     "machine_read": r"ratio +\d",
     "memory": r"bytes, process +\d",
     "postgresql": r"megabytes during 300 writes: \d",
+    "replicated": r"64 callers: dispatch +[1-9]",
     "resp": r"lease hits [1-9]",
     "segments": r"60 KiB +\d",
     "signed_reads": r"GetItem a second: [1-9]",

@@ -178,6 +178,24 @@ def test_fastapi_restarts_one_by_one_without_a_failed_request(recipe):
     assert {ask(port, "/visits/home")[1] for port in ports} == {str(len(counted))}
 
 
+@pytest.mark.parametrize("recipe", [DOCUMENT], indirect=True)
+def test_fastapi_serves_a_replicated_class_with_one_worker_for_each_member(recipe):
+    pytest.importorskip("fastapi", reason="no build for this interpreter")
+    cooked = recipe("Your own class in FastAPI")
+    cooked.environment["TENURE_CALL_TIMEOUT_S"] = str(HANG_S)
+    cooked.write_files()
+    ports = [int(re.search(r"--port (\d+)", command)[1]) for command in cooked.commands]
+    running = [cooked.start(command) for command in cooked.commands]
+    for port in ports:
+        wait_until(lambda port=port: answers(port, "/seats/1"), f"an answer from {port}")
+    assert ask(ports[0], "/seats/1?guest=ann", "PUT")[0] == 200
+    assert running[0].stop() in (0, -signal.SIGTERM), cooked.logs()
+    assert ask(ports[1], "/seats/1?guest=bob", "PUT") == (409, '{"detail":"seat 1 is taken"}')
+    assert ask(ports[2], "/seats/1") == (200, '"ann"')
+    cooked.start(cooked.commands[0].replace(" &", " --workers 2"))
+    wait_until(lambda: 'see "Deploying" in docs/engine.md' in cooked.logs(), "the second worker is refused")
+
+
 def test_flask_keeps_the_store_across_a_reload(recipe):
     pytest.importorskip("flask", reason="no build for this interpreter")
     cooked = recipe("Flask")

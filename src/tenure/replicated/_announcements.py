@@ -1,0 +1,160 @@
+"""`Announcements`: tells the group this member's commands, and checks a call against those of all members.
+
+A member that lacks a committed command stops. So the caller checks before it proposes. A member counts from its first
+announcement until it is removed, also while it is down.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import threading
+import time
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+from tenure._process.waiting import Notifier
+from tenure.config import refuse
+from tenure.engine._membership.status import named
+from tenure.errors import Closed, CommandUnavailable, OutcomeUnknown, TenureError, Timeout
+from tenure.replicated._commands import mismatch, name_in
+
+if TYPE_CHECKING:
+    from tenure.engine.native import NativeEngine
+    from tenure.replicated._machine import Announced, ReplicatedMachine
+
+__all__ = ["Announcements", "Shape"]
+
+logger = logging.getLogger("tenure.replicated")
+
+Shape: TypeAlias = tuple[Any, ...]  # the method, the number of positional arguments, and each keyword
+
+PAUSE_S = 0.02
+PEERS_WAIT_S = 2.0  # for running members that start together with this one
+MAX_SHAPES = 4096
+
+
+class Announcements:
+    """Any thread. It has a thread of its own until this member has announced itself.
+
+    Attributes:
+        is_ready: this member's state has its announcement, and so all initial values.
+    """
+
+    def __init__(self, engine: NativeEngine, machine: ReplicatedMachine) -> None:
+        self._engine = engine
+        self._machine = machine
+        self._ended = Notifier()
+        self._error: TenureError | None = None
+        self._allowed: tuple[object, dict[Shape, str]] = (None, {})  # for one value of `machine.announced`
+        self.is_ready = False
+        threading.Thread(target=self._run, name="tenure-announce", daemon=True).start()
+
+    # ------------------------------------------------------------------------------------------------- this member
+
+    def _run(self) -> None:
+        try:
+            while not self._announce():
+                time.sleep(PAUSE_S)
+            self._wait_for_peers()
+            self.is_ready = True
+        except TenureError as error:
+            if not isinstance(error, Closed):
+                logger.error("member %d cannot announce its commands: %s", self._engine.member_id, error)
+            self._error = error
+        self._ended.notify()
+
+    def _announce(self) -> bool:
+        engine = self._engine
+        try:
+            engine.linearizable_read()
+            member_id = engine.member_id  # a member that has lost its disk has a new id by now
+            engine.propose(self._machine.announcement(member_id), repeatable=True)
+        except TenureError as error:
+            if error.retryable or isinstance(error, OutcomeUnknown):
+                return False
+            raise
+        return member_id == engine.member_id
+
+    def _wait_for_peers(self) -> None:
+        until = time.monotonic() + PEERS_WAIT_S
+        with contextlib.suppress(Timeout):
+            while time.monotonic() < until and any(
+                peer.connected and peer.id not in self._machine.announced for peer in self._engine.peers()
+            ):
+                time.sleep(PAUSE_S / 4)
+
+    def wait(self, limit_s: float) -> None:
+        """Wait until `is_ready`."""
+        self._engine._calls.check()
+        self._ended.wait_for(self._has_ended, limit_s)
+        self._check_ready()
+
+    async def wait_async(self, limit_s: float) -> None:
+        """Like `wait`, for asyncio."""
+        self._engine._calls.check()
+        await self._ended.wait_for_async(self._has_ended, limit_s)
+        self._check_ready()
+
+    def _has_ended(self) -> bool:
+        return self.is_ready or self._error is not None
+
+    def _check_ready(self) -> None:
+        if self._error is not None:
+            raise self._error.with_traceback(None)
+        if not self.is_ready:
+            raise Timeout(
+                f"this member has not caught up with a leader since it started{self._engine._calls.diagnosis()}"
+            )
+
+    # ------------------------------------------------------------------------------------------------------- calls
+
+    def allowed(self, shape: Shape) -> str | None:
+        """Return the command's name if `check` has accepted such a call, and no member has announced itself since."""
+        announced, names = self._allowed
+        try:
+            return names.get(shape) if announced is self._machine.announced else None
+        except TypeError:  # no method is unhashable
+            return None
+
+    def name_of(self, shape: Shape) -> str:
+        """Return the command's name. Raises `InvalidArgument` if this member's class does not accept the call."""
+        method, positional, *keywords = shape
+        cls = type(self._machine.owner)
+        name = name_in(cls, method)
+        if name is None or name not in self._machine.commands:
+            raise refuse(
+                "method",
+                f"{method!r} is not a command of {cls.__name__}: pass {cls.__name__}.name, marked with @command",
+            )
+        if (why := mismatch(self._machine.commands[name], positional, keywords)) is not None:
+            raise refuse("args", f"{cls.__name__}.{name}: {why}")
+        return name
+
+    def current(self, _: object) -> Announced:
+        """A function for `Coordinator.read`. Outside a read, a rollback may show announcements of long ago."""
+        return self._machine.announced
+
+    def check(self, name: str, shape: Shape, announced: Announced) -> None:
+        """Raise `CommandUnavailable` unless all members accept the call, given the result of `current`."""
+        if ids := lacking(announced, name, shape):
+            membership = self._engine.configuration()
+            if ids := tuple(id for id in ids if membership.member(id) is not None):
+                raise CommandUnavailable(
+                    f"the command {name} is missing on {named(ids)}, or takes other arguments there: "
+                    "start the same version there, or remove a member that is gone for good",
+                    members=ids,
+                )
+        allowed = self._allowed
+        if allowed[0] is not announced or len(allowed[1]) >= MAX_SHAPES:
+            allowed = self._allowed = (announced, {})
+        allowed[1][shape] = name
+
+
+def lacking(announced: Announced, name: str, shape: Shape) -> tuple[int, ...]:
+    """Return the ids of the members whose class does not accept a call."""
+    _, positional, *keywords = shape
+    return tuple(
+        id
+        for id, commands in sorted(announced.items())
+        if name not in commands or mismatch(commands[name], positional, keywords) is not None
+    )

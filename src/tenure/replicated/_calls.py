@@ -1,0 +1,162 @@
+"""`Calls`: sends a call until the table of answers has decided it, for threads and for asyncio.
+
+The engine repeats a request across failovers, and does not say whether it did. A command that is rolled back leaves no
+answer in the table, so another copy of it may still succeed. `CommandFailed` is therefore believed only once a CANCEL
+has taken the request's place in the table.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import time
+from typing import TYPE_CHECKING, Any, cast
+
+from tenure.errors import CommandFailed, OutcomeUnknown, TenureError
+from tenure.replicated._announcements import Announcements
+from tenure.replicated._machine import CALL, CANCEL, CANCELLED, HEAD, encode_call, result_of
+
+if TYPE_CHECKING:
+    from tenure.coordinator.coordinator import Coordinator
+    from tenure.engine.native import NativeEngine
+    from tenure.engine.protocol import ProposalResult
+    from tenure.replicated._announcements import Shape
+    from tenure.replicated._machine import ReplicatedMachine
+
+__all__ = ["Calls"]
+
+PAUSE_S = 0.01
+
+
+class Attempts:
+    """The decisions about a request whose first proposal has failed.
+
+    Attributes:
+        request: what to propose next.
+    """
+
+    def __init__(self, request: bytes, deadline_s: float, error: TenureError) -> None:
+        if not isinstance(error, OutcomeUnknown | CommandFailed):
+            raise error  # no copy has run, or can
+        self.request = request
+        self._deadline_s = deadline_s
+        self._failure: CommandFailed | None = None
+        self.failed(error)
+
+    @property
+    def left_s(self) -> float:
+        return self._deadline_s - time.monotonic()
+
+    def failed(self, error: TenureError) -> None:
+        """Raise `OutcomeUnknown` unless another attempt may help."""
+        if isinstance(error, CommandFailed):
+            self._failure, self.request = error, bytes([CANCEL]) + self.request[1 : HEAD.size]
+        elif self.left_s <= PAUSE_S or not (error.retryable or isinstance(error, OutcomeUnknown)):
+            if isinstance(error, OutcomeUnknown) and self._failure is None:
+                raise error
+            reason = self._failure or error
+            raise OutcomeUnknown(
+                f"a copy of the call may take effect, although another ended with: {reason}"
+            ) from error
+
+    def result(self, answer: bytes) -> Any:
+        """Interpret the table's answer."""
+        if self._failure is not None and answer == CANCELLED:
+            raise self._failure
+        return result_of(answer)
+
+
+class Calls:
+    """The calls of one member. Any thread or event loop."""
+
+    def __init__(self, coordinator: Coordinator) -> None:
+        self._engine = engine = cast("NativeEngine", coordinator.engine)
+        self._applied = engine._core.applied
+        self._coordinator = coordinator
+        self._is_in_command = engine._guarded_machine.is_changing_it
+        self._free: list[tuple[int, int]] = []  # slots that no call uses, each with its last number
+        self.announcements = Announcements(engine, cast("ReplicatedMachine", engine.state_machine))
+
+    def call(self, method: Any, args: tuple[Any, ...], kwargs: dict[str, Any], limit_s: float) -> Any:
+        """See `Replicated.call`."""
+        self._check_caller()
+        deadline_s = time.monotonic() + limit_s
+        shape = (method, len(args), *kwargs)
+        if (name := self.announcements.allowed(shape)) is None:
+            name = self._check(shape, deadline_s)
+            limit_s = deadline_s - time.monotonic()
+        call = encode_call(name, args, kwargs)
+        slot, number = self._take_slot()
+        request = HEAD.pack(CALL, slot, number, self._applied.index) + call
+        try:
+            proposed = self._engine.propose(request, timeout=limit_s, repeatable=True)
+        except TenureError as error:
+            return self._repeat(Attempts(request, deadline_s, error))
+        finally:
+            self._free.append((slot, number))
+        return result_of(proposed.value or b"")
+
+    async def call_async(self, method: Any, args: tuple[Any, ...], kwargs: dict[str, Any], limit_s: float) -> Any:
+        """See `AsyncReplicated.call`."""
+        self._check_caller()
+        deadline_s = time.monotonic() + limit_s
+        shape = (method, len(args), *kwargs)
+        if (name := self.announcements.allowed(shape)) is None:
+            name = await self._check_async(shape, deadline_s)
+            limit_s = deadline_s - time.monotonic()
+        call = encode_call(name, args, kwargs)
+        slot, number = self._take_slot()
+        request = HEAD.pack(CALL, slot, number, self._applied.index) + call
+        try:
+            proposed = await self._engine.aio.propose(request, timeout=limit_s, repeatable=True)
+        except TenureError as error:
+            return await self._repeat_async(Attempts(request, deadline_s, error))
+        finally:
+            self._free.append((slot, number))
+        return result_of(proposed.value or b"")
+
+    def _check_caller(self) -> None:
+        self._coordinator._check_may_wait("call")
+        if self._is_in_command():  # not a `Refused`, which would count as the command's answer
+            raise RuntimeError("a command cannot wait for another one: call the method itself, as self.name(...)")
+
+    def _take_slot(self) -> tuple[int, int]:
+        try:
+            slot, number = self._free.pop()
+        except IndexError:
+            return secrets.randbits(64), 1
+        return slot, number + 1
+
+    def _check(self, shape: Shape, deadline_s: float) -> str:
+        name = self.announcements.name_of(shape)
+        self.announcements.wait(deadline_s - time.monotonic())
+        announced = self._coordinator.read(self.announcements.current, timeout=deadline_s - time.monotonic())
+        self.announcements.check(name, shape, announced)
+        return name
+
+    async def _check_async(self, shape: Shape, deadline_s: float) -> str:
+        name = self.announcements.name_of(shape)
+        await self.announcements.wait_async(deadline_s - time.monotonic())
+        announced = await self._coordinator.aio.read(self.announcements.current, timeout=deadline_s - time.monotonic())
+        self.announcements.check(name, shape, announced)
+        return name
+
+    def _repeat(self, attempts: Attempts) -> Any:
+        proposed: ProposalResult | None = None
+        while proposed is None:
+            try:
+                proposed = self._engine.propose(attempts.request, timeout=attempts.left_s, repeatable=True)
+            except TenureError as error:
+                attempts.failed(error)
+                time.sleep(PAUSE_S)
+        return attempts.result(proposed.value or b"")
+
+    async def _repeat_async(self, attempts: Attempts) -> Any:
+        proposed: ProposalResult | None = None
+        while proposed is None:
+            try:
+                proposed = await self._engine.aio.propose(attempts.request, timeout=attempts.left_s, repeatable=True)
+            except TenureError as error:
+                attempts.failed(error)
+                await asyncio.sleep(PAUSE_S)
+        return attempts.result(proposed.value or b"")

@@ -1,0 +1,284 @@
+"""`Replicated` and `AsyncReplicated`: a member whose state machine is an ordinary Python object."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import copy
+import time
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Self, TypeVar
+
+from tenure._configuration.members import member_of
+from tenure._configuration.values import Directory, SettingsFile, location_of
+from tenure._docstrings import complete_docstrings
+from tenure.config import as_seconds, checked_config, refuse
+from tenure.coordinator.coordinator import Coordinator
+from tenure.engine._arguments import MemberArguments
+from tenure.engine._opening import open_engine
+from tenure.replicated._calls import Calls
+from tenure.replicated._machine import ReplicatedMachine
+
+if TYPE_CHECKING:
+    import os
+    import uuid
+    from collections.abc import Callable, Mapping
+
+    from tenure.config import Config, Duration
+    from tenure.engine.native import NativeEngine
+
+__all__ = ["AsyncReplicated", "Replicated"]
+
+State = TypeVar("State")
+Result = TypeVar("Result")
+Arguments = ParamSpec("Arguments")
+
+
+class Replicated(Generic[State]):
+    """One member of a group that replicates an object of your class. Any thread may use it.
+
+    Attributes:
+        engine: the member, for its status and for changes of membership.
+        coordinator: the coordinator over the engine, for example for `on_leadership_change`.
+    """
+
+    def __init__(
+        self,
+        cls: Callable[[], State],
+        directory: str | os.PathLike[str] | None = None,
+        *,
+        cluster: str | uuid.UUID | None = None,
+        member_id: int | None = None,
+        members: Mapping[int, str] | None = None,
+        listen: str | None = None,
+        admin: str | Mapping[int, str] | None = None,
+        admin_token: str | None = None,
+        config: Config | None = None,
+        shared: bool = False,
+    ) -> None:
+        """Start a member. It returns before a leader is known; calls and reads wait for one.
+
+        Args:
+            cls: your class, or a function that returns a new object of it. All its attributes are replicated by pickle.
+            directory: the directory of this member, or its settings file, "*.toml". None: the variable `TENURE_URL`.
+                Variables supply the other arguments as for `tenure.open`.
+            cluster: the cluster's name, the same for all members.
+            member_id: the id of this member; None: 1.
+            members: the address of every member by id, this one included, as "host:port". None: a group of one.
+            listen: the address to listen on, such as "0.0.0.0:7101"; None: the one in `members`.
+            admin: the address of the admin page, /metrics and /health, or that of every member by id.
+            admin_token: the token that operators need to change the group.
+            config: the settings of this member.
+            shared: must be False, since the object lives in one process.
+
+        Raises:
+            InvalidArgument: an argument has no valid value, or the class cannot be replicated.
+            DirectoryLocked: the directory is open already, for example in another worker of the server.
+            StorageError: the directory cannot be used, and nothing in it was changed.
+            AddressUnavailable: the member cannot listen on an address.
+        """
+        if shared:
+            raise refuse(
+                "shared",
+                "other processes cannot reach the object in this one's memory: run one process for each member "
+                '(see "Deploying" in docs/engine.md)',
+            )
+        checked_config(config)
+        location = location_of(directory)
+        if not isinstance(location, Directory | SettingsFile):
+            raise refuse(
+                "directory",
+                "a URL names a key-value store, in members, PostgreSQL or memory, and those cannot run your class: "
+                "give this member a directory or a settings file",
+            )
+        given = MemberArguments(
+            cluster=cluster,
+            member_id=member_id,
+            members=members,
+            listen=listen,
+            admin=admin,
+            admin_token=admin_token,
+            config=config,
+        )
+        path, given = member_of(location, given)
+        if not callable(cls):
+            raise refuse("cls", f"pass the class {type(cls).__name__}, not an object: the log decides the state")
+        machine = ReplicatedMachine(cls())
+        check_size(machine, checked_config(given.config))
+        engine = open_engine(path, given, machine=machine)
+        try:
+            self._attach(engine)
+            if given.admin is not None:
+                from tenure.admin.embedded import start_admin
+
+                self._endpoint.enter_context(start_admin(engine, self.coordinator, given))
+        except BaseException:
+            engine.close(graceful=False)
+            raise
+
+    @classmethod
+    def _over(cls, engine: NativeEngine) -> Self:
+        """Wrap an engine whose machine is a `ReplicatedMachine`."""
+        made = cls.__new__(cls)
+        made._attach(engine)
+        return made
+
+    def _attach(self, engine: NativeEngine) -> None:
+        self.engine = engine
+        self.coordinator = Coordinator(engine)
+        self._endpoint = contextlib.ExitStack()
+        self._calls = Calls(self.coordinator)
+        self._limit_s = engine.config.call_timeout_s
+
+    def call(
+        self,
+        method: Callable[Concatenate[State, Arguments], Result],
+        /,
+        *args: Arguments.args,
+        **kwargs: Arguments.kwargs,
+    ) -> Result:
+        """Run a command on every member, and return its result once this member has run it.
+
+        The call takes effect at most once. It is repeated across failovers until its timeout, which is
+        `Config.call_timeout_s` unless `with_timeout` gives another. Arguments and the result are copies.
+
+        Args:
+            method: a method that is marked with `command`, such as `Stock.take`.
+            *args: its arguments, without `self`.
+            **kwargs: its keyword arguments.
+
+        Raises:
+            Refused: the command raised this error, which keeps its class.
+            CommandFailed: the command raised another exception, or its result cannot be pickled. It was rolled back.
+            CommandUnavailable: some members run a version without this command; the error names them.
+            InvalidArgument: the arguments do not suit the method, cannot be pickled, or are too large.
+            Timeout: no leader took the call in time; it never takes effect.
+            OutcomeUnknown: no answer came in time; the call may have taken effect, or may still do so.
+        """
+        result: Result = self._calls.call(method, args, kwargs, self._limit_s)
+        return result
+
+    def read(
+        self, function: Callable[[State], Result], *, timeout: Duration | None = None, max_age: Duration | None = None
+    ) -> Result:
+        """Return `function(state)` for the object itself, between two commands. The result is linearizable.
+
+        See `Coordinator.read`.
+        """
+        if not self._calls.announcements.is_ready:
+            deadline_s = self._deadline_s(timeout)
+            self._calls.announcements.wait(deadline_s - time.monotonic())
+            timeout = deadline_s - time.monotonic()
+        elif self._limit_s == self.engine.config.call_timeout_s and type(self).read is Replicated.read:
+            vars(self)["read"] = self.coordinator.read  # under a lease, that is one compiled call
+        return self.coordinator.read(function, timeout=self._limit_s if timeout is None else timeout, max_age=max_age)
+
+    def _deadline_s(self, timeout: Duration | None) -> float:
+        return time.monotonic() + (self._limit_s if timeout is None else as_seconds("timeout", timeout))
+
+    def with_timeout(self, timeout: Duration) -> Self:
+        """Return a view of this member whose calls and reads have another timeout. Closing it closes the member.
+
+        Args:
+            timeout: seconds for each call, with all its repetitions; `math.inf`: no limit.
+        """
+        view = copy.copy(self)
+        vars(view).pop("read", None)
+        view._limit_s = as_seconds("timeout", timeout)
+        return view
+
+    @property
+    def aio(self) -> AsyncReplicated[State]:
+        """`call`, `read` and `close` for asyncio."""
+        return AsyncReplicated(self)
+
+    def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:
+        """Stop the member and its admin endpoint. A second call does nothing.
+
+        See `Coordinator.close`.
+        """
+        self._endpoint.close()
+        self.coordinator.close(graceful=graceful, timeout=timeout)
+
+    def __enter__(self) -> Self:
+        self.coordinator.check()
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        self.close()
+
+    async def __aenter__(self) -> Self:
+        self.coordinator.check()
+        return self
+
+    async def __aexit__(self, *exc_info: object) -> None:
+        await self.aio.close()
+
+    def __repr__(self) -> str:
+        machine: Any = self.engine.state_machine
+        return f"<Replicated {type(machine.owner).__name__}, member {self.engine.member_id} {self.engine.state}>"
+
+
+class AsyncReplicated(Generic[State]):
+    """The awaitable calls of a `Replicated`; get it as `replicated.aio`."""
+
+    __slots__ = ("_member",)
+
+    def __init__(self, member: Replicated[State]) -> None:
+        self._member = member
+
+    async def call(
+        self,
+        method: Callable[Concatenate[State, Arguments], Result],
+        /,
+        *args: Arguments.args,
+        **kwargs: Arguments.kwargs,
+    ) -> Result:
+        """Run a command on every member, and return its result. If the task is cancelled, it may still take effect.
+
+        See `Replicated.call`.
+        """
+        member = self._member
+        result: Result = await member._calls.call_async(method, args, kwargs, member._limit_s)
+        return result
+
+    async def read(
+        self,
+        function: Callable[[State], Result],
+        *,
+        timeout: Duration | None = None,  # noqa: ASYNC109
+        max_age: Duration | None = None,
+    ) -> Result:
+        """Return `function(state)` for the object itself, between two commands. The function runs in the event loop.
+
+        See `Coordinator.read`.
+        """
+        member = self._member
+        if not member._calls.announcements.is_ready:
+            deadline_s = member._deadline_s(timeout)
+            await member._calls.announcements.wait_async(deadline_s - time.monotonic())
+            timeout = deadline_s - time.monotonic()
+        limit = member._limit_s if timeout is None else timeout
+        return await member.coordinator.aio.read(function, timeout=limit, max_age=max_age)
+
+    async def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:  # noqa: ASYNC109
+        """Stop the member and its admin endpoint without blocking the event loop. A second call does nothing.
+
+        See `Coordinator.close`.
+        """
+        await asyncio.to_thread(self._member._endpoint.close)
+        await self._member.coordinator.aio.close(graceful=graceful, timeout=timeout)
+
+
+complete_docstrings(Replicated, Coordinator)
+complete_docstrings(AsyncReplicated, Coordinator, Replicated)
+
+
+def check_size(machine: ReplicatedMachine, config: Config) -> None:
+    """Refuse initial values that do not fit into one entry of the log."""
+    size_bytes = len(machine.announcement(1 << 63))
+    if size_bytes > config.max_message_bytes:
+        raise refuse(
+            "cls",
+            f"its initial values take {size_bytes:,} bytes, and travel in one message of at most "
+            f"{config.max_message_bytes:,}: load the data by commands, or raise max_message_bytes",
+        )

@@ -1,0 +1,113 @@
+"""`workload`: runs a replicated class in the simulator, against a single copy of the same class."""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import pickle
+from typing import TYPE_CHECKING, Any
+
+from tenure.config import refuse
+from tenure.errors import Refused
+from tenure.machine import Command
+from tenure.replicated._attributes import PROTOCOL
+from tenure.replicated._commands import name_in
+from tenure.replicated._machine import ReplicatedMachine, encode_call, result_of
+
+if TYPE_CHECKING:
+    import random
+    from collections.abc import Callable, Iterable, Sequence
+
+    from tenure.sim import Read, Workload, Write
+
+__all__ = ["workload"]
+
+
+def workload(cls: Callable[[], object], requests: Callable[[random.Random, int], tuple[Any, ...]]) -> Workload:
+    """Return a `tenure.sim.Workload` that checks a class under simulated faults.
+
+    The simulator reports members that differ, exceptions, and answers that a single object would not have given.
+
+    Args:
+        cls: your class, or a function that returns a new object of it.
+        requests: given a random generator and the request's number, returns a method and its arguments, such as
+            `(Stock.take, "hat", 1)`. A method that is no command is called as a read.
+    """
+    from tenure.sim import Read, Workload, Write
+
+    sample = ReplicatedMachine(cls())
+    founding = sample.announcement(1)
+
+    def request(generator: random.Random, number: int) -> Read | Write:
+        method, *args = requests(generator, number)
+        name = name_in(type(sample.owner), method)
+        if name is None:
+            raise refuse("requests", f"{method!r} is not a method of {type(sample.owner).__name__}")
+        return (Write if name in sample.commands else Read)(encode_call(name, tuple(args), {}))
+
+    def machine() -> SimulatedMachine:
+        return SimulatedMachine(cls(), founding)
+
+    return Workload(machine=machine, requests=request, model=SingleCopy(machine()))
+
+
+def canonical(value: object) -> bytes:
+    """Return bytes that are equal for equal values, whichever objects those share."""
+    from tenure.sim.machines import state_of
+
+    return repr(state_of(value, other=without_memo)).encode()
+
+
+def without_memo(value: object) -> bytes:
+    stream = io.BytesIO()
+    pickler = pickle.Pickler(stream, PROTOCOL)
+    pickler.fast = True
+    pickler.dump(value)
+    return stream.getvalue()
+
+
+class SimulatedMachine:
+    """The simulator repeats no write, and compares answers. So this machine has no table, and canonical answers."""
+
+    def __init__(self, owner: object, founding: bytes) -> None:
+        self._machine = ReplicatedMachine(owner)
+        self._machine.apply([Command(0, 0, founding)])
+        self.state_hash = self._machine.state_hash
+
+    def apply(self, batch: Sequence[Command]) -> list[bytes]:
+        return [self.query(command.data) for command in batch]
+
+    def query(self, data: bytes) -> bytes:
+        name, args, _ = pickle.loads(data)
+        machine = self._machine
+        try:
+            if name in machine.commands:
+                return canonical(result_of(machine.run(data)))
+            return canonical(getattr(machine.owner, name)(*args))
+        except Refused as refusal:
+            return canonical(("refused", type(refusal).__name__, str(refusal)))
+
+    def digest(self) -> bytes:
+        return hashlib.sha256(canonical(vars(self._machine.owner))).digest()
+
+    def snapshot(self) -> list[bytes]:
+        return self._machine.snapshot()
+
+    def restore(self, pieces: Iterable[bytes]) -> None:
+        self._machine.restore(pieces)
+
+
+class SingleCopy:
+    """The sequential model. Its states are snapshots."""
+
+    def __init__(self, machine: SimulatedMachine) -> None:
+        self._machine = machine
+        self._initial = tuple(machine.snapshot())
+
+    def initial(self) -> tuple[bytes, ...]:
+        return self._initial
+
+    def step(self, state: Any, data: bytes) -> tuple[tuple[bytes, ...], bytes]:
+        self._machine.restore(state)
+        answer = self._machine.query(data)
+        return tuple(self._machine.snapshot()), answer

@@ -1,0 +1,32 @@
+"""A replicated class on real processes under faults; `tests/soak/bank/campaign.py` has the checks."""
+
+import random
+
+import pytest
+from tests.soak.bank.campaign import Campaign
+
+pytestmark = pytest.mark.uninstrumented
+
+FAULTS = ["lose_answers", "kill_leader", "reset", "leave_behind"]
+
+
+def test_each_transfer_counts_once_through_faults_and_an_upgrade(tmp_path):
+    with Campaign(tmp_path, seed=1) as campaign:
+        assert campaign.run(1000, [*FAULTS, "upgrade", "upgrade", "lose_answers", "upgrade"]) == []
+
+
+def test_without_deduplication_the_check_fails(tmp_path):
+    with Campaign(tmp_path, seed=1, deduplicates=False) as campaign:
+        assert any("ran 2 times" in one for one in campaign.run(100, ["lose_answers"] * 8))
+
+
+@pytest.mark.release
+@pytest.mark.timeout(900)
+def test_twenty_thousand_transfers(tmp_path):
+    seed = random.randrange(1 << 32)
+    faults = FAULTS * 6 + ["upgrade"] * 3
+    random.Random(seed).shuffle(faults)
+    with Campaign(tmp_path, seed=seed) as campaign:
+        violations = campaign.run(20_000, faults)
+        print(f"seed {seed}: {campaign.summary()}")
+    assert violations == []

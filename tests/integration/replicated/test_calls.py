@@ -1,0 +1,244 @@
+"""Calls and reads of a replicated class: values, errors, and taking effect once."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from datetime import date, timedelta
+from decimal import Decimal
+
+import pytest
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.network import Network
+from tests.harness.timing import SHORT_PROMISES, STABLE
+from tests.harness.waiting import HANG_S, wait_until
+
+from tenure.errors import (
+    Closed,
+    CommandFailed,
+    InvalidArgument,
+    OutcomeUnknown,
+    Overloaded,
+    Timeout,
+    TooLarge,
+)
+from tenure.replicated import _answers
+
+from .stock import Shop, SoldOut, Stock, left
+
+
+def test_every_member_takes_calls_and_reads(three, call):
+    assert [call(member, Stock.add, "hat", n=2) for member in three.replicas.values()] == [4, 6, 8]
+    for member in three.replicas.values():
+        assert member.read(left) == asyncio.run(member.aio.read(left)) == {"hat": 8}
+
+
+def test_values_keep_their_types_and_only_reads_share_them(stock, call):
+    value = {(1, b""): [Decimal("1.10"), date(2024, 2, 29), {2}, None]}
+    result = call(stock, Stock.keep, value)
+    assert repr(result) == repr(value)
+    held = stock.read(lambda state: state.left["kept"])
+    assert held is not value
+    assert held is not result
+    assert held is stock.read(lambda state: state.left["kept"])
+    assert type(stock.read(lambda state: state)) is Stock
+
+
+def test_a_refusal_keeps_its_class_and_fields_on_every_member(three, call):
+    for member in three.replicas.values():
+        with pytest.raises(SoldOut, match="only 2 of hat are left") as caught:
+            call(member, Stock.take, "hat", 3)
+        assert (caught.value.article, caught.value.details) == ("hat", {"left": 2})
+
+
+@pytest.mark.parametrize("method", [Stock.spoil, Stock.lock])
+def test_an_exception_or_a_result_that_cannot_be_sent_is_rolled_back(three, call, method):
+    follower = three.replicas[2]
+    call(follower, Stock.add, "hat")
+    with pytest.raises(CommandFailed):
+        call(follower, method)
+    assert [member.read(left) for member in three.replicas.values()] == [{"hat": 3}] * 3
+
+
+class Unreadable:
+    def __reduce__(self):
+        return int, ("no number",)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "error", "message"),
+    [
+        ((Stock.keep, threading.Lock()), InvalidArgument, "cannot be sent"),
+        ((Stock.keep, Unreadable()), InvalidArgument, "cannot be sent"),
+        ((Stock.keep, bytes(2 << 20)), TooLarge, "the limit is"),
+        ((Stock.take, "hat"), InvalidArgument, "Stock.take: missing a required argument: 'n'"),
+        ((Stock.count, "hat"), InvalidArgument, "is not a command of Stock"),
+        ((Shop.reprice, "hat", 1), InvalidArgument, "is not a command of Stock"),
+        ((Stock().add, "hat"), InvalidArgument, "is not a command of Stock"),
+        ((["add"], "hat"), InvalidArgument, "is not a command of Stock"),
+    ],
+)
+def test_a_wrong_call_is_refused_before_it_is_logged(stock, arguments, error, message):
+    stock.call(Stock.add, "hat")
+    before = stock.engine.status().last_index
+    with pytest.raises(error, match=message):
+        stock.call(*arguments)
+    assert stock.engine.status().last_index == before
+
+
+def test_a_call_inside_a_read_or_a_command_does_not_wait_for_itself(stock, caplog):
+    with pytest.raises(InvalidArgument, match="inside a function given to read"):
+        stock.read(lambda _: stock.call(Stock.add, "hat"))
+    stock.engine.state_machine._methods["add"] = lambda *_: stock.call(Stock.keep, 1)
+    with pytest.raises(CommandFailed):
+        stock.call(Stock.add, "hat")
+    assert "call the method itself" in caplog.text
+
+
+def test_a_thousand_calls_at_once_each_count_once(three):
+    async def many():
+        return await asyncio.gather(*(three.replicas[2].aio.call(Stock.add, "pin") for _ in range(1000)))
+
+    assert sorted(asyncio.run(many())) == list(range(1, 1001))
+
+
+def test_without_a_leader_calls_and_reads_time_out_and_after_close_they_are_refused(three, call):
+    three.replicas[1].call(Stock.add, "hat")
+    three.stop_all()
+    three.start(1)
+    member = three.replicas[1]
+    hasty = member.with_timeout(timedelta(seconds=0.05))
+    for attempt in (
+        lambda: call(hasty, Stock.add, "hat"),
+        lambda: hasty.read(left),
+        lambda: asyncio.run(member.aio.read(left, timeout=0.05)),
+    ):
+        with pytest.raises(Timeout, match="not caught up with a leader"):
+            attempt()
+    member.close()
+    for attempt in (lambda: call(member, Stock.add, "hat"), lambda: member.read(left)):
+        with pytest.raises(Closed):
+            attempt()
+
+
+# ----------------------------------------------------------------------------------------------------------- repetition
+
+
+@pytest.mark.parametrize("fault", ["a broken connection", "a new leader"])
+def test_a_call_whose_answer_is_lost_is_repeated_and_counts_once(call, fault):
+    with (
+        ThreadPoolExecutor(1) as pool,
+        Network() as network,
+        LocalCluster(3, machine=Stock, config=SHORT_PROMISES, network=network) as cluster,
+    ):
+        leader, follower = cluster.replicas[1], cluster.replicas[2]
+        for member in cluster.replicas.values():
+            member.read(left)
+        call(follower, Stock.take, "hat", 0)  # the first call of a command reads the announcements
+        network.cut((1, 2))
+        result = pool.submit(call, follower, Stock.take, "hat", 2)
+        wait_until(lambda: leader.read(left) == cluster.replicas[3].read(left) == {"hat": 0})
+        if fault == "a new leader":
+            cluster.kill(1)
+        network.drop((1, 2))
+        network.heal()
+        cluster.elect()
+        assert result.result(HANG_S) == 0, "a second run would have been refused"
+
+
+class Faults:
+    """Lets the next proposals of a member end with errors: "late" keeps a request back, "lost" only its answer."""
+
+    def __init__(self, member, monkeypatch, *script):
+        self.propose, self.script, self.late = member.engine.propose, list(script), []
+        member.read(left)
+        monkeypatch.setattr(member.engine, "propose", self.blocking)
+        monkeypatch.setattr(member.engine.aio, "propose", self.awaited)
+
+    def blocking(self, request, **how):
+        step = self.script.pop(0) if self.script else None
+        if step is None:
+            return self.propose(request, **how)
+        if callable(step):
+            return step(request)
+        if step == "lost":
+            self.propose(request, **how)
+        if step == "late":
+            self.late.append(request)
+        raise OutcomeUnknown("no answer") if isinstance(step, str) else step
+
+    async def awaited(self, request, **how):
+        return self.blocking(request, **how)
+
+
+def test_errors_that_may_pass_do_not_end_a_call_in_doubt(stock, call, monkeypatch):
+    Faults(stock, monkeypatch, "lost", Overloaded(), "lost", Timeout())
+    assert call(stock, Stock.add, "hat") == 3
+    assert stock.read(left) == {"hat": 3}
+
+
+def test_a_refusal_is_kept_although_the_call_would_succeed_now(stock, call, monkeypatch):
+    def restock(request):
+        stock.call(Stock.add, "hat", 5)
+        raise OutcomeUnknown
+
+    Faults(stock, monkeypatch, "lost", restock)
+    with pytest.raises(SoldOut):
+        call(stock, Stock.take, "hat", 3)
+    assert stock.read(left) == {"hat": 7}
+
+
+@pytest.mark.parametrize("script", [("lost", Closed()), (CommandFailed(), Closed())])
+def test_no_other_error_claims_that_a_call_in_doubt_had_no_effect(stock, call, monkeypatch, script):
+    Faults(stock, monkeypatch, *script)
+    with pytest.raises(OutcomeUnknown, match="may take effect"):
+        call(stock, Stock.add, "hat")
+
+
+def test_a_call_in_doubt_ends_as_unknown_at_its_timeout(stock, call, monkeypatch):
+    stock.call(Stock.add, "hat")
+    Faults(stock, monkeypatch, "late", *[Timeout()] * 1000)
+    with pytest.raises(OutcomeUnknown):
+        call(stock.with_timeout(0.1), Stock.add, "hat")
+
+
+def test_after_a_rolled_back_copy_a_late_one_does_not_run(stock, call, monkeypatch):
+    faults = Faults(stock, monkeypatch, "late", CommandFailed())
+    with pytest.raises(CommandFailed):
+        call(stock, Stock.add, "hat")
+    faults.propose(faults.late[0])
+    assert stock.read(left) == {"hat": 2}
+
+
+def test_a_copy_that_succeeds_after_a_rolled_back_one_is_the_outcome(stock, call, monkeypatch):
+    def overtaken(request):
+        faults.propose(request)
+        raise CommandFailed
+
+    faults = Faults(stock, monkeypatch, overtaken)
+    assert call(stock, Stock.add, "hat") == 3
+
+
+def test_a_request_that_is_too_old_ends_as_unknown_and_does_not_run_again(stock, call, monkeypatch):
+    def crowd_out(request):
+        for _ in range(3):
+            stock._calls._free.clear()  # as if other processes called
+            stock.call(Stock.add, "pin")
+        return faults.propose(request)
+
+    monkeypatch.setattr(_answers, "MAX_SLOTS", 2)
+    faults = Faults(stock, monkeypatch, "lost", crowd_out)
+    with pytest.raises(OutcomeUnknown, match="too old"):
+        call(stock, Stock.add, "hat")
+    assert call(stock, Stock.add, "hat") == 4
+
+
+def test_the_table_survives_a_snapshot_and_a_restart(monkeypatch):
+    with LocalCluster(1, machine=Stock, config=STABLE) as cluster:
+        faults = Faults(cluster.replicas[1], monkeypatch, "late")
+        assert cluster.replicas[1].call(Stock.add, "hat") == 3
+        cluster.engines[1].take_snapshot()
+        cluster.stop(1)
+        cluster.start(1).propose(faults.late[0])
+        assert cluster.replicas[1].read(left) == {"hat": 3}

@@ -1,0 +1,176 @@
+"""The bank on three processes, through kills, broken connections, snapshots and a rolling upgrade that adds a command.
+
+Every member makes transfers and reads sums all the time. The faults follow the count of transfers, not the clock.
+"""
+
+from __future__ import annotations
+
+import bisect
+import contextlib
+import dataclasses
+import itertools
+import json
+import random
+import subprocess
+import sys
+from collections import Counter, defaultdict
+from pathlib import Path
+
+from tests.harness.network import Network
+from tests.harness.ports import free_addresses
+from tests.harness.processes import PACKAGES, Process
+from tests.harness.timing import FAILOVER, settings_of
+from tests.harness.tree import ROOT
+from tests.harness.waiting import wait_until
+from tests.soak.bank.member import ACCOUNTS, OPENING_CENTS, order_of
+
+IDS = (1, 2, 3)
+CONFIG = dataclasses.replace(FAILOVER, snapshot_every=300, tells_address=False)
+
+
+class Campaign(contextlib.AbstractContextManager):
+    """`events` has the members' outcomes by kind, each with its member's id in front."""
+
+    def __init__(self, folder: Path, *, seed: int, deduplicates: bool = True) -> None:
+        self.folder, self.chance, self.deduplicates = folder, random.Random(seed), deduplicates
+        self.addresses, self.network = free_addresses(IDS), Network()
+        self.members: dict[int, Process] = {}
+        self.upgraded: set[int] = set()
+        self.events: defaultdict[str, list] = defaultdict(list)
+        self.faults: Counter[str] = Counter()
+        self._done: Counter[int] = Counter()
+        self._offsets = dict.fromkeys(IDS, 0)
+        self._starts = itertools.count()
+
+    def __exit__(self, *_: object) -> None:
+        for member in self.members.values():
+            member.end()
+        self.network.close()
+
+    def start(self, id: int) -> None:
+        (events := self.folder / f"events-{id}").touch()
+        given = {"id": id, "name": next(self._starts), "directory": str(self.folder / str(id)), "events": str(events)}
+        given |= {"members": self.network.seen_from(id, self.addresses), "config": settings_of(CONFIG)}
+        given |= {"is_upgraded": id in self.upgraded, "deduplicates": self.deduplicates}
+        self.members[id] = Process(
+            [sys.executable, "-m", "tests.soak.bank.member", json.dumps(given)], log=self.folder / f"log-{id}",
+            env={"PYTHONPATH": f"{PACKAGES}:{ROOT}"}, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+        )  # fmt: skip
+
+    def done(self, *ids: int) -> int:
+        """Read the new events. Returns how many transfers these members have had acknowledged."""
+        for id in IDS:
+            with (self.folder / f"events-{id}").open("rb") as file:
+                file.seek(self._offsets[id])
+                for line in file:
+                    if line.endswith(b"\n"):
+                        self._offsets[id] += len(line)
+                        with contextlib.suppress(ValueError):  # a kill has cut it at the end of a page
+                            kind, *details = json.loads(line)
+                            self.events[kind].append((id, *details))
+                            self._done[id] += kind == "done"
+        return sum(self._done[id] for id in ids or IDS)
+
+    def advance(self, count: int, *ids: int) -> None:
+        goal = self.done(*ids) + count
+        while (before := self.done(*ids)) < goal:
+            wait_until(lambda before=before: self.done(*ids) > before, f"members {ids or IDS} make transfers")
+
+    def leader(self) -> int:
+        self.done()
+        return max((at_ns, id) for id, leads, at_ns in self.events["leads"] if leads)[1]
+
+    def others(self, id: int) -> list[int]:
+        return [other for other in IDS if other != id]
+
+    # ------------------------------------------------------------------------------------------------------- faults
+
+    def kill(self, id: int, *, absent_for: int = 20) -> None:
+        self.members[id].end()
+        self.advance(absent_for, *self.others(id))
+        self.start(id)
+        self.advance(10, id)
+
+    def kill_leader(self) -> None:
+        self.kill(self.leader())
+
+    def leave_behind(self) -> None:
+        """The member returns after its leader has compacted the log."""
+        self.kill(self.chance.choice(self.others(self.leader())), absent_for=2 * CONFIG.snapshot_every)
+
+    def lose_answers(self) -> None:
+        leader = self.leader()
+        follower = self.chance.choice(self.others(leader))
+        self.network.cut((leader, follower))
+        self.advance(20, *self.others(follower))
+        self.network.drop((leader, follower))
+        self.network.heal()
+        self.advance(10, follower)
+
+    def reset(self) -> None:
+        self.network.drop(tuple(self.chance.sample(IDS, 2)))
+        self.advance(20)
+
+    def upgrade(self) -> None:
+        old = [id for id in IDS if id not in self.upgraded]
+        id = self.leader() if self.leader() in old else old[0]
+        assert self.members[id].stop() == 0
+        self.members[id].end()
+        self.upgraded.add(id)
+        self.start(id)
+        self.advance(10, id)
+        kind = "audit" if len(self.upgraded) == len(IDS) else "unavailable"
+        wait_until(lambda: self.done() and self.events[kind], f"the new command ends as {kind}")
+
+    # ------------------------------------------------------------------------------------------------------ the run
+
+    def run(self, transfers: int, faults: list[str]) -> list[str]:
+        """Spread the faults over at least so many acknowledged transfers. Returns what is wrong."""
+        for id in IDS:
+            self.start(id)
+        for id in IDS:
+            self.advance(10, id)
+        for position, fault in enumerate(faults, 1):
+            getattr(self, fault)()
+            self.faults[fault] += 1
+            self.advance(transfers * position // len(faults) - self.done())
+        self.ask("rest")
+        self.reports = [json.loads(line) for line in self.ask("report")]
+        self.done()
+        return list(self.violations([state for state, _ in self.reports]))
+
+    def ask(self, request: str) -> list[str]:
+        for member in self.members.values():
+            print(request, file=member.stdin, flush=True)
+        return [member.read_line() for member in self.members.values()]
+
+    def violations(self, states: list[dict]):
+        events, runs = self.events, Counter(states[0]["runs"])
+        if any(state != states[0] for state in states):
+            yield "the members' states differ"
+        yield from (f"{ticket} ran {count} times" for ticket, count in runs.items() if count > 1)
+        yield from (f"{ticket} was acknowledged and is lost" for _, ticket, *_ in events["done"] if not runs[ticket])
+        yield from (
+            f"{ticket} was refused and ran" for _, ticket in events["declined"] + events["refused"] if runs[ticket]
+        )
+        balances = dict.fromkeys(ACCOUNTS, OPENING_CENTS)
+        for payer, payee, cents in map(order_of, runs):
+            balances[payer] -= cents
+            balances[payee] += cents
+        if balances != states[0]["balances"]:
+            yield f"the balances are {states[0]['balances']}, and should be {balances}"
+        sums = [event[-1] for event in events["read"] + events["audit"]]
+        yield from (f"a sum was {total}" for total in sums if total != len(ACCOUNTS) * OPENING_CENTS)
+        acknowledged = sorted((at_ns, number) for _, _, number, at_ns in events["done"])
+        newest = [0, *itertools.accumulate((number for _, number in acknowledged), max)]
+        for id, began_ns, seen, _ in events["read"]:
+            if seen < (due := newest[bisect.bisect_left(acknowledged, (began_ns,))]):
+                yield f"member {id} read {seen} transfers after {due} were acknowledged"
+        for id in IDS:
+            if "has failed" in (self.folder / f"log-{id}").read_text():
+                yield f"member {id} has failed"
+
+    def summary(self) -> str:
+        counts = {kind: len(found) for kind, found in self.events.items()}
+        installed = sum(counters["snapshots_installed"] for _, counters in self.reports)
+        return f"{counts}; by member {dict(self._done)}; faults {dict(self.faults)}; snapshots installed {installed}"

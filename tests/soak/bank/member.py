@@ -1,0 +1,128 @@
+"""One member of the campaign: the bank of `examples/bank`, and threads that use it and log each outcome."""
+
+from __future__ import annotations
+
+import json
+import os
+import random
+import signal
+import sys
+import threading
+import time
+from collections import Counter
+
+from tests.harness.tree import ROOT
+
+from tenure.config import Config
+from tenure.errors import CommandUnavailable, OutcomeUnknown, Refused
+from tenure.replicated import Replicated, command
+from tenure.replicated._answers import AnswerTable
+
+sys.path.append(str(ROOT / "examples/bank"))
+from bank import Bank, Declined
+
+sys.path.pop()
+
+ACCOUNTS = "abcdefgh"
+OPENING_CENTS = 1000
+CALLERS = 6
+
+
+def order_of(ticket: str) -> tuple[str, str, int]:
+    """The transfer that a ticket stands for."""
+    chance = random.Random(ticket)
+    return *chance.sample(ACCOUNTS, 2), chance.randrange(1, 300)
+
+
+class Audited(Bank):
+    """Counts how often each transfer has run."""
+
+    def __init__(self) -> None:
+        self.balances = dict.fromkeys(ACCOUNTS, OPENING_CENTS)
+        self.runs: Counter[str] = Counter()
+        self.transfers = 0
+
+    @command
+    def order(self, ticket: str, payer: str, payee: str, cents: int) -> int:
+        self.transfer(payer, payee, cents)
+        self.runs[ticket] += 1
+        self.transfers += 1
+        return self.transfers
+
+
+class Upgraded(Audited):
+    """The next version has a new command and a new attribute."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.audits = 0
+
+    @command
+    def audit(self) -> int:
+        self.audits += 1
+        return sum(self.balances.values())
+
+
+def main(given: dict) -> None:
+    if not given["deduplicates"]:
+        AnswerTable.find = lambda *_: None
+    events = os.open(given["events"], os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+    stopping = threading.Event()
+
+    def note(*event: object) -> None:
+        os.write(events, json.dumps(event).encode() + b"\n")
+
+    def transfer(ticket: str) -> None:
+        note("sent", ticket)
+        try:
+            number = bank.call(Audited.order, ticket, *order_of(ticket))
+            note("done", ticket, number, time.monotonic_ns())
+        except Refused as error:
+            note("declined" if isinstance(error, Declined) else "refused", ticket)
+        except OutcomeUnknown:
+            note("unknown", ticket)
+
+    def read() -> None:
+        began_ns = time.monotonic_ns()
+        note("read", began_ns, *bank.read(lambda state: (state.transfers, sum(state.balances.values()))))
+
+    def audit() -> None:
+        try:
+            note("audit", bank.call(Upgraded.audit))
+        except CommandUnavailable as error:
+            note("unavailable", error.members)
+
+    def work(caller: int) -> None:
+        number = 0
+        while not stopping.is_set():
+            transfer(f"{given['name']}.{caller}.{(number := number + 1)}")
+            try:
+                read()
+                if given["is_upgraded"] and number % 10 == 1:
+                    audit()
+            except (Refused, OutcomeUnknown):
+                continue
+
+    members = {int(id): address for id, address in given["members"].items()}
+    cls, config = Upgraded if given["is_upgraded"] else Audited, Config(**given["config"])
+    with Replicated(
+        cls, given["directory"], cluster="bank", member_id=given["id"], members=members, config=config
+    ) as bank:
+        bank.coordinator.on_leadership_change(lambda leads: note("leads", leads, time.monotonic_ns()))
+        callers = [threading.Thread(target=work, args=(caller,), daemon=True) for caller in range(CALLERS)]
+        for one in callers:
+            one.start()
+        for line in sys.stdin:
+            stopping.set()
+            for one in callers:
+                one.join()
+            if line == "report\n":
+                state = bank.read(lambda state: json.dumps(vars(state)))
+                print(json.dumps([json.loads(state), dict(bank.engine.status().counters)]), flush=True)
+            else:
+                print("idle", flush=True)
+
+
+if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+    main(json.loads(sys.argv[1]))

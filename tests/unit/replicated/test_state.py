@@ -1,0 +1,198 @@
+"""The machine around a replicated class, without an engine: initial values, snapshots, the table of answers."""
+
+from __future__ import annotations
+
+import dataclasses
+import itertools
+import sys
+import threading
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from tenure.errors import InvalidArgument, OutcomeUnknown, Refused
+from tenure.machine import Command
+from tenure.replicated import _answers, command
+from tenure.replicated._answers import FORGOTTEN, AnswerTable
+from tenure.replicated._commands import commands_of
+from tenure.replicated._machine import CALL, HEAD, ReplicatedMachine, encode_call, result_of
+
+numbers = itertools.count(1)
+
+
+class Thing:
+    def __init__(self, **attributes):
+        vars(self).update(attributes)
+
+    @command
+    def run(self, statement):
+        exec(statement)
+
+
+class Renamed(Thing):
+    pass
+
+
+def machine(cls=Thing, **attributes):
+    return ReplicatedMachine(cls(**attributes))
+
+
+def apply(data, *machines):
+    return [one.apply([Command(next(numbers), 1, data)])[0] for one in machines]
+
+
+def run(statement, *machines):
+    return apply(HEAD.pack(CALL, 1, next(numbers), 0) + encode_call("run", (statement,), {}), *machines)
+
+
+def restored(source, target):
+    target.restore(source.snapshot())
+    return target
+
+
+def test_the_first_announcement_of_each_attribute_decides_its_initial_value():
+    one, two = machine(a=1), machine(a=2, b=3)
+    announcements = [one.announcement(1), two.announcement(2), machine(a=4, b=5).announcement(3)]
+    for announcement in announcements:
+        apply(announcement, one, two)
+    assert vars(one.owner) == vars(two.owner) == {"a": 1, "b": 3}
+    assert len(two.announcement(2)) < len(announcements[1]), "known values do not travel again"
+
+
+def test_a_snapshot_does_not_spread_a_value_that_is_not_announced_yet():
+    old, one, two = machine(a=1), machine(a=1, b=2), machine(a=1, b=3)
+    apply(old.announcement(1), old, one)
+    restored(one, two)
+    apply(machine(a=1, b=4).announcement(2), one, two)
+    assert vars(one.owner) == vars(two.owner) == {"a": 1, "b": 4}
+
+
+def test_an_attribute_that_a_command_has_set_is_not_reset_when_a_later_version_declares_it():
+    old, new = machine(a=1), machine(a=1, note=None)
+    apply(old.announcement(1), old, new)
+    run("self.note = 'kept'", old, new)
+    members = [old, new, restored(new, machine(a=1, note=None))]
+    apply(new.announcement(2), *members)
+    assert [one.owner.note for one in members] == ["kept"] * 3
+
+
+class Added:
+    pass
+
+
+def test_a_new_attribute_of_a_new_class_does_not_stop_an_older_member(monkeypatch):
+    old, new = machine(a=1), machine(a=1, b=Added())
+    apply(old.announcement(1), old, new)
+    announcement = new.announcement(2)
+    with monkeypatch.context() as patch:
+        patch.setitem(sys.modules, __name__, None)
+        apply(announcement, old)
+        snapshot = old.snapshot()
+        old.restore(snapshot)
+    assert vars(old.owner) == {"a": 1}
+    new.restore(snapshot)
+    assert type(new.owner.b) is Added
+
+
+def test_shared_objects_and_references_to_the_owner_survive_and_no_class_is_named():
+    thing = Thing(items=[])
+    thing.same, thing.parents = thing.items, [thing]
+    first, second = ReplicatedMachine(thing), machine(Renamed)
+    apply(first.announcement(1), first, second)
+    for one in (second, restored(first, machine(Renamed))):
+        assert one.owner.same is one.owner.items
+        assert one.owner.parents[0] is one.owner
+    assert b"Thing" not in b"".join(first.snapshot())
+
+
+def test_a_restore_removes_what_a_failed_command_has_added():
+    one = machine(a=1)
+    apply(one.announcement(1), one)
+    snapshot = one.snapshot()
+    run("self.b = 2; del self.a", one)
+    one.restore(snapshot)
+    assert vars(one.owner) == {"a": 1}
+
+
+def test_a_refusal_that_cannot_be_pickled_is_a_plain_refusal():
+    (answer,) = run("raise Refused('no', lock=threading.Lock(), left=1)", machine())
+    with pytest.raises(Refused, match="no") as caught:
+        result_of(answer)
+    assert caught.value.details["left"] == 1
+
+
+def test_a_result_that_the_caller_cannot_read_is_no_refusal():
+    with pytest.raises(OutcomeUnknown, match="took effect"):
+        result_of(b"\x80\x05cno_such_module\nName\n.")
+
+
+@dataclasses.dataclass(slots=True)
+class Slotted(Thing):
+    count: int = 0
+
+
+class Mapping(Thing, dict):
+    pass
+
+
+@pytest.mark.parametrize(
+    ("make", "why"),
+    [
+        (Added, "has no commands"),
+        (Slotted, "outside __dict__"),
+        (Mapping, "outside __dict__"),
+        (lambda: Thing(lock=threading.Lock()), r"Thing\.lock cannot be pickled"),
+    ],
+)
+def test_a_class_that_cannot_be_replicated_is_refused(make, why):
+    with pytest.raises(InvalidArgument, match=why):
+        ReplicatedMachine(make())
+
+
+async def awaiting(self):
+    pass
+
+
+def yielding(self):
+    yield
+
+
+@pytest.mark.parametrize("method", [awaiting, yielding, staticmethod(len), property(len)])
+def test_only_an_ordinary_method_is_a_command(method):
+    with pytest.raises(InvalidArgument, match="not an ordinary method"):
+        command(method)
+
+
+def test_an_override_is_a_command_too():
+    class Later(Thing):
+        def run(self, statement, extra=1):
+            pass
+
+    assert [name for name, _, _ in commands_of(Later)["run"]] == ["self", "statement", "extra"]
+
+
+@given(st.lists(st.tuples(st.sampled_from(["new", "copy", "copy", "restore"]), st.integers(0, 99)), max_size=80))
+def test_no_order_of_copies_runs_a_request_twice_or_exceeds_the_bounds(steps):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(_answers, "MAX_SLOTS", 3)
+        patch.setattr(_answers, "MAX_LARGE_BYTES", 700)
+        table, requests, answers = AnswerTable(), [], {}
+        for index, (step, choice) in enumerate(steps, 1):
+            if step == "new":
+                requests.append((choice % 6, index, index - 1))
+                assert table.find(*requests[-1]) is None, "a fresh request runs"
+            if step == "restore":
+                data, table = table.dump(), AnswerTable()
+                table.load(data)
+            elif requests and (step == "copy" or choice % 4):
+                request = requests[-1 if step == "new" else choice % len(requests)]
+                found = table.find(*request)
+                if found is None:
+                    assert request not in answers
+                    answers[request] = b"%d" % index * (1 if choice % 2 else 300)
+                    table.add(*request[:2], index, answers[request])
+                else:
+                    assert found in (FORGOTTEN, answers.get(request))
+            assert len(table._slots) <= 3
+            assert sum(len(answer) for *_, answer in table._slots.values() if len(answer) > 256) <= 700
