@@ -75,6 +75,13 @@ groups:
         annotations:
           summary: The store does not answer on {{ $labels.instance }}.
           description: Reads and writes wait or fail there. The admin page names the cause.
+      - alert: TenureStateMachineHangs
+        expr: tenure_hung_index > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The state machine of the member on {{ $labels.instance }} hangs in a command.
+          description: Restart that member. If commands take so long, raise apply_limit_s.
       - alert: TenureMemberUnreachable
         expr: min by (job, peer) (tenure_peer_connected) == 0
         for: 5m

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from tenure._process.waiting import Notifier
 from tenure.config import refuse
 from tenure.engine._membership.status import named
-from tenure.errors import Closed, CommandUnavailable, OutcomeUnknown, TenureError, Timeout
+from tenure.errors import Closed, CommandUnavailable, OutcomeUnknown, Overloaded, TenureError, Timeout
 from tenure.replicated._commands import mismatch, name_in
 
 if TYPE_CHECKING:
@@ -77,7 +77,7 @@ class Announcements:
 
     def _wait_for_peers(self) -> None:
         until = time.monotonic() + PEERS_WAIT_S
-        with contextlib.suppress(Timeout):
+        with contextlib.suppress(Timeout, Overloaded):
             while time.monotonic() < until and any(
                 peer.connected and peer.id not in self._machine.announced for peer in self._engine.peers()
             ):

@@ -118,7 +118,7 @@ class Attributes:
             self._loads(data)
         except Exception as error:
             raise refuse(
-                "cls",
+                "factory",
                 f"{type(self.owner).__name__}.{name} cannot be pickled ({error}), but every attribute is replicated: "
                 "keep locks, files and connections outside the class",
             ) from error
@@ -145,7 +145,7 @@ def check_layout(owner: object) -> None:
         is_compiled = "__new__" in vars(base) and not isinstance(vars(base)["__new__"], staticmethod)
         if has_slots or is_compiled:
             raise refuse(
-                "cls",
+                "factory",
                 f"{base.__name__} keeps state outside __dict__, where it is not replicated: use a plain class without "
                 "__slots__, and make a dict or a list one of its attributes",
             )

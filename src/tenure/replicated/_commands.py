@@ -6,6 +6,7 @@ Members of different versions compare parameters, so those are described by plai
 from __future__ import annotations
 
 import inspect
+import sys
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from tenure.config import refuse
@@ -52,7 +53,12 @@ def commands_of(cls: type) -> dict[str, Parameters]:
 
 
 def parameters_of(method: Callable[..., Any]) -> Parameters:
-    found = inspect.signature(method).parameters.values()
+    if sys.version_info >= (3, 14):  # it would evaluate annotations, whose names may exist only for type checkers
+        from annotationlib import Format
+
+        found = inspect.signature(method, annotation_format=Format.STRING).parameters.values()
+    else:
+        found = inspect.signature(method).parameters.values()
     return tuple((one.name, one.kind.name, one.default is not one.empty) for one in found)
 
 

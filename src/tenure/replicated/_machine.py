@@ -53,13 +53,19 @@ class ReplicatedMachine:
         self.commands = commands_of(type(owner))
         if not self.commands:
             raise refuse(
-                "cls", f"{type(owner).__name__} has no commands: mark the methods that change it with @command"
+                "factory", f"{type(owner).__name__} has no commands: mark the methods that change it with @command"
             )
         self.announced: Announced = {}
         self._methods = {name: getattr(type(owner), name) for name in self.commands}
         self._attributes = Attributes(owner)
         self._answers = AnswerTable()
-        self.state_hash = getattr(owner, "state_hash", None)
+        self.state_hash = self._state_hash if hasattr(owner, "state_hash") else None
+
+    def _state_hash(self) -> bytes:
+        """Before the first announcement, members may have different initial values."""
+        owner: Any = self.owner
+        digest: bytes = owner.state_hash() if self.announced else bytes(8)
+        return digest
 
     def announcement(self, member_id: int) -> bytes:
         """Return the command by which this member announces itself. Any thread."""

@@ -43,7 +43,7 @@ class Replicated(Generic[State]):
 
     def __init__(
         self,
-        cls: Callable[[], State],
+        factory: Callable[[], State],
         directory: str | os.PathLike[str] | None = None,
         *,
         cluster: str | uuid.UUID | None = None,
@@ -58,7 +58,7 @@ class Replicated(Generic[State]):
         """Start a member. It returns before a leader is known; calls and reads wait for one.
 
         Args:
-            cls: your class, or a function that returns a new object of it. All its attributes are replicated by pickle.
+            factory: your class, or a function that returns a new object of it. Its attributes are the state.
             directory: the directory of this member, or its settings file, "*.toml". None: the variable `TENURE_URL`.
                 Variables supply the other arguments as for `tenure.open`.
             cluster: the cluster's name, the same for all members.
@@ -100,9 +100,11 @@ class Replicated(Generic[State]):
             config=config,
         )
         path, given = member_of(location, given)
-        if not callable(cls):
-            raise refuse("cls", f"pass the class {type(cls).__name__}, not an object: the log decides the state")
-        machine = ReplicatedMachine(cls())
+        if not callable(factory):
+            raise refuse(
+                "factory", f"pass the class {type(factory).__name__}, not an object: the log decides the state"
+            )
+        machine = ReplicatedMachine(factory())
         check_size(machine, checked_config(given.config))
         engine = open_engine(path, given, machine=machine)
         try:
@@ -278,7 +280,7 @@ def check_size(machine: ReplicatedMachine, config: Config) -> None:
     size_bytes = len(machine.announcement(1 << 63))
     if size_bytes > config.max_message_bytes:
         raise refuse(
-            "cls",
+            "factory",
             f"its initial values take {size_bytes:,} bytes, and travel in one message of at most "
             f"{config.max_message_bytes:,}: load the data by commands, or raise max_message_bytes",
         )

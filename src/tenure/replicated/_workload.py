@@ -23,19 +23,19 @@ if TYPE_CHECKING:
 __all__ = ["workload"]
 
 
-def workload(cls: Callable[[], object], requests: Callable[[random.Random, int], tuple[Any, ...]]) -> Workload:
+def workload(factory: Callable[[], object], requests: Callable[[random.Random, int], tuple[Any, ...]]) -> Workload:
     """Return a `tenure.sim.Workload` that checks a class under simulated faults.
 
     The simulator reports members that differ, exceptions, and answers that a single object would not have given.
 
     Args:
-        cls: your class, or a function that returns a new object of it.
+        factory: your class, or a function that returns a new object of it.
         requests: given a random generator and the request's number, returns a method and its arguments, such as
             `(Stock.take, "hat", 1)`. A method that is no command is called as a read.
     """
     from tenure.sim import Read, Workload, Write
 
-    sample = ReplicatedMachine(cls())
+    sample = ReplicatedMachine(factory())
     founding = sample.announcement(1)
 
     def request(generator: random.Random, number: int) -> Read | Write:
@@ -46,7 +46,7 @@ def workload(cls: Callable[[], object], requests: Callable[[random.Random, int],
         return (Write if name in sample.commands else Read)(encode_call(name, tuple(args), {}))
 
     def machine() -> SimulatedMachine:
-        return SimulatedMachine(cls(), founding)
+        return SimulatedMachine(factory(), founding)
 
     return Workload(machine=machine, requests=request, model=SingleCopy(machine()))
 

@@ -69,6 +69,8 @@ tests:
       - { series: 'tenure_peer_connected{job="shop",instance="a",peer="3"}', values: 0x10 }
       - { series: 'tenure_peer_connected{job="shop",instance="b",peer="3"}', values: 0x10 }
       - { series: 'tenure_elections_won_total{job="shop",instance="a"}', values: 0+1x10 }
+      - { series: 'tenure_hung_index{job="shop",instance="a"}', values: 7x10 }
+      - { series: 'tenure_hung_index{job="shop",instance="b"}', values: 0x10 }
       - { series: 'tenure_up{job="deployed",instance="a"}', values: 1x7 0 }
       - { series: 'tenure_has_leader{job="deployed",instance="b"}', values: 1x7 0 }
       - { series: 'tenure_peer_connected{job="deployed",instance="b",peer="1"}', values: 1x4 0x4 }
@@ -82,6 +84,7 @@ tests:
           - { labels: '{alertname="TenureUnavailable",instance="client"}', value: 1 }
           - { labels: '{alertname="TenureMemberUnreachable",peer="3"}', value: 1 }
           - { labels: '{alertname="TenureFrequentElections"}', value: 1 }
+          - { labels: '{alertname="TenureStateMachineHangs",instance="a"}', value: 1 }
 
   - name: memory, disks and certificates
     interval: 1m

@@ -111,7 +111,7 @@ class Echo:
 def test_every_member_returns_the_answer_that_apply_gave(clusters):
     cluster = clusters(3, machine=Echo)
     for engine in cluster.engines.values():
-        for command, answer in {b"None": None, b"b'a'": b"a", b"Text(b'a')": b"a"}.items():
+        for command, answer in {b"None": None, b"b''": b"", b"b'a'": b"a", b"Text(b'a')": b"a"}.items():
             assert engine.propose(command).value == answer
             assert asyncio.run(engine.aio.propose(command)).value == answer
 

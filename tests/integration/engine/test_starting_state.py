@@ -116,3 +116,4 @@ def test_a_damaged_file_or_a_failing_restore_refuses_the_start(start, tmp_path):
 def test_the_file_returns_the_pieces_as_they_were(tmp_path, pieces):
     initial_state_file.write(tmp_path, pieces, sync=False)
     assert initial_state_file.read(tmp_path) == pieces
+    assert (tmp_path / initial_state_file.FILE_NAME).stat().st_mode & 0o077 == 0, "it is as private as the log"

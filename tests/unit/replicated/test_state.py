@@ -106,6 +106,18 @@ def test_shared_objects_and_references_to_the_owner_survive_and_no_class_is_name
     assert b"Thing" not in b"".join(first.snapshot())
 
 
+def test_states_are_compared_by_the_hash_of_the_class_once_the_initial_values_are_agreed():
+    class Hashed(Thing):
+        def state_hash(self):
+            return b"%8d" % self.a
+
+    one, two = machine(Hashed, a=1), machine(Hashed, a=2)
+    assert (one.state_hash(), machine().state_hash) == (two.state_hash(), None)
+    apply(one.announcement(1), one, two)
+    run("self.a += 1", two)
+    assert (one.state_hash(), two.state_hash()) == (b"       1", b"       2")
+
+
 def test_a_restore_removes_what_a_failed_command_has_added():
     one = machine(a=1)
     apply(one.announcement(1), one)

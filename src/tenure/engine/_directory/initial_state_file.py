@@ -23,7 +23,7 @@ DIGEST_BYTES = 32
 def write(directory: str | Path, pieces: list[bytes], *, sync: bool) -> None:
     """Replace the file. Raises `StorageError` if it could not be made durable."""
     content = b"".join([MAGIC, *(part for piece in pieces for part in (len(piece).to_bytes(8, "little"), piece))])
-    replace_file(Path(directory) / FILE_NAME, content + hashlib.sha256(content).digest(), sync=sync)
+    replace_file(Path(directory) / FILE_NAME, content + hashlib.sha256(content).digest(), sync=sync, mode=0o600)
 
 
 def read(directory: str | Path) -> list[bytes] | None:

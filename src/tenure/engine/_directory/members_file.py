@@ -224,7 +224,7 @@ def write(directory: str | os.PathLike[str], roster: Roster, *, sync: bool = Tru
     replace_file(Path(directory) / FILE_NAME, text, sync=sync)
 
 
-def replace_file(path: Path, content: str | bytes, *, sync: bool = True) -> None:
+def replace_file(path: Path, content: str | bytes, *, sync: bool = True, mode: int = 0o666) -> None:
     """Replace a small file atomically, and durably unless `sync` is off.
 
     Raises:
@@ -232,7 +232,7 @@ def replace_file(path: Path, content: str | bytes, *, sync: bool = True) -> None
     """
     temporary = path.with_name(f"{path.name}.new")
     try:
-        with temporary.open("wb") as stream:
+        with open(temporary, "wb", opener=lambda name, flags: os.open(name, flags, mode)) as stream:
             keep_owner(temporary)
             stream.write(content.encode() if isinstance(content, str) else content)
             stream.flush()

@@ -228,7 +228,7 @@ def build(
     members_file.write(built, roster)
     note_machine(str(built), in_python=has_python_machine(folder), sync=True)
     if (initial := folder / initial_state_file.FILE_NAME).exists():
-        members_file.replace_file(built / initial.name, initial.read_bytes())
+        members_file.replace_file(built / initial.name, initial.read_bytes(), mode=0o600)
     about = {"cluster_id": str(new_cluster), "member_id": member_id, "base_index": last_index}
     swap.complete(folder, BUILT, KEPT, about)
 
