@@ -18,7 +18,7 @@ from tenure._core.vec cimport Vec
 from tenure._store.elements cimport Type
 from tenure._store.node cimport Item, Key, Root
 from tenure._store.read_log cimport ReadLog
-from tenure._store.store cimport Store
+from tenure._store.store cimport Share, Store
 from tenure._store.versions cimport Savepoint
 
 cdef enum:
@@ -92,6 +92,7 @@ cdef struct Call:
     Savepoint* before           # ... and where the store goes back to if it is given up
     Call* paused_call                # for a command with FLAG_WHILE_PAUSED: the paused call, or null
     Key for_user                # of a script: the user whose permissions apply (users.pxd); empty: unrestricted
+    Share share                 # of a script: the keys that it may use
 
 
 # ---- looking

@@ -116,6 +116,7 @@ cdef void execute_atomic_write(Call* c, Store* store, int64_t now_ms) noexcept n
     c.base = store.versions.base
     c.root = &store.versions.head
     c.reads = store.reads
+    c.share = store.share
     c.undecided = c.full = c.lost = c.undone = False
     c.resume = NULL
     store_atomic_write(store, now_ms, &savepoint if many else NULL)

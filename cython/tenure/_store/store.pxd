@@ -54,6 +54,11 @@ cdef struct Level:
     uint64_t tried              # 0: there is no trial
     uint64_t since_ms
 
+cdef struct Share:
+    # The slots that a group of a larger store owns; see `_redis/ownership.pxd`.
+    uint32_t group
+    uint32_t count              # of groups; 0: this store owns every key
+
 cdef struct Store:
     Space* space
     Versions* versions
@@ -91,6 +96,7 @@ cdef struct Store:
     Uses uses
     Compaction compaction
     Savepoint before_request
+    Share share                 # constant once the store is in use
 
 cdef enum ApplyCode:
     APPLIED = 0

@@ -11,6 +11,7 @@ from tenure._redis.call cimport Command
 from tenure._redis.connections.authentication cimport default_needs_password
 from tenure._redis.connections.replies cimport begin_atomic_write
 from tenure._redis.connections.wording cimport bulk_text, error, put_text
+from tenure._redis.ownership cimport row_in
 from tenure._redis.table cimport arity_fits, command_at, command_of, commands_count
 from tenure._redis.users.categories cimport CATEGORIES, category_has, category_name, category_of
 from tenure._redis.users.users cimport (
@@ -158,10 +159,11 @@ cdef bint acl_getuser(ClientSide* s, Client* c, const Key* arguments, uint32_t c
 
 
 cdef bint reply_dry_run(
-        Client* c, const User* u, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+        ClientSide* s, Client* c, const User* u, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
     cdef char text[256]
     cdef uint32_t at
-    cdef Refusal why = user_may(u, command, arguments, count, &at)
+    cdef Command row
+    cdef Refusal why = user_may(u, row_in(s.front.store.share, command, &row), arguments, count, &at)
     if why == ALLOWED:
         return emit_simple(&c.output, b"OK")
     if why == REFUSED_COMMAND:
@@ -191,7 +193,7 @@ cdef bint acl_dryrun(ClientSide* s, Client* c, const Key* arguments, uint32_t co
     elif not arity_fits(command, count - 3):
         enough = refuse_name(&c.output, b"ERR wrong number of arguments for '%.*s' command", key_from(command.name))
     else:
-        enough = reply_dry_run(c, &u, command, arguments + 3, count - 3)
+        enough = reply_dry_run(s, c, &u, command, arguments + 3, count - 3)
     user_release(&u)
     return enough
 
@@ -226,6 +228,7 @@ cdef bint acl_cat(ClientSide* s, Client* c, const Key* arguments, uint32_t count
     cdef Vec[char]* out = &c.output
     cdef int32_t category = 0
     cdef uint32_t i, found = 0
+    cdef Command row
     cdef bint enough
     if count == 2:
         enough = emit_array(out, CATEGORIES)
@@ -236,10 +239,10 @@ cdef bint acl_cat(ClientSide* s, Client* c, const Key* arguments, uint32_t count
     if category < 0:
         return refuse_name(out, b"ERR Unknown category '%.*s'", arguments[2])
     for i in range(commands_count()):
-        found += category_has(category, command_at(i))
+        found += category_has(category, row_in(s.front.store.share, command_at(i), &row))
     enough = emit_array(out, found)
     for i in range(commands_count()):
-        if category_has(category, command_at(i)):
+        if category_has(category, row_in(s.front.store.share, command_at(i), &row)):
             enough = enough and bulk_text(out, command_at(i).name)
     return enough
 

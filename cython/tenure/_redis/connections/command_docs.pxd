@@ -4,6 +4,8 @@ from libc.stdint cimport int32_t, uint32_t
 
 from tenure._core.vec cimport Vec
 from tenure._store.node cimport Key
+from tenure._store.store cimport Share
 
 # Appends the reply. False without memory.
-cdef bint command_about_commands(Vec[char]* out, int32_t protocol, const Key* arguments, uint32_t count) noexcept nogil
+cdef bint command_about_commands(
+    Vec[char]* out, int32_t protocol, Share share, const Key* arguments, uint32_t count) noexcept nogil

@@ -10,6 +10,7 @@ from tenure._redis.call cimport (
 )
 from tenure._redis.connections.wording cimport bulk_text, error, is_word, text_key, unknown_subcommand, wrong_arity
 from tenure._redis.key_arguments cimport KeyPositions, keys_of
+from tenure._redis.ownership cimport row_in
 from tenure._redis.patterns cimport pattern_fits
 from tenure._redis.table cimport arity_fits, command_at, command_of, commands_count
 from tenure._redis.users.categories cimport CATEGORIES, category_has, category_name, category_of
@@ -114,9 +115,10 @@ cdef bint put_row(Vec[char]* out, const Command* command, int32_t protocol) noex
     )
 
 
-cdef bint put_command(Vec[char]* out, const Command* command, int32_t protocol) noexcept nogil:
+cdef bint put_command(Vec[char]* out, const Command* command, int32_t protocol, Share share) noexcept nogil:
     cdef uint32_t i
-    cdef bint enough = put_row(out, command, protocol) and emit_array(out, count_inside(command))
+    cdef Command row
+    cdef bint enough = put_row(out, row_in(share, command, &row), protocol) and emit_array(out, count_inside(command))
     for i in range(commands_count()):
         if is_inside(command_at(i), command):
             enough = enough and put_row(out, command_at(i), protocol) and emit_array(out, 0)
@@ -139,7 +141,7 @@ cdef bint put_document(Vec[char]* out, const Command* command, int32_t protocol)
     return enough
 
 
-cdef bint put_all(Vec[char]* out, int32_t protocol, bint documents, bint names) noexcept nogil:
+cdef bint put_all(Vec[char]* out, int32_t protocol, Share share, bint documents, bint names) noexcept nogil:
     cdef uint32_t i, count = count_commands()
     cdef bint enough = emit_map(out, count, protocol) if documents else emit_array(out, count)
     for i in range(commands_count()):
@@ -150,7 +152,7 @@ cdef bint put_all(Vec[char]* out, int32_t protocol, bint documents, bint names) 
         elif names:
             enough = enough and bulk_text(out, command_at(i).name)
         else:
-            enough = enough and put_command(out, command_at(i), protocol)
+            enough = enough and put_command(out, command_at(i), protocol, share)
     return enough
 
 
@@ -212,25 +214,26 @@ cdef bint put_keys(Vec[char]* out, const Key* arguments, uint32_t count) noexcep
     return enough
 
 
-cdef bint command_about_commands(Vec[char]* out, int32_t protocol, const Key* arguments, uint32_t count) noexcept nogil:
+cdef bint command_about_commands(
+        Vec[char]* out, int32_t protocol, Share share, const Key* arguments, uint32_t count) noexcept nogil:
     cdef const Command* found
     cdef uint32_t i, known = 0
     cdef bint enough, documents
     if count == 1:
-        return put_all(out, protocol, False, False)
+        return put_all(out, protocol, share, False, False)
     documents = is_word(&arguments[1], b"docs")
     if is_word(&arguments[1], b"count"):
         return emit_integer(out, count_commands()) if count == 2 else wrong_arity(
             out, b"command", arguments[1].bytes, arguments[1].size)
     if is_word(&arguments[1], b"list"):
-        return put_all(out, protocol, False, True) if count == 2 else put_filtered(out, arguments + 2, count - 2)
+        return put_all(out, protocol, share, False, True) if count == 2 else put_filtered(out, arguments + 2, count - 2)
     if is_word(&arguments[1], b"getkeys"):
         return put_keys(out, arguments + 2, count - 2) if count > 3 else wrong_arity(
             out, b"command", arguments[1].bytes, arguments[1].size)
     if not documents and not is_word(&arguments[1], b"info"):
         return unknown_subcommand(out, b"command", &arguments[1])
     if count == 2:
-        return put_all(out, protocol, documents, False)
+        return put_all(out, protocol, share, documents, False)
     if count - 2 > MAX_NAMES:
         return error(out, b"ERR the reply would be too large: ask for less at once")
     if documents:
@@ -242,7 +245,8 @@ cdef bint command_about_commands(Vec[char]* out, int32_t protocol, const Key* ar
     for i in range(2, count):
         found = command_of(&arguments[i], 1)
         if found != NULL:
-            enough = enough and (put_document(out, found, protocol) if documents else put_command(out, found, protocol))
+            enough = enough and (
+                put_document(out, found, protocol) if documents else put_command(out, found, protocol, share))
         elif not documents:
             enough = enough and (emit_nil(out, 3) if protocol == 3 else emit_raw(out, b"*-1\r\n", 5))
     return enough

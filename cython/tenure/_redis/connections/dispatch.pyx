@@ -12,6 +12,7 @@ from tenure._redis.call cimport (
     FLAG_MAY_READ, FLAG_MOVABLE_KEYS, FLAG_NO_MULTI, FLAG_PUBSUB, FLAG_READ, FLAG_SESSION, FLAG_WHILE_PAUSED, Command,
 )
 from tenure._redis.connections.client_commands cimport end_client
+from tenure._redis.connections.cluster cimport is_routed_here, refuse_route
 from tenure._redis.connections.monitor_lines cimport monitors_watched
 from tenure._redis.connections.monitors cimport show_request
 from tenure._redis.connections.pauses cimport is_paused
@@ -37,6 +38,7 @@ from tenure._redis.connections.types cimport (
     SESSION_RESET, SESSION_SENTINEL, SESSION_UNWATCH, SESSION_WATCH, TRACKING_CACHING, TRACKING_NOLOOP, Op,
 )
 from tenure._redis.execute cimport check_request
+from tenure._redis.ownership cimport row_in
 from tenure._redis.table cimport arity_fits, command_of
 from tenure._store.node cimport Key
 from tenure._store.received cimport covers_key
@@ -157,6 +159,7 @@ cdef Admission admit(ClientSide* s, Client* c, const Command* command, const Key
     cdef bint wrong = command == NULL or not arity_fits(command, count) or (
         command.run == NULL and not command.flags & FLAG_SESSION)
     cdef char refusal[256]
+    cdef Command row
     cdef bint may = c.authenticated or (command != NULL and (
         command.session == SESSION_AUTH or command.session == SESSION_HELLO or command.session == SESSION_QUIT))
     if c.blocked or c.transaction.finishing != NULL or ((wrong or not may) and c.ops):
@@ -173,9 +176,15 @@ cdef Admission admit(ClientSide* s, Client* c, const Command* command, const Key
         return REQUEST_REJECTED
     if not may:
         return reject(s, c, b"NOAUTH Authentication required.")
-    if c.user != NULL and is_forbidden(c, command, arguments, count, refusal):
+    if c.user != NULL and is_forbidden(c, row_in(s.front.store.share, command, &row), arguments, count, refusal):
         break_transaction(c)
         return REQUEST_WAITS if c.ops else reject(s, c, refusal)
+    if s.front.store.share.count and not is_routed_here(s, c, command, arguments, count):
+        if c.ops:
+            return REQUEST_WAITS
+        if not refuse_route(s, c, command, arguments, count):
+            refuse_memory(s, c)
+        return REQUEST_REJECTED
     if c.protocol == 2 and c.subscriptions.size and not command.flags & FLAG_PUBSUB and command.session != SESSION_PING and (
             command.session != SESSION_QUIT and command.session != SESSION_RESET):
         return reject_while_subscribed(s, c, command)

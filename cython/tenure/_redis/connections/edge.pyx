@@ -7,6 +7,7 @@ cimport cython
 from libc.stdint cimport uint32_t
 from libc.string cimport memset
 
+from tenure._core.blob cimport Blob, blob_new
 from tenure._host.peers.roster cimport ROSTER_MALFORMED
 from tenure._net.tls cimport SecureContext
 from tenure._redis.connections.addresses cimport book_claim
@@ -61,18 +62,21 @@ cdef class RedisFrontEnd(FrontEnd):
         password: the password that clients must give; None: no password.
         name: the cluster's, for clients of Sentinel.
         tls: the server's certificate; None: no TLS.
+        share: (group, number of groups, first map) for a member of one of several groups; see `cluster.pxd`.
         limits: see `DEFAULTS`.
     """
 
     def __cinit__(self, KeyValueMachine machine not None, *, tuple listen not None, tuple reached=None, bytes password=None,
-                  bytes name=None, SecureContext tls=None, **limits):
+                  bytes name=None, SecureContext tls=None, tuple share=None, **limits):
         cdef FrontConfig config
         set_limits(&config, limits)         # raises at once for an invalid limit
         self.machine = machine
         self.options = {
             "listen": listen, "reached": reached or (listen[0], 0), "password": password, "name": name, "tls": tls,
-            "limits": limits,
+            "limits": limits, "map": None,
         }
+        if share is not None:
+            machine.store.share.group, machine.store.share.count, self.options["map"] = share
 
     def __dealloc__(self):
         front_free(self.front)
@@ -102,6 +106,8 @@ cdef class RedisFrontEnd(FrontEnd):
         self.front = front_open(&config, context, self.machine.store, &failure)
         if self.front == NULL:
             raise CoreError("network", failure, failure, f"{address.decode()}:{port}")
+        if self.options["map"] is not None:
+            self.set_map(self.options["map"])
         self.front.holders += 1             # the host's reference; not shared yet
         front_calls(self.front, calls)
         host, port = self.options["reached"]
@@ -123,6 +129,13 @@ cdef class RedisFrontEnd(FrontEnd):
         """Tell clients by INFO why this member knows no leader, in one line; empty: there is nothing to tell."""
         if self.front != NULL:
             self.front.orders.set_obstacle(text, len(text))
+
+    def set_map(self, bytes encoded not None) -> None:
+        """Replace the map of all groups, which `cluster.pxd` describes. Any thread, once a host has opened this object."""
+        cdef Blob* map = blob_new(encoded, len(encoded))
+        if map == NULL:
+            raise MemoryError("no memory for the map of the groups")
+        self.front.orders.set_map(map)
 
     def gauges(self) -> dict:
         """What it counts, by name."""

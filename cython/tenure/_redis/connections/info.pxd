@@ -14,6 +14,7 @@ cdef struct ShownMemory:
 cdef void read_memory_settings(const Front* f, ShownMemory* shown) noexcept nogil
 cdef bint info(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil       # False without memory
 cdef void reset_statistics(const Front* f) noexcept nogil       # CONFIG RESETSTAT
+cdef const char* redis_mode(const Front* f) noexcept nogil      # for INFO and HELLO
 
 cdef inline const char* server_version() noexcept nogil:
     """The version of Redis that these commands are compatible with."""

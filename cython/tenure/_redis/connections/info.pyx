@@ -319,6 +319,10 @@ cdef bint put_obstacle(Vec[char]* text, const Front* f) noexcept nogil:
     return obstacle[0] == 0 or (put_text(text, b"no_leader_reason:") and put_text(text, obstacle) and put_text(text, b"\r\n"))
 
 
+cdef const char* redis_mode(const Front* f) noexcept nogil:
+    return <const char*>b"cluster" if f.store.share.count else <const char*>b"standalone"
+
+
 cdef bint put_info(ClientSide* s, Vec[char]* text, const Key* arguments, uint32_t count) noexcept nogil:
     cdef const Front* f = s.front
     cdef MemberGauges* m = f.member.gauges
@@ -331,7 +335,8 @@ cdef bint put_info(ClientSide* s, Vec[char]* text, const Key* arguments, uint32_
     if wanted(arguments, count, b"server"):
         enough = (
             enough and heading(text, b"# Server\r\nredis_version:") and put_text(text, server_version())
-            and put_text(text, b"\r\nredis_mode:standalone\r\nserver_name:tenure\r\n") and put_field(text, b"tcp_port", f.port)
+            and put_text(text, b"\r\nredis_mode:") and put_text(text, redis_mode(f))
+            and put_text(text, b"\r\nserver_name:tenure\r\n") and put_field(text, b"tcp_port", f.port)
             and put_field(text, b"arch_bits", 8 * sizeof(void*)) and put_field(text, b"process_id", getpid())
             and put_field(text, b"uptime_in_seconds", up_s) and put_field(text, b"uptime_in_days", up_s // 86400)
             and (f.groups == 1 or put_field(text, b"groups", f.groups)) and put_threads(text, f)
@@ -371,7 +376,7 @@ cdef bint put_info(ClientSide* s, Vec[char]* text, const Key* arguments, uint32_
     if wanted(arguments, count, b"errorstats"):
         enough = enough and put_errors(text, f)
     if wanted(arguments, count, b"cluster"):
-        enough = enough and heading(text, b"# Cluster\r\ncluster_enabled:0\r\n")
+        enough = enough and heading(text, b"# Cluster\r\n") and put_field(text, b"cluster_enabled", f.store.share.count != 0)
     if wanted(arguments, count, b"keyspace"):
         enough = enough and heading(text, b"# Keyspace\r\n") and put_databases(text, f)
     return enough

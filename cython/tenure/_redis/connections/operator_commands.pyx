@@ -210,7 +210,7 @@ add(b"module|list", 2, NONE, NULL, GROUP_SERVER, b"4.0.0", b"Modules are not sup
 refuse_all((b"module|load", b"module|loadex", b"module|unload"), NO_MODULES, GROUP_SERVER, b"4.0.0",
            b"Is refused: use functions, or your own state machine.")
 refuse_all((b"asking", b"cluster", b"readonly", b"readwrite"), NO_CLUSTER, GROUP_CLUSTER, b"3.0.0",
-           b"Is refused, as by a Redis without cluster support.")
+           b"Needs a store with several groups; others refuse it, as a Redis without cluster support does.")
 refuse_all((b"failover", b"psync", b"replconf", b"replicaof", b"slaveof", b"sync"), REPLICATION, GROUP_SERVER,
            b"1.0.0", b"Is refused: the members replicate by themselves.")
 add(b"slowlog", -2, NULL, slowlog, GROUP_SERVER, b"2.2.12", b"Lists the last commands that took more than 10 ms.")

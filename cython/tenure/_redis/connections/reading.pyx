@@ -57,6 +57,7 @@ cdef Reading read_here(
     call.protocol = c.protocol
     call.reply = &c.output
     call.for_user = user_of(c)
+    call.share = s.front.store.share
     if not c.no_touch or strcmp(command.name, b"touch") == 0:
         call.reads = s.front.store.reads
     done = execute_read(&call, s.front.store.versions.base, root, time_of_read_ms(s, root))

@@ -10,15 +10,16 @@ from libc.stdio cimport snprintf
 from tenure._core.vec cimport Vec
 from tenure._net.resp cimport emit_array, emit_bulk, emit_integer, emit_map, emit_raw, emit_simple, resp_integer
 from tenure._redis.call cimport (
-    FLAG_ADMIN, FLAG_DANGEROUS, FLAG_FAST, FLAG_NO_SCRIPT, FLAG_PUBSUB, GROUP_CONNECTION, GROUP_PUBSUB, GROUP_SERVER,
-    GROUP_TRANSACTIONS,
+    FLAG_ADMIN, FLAG_DANGEROUS, FLAG_FAST, FLAG_NO_SCRIPT, FLAG_PUBSUB, GROUP_CLUSTER, GROUP_CONNECTION, GROUP_PUBSUB,
+    GROUP_SERVER, GROUP_TRANSACTIONS,
 )
 from tenure._redis.commands.pubsub cimport TO_CHANNEL, TO_PATTERN, TO_SHARD
 from tenure._redis.connections.authentication cimport default_needs_password, greet, recognise
 from tenure._redis.connections.client_commands cimport client, set_name
+from tenure._redis.connections.cluster cimport cluster, confirm_group, put_store_fields
 from tenure._redis.connections.command_docs cimport command_about_commands
 from tenure._redis.connections.config_commands cimport config
-from tenure._redis.connections.info cimport info, server_version
+from tenure._redis.connections.info cimport info, redis_mode, server_version
 from tenure._redis.connections.monitors cimport stop_monitoring
 from tenure._redis.connections.operator_commands cimport operate
 from tenure._redis.connections.wording cimport bulk_text, error, is_word, text_key, wrong_arity
@@ -46,6 +47,7 @@ cdef bint auth(ClientSide* s, Client* c, const Key* arguments, uint32_t count) n
             b"Are you sure your configuration is correct?")
     if not recognise(s, c, text_key(b"default") if count == 2 else arguments[1], arguments[count - 1]):
         return error(&c.output, b"WRONGPASS invalid username-password pair or user is disabled.")
+    c.knows_group = False
     return emit_simple(&c.output, b"OK")
 
 
@@ -54,6 +56,8 @@ cdef bint hello(ClientSide* s, Client* c, const Key* arguments, uint32_t count) 
     cdef int64_t version = c.protocol
     cdef const Key* user = NULL
     cdef const Key* name = NULL
+    cdef const Key* group = NULL
+    cdef bint has_groups = s.front.store.share.count != 0
     cdef uint32_t i = 2
     if count >= 2:
         if not resp_integer(arguments[1].bytes, arguments[1].size, &version):
@@ -63,6 +67,9 @@ cdef bint hello(ClientSide* s, Client* c, const Key* arguments, uint32_t count) 
     while i < count:
         if is_word(&arguments[i], b"auth") and i + 2 < count:
             user = &arguments[i + 1]
+            i += 3
+        elif has_groups and is_word(&arguments[i], b"group") and i + 2 < count:
+            group = &arguments[i + 1]
             i += 3
         elif is_word(&arguments[i], b"setname") and i + 1 < count:
             name = &arguments[i + 1]
@@ -76,19 +83,25 @@ cdef bint hello(ClientSide* s, Client* c, const Key* arguments, uint32_t count) 
             out, b"NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH "
             b"<user> <pass> option can be used to authenticate the client and select the RESP protocol version at the "
             b"same time")
+    c.knows_group = c.knows_group and user == NULL
+    if group != NULL and not confirm_group(s, c, group):
+        return False
+    if group != NULL and not c.knows_group:
+        return True
     if name != NULL and not set_name(c, name):
         return True
     c.protocol = <int32_t>version
     return (
-        emit_map(out, 7 if s.front.groups == 1 else 8, c.protocol)
+        emit_map(out, 7 + (s.front.groups != 1) + 2 * has_groups, c.protocol)
         and bulk_text(out, b"server") and bulk_text(out, b"redis")
         and bulk_text(out, b"version") and bulk_text(out, server_version())
         and bulk_text(out, b"proto") and emit_integer(out, c.protocol)
         and bulk_text(out, b"id") and emit_integer(out, <int64_t>c.id)
-        and bulk_text(out, b"mode") and bulk_text(out, b"standalone")
+        and bulk_text(out, b"mode") and bulk_text(out, redis_mode(s.front))
         and bulk_text(out, b"role") and bulk_text(out, role_of(s.front))
         and bulk_text(out, b"modules") and emit_array(out, 0)
         and (s.front.groups == 1 or (bulk_text(out, b"groups") and emit_integer(out, s.front.groups)))
+        and (not has_groups or put_store_fields(s, c))
     )
 
 
@@ -134,7 +147,7 @@ cdef bint reset(ClientSide* s, Client* c) noexcept nogil:
     c.database = 0
     c.protocol = 2
     c.name_size = 0
-    c.no_touch = False
+    c.no_touch = c.knows_group = False
     greet(s, c)
     return emit_simple(&c.output, b"RESET")
 
@@ -154,7 +167,7 @@ cdef bint session_execute(
     if what.session == SESSION_CONFIG:
         return config(s, c, arguments, count)
     if what.session == SESSION_COMMAND:
-        return command_about_commands(&c.output, c.protocol, arguments, count)
+        return command_about_commands(&c.output, c.protocol, s.front.store.share, arguments, count)
     if what.session == SESSION_INFO:
         return info(s, c, arguments, count)
     if what.session == SESSION_ROLE:
@@ -177,6 +190,8 @@ cdef bint session_execute(
         return pubsub(s, c, arguments, count)
     if what.session == SESSION_RESET:
         return reset(s, c)
+    if what.group == GROUP_CLUSTER and s.front.store.share.count:
+        return cluster(s, c, what, arguments, count)
     if what.session == SESSION_OPERATION:
         return operate(s, c, what, arguments, count)
     if what.session == SESSION_QUIT:

@@ -29,6 +29,7 @@ from tenure._redis.connections.types cimport (
     SESSION_QUIT, SESSION_RESET, SESSION_SELECT, SESSION_UNWATCH, SESSION_WATCH, TRACKING_CACHING, TRACKING_NOLOOP, Op,
     Transaction, forget_parts, forget_watched,
 )
+from tenure._redis.ownership cimport row_in
 from tenure._redis.request cimport put_command_part, put_reply_part, transaction_new, watch_new
 from tenure._redis.users.users cimport REFUSAL_BYTES
 from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, reader_of, take_bytes, take_number
@@ -150,9 +151,10 @@ cdef bint pass_reply(Client* c, Reader* replies) noexcept nogil:
 
 cdef bint run_deferred(ClientSide* s, Client* c, const QueueReader* q, size_t output_limit) noexcept nogil:
     cdef char refusal[REFUSAL_BYTES]
+    cdef Command row
     if c.output.size > output_limit and q.command.session != SESSION_SELECT:    # later parts have used that database
         return error(&c.output, b"ERR not executed: the transaction's reply is too large")
-    if is_forbidden(c, q.command, q.arguments.data, <uint32_t>q.arguments.size, refusal):
+    if is_forbidden(c, row_in(s.front.store.share, q.command, &row), q.arguments.data, <uint32_t>q.arguments.size, refusal):
         return error(&c.output, refusal)        # the user has lost the right since the command was queued
     if q.command.session == SESSION_UNWATCH:
         return emit_simple(&c.output, b"OK")

@@ -44,7 +44,23 @@ struct FrontOrders {
         std::memcpy(out, obstacle, sizeof(obstacle));
     }
 
+    // The map of all groups (cluster.pxd). `set_map` takes over one reference, and `retain_map` returns one.
+    void set_map(Blob* newer) noexcept {
+        {
+            const std::lock_guard<std::mutex> held(map_lock);
+            std::swap(map, newer);
+        }
+        blob_release(newer);
+    }
+    Blob* retain_map() noexcept {
+        const std::lock_guard<std::mutex> held(map_lock);
+        return blob_retain(map);
+    }
+    ~FrontOrders() { blob_release(map); }
+
 private:
+    std::mutex map_lock;
+    Blob* map = nullptr;
     std::mutex obstacle_lock;
     char obstacle[OBSTACLE_BYTES] = {};
 };

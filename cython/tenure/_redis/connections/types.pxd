@@ -165,6 +165,8 @@ cdef struct Transaction:
     bint subscribes                 # a queued command may subscribe
     Op* finishing                   # an EXEC that `defers` and is under way: later commands wait for it
     uint32_t database               # of the next queued command
+    bint has_slot                   # in a group of a larger store: a queued command has keys
+    int32_t slot                    # ... and their slot, or MANY_SLOTS (ownership.pxd)
     uint32_t watches_under_way
     uint32_t watched_count
     uint32_t parts_count
@@ -174,7 +176,7 @@ cdef struct Transaction:
     Vec[char] missed                # news since an EXEC that `subscribes` left
 
 cdef inline void forget_parts(Transaction* t) noexcept nogil:
-    t.open = t.broken = t.writes = t.defers = t.configures = t.subscribes = False
+    t.open = t.broken = t.writes = t.defers = t.configures = t.subscribes = t.has_slot = False
     t.parts_count = 0
     t.parts.release()
     t.queued.release()
@@ -224,6 +226,7 @@ cdef struct Client:
     bint has_tagged_answers
     int32_t protocol                # 2 or 3
     bint authenticated
+    bint knows_group                # it has named this member's group in HELLO (cluster.pxd)
     User* user                      # null: the user `default`, without stored rules (authentication.pxd)
     bint ready                      # it is in ClientSide.ready
     bint dirty                      # it is in ClientSide.dirty
@@ -323,6 +326,8 @@ cdef extern from "tenure/_redis/connections/types.hpp" namespace "tenure" nogil:
         atomic[int64_t] commands_per_s
         void set_obstacle(const char* text, size_t size) noexcept
         void copy_obstacle(char* out) noexcept
+        void set_map(Blob* map) noexcept
+        Blob* retain_map() noexcept
 
     cdef cppclass SideThread:
         Queue arrivals

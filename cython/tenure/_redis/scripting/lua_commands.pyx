@@ -18,6 +18,7 @@ from tenure._redis.call cimport (
 )
 from tenure._redis.encodings.sha1 cimport sha1_text
 from tenure._redis.keyspace_events cimport announce_command
+from tenure._redis.ownership cimport refusal_in_script
 from tenure._redis.scripting.lua cimport (
     LUA_FUNCTION, LUA_NIL, LUA_NUMBER, LUA_REGISTRY, LUA_STRING, LUA_TABLE, Function, State, lua, pop,
 )
@@ -204,6 +205,10 @@ cdef int command_from(State* L, bint raises) noexcept nogil:
     c.undecided = c.full = c.lost = False
     i.reply.clear()
     command = find_command(L, i, count)
+    if c.share.count and command != NULL and arity_fits(command, <uint32_t>count):
+        wrong = refusal_in_script(c.share, command, c.arguments, <uint32_t>count)
+        if wrong != NULL:
+            return refuse_call(L, wrong, raises, True)
     if (command == NULL or command.run == NULL) and reply_connection_command(c):
         return finish_call(L, i, raises)
     wrong = refusal(i, command, <uint32_t>count)

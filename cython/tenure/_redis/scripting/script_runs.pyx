@@ -14,7 +14,7 @@ from tenure._redis.scripting.lua cimport LUA_DONE, LUA_REGISTRY, LUA_YIELDED, De
 from tenure._redis.scripting.lua_commands cimport raise_error
 from tenure._redis.scripting.lua_interpreter cimport (
     OUTCOME_FULL, OUTCOME_GIVEN_UP, OUTCOME_LATE, OUTCOME_OPEN, OUTCOME_UNDECIDED, SCRIPT_ALLOW_OOM, SCRIPT_DECLARED,
-    SCRIPT_NO_WRITES, Outcome, interpreter_of, note_stack,
+    SCRIPT_NO_CLUSTER, SCRIPT_NO_WRITES, Outcome, interpreter_of, note_stack,
 )
 from tenure._redis.scripting.lua_limits cimport is_held, leave, pace_hook
 from tenure._redis.scripting.lua_sandbox cimport give_interpreter, renew_thread, take_interpreter
@@ -174,6 +174,8 @@ cdef bint is_full(const Call* c) noexcept nogil:
 
 cdef const char* refusal(const Call* c, uint32_t flags, bint read_only) noexcept nogil:
     """The error for a script whose declared flags forbid running it now, or null."""
+    if flags & SCRIPT_NO_CLUSTER and c.share.count:
+        return b"ERR Can not run script on cluster, 'no-cluster' flag is set."
     if not flags & SCRIPT_DECLARED or flags & SCRIPT_NO_WRITES:
         return NULL
     if read_only:
