@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from tenure._api.commands import deadline_of, left_of
 from tenure._api.keyvalue import KeyValue
+from tenure._api.routed import RoutedKeyValue
 from tenure._observation.families import PREFIX
 from tenure._observation.metrics import process_metrics, service_metrics, store_metrics, up_metric
 from tenure._observation.store_report import PROBE_S, StoreReport
@@ -47,10 +48,13 @@ class Collector(BaseCollector):
 
         Raises:
             InvalidArgument: the groups of a sharded store are not those of one engine.
+            SpansGroups: it is a connection to several groups. Each of their members has /metrics.
         """
         self._store = store
         self._coordinators: tuple[Coordinator, ...] = ()
         kind: type = type(store)  # `isinstance` would open a lazy store
+        if issubclass(kind, RoutedKeyValue) and issubclass(kind, Store):
+            cast("Store", store)._groups.refuse_integration("the collector")
         if hasattr(kind, "lease_read_for_key") or (KeyValue in kind.__mro__ and Store not in kind.__mro__):
             from tenure.admin.embedded import coordinators_of
 

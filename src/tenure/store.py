@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING, Any, ClassVar, Self
 
+from tenure._api.commands import key_bytes
 from tenure._api.keyvalue import KeyValue
 from tenure.config import MAX_SECONDS, as_seconds
 from tenure.errors import InvalidArgument
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tenure._api.backend import Backend
+    from tenure._api.commands import Key
     from tenure._core.read_source import ReadHandle
     from tenure.config import Duration
     from tenure.coordinator.coordinator import Coordinator
@@ -64,6 +66,18 @@ class Store(KeyValue):
     def holder_pid(self) -> int:
         """The id of the process that holds the member. In a shared store it may be another process, and may change."""
         return os.getpid()
+
+    def of(self, key: Key) -> KeyValue:
+        """Return the store of the group that owns `key`. With one group, that is this store.
+
+        With several groups, snapshots, watches, settings and schedules need it. Its calls raise `SpansGroups` for the
+        keys, locks and limits of other groups. See docs/groups.md.
+
+        Args:
+            key: text or bytes, usually only a `{tag}`.
+        """
+        key_bytes(key)  # so that a wrong argument shows with one group, too
+        return self
 
     def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:
         """Close the store: end its schedules, limits and locks, and then its member or its connections.

@@ -24,8 +24,8 @@ MODULES = ["tenure", *re.findall(r"^::: (tenure\.(?!open|connect|feed_of)[a-z_.]
 RETURNED = [
     "tenure._api.transactions:RoutedTransaction",
     "tenure._memory.store:MemoryStore",
-    "tenure._remote.store:AsyncConnected",
-    "tenure._remote.store:Connected",
+    "tenure._remote.connected:AsyncConnected",
+    "tenure._remote.connected:Connected",
     "tenure._shared.store:SharedEngine",
     "tenure._shared.store:SharedStore",
     "tenure.django._cache_locks:CacheLock",

@@ -11,7 +11,7 @@ So the store of one group among several refuses the keys of the others, unless a
 from __future__ import annotations
 
 from binascii import crc_hqx
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, NoReturn, TypeVar
 
 from tenure._api.backend import backend_of
 from tenure._api.commands import key_bytes
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from tenure._api.backend import Backend, BackendSource
     from tenure._api.commands import Key
 
-__all__ = ["SLOTS", "Groups", "groups_of", "only_owner", "slot_of", "tag_of"]
+__all__ = ["SLOTS", "Groups", "groups_of", "only_owner", "slot_of", "slots_of", "tag_of"]
 
 T = TypeVar("T")
 
@@ -44,6 +44,11 @@ def slot_of(key: Key) -> int:
     return crc_hqx((b"{" in name and tag_of(name)) or name, 0) % SLOTS
 
 
+def slots_of(group: int, groups: int) -> range:
+    """Return the slots of one of several groups: those for which `slot * groups // SLOTS` is its number."""
+    return range(-(-group * SLOTS // groups), -(-(group + 1) * SLOTS // groups))
+
+
 def only_owner(owners: Iterable[T]) -> T:
     """Return the common value of `owners`, or raise `SpansGroups` if they name different groups."""
     found = list(dict.fromkeys(owners))
@@ -60,6 +65,8 @@ class Groups:
     Attributes:
         backends: one for each group.
         sole: the only backend if it owns every key; otherwise None. Hot paths look here first.
+        check_name: for one group of a larger store: is called with a name that decides the group (None: there is none),
+            and with a description of what has that name.
     """
 
     def __init__(self, backends: tuple[Backend, ...], owns: Callable[[bytes], bool] | None = None) -> None:
@@ -67,6 +74,7 @@ class Groups:
         self.backends = backends
         self.sole = backends[0] if len(backends) == 1 and owns is None else None
         self._owns = owns
+        self.check_name: Callable[[bytes | None, str], None] | None = None
 
     def check(self) -> None:
         """Raise `Closed` if the store was closed."""
@@ -93,10 +101,27 @@ class Groups:
             raise SpansGroups(f"`{call}` needs one group, but this store has {count}: use `of(key)`", groups=count)
         return self.backends[0]
 
+    def refuse_integration(self, name: str) -> NoReturn:
+        """Raise `SpansGroups` for something that needs the backend of a whole store."""
+        count = len(self.backends)
+        raise SpansGroups(f"{name} needs a store with one group, but this store has {count} groups", groups=count)
+
     def owner_of(self, key: Key) -> Backend:
-        """Return the backend of the group that owns `key`. Locks and rate limits are routed by their names likewise."""
+        """Return the backend of the group that owns `key`."""
         backends = self.backends
         return backends[0] if len(backends) == 1 else backends[slot_of(key) * len(backends) // SLOTS]
+
+    def owner_of_name(self, name: Key) -> Backend:
+        """Return the backend for a lock, a role, a semaphore or a rate limit. Its name is hashed like a key."""
+        if self.check_name is not None:
+            self.check_name(key_bytes(name), f"the lock, role, semaphore or limit {name!r}")
+        return self.owner_of(name)
+
+    def check_settings(self, prefix: bytes) -> None:
+        """Raise `SpansGroups` unless one group has all keys with this prefix, and this object is that group."""
+        self.only("settings")
+        if self.check_name is not None:
+            self.check_name(tag_of(prefix) and prefix, f"a setting with the prefix {prefix!r}")
 
     def writer_of(self, keys: Iterable[Key]) -> Backend:
         """Return the backend that writes all of `keys`, or raise `SpansGroups`."""

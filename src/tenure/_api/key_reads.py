@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from tenure._api.reads import Read
     from tenure.config import Duration
 
-__all__ = ["items", "items_async", "one", "one_async", "snapshot", "snapshot_async", "values", "values_async"]
+__all__ = ["items", "items_async", "merged", "one", "one_async", "snapshot", "snapshot_async", "values", "values_async"]
 
 Values: TypeAlias = "list[bytes | None]"
 
@@ -120,9 +120,8 @@ def items(
     if groups.sole is not None:
         return snapshot(groups, groups.sole, timeout, max_age).items(**wanted)
     deadline = deadline_of(timeout)
-    return merged(
-        groups, [snapshot(groups, backend, left_of(deadline), max_age) for backend in groups.backends], wanted
-    )
+    snapshots = [snapshot(groups, backend, left_of(deadline), max_age) for backend in groups.backends]
+    return merged(groups, [one.items(**wanted) for one in snapshots], wanted)
 
 
 async def items_async(
@@ -133,7 +132,7 @@ async def items_async(
         return leased.items(**wanted)
     deadline = deadline_of(timeout)
     snapshots = [await snapshot_async(groups, one, left_of(deadline), max_age) for one in groups.backends]
-    return merged(groups, snapshots, wanted)
+    return merged(groups, [one.items(**wanted) for one in snapshots], wanted)
 
 
 def leased_snapshot(groups: Groups, max_age: Duration | None, prefix: Key) -> Snapshot | None:
@@ -150,8 +149,10 @@ def leased_snapshot(groups: Groups, max_age: Duration | None, prefix: Key) -> Sn
     return Snapshot(ReadView(pin(view)), 0.0, groups) if leases.covers(first) and leases.reader is view else None
 
 
-def merged(groups: Groups, snapshots: list[Snapshot], wanted: dict[str, Any]) -> Iterator[tuple[bytes, bytes]]:
-    listings = [one.items(**wanted) for one in snapshots]
+def merged(
+    groups: Groups, listings: list[Iterator[tuple[bytes, bytes]]], wanted: dict[str, Any]
+) -> Iterator[tuple[bytes, bytes]]:
+    """Merge one listing of each group. `wanted` has their `reverse` and `limit`."""
     if len(listings) == 1:
         return listings[0]
     rows = merge(

@@ -547,7 +547,7 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
             LockHeld: another client still has the lock after `timeout`. It is a subclass of `Timeout`.
             Timeout, OutcomeUnknown: the group has not answered one second after `timeout`. The lock is not held.
         """
-        return Lock(self._groups.owner_of(name), key_bytes(name), ttl, timeout, release_on_death=release_on_death)
+        return Lock(self._groups.owner_of_name(name), key_bytes(name), ttl, timeout, release_on_death=release_on_death)
 
     def elected(
         self, role: Key, *, ttl: Duration = 10.0, timeout: Duration | None = None, release_on_death: bool = False
@@ -568,7 +568,7 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
             Timeout, OutcomeUnknown: the group has not answered one second after `timeout`. The role is not held.
         """
         return Lock(
-            self._groups.owner_of(role), ROLE + key_bytes(role), ttl, timeout, release_on_death=release_on_death
+            self._groups.owner_of_name(role), ROLE + key_bytes(role), ttl, timeout, release_on_death=release_on_death
         )
 
     def semaphore(
@@ -595,7 +595,7 @@ class KeyValue(LeaseReads, ServiceCalls, LimitCalls, CacheCalls):
             LockHeld: no permit was free for this caller within `timeout`. It is a subclass of `Timeout`.
             Timeout, OutcomeUnknown: the group has not answered in time. No permit is held.
         """
-        return Semaphore(self._groups.owner_of(name), key_bytes(name), size, ttl, timeout, release_on_death)
+        return Semaphore(self._groups.owner_of_name(name), key_bytes(name), size, ttl, timeout, release_on_death)
 
     # ---------------------------------------------------------------------------------------------- as a dictionary
 
@@ -947,14 +947,16 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
 
         See `KeyValue.lock`.
         """
-        return AsyncLock(self._groups.owner_of(name), key_bytes(name), ttl, timeout, release_on_death=release_on_death)
+        return AsyncLock(
+            self._groups.owner_of_name(name), key_bytes(name), ttl, timeout, release_on_death=release_on_death
+        )
 
     def elected(
         self, role: Key, *, ttl: Duration = 10.0, timeout: Duration | None = None, release_on_death: bool = False
     ) -> AsyncLock:
         """Return an `AsyncLock` that elects one process for a role, for `async with`. See `KeyValue.elected`."""
         return AsyncLock(
-            self._groups.owner_of(role), ROLE + key_bytes(role), ttl, timeout, release_on_death=release_on_death
+            self._groups.owner_of_name(role), ROLE + key_bytes(role), ttl, timeout, release_on_death=release_on_death
         )
 
     def semaphore(
@@ -967,7 +969,7 @@ class AsyncKeyValue(AsyncServiceCalls, AsyncLimitCalls, CacheCalls):
         release_on_death: bool = False,
     ) -> AsyncSemaphore:
         """Return an `AsyncSemaphore` of the whole group, for `async with`. See `KeyValue.semaphore`."""
-        return AsyncSemaphore(self._groups.owner_of(name), key_bytes(name), size, ttl, timeout, release_on_death)
+        return AsyncSemaphore(self._groups.owner_of_name(name), key_bytes(name), size, ttl, timeout, release_on_death)
 
     @property
     def json(self) -> AsyncJsonValues:

@@ -16,7 +16,7 @@ RECORDED: dict[str, str | tuple[str, ...]] = {
         "tenure.admin.embedded",
     ),
     "tenure.coordinator.portable": "tenure._api.codec_python",
-    "tenure.coordinator.remote": ("tenure._remote.store", "tenure._remote.backend"),
+    "tenure.coordinator.remote": ("tenure._remote.store", "tenure._remote.connected", "tenure._remote.backend"),
     "tenure.coordinator.services": (),
     "tenure.coordinator.services.limits": "tenure._api.limits.limiter",
     "tenure.coordinator.services.schedules": (

@@ -10,6 +10,7 @@ import uuid
 from typing import TYPE_CHECKING, Any
 
 from tenure._configuration import doubts, unused, variables
+from tenure._configuration.groups import refuse_groups
 from tenure._configuration.values import Directory
 from tenure._configuration.variables import variable
 from tenure._storage.directory import identity_of
@@ -106,6 +107,7 @@ def described_member(location: Directory | SettingsFile, given: MemberArguments)
     from tenure._configuration.settings_file import parse_settings  # it loads the admin server
 
     table = settings_table(location, given.member_id)
+    refuse_groups(table)
     lists_members = "members" in table or not isinstance(location, Directory)
     names_cluster = "cluster" in table
     if not lists_members:

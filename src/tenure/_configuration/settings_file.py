@@ -36,6 +36,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from tenure._configuration.doubts import check_text
+from tenure._configuration.groups import Layout, layout_of
 from tenure._configuration.sizes import size_in_bytes
 from tenure.adapters.dynamodb.access_keys import read_access_keys
 from tenure.admin.address import split_address
@@ -84,7 +85,8 @@ ASK_FOR_ID = "set TENURE_MEMBER_ID, or use --id to say which member this is"
 class MemberAddresses:
     """Where one member of the cluster is found, as "host:port"; only `peer` is needed.
 
-    The fields that end in `listen` are the local listen addresses, if those differ from what others dial.
+    The fields that end in `listen` are the local listen addresses, if those differ from what others dial. `group`
+    is for a store with several groups (`groups.py`).
     """
 
     peer: str
@@ -97,6 +99,7 @@ class MemberAddresses:
     admin_listen: str | None = None
     dynamodb: str | None = None
     dynamodb_listen: str | None = None
+    group: int | None = None
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -107,7 +110,7 @@ class Settings:
         cluster: the cluster's name, or its UUID.
         member_id: this member.
         directory: where it keeps its log.
-        members: all members whose addresses are known, this member included.
+        members: all members of its cluster whose addresses are known, this member included.
         config: the engine's settings.
         admin_token: what requests to the admin endpoint must carry; None: nothing.
         roster: the cluster's initial configuration, for a member that joins later; None: `members`.
@@ -115,6 +118,7 @@ class Settings:
         dynamodb_keys: secrets of DynamoDB clients by access key id; without any, every signature is accepted.
         dynamodb_keys_file: the file with those keys, reloaded when it changes.
         io_threads: how many threads serve Redis clients in addition to the main loop.
+        layout: all groups, if the cluster is one group of a larger store.
     """
 
     cluster: str
@@ -128,6 +132,7 @@ class Settings:
     redis_password: str | None = dataclasses.field(default=None, repr=False)
     dynamodb_keys: Mapping[str, str] = dataclasses.field(default_factory=dict, repr=False)
     dynamodb_keys_file: str | None = None
+    layout: Layout | None = None
 
     @property
     def own(self) -> MemberAddresses:
@@ -186,7 +191,7 @@ def data_directory(name: str, folder: Path) -> Path:
 
 
 def member_flag(text: str) -> tuple[int, dict[str, Any]]:
-    """`ID=HOST:PORT[,redis=HOST:PORT][,dynamodb=...][,admin=...][,learner]` as an id and a table like the file's."""
+    """`ID=HOST:PORT[,redis=HOST:PORT][,dynamodb=...][,admin=...][,group=N][,learner]` as an id and its table."""
     first, *rest = text.split(",")
     id, equals, peer = first.partition("=")
     if not equals or not id.isdecimal():
@@ -194,7 +199,7 @@ def member_flag(text: str) -> tuple[int, dict[str, Any]]:
     table: dict[str, Any] = {"peer": peer}
     for part in rest:
         name, equals, value = part.partition("=")
-        table[name] = value if equals else True
+        table[name] = True if not equals else int(value) if name == "group" and value.isdecimal() else value
     return int(id), table
 
 
@@ -257,6 +262,8 @@ def parse_settings(
     if not isinstance(name, str) or not name:
         raise InvalidArgument("cluster: the cluster needs a name that all its members share", field="cluster")
     found = {id: addresses(id, named[id]) for id in sorted(named)}
+    if (layout := layout_of(found, own_id, table.get("cluster"), cluster)) is not None:
+        name, found = layout.cluster, layout.members[layout.share.group]
     where = directory or own.get("directory") or table.get("directory")
     if not isinstance(where, str):
         raise InvalidArgument("directory: this member needs a data directory; use --directory", field="directory")
@@ -272,6 +279,7 @@ def parse_settings(
         dynamodb_keys={} if keys_file is None else read_access_keys(keys_file, "dynamodb_keys_file"),
         dynamodb_keys_file=keys_file,
         io_threads=table.get("io_threads", 0) if io_threads is None else io_threads,
+        layout=layout,
     )
 
 

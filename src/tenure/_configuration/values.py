@@ -40,7 +40,7 @@ Value: TypeAlias = "str | os.PathLike[str] | Callable[[], Any]"
 Location: TypeAlias = "Directory | SettingsFile | MembersUrl | MemoryUrl | PostgresqlUrl"
 
 URL_VARIABLE = "TENURE_URL"
-ADDRESS = re.compile(r"([^/]*@)?([\w.-]+|\[[0-9a-fA-F:]+\]):[0-9]{2,5}([,;/?].*)?")
+ADDRESS = re.compile(r"([^/]*@)?([\w.-]+|\[[0-9a-fA-F:]+\]):[0-9]{2,5}([,+;/?].*)?")
 ALWAYS_WRONG = (
     (r"(export )?\w+=\W?[\w+]+://.*", "begins with a name and =: give only what follows the ="),
     (r"(?=.*\b(host|dbname)=)\w+=\S*(\s+\w+=\S*)+", "is a connection string: write postgresql://user@host/database"),

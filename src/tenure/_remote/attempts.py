@@ -20,7 +20,9 @@ from tenure._api.repetitions import as_repetition
 from tenure._api.sessions import REPEATED_S
 from tenure._process.clock import now_s
 from tenure._remote.member import NotSentError, quiet_limit_s
+from tenure._remote.protocol import wrong_group
 from tenure._wire.varints import decode_varint, encode_varint
+from tenure.engine._network.addresses import format_address
 from tenure.errors import Closed, CredentialsError, InvalidArgument, OutcomeUnknown, Timeout, Unauthorized
 
 if TYPE_CHECKING:
@@ -29,7 +31,7 @@ if TYPE_CHECKING:
     from tenure._remote.member import Member
     from tenure._remote.route import Route
 
-__all__ = ["CLOSED", "NUMBER_TAKEN", "OLD_S", "Attempts", "Kind", "Poll", "Take"]
+__all__ = ["CLOSED", "NUMBER_TAKEN", "OLD_S", "Attempts", "Kind", "Poll", "Take", "misplaced"]
 
 PAUSE_S = 0.05
 LONG_PAUSE_S = 0.25  # after many failures: in an outage, a thousand callers try again
@@ -108,6 +110,8 @@ class Attempts:
         elif is_unsent:
             if text is not None and text.startswith(NOT_ADMITTED):
                 self._refuse(Unauthorized(text), error)
+            if (refused := misplaced(member, cause)) is not None:
+                self._refuse(refused, error)
         elif text is None or text.startswith("UNKNOWN"):
             self.note_loss()
         elif not text.startswith(ELSEWHERE):
@@ -204,6 +208,14 @@ class Poll(Attempts):
         """Return the TENURE.POLL command, with the remaining time to wait."""
         wait_ms = max(0, math.ceil((self.begun + self._wait_s - now_s()) * 1000))
         return [b"TENURE.POLL", b"%d" % self._after[0], b"%d" % self._after[1], b"%d" % wait_ms, *self.arguments]
+
+
+def misplaced(member: Member, error: BaseException | None) -> InvalidArgument | None:
+    """Return the error for a member whose greeting has shown that it is in another group or store."""
+    if not isinstance(error, ReplyError) or (what := wrong_group(str(error))) is None:
+        return None
+    listed = "" if member.share is None else f" is listed as {member.share}"
+    return InvalidArgument(f"addresses: {format_address(*member.address)}{listed}: {what}", field="addresses")
 
 
 def not_trusted(cause: BaseException) -> CredentialsError:

@@ -90,8 +90,9 @@ class Connection:
         return made
 
     def _greet(self, password: str | None) -> None:
+        share = None if self.member is None else self.member.share
         try:
-            reply = self.ask(greeting(password), self._left_s(), self._quiet_s)
+            reply = self.ask(greeting(password, share), self._left_s(), self._quiet_s)
         except (ConnectionError, ValueError) as error:  # ValueError: a reply in another protocol
             if is_from_signal_handler(error):
                 raise

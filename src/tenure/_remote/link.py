@@ -257,7 +257,7 @@ class Link:
                     stream.write(batch)
         elif self._is_connected and stream.is_secure and not self._has_greeted:
             self._has_greeted = True
-            stream.write(encode_command(greeting(self._member.password)))
+            stream.write(encode_command(greeting(self._member.password, self._member.share)))
         if stream.backlog or self._is_writing:
             self._watch_writable(stream)
 
@@ -297,8 +297,8 @@ class Link:
             elif type(reply) is ReplyError:
                 raise reply
             else:
-                self._is_ready = True
                 self._member.note_greeting(reply)
+                self._is_ready = True
         if not was_ready or self._stream.backlog:
             self._flush()
         if self._is_retired:

@@ -10,11 +10,15 @@ import logging
 import math
 from typing import TYPE_CHECKING
 
+from tenure._api.codec import ReplyError
 from tenure._process.clock import now_s
+from tenure._remote.protocol import WRONG_GROUP, fields_of
 
 if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable
+
+    from tenure.engine._directory.share import Share
 
 __all__ = ["DIAL_S", "QUIET_S", "STEP_S", "Member", "NotSentError", "quiet_limit_s"]
 
@@ -53,7 +57,12 @@ class Member:
         probed_until: no further probe begins before this time.
         old_until: until this time, the member counts as an older release that lacks the commands TENURE.QUEUE (wait for
             a lock) and TENURE.POLL (wait for changes).
+        share: the group that it must be in, if the store has several.
+        check_store: with `share`, is called with the name of its store, and raises `ReplyError` to refuse the member.
     """
+
+    share: Share | None = None
+    check_store: Callable[[bytes], None] | None = None
 
     def __init__(
         self,
@@ -73,15 +82,24 @@ class Member:
         self._has_warned = False
 
     def note_greeting(self, reply: object) -> None:
-        """Warn once if the member's reply to HELLO says that it hosts several Raft groups."""
-        if isinstance(reply, list) and b"groups" in reply[:-1:2] and not self._has_warned:
+        """Check the reply to HELLO. Raises `ReplyError` if the member has other keys than this client expects.
+
+        Warns once if the member itself hosts several Raft groups.
+        """
+        fields = fields_of(reply)
+        if self.check_store is not None:
+            self.check_store(fields.get(b"cluster", b""))
+        elif isinstance(addresses := fields.get(b"addresses"), bytes):
+            listed = addresses.decode(errors="replace")
+            raise ReplyError(f"{WRONG_GROUP}this store has several groups, and tenure.connect needs them all: {listed}")
+        if b"groups" in fields and not self._has_warned:
             self._has_warned = True
             logger.warning(
                 "the member at %s:%d has %s groups, but tenure.connect reaches only the first: it misses the keys that "
                 "a ShardedCoordinator has in the others, and its locks do not exclude that store's locks of the same "
                 "name; use a ShardedCoordinator on a member for those",
                 *self.address,
-                reply[reply.index(b"groups") + 1],
+                fields[b"groups"],
                 extra={"event": "first_group_only"},
             )
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from tenure._api.codec import ReplyError
 
-__all__ = ["NO_MEMBER_THERE", "Push", "Replies", "greeting"]
+if TYPE_CHECKING:
+    from tenure.engine._directory.share import Share
+
+__all__ = ["NO_MEMBER_THERE", "WRONG_GROUP", "Push", "Replies", "fields_of", "greeting", "wrong_group"]
 
 MAX_LINE = 1 << 16
 MALFORMED = "the member's reply is malformed"
@@ -14,12 +17,28 @@ NO_MEMBER_THERE = (
     "the server closed the connection or spoke another protocol: check that the member runs, that this is "
     "its `redis` address, and whether it needs TLS"
 )
+WRONG_GROUP = "WRONGGROUP "
+NO_GROUPS = "ERR Syntax error in HELLO option"
 BULK, TEXT, INTEGER, NULL, SIMPLE, ERROR, ARRAY, MAP, PUSH = b"$=:_+-*%>"
 
 
-def greeting(password: str | None) -> list[bytes]:
-    """Return the HELLO command that opens a connection: it selects RESP3 and authenticates."""
-    return [b"HELLO", b"3"] + ([] if password is None else [b"AUTH", b"default", password.encode()])
+def greeting(password: str | None, share: Share | None = None) -> list[bytes]:
+    """Return the HELLO command that opens a connection: it selects RESP3, authenticates, and names the group."""
+    group = [] if share is None else [b"GROUP", b"%d" % share.group, b"%d" % share.groups]
+    return [b"HELLO", b"3", *group] + ([] if password is None else [b"AUTH", b"default", password.encode()])
+
+
+def fields_of(reply: object) -> dict[bytes, Any]:
+    """Return the fields of a reply to HELLO."""
+    pairs = zip(reply[::2], reply[1::2], strict=False) if isinstance(reply, list) else ()
+    return {name: value for name, value in pairs if isinstance(name, bytes)}
+
+
+def wrong_group(refusal: str) -> str | None:
+    """If HELLO was refused because the member is not in the group that it named, return what the member is."""
+    if refusal.startswith(NO_GROUPS):
+        return "this member belongs to a store with one group, or runs a release without groups"
+    return refusal.removeprefix(WRONG_GROUP) if refusal.startswith(WRONG_GROUP) else None
 
 
 class Push(list[Any]):

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from tenure._api.groups import Groups
+from tenure._api.groups import Groups, slot_of, slots_of
 from tenure._api.settings.catalog import HIDDEN
 from tenure._api.snapshots import span
 from tenure._observation import service
@@ -42,6 +42,9 @@ def groups_of_member(coordinator: Coordinator) -> Groups:
     """The ways to the member's key-value store, in every group of its host."""
     if not isinstance(coordinator._machine, KeyValueMachine):
         raise wire.HttpRefusal("This member runs a custom state machine, which has no keys.", http_code="forbidden")
+    if (share := getattr(coordinator.engine, "_share", None)) is not None:
+        owned = slots_of(*share)
+        return Groups((coordinator._backend_over(),), lambda key: slot_of(key) in owned)
     others = [Coordinator(group, close_engine=False) for group in getattr(coordinator.engine, "groups", ())[1:]]
     return Groups(tuple(one._backend_over() for one in (coordinator, *others)))
 

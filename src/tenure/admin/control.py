@@ -67,8 +67,12 @@ class MemberControl:
         return {
             "asked": self._engine.member_id,
             "leader": self._engine.leader,
-            **wire.membership_json(self._engine.configuration(), self.admins),
+            **self._membership_json(self._engine.configuration()),
         }
+
+    def _membership_json(self, membership: Membership) -> dict[str, Any]:
+        share = getattr(self._engine, "_share", None)
+        return wire.membership_json(membership, self.admins) | ({} if share is None else {"share": list(share)})
 
     def cluster(self) -> dict[str, Any]:
         """Return the invitation for a joining host, with the membership."""
@@ -95,7 +99,7 @@ class MemberControl:
             made = change(engine, changes, timeout)
         with self._lock:
             self._admins |= admins
-        return wire.membership_json(made, self.admins)
+        return self._membership_json(made)
 
     def transfer_leader(self, request: Mapping[str, Any], who: str) -> dict[str, Any]:
         """Transfer leadership in every group, and return the new leader as JSON data.

@@ -50,6 +50,8 @@ def switch_flag(groups: Groups, request: Mapping[str, Any], client: str) -> dict
     key = hex_field(request, "key")
     if expected.strip(JSON_SPACE) not in FLAGS:
         raise InvalidArgument('expected: must be "true" or "false"', field="expected")
+    if database == 0:
+        groups.check_key(key)
     value = b"false" if FLAGS[expected.strip(JSON_SPACE)] else b"true"
     logger.info(
         "%s asks to set the flag %r to %s", client, key, value.decode(), extra={"event": "flag_asked", "who": client}
@@ -65,6 +67,7 @@ def edit_setting(groups: Groups, request: Mapping[str, Any], client: str) -> dic
     wire.fields(request, "id", "digest", "value")
     key, deadline = hex_field(request, "id"), now_s() + ASKING_S
     value = None if request.get("value", 0) is None else text_field({"value": None, **request}, "value")
+    groups.check_key(key)
     first, *others = groups.backends
     backend = next((one for one in groups.backends if others and is_setting(inspect(one, deadline), key)), first)
     buffer = WriteBuffer(reads.newest_state(backend, ASKING_S))

@@ -15,12 +15,14 @@ if TYPE_CHECKING:
 
     from tenure.config import Config
 
-__all__ = ["NOT_SHARED", "invitation_of"]
+__all__ = ["NOT_SHARED", "SHARE_MARK", "invitation_of"]
 
 # Settings that concern only one machine, or that each operator must choose explicitly.
 NOT_SHARED = frozenset({"fsync", "insecure", "call_timeout_s", "shutdown_timeout_s", "secret", *CREDENTIAL_FILES})
 # A host of an earlier release refuses these names, so an invitation has them only if they are used.
 NEWER_DEFAULTS = (("eviction_policy", "noeviction"), ("evictable_databases", ()), ("apply_limit_s", 10.0))
+# An earlier release would take a group for a whole store. It refuses an invitation with this unknown setting.
+SHARE_MARK = "group"
 
 
 def invitation_of(cluster: str, directory: str | os.PathLike[str], config: Config) -> dict[str, Any]:
@@ -37,7 +39,7 @@ def invitation_of(cluster: str, directory: str | os.PathLike[str], config: Confi
     roster = members_file.read(directory)
     if roster is None:
         raise Refused("this member does not know its cluster's initial configuration")
-    return {
+    invitation: dict[str, Any] = {
         "cluster": cluster,
         "roster": members_file.roster_json(roster),
         "config": {
@@ -46,3 +48,6 @@ def invitation_of(cluster: str, directory: str | os.PathLike[str], config: Confi
             if name not in NOT_SHARED and (name, value) not in NEWER_DEFAULTS
         },
     }
+    if roster.share is not None:
+        invitation["config"][SHARE_MARK] = roster.share.group
+    return invitation

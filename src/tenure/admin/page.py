@@ -13,7 +13,6 @@ from importlib import resources
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
-from tenure._api.groups import Groups
 from tenure._observation.store_report import StoreReport
 from tenure.admin import contents, edits
 from tenure.admin.group_view import GroupView
@@ -24,6 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from email.message import Message
 
+    from tenure._api.groups import Groups
     from tenure.admin.control import MemberControl
     from tenure.admin.report import MemberReport
 
@@ -119,7 +119,7 @@ class Page:
         if not isinstance(self._report, StoreReport):
             return self._report.stores
         self._report.backend.attach()
-        return Groups((self._report.backend,))
+        return self._report.store._groups
 
 
 def is_local_request(headers: Message, own_name: str | None) -> bool:

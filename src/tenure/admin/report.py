@@ -62,6 +62,7 @@ class MemberReport:
         self.coordinator = coordinator
         self._facts = dict(facts)
         self._extras = extras
+        self.further_notices: Callable[[], Iterable[Notice]] = tuple  # that the engine does not know
         self._started = time.monotonic()
         self._started_ns = now_ns()
         engine = coordinator.engine
@@ -159,7 +160,7 @@ class MemberReport:
             return []
 
     def _own_notices(self) -> tuple[Notice, ...]:
-        return (*leaderless_notices(self._groups), *self._import_notices())
+        return (*leaderless_notices(self._groups), *self._import_notices(), *self.further_notices())
 
     def _import_notices(self) -> tuple[Notice, ...]:
         engine = self.coordinator.engine

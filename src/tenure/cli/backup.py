@@ -16,6 +16,7 @@ import click
 from tenure.cli.admin_options import admin_options, ask, client_of, echo_json, read_token, trust
 from tenure.cli.directory_type import Directory
 from tenure.cli.store_options import directory_of, located
+from tenure.engine._directory.share import store_name
 from tenure.engine._network.urls import PostgresqlUrl, names_postgresql
 from tenure.errors import TenureError
 from tenure.migration.report import MigrationError
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
 __all__ = ["backup", "restore"]
 
 MEMBER_ID = click.IntRange(1, 2**64 - 1)
+VERSION = click.IntRange(0, 2**62)
 
 
 @click.command("backup")
@@ -71,6 +73,8 @@ def backup(
             facts
         )
         click.echo("saved cluster {cluster} {extent} in {file} ({bytes:,} bytes)".format_map(facts))
+        if "share" in facts:
+            click.echo("This is only group {} of {}: each group needs a backup of its own.".format(*facts["share"]))
 
 
 def save_from_here(url: str | None, path: Path, *, replace: bool, timeout_s: float) -> Manifest:
@@ -105,7 +109,7 @@ class Target(Directory):
 
 @click.command("restore")
 @click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
-@click.argument("directory", type=Target(path_type=Path))
+@click.argument("directory", type=Target(path_type=Path), required=False)
 @click.option("--cluster", metavar="NAME", help="The name of the new cluster. [default: the name in the backup]")
 @click.option("--id", "member_id", type=MEMBER_ID, metavar="ID", help="The member that uses DIRECTORY. [default: 1]")
 @click.option(
@@ -113,22 +117,40 @@ class Target(Directory):
     metavar="ID,ID,...",
     help="All members of the new cluster; restore the same FILE for each. [default: this member alone]",
 )
+@click.option(
+    "--one-group", is_flag=True, help="Restore the backup of one of several groups as a whole store. Needs --cluster."
+)
+@click.option("--empty", is_flag=True, help="Found an empty store. FILE is then its settings file. Needs --after.")
+@click.option(
+    "--after", type=VERSION, metavar="VERSION", help="With --empty: the highest version of the store that it replaces."
+)
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 def restore(
     file: Path,
-    directory: Path | PostgresqlUrl,
+    directory: Path | PostgresqlUrl | None,
     *,
     cluster: str | None,
     member_id: int | None,
     members: str | None,
+    one_group: bool,
+    empty: bool,
+    after: int | None,
     as_json: bool,
 ) -> None:
     """Create the DIRECTORY of a member of a new cluster from the backup in FILE.
 
-    In place of DIRECTORY it takes the URL of a store in PostgreSQL that no instance has opened yet.
+    In place of DIRECTORY it takes the URL of a store in PostgreSQL that no instance has opened yet. With --empty,
+    DIRECTORY may be left to the settings.
     """
     from tenure.migration import backup as backups
 
+    if empty or after is not None:
+        if not empty or after is None or members or one_group or isinstance(directory, PostgresqlUrl):
+            raise click.UsageError("found an empty store like this: tenure restore --empty --after VERSION FILE --id 1")
+        restore_empty(file, directory, after, cluster=cluster, member_id=member_id, as_json=as_json)
+        return
+    if directory is None:
+        raise click.UsageError("Missing argument 'DIRECTORY'.")
     if isinstance(directory, PostgresqlUrl):
         if (cluster, member_id, members) != (None, None, None):
             raise click.UsageError("a store in PostgreSQL has no cluster and no members: leave those options out")
@@ -141,12 +163,50 @@ def restore(
     voters = sorted({MEMBER_ID(one) for one in (members or "1").split(",")})
     if own not in voters:
         raise click.BadParameter(f"it must include this member, {own}", param_hint="--members")
-    facts = facts_of(lambda: backups.restore(file, directory, cluster=cluster, member_id=own, voters=voters), as_json)
+    work = partial(backups.restore, file, directory, cluster=cluster, member_id=own, voters=voters, as_whole=one_group)
+    facts = facts_of(work, as_json)
+    if (share := facts.pop("share", None)) is not None and not one_group:
+        facts["share"], cluster = share, cluster and share.cluster_in(store_name(cluster))
     facts |= {"cluster": cluster or facts["cluster"], "directory": str(directory), "member": own, "members": voters}
     if as_json:
         echo_json(facts)
     else:
         line = "restored the backup of {taken} to {directory}: member {member} of cluster {cluster}, members {members}"
+        click.echo(line.format_map(facts))
+
+
+def restore_empty(
+    file: Path, directory: Path | None, after: int, *, cluster: str | None, member_id: int | None, as_json: bool
+) -> None:
+    """`restore --empty`: the settings say which group the member is in, and who its peers are."""
+    from tenure._configuration.settings_file import load, parse_settings
+    from tenure.migration.empty_store import found_empty
+
+    def found() -> dict[str, Any]:
+        where = None if directory is None else str(directory)
+        settings = parse_settings(load(file), member_id=member_id, cluster=cluster, directory=where)
+        voters = [id for id, one in settings.members.items() if not one.learner]
+        if settings.member_id not in voters:
+            raise TenureError(f"member {settings.member_id} is a learner: start it with --join --learner instead")
+        share = None if settings.layout is None else settings.layout.share
+        name, own = settings.cluster, settings.member_id
+        try:
+            found_empty(settings.directory, cluster=name, share=share, member_id=own, voters=voters, after=after)
+        except MigrationError as error:
+            raise TenureError(str(error)) from error
+        return {
+            "cluster": settings.cluster,
+            "directory": str(settings.directory),
+            "member": settings.member_id,
+            "members": voters,
+            "after": after,
+        }
+
+    facts = ask(found, as_json=as_json)
+    if as_json:
+        echo_json(facts)
+    else:
+        line = "founded {directory} after version {after}: member {member} of cluster {cluster}, members {members}"
         click.echo(line.format_map(facts))
 
 
@@ -189,6 +249,6 @@ def facts_of(work: Callable[[], Manifest], as_json: bool) -> dict[str, Any]:
             "index": snapshots[0][0],
             "groups": len(snapshots),
             "unfinished_import": manifest.unfinished_import,
-        }
+        } | ({} if manifest.share is None else {"share": manifest.share})
 
     return ask(facts, as_json=as_json)

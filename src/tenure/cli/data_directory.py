@@ -19,6 +19,7 @@ from tenure.coordinator.sharded import ShardedCoordinator
 from tenure.engine._arguments import MemberArguments
 from tenure.engine._directory import members_file
 from tenure.engine._directory.machine_file import has_python_machine
+from tenure.engine._membership.changes import check_share
 from tenure.engine._opening import open_engine
 from tenure.errors import AddressUnavailable, DirectoryLocked, InvalidArgument, StorageError
 
@@ -100,6 +101,7 @@ def recorded(directory: Path) -> tuple[MemberArguments, int]:
             f"{directory} holds no store: give the directory that the service passes to `tenure.open`",
             path=str(directory),
         )
+    check_share(directory, roster.share, None)
     if has_python_machine(directory):
         raise StorageError(
             f"{directory} belongs to a state machine of your own, which only your program can run. For a backup, "

@@ -2,7 +2,8 @@
 
 Three processes of `tenure serve`, each with its own directory and log, agree by Raft; the leader generates a small
 mixed load in its own process, so that the latencies are those that a server would see. With `--fail-leader` the leader
-is stopped in the middle, and the demo shows its lease running out before a successor takes over.
+is stopped in the middle, and the demo shows its lease running out before a successor takes over. `demo_groups.py` has
+the demo of `--groups`.
 
 Exit codes: 0 everything worked; 1 something did not, and the last lines say what; 130 interrupted.
 """
@@ -20,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Literal
 import click
 
 from tenure.cli.directory_type import Directory
+from tenure.engine._directory.share import MAX_GROUPS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -77,6 +79,13 @@ def show_postgresql(url: str, seconds: float | None, rate: float, *, kills_chief
 @click.option(
     "--url", metavar="URL", help="Run three instances on this PostgreSQL instead, in a store that it drops again."
 )
+@click.option(
+    "--groups",
+    type=click.IntRange(1, MAX_GROUPS),
+    default=1,
+    show_default=True,
+    help="Spread the keys over this many groups, each with three members of its own.",
+)
 def demo(
     seconds: float | None,
     fail_leader: bool,
@@ -85,6 +94,7 @@ def demo(
     rate: float,
     plain: bool,
     url: str | None,
+    groups: int,
 ) -> None:
     """Run a cluster of three members on this machine and show it at work."""
     from tenure.cli.demo_cluster import DemoCluster, DemoFailure
@@ -97,6 +107,8 @@ def demo(
     if url is not None:
         if directory is not None:
             raise click.UsageError("Give either --dir or --url.")
+        if groups > 1:
+            raise click.UsageError("A store in PostgreSQL has one group: give either --groups or --url.")
         show_postgresql(url, seconds, rate, kills_chief=fail_leader)
         return
     with contextlib.ExitStack() as stack:
@@ -104,9 +116,14 @@ def demo(
             if directory is None:
                 directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-demo-")))
             directory.mkdir(parents=True, exist_ok=True)
-            cluster = stack.enter_context(DemoCluster(directory, rate=rate, config={"reads": "everywhere"}))
-            show = Demo(cluster, seconds, how if fail_leader else None, plain)
-            result = show.run()
+            if groups > 1:
+                from tenure.cli.demo_groups import GroupsDemo
+
+                cluster = stack.enter_context(DemoCluster(directory, rate=None, groups=groups))
+                result = 0 if GroupsDemo(cluster, rate).run(seconds, how if fail_leader else None) else EXIT_FAILED
+            else:
+                cluster = stack.enter_context(DemoCluster(directory, rate=rate, config={"reads": "everywhere"}))
+                result = Demo(cluster, seconds, how if fail_leader else None, plain).run()
         except DemoFailure as failure:
             click.echo(f"tenure demo: {failure}", err=True)
             result = EXIT_FAILED

@@ -1,4 +1,4 @@
-"""Starts and polls the three member processes of `tenure demo`.
+"""Starts and polls the member processes of `tenure demo`.
 
 `DemoCluster` owns the processes and their directories; `Watch` asks every member's admin endpoint ten times a second,
 each from a thread of its own, so that one which does not answer does not delay the others. All instants are of the
@@ -49,6 +49,8 @@ class Member:
     admin: str
     redis: str
     log_path: Path
+    group: int = 0
+    dynamodb: str | None = None
     process: subprocess.Popen[str] | None = None
     report: dict[str, Any] = field(default_factory=dict)
     heard_ns: int = 0
@@ -90,18 +92,28 @@ class Member:
 class DemoCluster:
     """The processes. One thread uses it."""
 
-    def __init__(self, directory: Path, *, rate: float | None, config: Mapping[str, float | str] | None = None) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        *,
+        rate: float | None,
+        config: Mapping[str, float | str] | None = None,
+        groups: int = 1,
+        dynamodb: bool = False,
+    ) -> None:
         """Prepare `directory`.
 
         Args:
             directory: the parent of the members' data directories.
             rate: the test load that each leader generates; None: none.
             config: settings of the members, by the names that the file knows; the defaults otherwise.
+            groups: how many there are, each with three members of its own.
+            dynamodb: whether the members serve DynamoDB clients, too.
         """
         self.directory = directory
         self._rate = rate
         self._reservation = contextlib.ExitStack()
-        ports = iter(self._reservation.enter_context(reserved_ports(9)))
+        ports = iter(self._reservation.enter_context(reserved_ports(len(MEMBERS) * groups * (3 + dynamodb))))
         self.members = {
             id: Member(
                 id=id,
@@ -109,22 +121,25 @@ class DemoCluster:
                 admin=f"127.0.0.1:{next(ports)}",
                 redis=f"127.0.0.1:{next(ports)}",
                 log_path=directory / f"member-{id}.log",
+                group=(id - 1) // len(MEMBERS),
+                dynamodb=f"127.0.0.1:{next(ports)}" if dynamodb else None,
             )
-            for id in MEMBERS
+            for id in range(1, len(MEMBERS) * groups + 1)
         }
         self.file = directory / "cluster.toml"
         lines = ['cluster = "demo"']
         for one in self.members.values():
             lines += ["", f"[members.{one.id}]", f'peer = "{one.peer}"', f'admin = "{one.admin}"']
             lines.append(f'redis = "{one.redis}"')
+            lines += [f'dynamodb = "{one.dynamodb}"'] * dynamodb + [f"group = {one.group}"] * (groups > 1)
             lines.append(f"directory = {json.dumps(str(directory / f'member-{one.id}'))}")
         lines += ["", "[config]", *(f"{name} = {json.dumps(value)}" for name, value in (config or {}).items())]
         self.file.write_text("\n".join(lines) + "\n", encoding="utf-8")
 
-    def start(self, ids: Iterable[int] = MEMBERS) -> None:
-        """Start members and wait until they listen."""
-        started = [self._spawn(self.members[id]) for id in ids]
-        deadline = time.monotonic() + READY_S
+    def start(self, ids: Iterable[int] | None = None) -> None:
+        """Start these members, or all, and wait until they listen."""
+        started = [self._spawn(self.members[id]) for id in (self.members if ids is None else ids)]
+        deadline = time.monotonic() + READY_S * max(1, len(started) // len(MEMBERS))
         for member, ready in started:
             if not ready.wait(max(0.0, deadline - time.monotonic())) or not member.report:
                 raise DemoFailure(f"member {member.id} did not start:\n{self.last_words(member)}")

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any
 from tenure._configuration.settings_file import MemberAddresses, Settings, config_table, parse_config, parse_settings
 from tenure.admin import AdminClient, client_tls
 from tenure.admin.address import split_address
-from tenure.admin.invitation import NOT_SHARED, invitation_of
+from tenure.admin.invitation import NOT_SHARED, SHARE_MARK, invitation_of
 from tenure.engine._directory import members_file
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.engine._directory.conversion import is_fresh
@@ -109,6 +109,7 @@ def invite(answer: Mapping[str, Any]) -> Invitation:
             if peer is not None:
                 members[int(one["id"])] = MemberAddresses(peer, admin=one["admin"])
         config = {name: value for name, value in dict(answer["config"]).items() if name not in NOT_SHARED}
+        config.pop(SHARE_MARK, None)
         name = str(answer["cluster"])
         # a recovered cluster's id is not derived from its name
         cluster = name if cluster_uuid(name) == roster.cluster_id else str(roster.cluster_id)
@@ -170,7 +171,9 @@ def joining_settings(
     fresh = is_fresh(own.directory)
     answer = ask_for_invitation(contacts, own, fresh=fresh)
     invitation = invite(answer)
-    check_cluster(invitation, table.get("cluster") if flags.get("cluster") is None else flags["cluster"])
+    check_share(invitation, own)
+    named = table.get("cluster") if flags.get("cluster") is None else flags["cluster"]
+    check_cluster(invitation, named if own.layout is None else own.cluster)
     if fresh:
         check_newcomer(invitation, own.member_id, own.own)
     told = parse_config(invitation.config | config_table(table, flags.get("files")), flags.get("overrides") or {})
@@ -196,6 +199,20 @@ def everybody(invitation: Invitation, own: Settings) -> dict[int, MemberAddresse
 def admin_of(own: Settings, id: int) -> str | None:
     """Return a member's admin address from the local settings."""
     return own.members[id].admin if id in own.members else None
+
+
+def check_share(invitation: Invitation, own: Settings) -> None:
+    """Refuse an invitation to another group than the settings give this member."""
+    found, wanted = invitation.roster.share, None if own.layout is None else own.layout.share
+    if found == wanted:
+        return
+    if wanted is None:
+        remedy = "give the settings file of all groups, with a table for this member"
+    else:
+        remedy = f"the settings put this member into {wanted}, so ask a member of that group"
+    raise InvalidArgument(
+        f"join: the member asked belongs to {found or 'a store with one group'}: {remedy}", field="join"
+    )
 
 
 def check_cluster(invitation: Invitation, name: str | None) -> None:

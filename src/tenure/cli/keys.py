@@ -16,7 +16,7 @@ import click
 from tenure._api import problems
 from tenure._api.holders import held_from, holders_command
 from tenure.cli.admin_options import EXIT_REFUSED, echo_json, leave
-from tenure.cli.store_options import with_store
+from tenure.cli.store_options import of_one_group, with_store
 from tenure.errors import InvalidArgument, TenureError
 
 if TYPE_CHECKING:
@@ -140,7 +140,7 @@ def scan(backend: Backend, prefix: bytes, timeout: float) -> Iterator[bytes]:
 def sole_group(store: KeyValue) -> Backend:
     """Return the backend for a command that cannot work on several groups."""
     if (count := len(store._groups.backends)) > 1:
-        leave(f"tenure: this command needs one group, but the store has {count}: use `tenure page`", EXIT_REFUSED)
+        leave(f"tenure: this command needs one group, but the store has {count}: add --of KEY", EXIT_REFUSED)
     return store._groups.backends[0]
 
 
@@ -149,6 +149,7 @@ def sole_group(store: KeyValue) -> Backend:
 @click.option("--count", type=click.IntRange(1), help="End after this many changes. [default: at Ctrl-C]")
 @json_lines
 @with_store
+@of_one_group
 def watch(store: KeyValue, timeout: float, prefix: str, count: int | None, as_json: bool) -> None:
     """Print each change of the keys that begin with PREFIX as it happens."""
     sole_group(store)

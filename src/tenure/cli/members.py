@@ -114,6 +114,8 @@ def show(answer: dict[str, Any], *, as_json: bool) -> None:
         echo_json(answer)
         return
     console = console_for_tables()
+    if "share" in answer:
+        console.print("These are the members of group {} of {}.".format(*answer["share"]))
     console.print(members_table(answer))
     if answer["joint"]:
         console.print("The configuration is joint: decisions need a majority of both halves until it ends.")

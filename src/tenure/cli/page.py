@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 import click
 
 from tenure.cli.admin_options import read_token, token_option
-from tenure.cli.store_options import with_store
+from tenure.cli.keys import sole_group
+from tenure.cli.store_options import of_one_group, with_store
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -25,10 +26,14 @@ __all__ = ["page"]
 )
 @token_option
 @with_store
+@of_one_group
 def page(store: KeyValue, _timeout_s: float, *, port: int, token_file: Path | None) -> None:
     """Serve the page of a store, with /metrics and /health, to this machine."""
     from tenure.admin.serving import serve
+    from tenure.store import Store
 
+    if isinstance(store, Store):  # the groups of a directory are on one page
+        sole_group(store)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with (
         serve(store, f"127.0.0.1:{port}", token=read_token(token_file)) as server,

@@ -42,7 +42,12 @@ Start it, and let new members join it:
 
     {start}"""
 SERVE = "tenure serve --cluster {cluster} --id {id} --member {id}={address} --directory {directory}"
-# `tenure serve` has one group.
+IN_GROUPS = """\
+tenure serve FILE --cluster {cluster} --id {id} --directory {directory}
+
+It is still {share}. FILE has the settings of all groups: keep its `cluster`, and remove the lost members from it.
+This member, and those that join it, need FILE and this --cluster at every start."""
+# `tenure serve` has one group in a process.
 EMBED = (
     "NativeEngine(KeyValueMachine(), directory={directory!r}, cluster_id='{cluster}', member_id={id}, "
     "members={{{id}: {address!r}}}, groups={groups})"
@@ -99,13 +104,14 @@ def recover(directory: str, member_id: int | None, address: str, confirmed: bool
                     "base_index": made.base_index,
                     "kept": str(made.kept),
                     **({"groups": made.groups} if made.groups > 1 else {}),
+                    **({"share": list(made.share)} if made.share else {}),
                 }
             )
         )
     else:
         facts = {"id": made.member_id, "cluster": made.cluster_id, "address": address, "directory": str(directory)}
         how = OWN_MACHINE if has_python_machine(Path(directory)) else SERVE if made.groups == 1 else EMBED
-        start = how.format(groups=made.groups, **facts)
+        start = (IN_GROUPS if made.share else how).format(groups=made.groups, share=made.share, **facts)
         click.echo(DONE.format(kept=made.kept, start=start, **facts))
 
 

@@ -13,7 +13,7 @@ from tenure._api.schedules.run_now import request_run
 from tenure._api.schedules.timetables import date_of, every_of, timetable_of, zone_of
 from tenure.cli.admin_options import EXIT_REFUSED, echo_json, leave
 from tenure.cli.keys import echo_columns, json_lines, json_text, printable, scan, sole_group
-from tenure.cli.store_options import with_store
+from tenure.cli.store_options import of_one_group, with_store
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
@@ -37,6 +37,7 @@ COLUMNS = {
 @click.option("--run", "name", metavar="NAME", help="Ask for a run of this schedule now, and list nothing.")
 @json_lines
 @with_store
+@of_one_group
 def schedules(store: KeyValue, timeout: float, name: str | None, as_json: bool) -> None:
     """List the schedules with their last and next runs."""
     backend = sole_group(store)

@@ -20,6 +20,7 @@ import sys
 import threading
 import time
 from collections import deque
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
@@ -38,6 +39,7 @@ if TYPE_CHECKING:
     from tenure._store.machine import KeyValueMachine
     from tenure.adapters.dynamodb import Server
     from tenure.cli.join import Joiner
+    from tenure.cli.served_group import ServedGroup
     from tenure.coordinator import Coordinator
     from tenure.engine import NativeEngine
 
@@ -80,7 +82,7 @@ def credential_files(command: Decorated) -> Decorated:
     "--member",
     "members",
     multiple=True,
-    metavar="ID=HOST:PORT[,redis=HOST:PORT][,dynamodb=HOST:PORT][,admin=HOST:PORT]",
+    metavar="ID=HOST:PORT[,redis=HOST:PORT][,dynamodb=HOST:PORT][,admin=HOST:PORT][,group=N]",
     help="One member of the cluster. Give this option once for each member, including this one.",
 )
 @click.option("--peer", metavar="HOST:PORT", help="The address of this member for the other members, as in --member.")
@@ -334,7 +336,8 @@ class ServedMember:
         self.joiner: Joiner | None = None
         self.machine: KeyValueMachine = KeyValueMachine()
         self.events = RoleEvents()  # before the engine, since a sole member elects itself at once
-        self.engine: NativeEngine = open_engine(settings, self.machine)
+        self.group = served_group(settings, exercise=exercise is not None)
+        self.engine: NativeEngine = open_engine(settings, self.machine, self.group)
         self.coordinator: Coordinator = Coordinator(self.engine)
         self.admin: AdminServer | None = None
         self.dynamodb: Server | None = None
@@ -342,8 +345,10 @@ class ServedMember:
         try:
             self.redis_address = self.engine.redis_address
             if settings.own.dynamodb is not None:
-                self.dynamodb = serve_dynamodb(settings, self.coordinator)
+                self.dynamodb = serve_dynamodb(settings, self.coordinator, self.group)
             report = MemberReport(self.coordinator, facts=self._facts(), extras=self._extras)
+            if self.group is not None:
+                report.further_notices = self.group.map.notices
             self.control = MemberControl(
                 self.engine,
                 admins={id: one.admin for id, one in settings.members.items() if one.admin is not None},
@@ -408,6 +413,9 @@ class ServedMember:
         extras: dict[str, Any] = {"keys": self.machine.count(), "state_hash": f"{self.machine.state_hash:016x}"}
         with contextlib.suppress(TenureError):  # closed during the request
             extras["members"] = self._members()
+        extras["data_version"] = self.machine.version
+        if self.group is not None:
+            extras["layout"] = self.group.report()
         extras["events"] = self.events.last()
         if self.redis_address is not None:
             extras["redis"] = dict(self.engine.redis_counters)
@@ -503,9 +511,21 @@ class ServedMember:
             self.dynamodb.close()
         if self.admin is not None:
             self.admin.close()
+        if self.group is not None:
+            self.group.map.close()
 
 
-def serve_dynamodb(settings: Settings, coordinator: Coordinator) -> Server:
+def served_group(settings: Settings, *, exercise: bool) -> ServedGroup | None:
+    """Begin to observe the other groups, if the store has several."""
+    if settings.layout is None:
+        return None
+    from tenure.cli.served_group import ServedGroup, check_start
+
+    check_start(settings, exercise=exercise)
+    return ServedGroup(settings, settings.layout)
+
+
+def serve_dynamodb(settings: Settings, coordinator: Coordinator, group: ServedGroup | None = None) -> Server:
     """The endpoint for DynamoDB clients."""
     from tenure.adapters import dynamodb
     from tenure.adapters.space import StoreSpace
@@ -514,7 +534,12 @@ def serve_dynamodb(settings: Settings, coordinator: Coordinator) -> Server:
     assert settings.own.dynamodb is not None
     certificate = certificate_of(settings.config)
     try:
-        return dynamodb.serve(
+        start = dynamodb.serve
+        if group is not None:
+            from tenure.adapters.dynamodb.server import start_server
+
+            start = partial(start_server, router=group.router())
+        return start(
             StoreSpace(coordinator),
             settings.own.dynamodb_listen or settings.own.dynamodb,
             keys=settings.dynamodb_keys,
@@ -526,15 +551,15 @@ def serve_dynamodb(settings: Settings, coordinator: Coordinator) -> Server:
         raise InvalidArgument(f"dynamodb: {error}", field="dynamodb") from error
 
 
-def open_engine(settings: Settings, machine: KeyValueMachine) -> NativeEngine:
+def open_engine(settings: Settings, machine: KeyValueMachine, group: ServedGroup | None = None) -> NativeEngine:
     """The native engine of this member."""
     from tenure.engine import NativeEngine
+    from tenure.engine._share_engine import ShareEngine
 
     began: dict[str, Any] = {"learners": [id for id, one in settings.members.items() if one.learner]}
     if settings.roster is not None:
         began = {"learners": settings.roster.base_learners, "bootstrap": settings.roster.base_voters}
-    return NativeEngine(
-        machine,
+    arguments = dict(
         directory=settings.directory,
         cluster_id=settings.cluster,
         member_id=settings.member_id,
@@ -547,3 +572,12 @@ def open_engine(settings: Settings, machine: KeyValueMachine) -> NativeEngine:
         io_threads=settings.io_threads,
         **began,
     )
+    if group is None or settings.layout is None:
+        return NativeEngine(machine, **arguments)
+    try:
+        engine = ShareEngine(machine, settings.layout.share, group.map.encoded(), **arguments)
+    except BaseException:
+        group.map.close()
+        raise
+    group.map.publish_to(engine.set_map)
+    return engine

@@ -7,6 +7,8 @@ meaning of its columns, on standard error so that scripts do not see it, and by 
 that point. A member whose admin address is not known cannot be asked. It is listed as the others see it, and if it
 votes, the leader must be connected to it.
 
+In a store with several groups, all of this holds for each group, and a second table has a row for each.
+
 Exit codes: 0 every member runs and one leads (with `--wait`: the cluster is ready), 1 otherwise.
 """
 
@@ -17,12 +19,13 @@ import os
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from itertools import zip_longest
+from itertools import chain, zip_longest
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from tenure.cli.admin_options import ca_option, console_for_tables, read_token, token_option, trust
+from tenure.cli.status_of_groups import by_cluster, group_of, groups_table, listed_admins, unasked_leaders
 from tenure.engine._network.urls import names_postgresql
 
 if TYPE_CHECKING:
@@ -31,6 +34,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from rich.table import Table
+
+    from tenure.cli.status_of_groups import Group
 
 __all__ = ["ask_all", "milliseconds", "short_duration", "status", "status_table"]
 
@@ -95,10 +100,13 @@ def status(
             click.echo(json.dumps({"address": address, **report}))
     else:
         console = console_for_tables()
-        unasked = unasked_members(reports)
+        clusters = by_cluster(reports).values()
+        unasked = [one for cluster in clusters for one in unasked_members(cluster)]
         rows = [*reports.items(), *(("-", one) for one in unasked)]
-        rows.sort(key=lambda row: row[1].get("member_id", UNKNOWN_ID))
+        rows.sort(key=lambda row: position_of(row[1]))
         console.print(status_table(rows, wide=console.width >= WIDE))
+        if (groups := groups_table(reports)) is not None:
+            console.print(groups)
         if any("applied_index" in report for report in reports.values()):
             click.secho(legend(wide=console.width >= WIDE), dim=True, err=True)
         if any("groups" in report for report in reports.values()):
@@ -106,8 +114,9 @@ def status(
         errors = (error_line(address, report["error"]) for address, report in reports.items() if "error" in report)
         found = reports.values()
         hints = (UNASKED.format_map(one) for one in unasked)
-        sentences = (notice_lines, unreachable_lines, version_lines, job_lines, problem_lines)
-        for line in (*errors, *hints, *(line for lines in sentences for line in lines(found))):
+        sentences = [lines(found) for lines in (notice_lines, unreachable_lines, version_lines)]
+        sentences += [lines(cluster.values()) for cluster in clusters for lines in (job_lines, problem_lines)]
+        for line in chain(errors, hints, *sentences):
             console.print(line, markup=False, emoji=False, soft_wrap=True)
     sys.exit(0 if done else 1)
 
@@ -119,6 +128,14 @@ def error_line(address: str, error: str) -> str:
 
 def is_led(reports: dict[str, dict[str, Any]]) -> bool:
     """Whether every member runs and each group has a leader among them."""
+    return (
+        bool(reports)
+        and all(map(is_cluster_led, by_cluster(reports).values()))
+        and all(unasked_leaders(reports).values())
+    )
+
+
+def is_cluster_led(reports: dict[str, dict[str, Any]]) -> bool:
     if any("error" in report or report.get("state") in ("failed", "closed") for report in reports.values()):
         return False
     if any(one["voter"] and one["state"] == "unreachable" for one in unasked_members(reports)):
@@ -153,6 +170,7 @@ def unasked_members(reports: dict[str, dict[str, Any]]) -> list[dict[str, Any]]:
             "state": "connected" if id in connected else "unreachable",
             "voter": members.get(str(id), {}).get("voter", True),
         }
+        | ({} if (group := group_of(witness)) is None else {"layout": layout_of(group)})
         for id in sorted({*map(int, members), *(peer["id"] for peer in witness["peers"])} - asked)
     ]
 
@@ -165,14 +183,16 @@ def wait_until_whole(
     token: str | None = None,
 ) -> tuple[dict[str, dict[str, Any]], bool]:
     """Poll until the cluster is ready or the deadline passes. Returns the last reports and whether it is ready."""
-    wanted: list[int] | None = None
+    wanted: dict[Group, list[int]] = {}
     while True:
         reports = ask_all(addresses, timeout, tls, token)
         if is_led(reports):
-            if wanted is None:
-                wanted = [max(indexes) for indexes in by_group(reports, "commit_index", 0)]
-            applied = by_group(reports, "applied_index", -1)
-            if all(min(indexes) >= index for indexes, index in zip(applied, wanted, strict=False)):
+            behind = False
+            for group, cluster in by_cluster(reports).items():
+                goals = wanted.setdefault(group, [max(indexes) for indexes in by_group(cluster, "commit_index", 0)])
+                applied = by_group(cluster, "applied_index", -1)
+                behind |= any(min(indexes) < goal for indexes, goal in zip(applied, goals, strict=False))
+            if not behind:
                 return reports, True
         if time.monotonic() > deadline:
             return reports, False
@@ -185,21 +205,36 @@ def ask_all(
     """The reports of the members asked and of those they name; {"error": ...} for a member that does not answer."""
     reports: dict[str, dict[str, Any]] = {}
     wanted = list(dict.fromkeys(addresses))
+    told: dict[str, tuple[Group, int]] = {}
     with ThreadPoolExecutor(AT_A_TIME) as pool:
         while wanted:
             reports |= zip(wanted, pool.map(lambda address: ask(address, timeout, tls, token), wanted), strict=True)
             told = {
-                other["admin"]: int(id)
+                other["admin"]: (group_of(report), int(id))
                 for report in reports.values()
                 for id, other in report.get("members", {}).items()
                 if other.get("admin")
             }
-            known = {report.get("member_id") for report in reports.values()}
-            wanted = [address for address, id in told.items() if address not in reports and id not in known]
-            for address, id in told.items():
+            # Only a group's own members know who belongs to it. The settings just lead to the first of them.
+            answering = {group_of(report) for report in reports.values() if "members" in report}
+            told |= {address: one for address, one in listed_admins(reports).items() if one[0] not in answering}
+            for address, (group, id) in told.items():
                 if "error" in reports.get(address, {}):
-                    reports[address]["member_id"] = id
-    return dict(sorted(reports.items(), key=lambda item: (item[1].get("member_id", UNKNOWN_ID), item[0])))
+                    reports[address] |= {"member_id": id} | ({} if group is None else {"layout": layout_of(group)})
+            known = {(group_of(report), report.get("member_id")) for report in reports.values()}
+            wanted = [address for address, one in told.items() if address not in reports and one not in known]
+    listed = listed_admins(reports).keys() - told.keys() - set(addresses)
+    kept = (item for item in reports.items() if item[0] not in listed or "error" not in item[1])
+    return dict(sorted(kept, key=lambda item: (*position_of(item[1]), item[0])))
+
+
+def layout_of(group: tuple[str, int]) -> dict[str, Any]:
+    return {"store": group[0], "group": group[1]}
+
+
+def position_of(report: Mapping[str, Any]) -> tuple[tuple[str, int], int]:
+    """Members are sorted by group, and then by id."""
+    return group_of(report) or ("", 0), report.get("member_id", UNKNOWN_ID)
 
 
 def ask(address: str, timeout: float, tls: ssl.SSLContext | None, token: str | None) -> dict[str, Any]:
@@ -221,10 +256,14 @@ def status_table(reports: Sequence[tuple[str, dict[str, Any]]], *, wide: bool = 
 
     table = Table(box=box.SIMPLE_HEAD, pad_edge=False)
     shown = [column for column in COLUMNS if wide or column[2]]
+    if any("layout" in report for _, report in reports):
+        shown.insert(0, ("group", False, True))
     for name, numeric, _ in shown:
         table.add_column(name, justify="right" if numeric else "left", no_wrap=numeric, overflow="fold")
     for address, report in reports:
         cells: dict[str, str | Text] = {"member": str(report.get("member_id", "?")), "admin": address}
+        if (group := group_of(report)) is not None:
+            cells["group"] = str(group[1])
         if "error" in report:
             cells["state"] = Text("no answer", style="red")
         elif "applied_index" not in report:  # it was not asked, or is closed

@@ -6,6 +6,7 @@ Exit codes: 0 done; 1 no such key, refused or not reached; 2 a wrong command lin
 from __future__ import annotations
 
 import functools
+import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
 
     Reachable = values.Directory | values.SettingsFile | MembersUrl | PostgresqlUrl
 
-__all__ = ["database", "described_by", "directory_of", "located", "with_store"]
+__all__ = ["database", "described_by", "directory_of", "located", "of_one_group", "with_store"]
 
 PASSWORD_VARIABLE = "TENURE_REDIS_PASSWORD"
 FILE = click.Path(dir_okay=False, path_type=Path)
@@ -47,7 +48,7 @@ def with_store(command: Callable[..., None]) -> Callable[..., None]:
         "addresses",
         envvar="TENURE_REDIS",
         metavar="HOST:PORT",
-        help="Redis address of a member, or several with commas. [default: $TENURE_REDIS]",
+        help="Redis address of a member, or several with commas; + separates groups. [default: $TENURE_REDIS]",
     )
     @click.option(
         "--directory",
@@ -111,6 +112,17 @@ def with_store(command: Callable[..., None]) -> Callable[..., None]:
     return run
 
 
+def of_one_group(command: Callable[..., None]) -> Callable[..., None]:
+    """Add `--of` to a command that needs one group. It goes below `with_store`."""
+
+    @click.option("--of", metavar="KEY", help="In a store with several groups: use the group that owns this key.")
+    @functools.wraps(command)
+    def run(store: Any, timeout: float, of: str | None, **arguments: Any) -> None:
+        command(store if of is None else store.of(os.fsencode(of)), timeout, **arguments)
+
+    return run
+
+
 def located(url: str | None) -> Reachable:
     """Interpret `--url`, or else `TENURE_URL`."""
     try:
@@ -125,6 +137,7 @@ def located(url: str | None) -> Reachable:
 
 def described_by(file: values.SettingsFile) -> values.Directory | MembersUrl:
     """Return the Redis addresses that a settings file lists, or else the directory of this machine's member."""
+    from tenure._configuration.groups import by_group
     from tenure._configuration.members import settings_table
     from tenure._configuration.settings_file import (
         addresses,
@@ -135,8 +148,11 @@ def described_by(file: values.SettingsFile) -> values.Directory | MembersUrl:
     )
 
     table = settings_table(file)
-    members = [addresses(id, one) for id, one in member_tables(table.get("members", {})).items()]
-    if not (listed := tuple(one.redis for one in members if one.redis is not None)):
+    members = {id: addresses(id, one) for id, one in member_tables(table.get("members", {})).items()}
+    listed = tuple(one.redis for one in members.values() if one.redis is not None)
+    if groups := by_group(members):
+        listed = ("+".join(",".join(str(one.redis) for one in group.values()) for group in groups),)
+    if not listed:
         return values.Directory(str(parse_settings(table).directory), takes_variables=False)
     config = config_table(table, None)
     files = config if isinstance(config, dict) else {}

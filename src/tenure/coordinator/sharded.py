@@ -7,29 +7,23 @@ fenced in each of them, and a loss of leadership in one touches no other.
 from __future__ import annotations
 
 from functools import cached_property
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, Self
 
-from tenure._api.commands import deadline_of, key_bytes, left_of
-from tenure._api.groups import SLOTS, Groups, only_owner, slot_of
-from tenure._api.keyvalue import KeyValue
+from tenure._api.commands import deadline_of, left_of
+from tenure._api.groups import SLOTS, only_owner, slot_of
+from tenure._api.routed import RoutedKeyValue
 from tenure.coordinator.coordinator import Coordinator
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Iterable, Sequence
 
     from tenure._api.commands import Key
-    from tenure._api.limits.limiter import Limiter
-    from tenure._api.services.registry import Services
-    from tenure._api.transactions import Transaction
-    from tenure._core.read_source import ReadHandle
     from tenure.config import Duration
     from tenure.engine.native import NativeEngine
     from tenure.engine.protocol import ProposalResult
 
 __all__ = ["SLOTS", "ShardedCoordinator", "ShardedKeyValue", "slot_of"]
-
-T = TypeVar("T")
 
 
 class ShardedCoordinator:
@@ -147,7 +141,7 @@ class ShardedCoordinator:
         self.close()
 
 
-class ShardedKeyValue(KeyValue):
+class ShardedKeyValue(RoutedKeyValue):
     """A `KeyValue` over several groups; get it as `ShardedCoordinator.kv`.
 
     A call on one key, a lock and a limit go to the group that owns the key or name. `get_many`, `delete` and listings
@@ -156,67 +150,11 @@ class ShardedKeyValue(KeyValue):
     """
 
     def __init__(self, coordinator: ShardedCoordinator) -> None:
-        super().__init__(Groups(tuple(group.kv._groups.backends[0] for group in coordinator.groups)), None)
-        self._route_to(tuple(group.kv for group in coordinator.groups))
-        self._coordinator = coordinator
-        self._stores: dict[Coordinator, KeyValue] = {}
-
-    def of(self, key: Key) -> KeyValue:
-        """Return the store of the group that owns `key`. Its calls raise `SpansGroups` for a key of another group."""
-        group = self._coordinator.group_of(key)
-        if group not in self._stores:
-            self._stores.setdefault(group, OneGroup(self._groups.of(key, with_records=True), group.kv))
-        return self._stores[group]
-
-    def run(
-        self,
-        function: Callable[[Transaction], T],
-        *,
-        keys: Iterable[Key] | None = None,
-        timeout: Duration | None = None,
-    ) -> T:
-        """Run `function` as a transaction in one group, retry it after conflicts, and return its result.
-
-        The function may use any key of that group. All else, including the other errors, is as for `KeyValue.run`.
-
-        Args:
-            function: takes the `Transaction`, and reads and writes through it.
-            keys: keys that choose the group; None: the first key that the function uses.
-            timeout: seconds for all attempts; None: any number of attempts, with the engine's default for each step.
-
-        Raises:
-            SpansGroups: `keys` belong to several groups, or the function has used a key of another group. Nothing was
-                written.
-        """
-        store = self if keys is None else only_owner(map(self.of, keys))
-        return store.transactions.run(function, timeout)
-
-    def _limiter_of(self, key: Key) -> Limiter | None:
-        store = self._coordinator.group_of(key).kv
-        limiter = store._limiter
-        return limiter if limiter is not None and limiter.here[0] else store._limiter_of(key)
+        parts = tuple(group.kv for group in coordinator.groups)
+        self._route_over(parts)
+        self._route_to(parts)
+        self._coordinator = coordinator  # it owns the engine
 
     def __bool__(self) -> bool:
         """Whether it has keys. Unlike other stores, it has been false when empty in every release."""
         return len(self) > 0
-
-
-class OneGroup(KeyValue):
-    """What `ShardedKeyValue.of` returns. Listings and watchers show this group's keys only."""
-
-    def __init__(self, groups: Groups, unchecked: KeyValue) -> None:
-        """`unchecked` is the same group's store that takes every key. It has the compiled `get` and the services."""
-        super().__init__(groups, None)
-        self._unchecked = unchecked
-
-    def _get_generally(self, key: Key, timeout: Duration | None, max_age: Duration | None) -> bytes | None:
-        value = self._unchecked.get(key, max_age=max_age, timeout=timeout)
-        if value is None:
-            self._groups.check_key(key_bytes(key))
-        return value
-
-    def _read_handle(self) -> ReadHandle:
-        return self._unchecked._read_handle()
-
-    def _services(self) -> Services:
-        return self._unchecked._services()

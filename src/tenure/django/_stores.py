@@ -15,6 +15,7 @@ from django.views.decorators.debug import sensitive_variables
 
 import tenure
 from tenure._api import stand_in
+from tenure._api.routed import RoutedKeyValue
 from tenure._configuration.values import ADDRESS, AnchoredPath, anchors_variable, holds_data
 from tenure._process.forks import PerProcess
 from tenure._process.hosts import stack_of
@@ -130,7 +131,10 @@ def open_store(value: Value | None, arguments: dict[str, Any]) -> Store:
         refuse_address(value)
         if is_command():
             refuse_empty_member(value, arguments)
-    return tenure.open(value, **arguments)
+    store = tenure.open(value, **arguments)
+    if isinstance(store, RoutedKeyValue):
+        store._groups.refuse_integration("Django")
+    return store
 
 
 def callers() -> list[FrameType]:

@@ -65,6 +65,7 @@ if TYPE_CHECKING:
     from tenure._host.python.group_core import GroupCore
     from tenure.config import Duration
     from tenure.engine._directory.members_file import Roster
+    from tenure.engine._directory.share import Share
     from tenure.engine._membership.placement import Placement
     from tenure.engine._network.front_ends import FrontEndFactory
     from tenure.engine._runtime.machines import Machines
@@ -82,6 +83,9 @@ ONE_PROCESS = (
 
 class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
     """The built-in engine: a host, and its member of the first group."""
+
+    _share: Share | None = None  # `ShareEngine` sets these two
+    _first_map = b""
 
     def __init__(
         self,
@@ -141,7 +145,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
         )
         machines = checked_machines(state_machine, groups, member_id)
         self._credentials = credentials = Credentials(config)
-        self._redis = RedisClients(redis, redis_listen, redis_password, io_threads)
+        self._redis = RedisClients(redis, redis_listen, redis_password, io_threads, self._share, self._first_map)
         facts = HostFacts(state_machine, config, cluster_id, member_id, placement.host, credentials.clients)
         # Members address each other's front ends by position, so the first one stays first.
         factories: list[FrontEndFactory] = [self._redis, *front_ends]
@@ -175,6 +179,7 @@ class NativeEngine(GroupEngine, RedisProperties, EarlierCalls):
             bootstrap=placement.bootstrap,
             learners=placement.learners,
             groups=1 + len(machines.other_groups),
+            share=self._share,
         )
         try:
             core = HostCore(

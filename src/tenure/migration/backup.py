@@ -27,6 +27,7 @@ from tenure._storage.wal import WriteAheadLog
 from tenure._version import __version__
 from tenure.engine._directory import members_file
 from tenure.engine._directory.cluster_name import cluster_uuid
+from tenure.engine._directory.share import Share, parse_share, store_name
 from tenure.errors import StorageError
 from tenure.migration.report import MigrationError
 from tenure.migration.unfinished import CHECKPOINT, has_unfinished_import
@@ -37,11 +38,12 @@ if TYPE_CHECKING:
     from tenure.engine.native import NativeEngine
     from tenure.store import Store
 
-FORMAT = 1
+FORMAT = 2  # only for one group of a larger store, which earlier releases must not restore as a whole store
 MANIFEST = "manifest.json"
 MAX_MANIFEST_BYTES = 1 << 20
 CHUNK_BYTES = 1 << 20
 SNAPSHOT_S = 600.0
+CHANGE_BY_COPY = "restore it as the same group, and copy the keys with `tenure import`, as docs/groups.md describes"
 DAMAGE = (zipfile.BadZipFile, zlib.error, EOFError, OSError, KeyError, TypeError, ValueError, RuntimeError)
 
 
@@ -56,6 +58,7 @@ class Manifest:
         version: the version of tenure that made it.
         snapshots: the log index and the term of each group's snapshot.
         unfinished_import: whether `tenure import --follow` was filling the store. Older releases do not record it.
+        share: which group of a larger store the cluster is; None: it is a whole store.
     """
 
     id: str
@@ -64,6 +67,7 @@ class Manifest:
     version: str
     snapshots: list[tuple[int, int]]
     unfinished_import: bool = False
+    share: Share | None = None
 
 
 def snapshot_name(group: int, index: int, term: int) -> str:
@@ -81,7 +85,11 @@ def new_archive(output: IO[bytes]) -> zipfile.ZipFile:
 
 def add_manifest(archive: zipfile.ZipFile, manifest: Manifest) -> None:
     """It comes last, so an archive that a failure has cut short has none."""
-    archive.writestr(MANIFEST, json.dumps({"format": FORMAT, **dataclasses.asdict(manifest)}))
+    fields = {"format": FORMAT, **dataclasses.asdict(manifest)}
+    if manifest.share is None:
+        fields["format"] = 1
+        del fields["share"]
+    archive.writestr(MANIFEST, json.dumps(fields))
 
 
 class Backup:
@@ -121,8 +129,9 @@ class Backup:
                 snapshots.append((index, term))
             # An import may have begun or ended while the snapshots were taken, so the store is asked before and after.
             unfinished = self._unfinished_import or self._has_unfinished_import()
+            share = self._engine._share if self._store is None else None
             manifest = Manifest(
-                secrets.token_hex(16), self._engine.cluster, self._taken, __version__, snapshots, unfinished
+                secrets.token_hex(16), self._engine.cluster, self._taken, __version__, snapshots, unfinished, share
             )
             add_manifest(archive, manifest)
 
@@ -160,35 +169,40 @@ def verify(file: IO[bytes], name: str, remedy: str = "copy it again, or use anot
                 with archive.open(snapshot_name(group, index, term)) as member:
                     while member.read(CHUNK_BYTES):
                         pass
-            unfinished = bool(found.get("unfinished_import"))
-            return Manifest(found["id"], found["cluster"], found["taken"], found["version"], snapshots, unfinished)
+            unfinished, share = bool(found.get("unfinished_import")), parse_share(found.get("share"))
+            return Manifest(
+                found["id"], found["cluster"], found["taken"], found["version"], snapshots, unfinished, share
+            )
     except DAMAGE as error:
         raise MigrationError(f"{name} is not an intact backup ({error}): {remedy}") from error
 
 
-def restore(path: Path, directory: Path, *, cluster: str | None, member_id: int, voters: Sequence[int]) -> Manifest:
+def restore(
+    path: Path, directory: Path, *, cluster: str | None, member_id: int, voters: Sequence[int], as_whole: bool = False
+) -> Manifest:
     """Make the data directory of one member of a new cluster.
 
     Args:
         path: the backup.
         directory: must not exist, or be empty.
-        cluster: the new cluster's name; None: that of the original.
+        cluster: the new cluster's name, or for a group that of its store; None: that of the original.
         member_id: the member that will use the directory.
         voters: all members. Each needs a directory made from the same backup, `cluster` and `voters`.
+        as_whole: make a store with one group from the backup of a group. Otherwise it stays the same group.
     """
     voters = tuple(sorted(set(voters)))
     with path.open("rb") as file:
         manifest = verify(file, str(path))
-        identity = cluster_uuid(manifest.cluster if cluster is None else cluster)
+        identity = cluster_uuid(restored_name(manifest, cluster, as_whole=as_whole))
         roster = members_file.Roster(
-            identity, voters, base_index=manifest.snapshots[0][0], groups=len(manifest.snapshots)
+            identity,
+            voters,
+            base_index=manifest.snapshots[0][0],
+            groups=len(manifest.snapshots),
+            share=None if as_whole else manifest.share,
         )
-        # Members that are restored on different machines must arrive at the same group identity.
-        seed = f"{manifest.id} {identity} {voters}" if len(voters) > 1 else secrets.token_hex()
-        nonce = int.from_bytes(hashlib.sha256(seed.encode()).digest()[:8]) | 1
         with (
-            staging(directory) as built,
-            WriteAheadLog(built, identity.bytes, member_id) as log,
+            founding(directory, roster, member_id, manifest.id, manifest.snapshots) as built,
             tempfile.TemporaryDirectory(dir=built) as unpacked,
             zipfile.ZipFile(file) as archive,
         ):
@@ -196,11 +210,45 @@ def restore(path: Path, directory: Path, *, cluster: str | None, member_id: int,
             for group, (index, term) in enumerate(manifest.snapshots):
                 archive.extract(snapshot_name(group, index, term), unpacked)
                 original.copy(group, index, term, SnapshotFolder(built, identity.bytes), Snapshot(index, term, voters))
-                log.add_snapshot(group, index, term, voters=voters)
-                log.add(group, hard=(term, 0, index, 0, 0, nonce, 0, 0))
-                log.flush()
-            members_file.write(built, roster)
     return manifest
+
+
+def restored_name(manifest: Manifest, given: str | None, *, as_whole: bool) -> str:
+    """Return the name of the cluster that a backup is restored as. Raises `MigrationError`."""
+    share = manifest.share
+    if share is None:
+        return manifest.cluster if given is None else given
+    if as_whole:
+        if given is None or store_name(given) != given or given in (manifest.cluster, store_name(manifest.cluster)):
+            raise MigrationError(f"{share} has only a part of its store's keys: give it another name with --cluster")
+        return given
+    if given is None:
+        return manifest.cluster
+    name = share.cluster_in(store_name(given))
+    if given not in (name, store_name(given)):
+        raise MigrationError(f"the backup has the keys of {share}, so it cannot become {given}: {CHANGE_BY_COPY}")
+    return name
+
+
+@contextlib.contextmanager
+def founding(
+    directory: Path, roster: members_file.Roster, member_id: int, origin: str, snapshots: Sequence[tuple[int, int]]
+) -> Iterator[Path]:
+    """Make a member's directory whose logs begin behind `snapshots`. The block puts their files into the folder.
+
+    `origin` identifies the snapshots' contents.
+    """
+    identity, voters = roster.cluster_id, roster.base_voters
+    # Members that are restored on different machines must arrive at the same group identity.
+    seed = f"{origin} {identity} {voters}" if len(voters) > 1 else secrets.token_hex()
+    nonce = int.from_bytes(hashlib.sha256(seed.encode()).digest()[:8]) | 1
+    with staging(directory) as built, WriteAheadLog(built, identity.bytes, member_id) as log:
+        yield built
+        for group, (index, term) in enumerate(snapshots):
+            log.add_snapshot(group, index, term, voters=voters)
+            log.add(group, hard=(term, 0, index, 0, 0, nonce, 0, 0))
+            log.flush()
+        members_file.write(built, roster)
 
 
 @contextlib.contextmanager

@@ -21,6 +21,7 @@ from tenure.migration.dump_file import DumpFile, write_dump
 from tenure.migration.encoder import encode
 from tenure.migration.files import new_file
 from tenure.migration.large_values import oversized, write_in_parts
+from tenure.migration.left_out import LeftOut
 from tenure.migration.other_formats import LOAD_THE_LOG, why_no_file
 from tenure.migration.parts import PART_BYTES, in_parts
 from tenure.migration.report import MigrationError, NothingFound, Report
@@ -71,14 +72,21 @@ def copy_to_server(
             raise MigrationError(f"{server.name} is too old: the target must be Redis 7.0 or later, Valkey or tenure")
         server.note_groups(progress, INTO_FIRST_GROUP)
         copier = Copier(server, replace=replace, drop_field_ttls=drop_field_ttls)
+        if server.has_groups or (isinstance(origin, Server) and origin.has_groups):
+            copier.left_out = LeftOut()
         if isinstance(origin, Server):
+            origin.left_out = copier.left_out
             inspect_source(origin, progress, copier.report)
+            if copier.left_out is not None and origin.is_tenure and server.is_tenure:
+                warn_of_lower_versions(origin, server, progress)
         if not allow_empty:
             require_contents(origin, copier, progress)
         if takes_over := server.has_unfinished_import():
             take_over(server, replace=replace)
         copied, compared = Census(), Census()
         copier.write(copied.counting(origin.entries(progress, "copying")))
+        if copier.left_out is not None:
+            copier.left_out.report(progress)
         copier.load_libraries(origin.libraries())
         if isinstance(origin, DumpFile) and origin.is_base_of_log:
             copier.report.refused["the writes in the .incr.aof files"] = AOF_BASE
@@ -90,6 +98,16 @@ def copy_to_server(
             if (gone := copied.lasting - compared.lasting) > 0:
                 copier.report.different.append(f"at least {gone} keys that the source has lost during the copy")
         return copier.report
+
+
+def warn_of_lower_versions(source: Server, target: Server, progress: Progress) -> None:
+    """A lock's fencing token is a version of its group, and a fenced resource refuses a lower one."""
+    old, new = source.data_versions(), target.data_versions()
+    if old and new and min(new) < max(old):
+        progress.note(
+            f"warning: the target's versions begin at {min(new)}, below the source's {max(old)}, so the fencing tokens "
+            f"of locks will fall. To prevent that, found the target with `tenure restore --empty --after {max(old)}`"
+        )
 
 
 def inspect_source(source: Server, progress: Progress, report: Report) -> None:
@@ -158,6 +176,7 @@ def copy_to_file(
     with connected(source) as server, new_file(path, replace=replace) as file, without_restart(server):
         copier = Copier(server, drop_field_ttls=drop_field_ttls, target_is_original=True)
         report, written = copier.report, set()
+        server.left_out = LeftOut() if server.has_groups else None
         inspect_source(server, progress, report)
         if not allow_empty:
             require_contents(server, copier, progress)
@@ -171,6 +190,8 @@ def copy_to_file(
 
         write_dump(file, server.libraries(), entries(), compress=path.suffix == ".gz")
         report.copied = len(written)
+        if server.left_out is not None:
+            server.left_out.report(progress)
         if copier.has_written_field_ttls:
             progress.note(NEWER_FILE)
         if check:
@@ -225,7 +246,7 @@ def note_omissions(source: Server, progress: Progress) -> None:
     (reply,) = source.run(0, [(b"FUNCTION", b"LIST")])
     if isinstance(reply, ErrorReply) and reply.startswith("NOPERM"):
         progress.note(f"functions are not copied: {reply}")
-    if len(primaries := source.cluster_primaries()) > 1:
+    if not source.has_groups and len(primaries := source.cluster_primaries()) > 1:
         progress.note(f"{source.name} has only a part of a Redis Cluster's keys: import each of {', '.join(primaries)}")
 
 
@@ -302,6 +323,7 @@ class Copier:
     target_is_original: bool = False  # the entries were read from it, and it is only compared with
     report: Report = field(default_factory=Report)
     has_written_field_ttls: bool = False
+    left_out: LeftOut | None = None  # with groups on either side
 
     def as_copied(self, entry: Entry) -> Entry:
         """The entry as the target should have it."""
@@ -317,6 +339,8 @@ class Copier:
             value = entry.value
             if isinstance(value, Collection) and not value.elements:
                 continue  # all its fields have expired
+            if self.left_out is not None and not self.left_out.admits(entry.database, entry.key):
+                continue
             if entry.expires_ms is not None and entry.expires_ms <= now_ms() and not self.hold_ttls:
                 continue
             if (entry.database, entry.key) == (0, CHECKPOINT):  # only a dump file yields it

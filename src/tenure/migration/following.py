@@ -53,6 +53,11 @@ def follow(
 ) -> Report:
     """Follow the server at the URL `source` until `switch_requested` returns True and its writers have stopped."""
     with contextlib.closing(Server(source)) as origin, connected(target) as server:
+        if server.has_groups:
+            raise MigrationError(
+                f"{server.name} has several groups, and --follow needs one order of all writes: "
+                "stop the writers, and import without --follow"
+            )
         server.note_groups(progress, INTO_FIRST_GROUP)
         server.holds_ttls = True
         copier = Copier(server, replace=True, drop_field_ttls=drop_field_ttls, hold_ttls=True)

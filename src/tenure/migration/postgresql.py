@@ -22,7 +22,7 @@ from tenure._store.driver import Driver
 from tenure._store.machine import KeyValueMachine
 from tenure._version import __version__
 from tenure.engine._directory.cluster_name import UNNAMED, cluster_uuid
-from tenure.migration.backup import Manifest, add_manifest, new_archive, snapshot_name, verify
+from tenure.migration.backup import CHANGE_BY_COPY, Manifest, add_manifest, new_archive, snapshot_name, verify
 from tenure.migration.report import MigrationError
 from tenure.migration.unfinished import is_unfinished
 
@@ -70,6 +70,10 @@ def restore(path: Path, address: Address) -> Manifest:
 
 
 def loaded(file: IO[bytes], manifest: Manifest) -> Driver:
+    if manifest.share is not None:
+        raise MigrationError(
+            f"the backup has only {manifest.share}, but a store in PostgreSQL is one group: {CHANGE_BY_COPY}"
+        )
     if len(manifest.snapshots) > 1:
         raise MigrationError(f"the backup has {len(manifest.snapshots)} groups, but a store in PostgreSQL is one")
     driver = Driver(KeyValueMachine(), MAX_VALUE_BYTES)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import collections
+import contextlib
 import functools
 import itertools
 import re
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from tenure._api.checked_state import NEWEST_VERSION
 from tenure.migration import held_ttls
 from tenure.migration.connection import Connection, ErrorReply, display_name, retrying
 from tenure.migration.decoder import decode_payload
@@ -20,6 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from tenure.migration.connection import Command
+    from tenure.migration.left_out import LeftOut
     from tenure.migration.report import Progress
 
 BATCH_KEYS = 500
@@ -28,6 +31,10 @@ NO_TTL, NO_KEY = -1, -2
 IGNORED_SKEW_MS = 500
 DEFAULT_MAX_ARGUMENT_BYTES = 512 << 20
 LAST_DATE_MS = 2**63 - 1
+
+
+class Refusal(MigrationError):
+    """A server has answered with an error."""
 
 
 class PrimaryLink(NamedTuple):
@@ -43,12 +50,14 @@ class Server:
 
     Attributes:
         holds_ttls: whether an import holds the server's TTLs. Entries then have the dates that the switch will set.
+        left_out: if it is set, listings skip what a copy with groups leaves out, and count it there.
     """
 
     def __init__(self, url: str) -> None:
         self.url = url
         self.name = display_name(url)
         self.holds_ttls = False
+        self.left_out: LeftOut | None = None
         self._connections: dict[tuple[int, str | None], Connection] = {}
 
     def close(self) -> None:
@@ -94,6 +103,13 @@ class Server:
         """The reply to one idempotent command that must succeed."""
         return self.require(database, [command])[0]
 
+    def call_at(self, node: str | None, *command: bytes, database: int = 0) -> Any:
+        """The same for a command without keys, at one of `groups`."""
+        (reply,) = retrying(lambda: self.connection(database, node).run([command]))
+        if isinstance(reply, ErrorReply):
+            raise Refusal(f"{node or self.name} refuses {command[0].decode()}: {reply}")
+        return reply
+
     def _optional(self, *command: bytes) -> Any:
         """The reply to a command that old or hosted servers refuse; None if this one does."""
         reply = self.run(0, [command])[0]
@@ -119,6 +135,29 @@ class Server:
     def is_tenure(self) -> bool:
         """Whether the server is a member of a tenure cluster."""
         return self.info(b"server").get("server_name") == "tenure"
+
+    @functools.cached_property
+    def groups(self) -> list[str | None]:
+        """The "host:port" of a member of each group, if this is a tenure store with several. Otherwise `[None]`."""
+        if not self.is_tenure or self.info(b"server").get("redis_mode") != "cluster":
+            return [None]
+        return [f"{master[0].decode()}:{master[1]}" for _, _, master, *_ in self.call(b"CLUSTER", b"SLOTS")]
+
+    @property
+    def has_groups(self) -> bool:
+        """Whether this is a tenure store whose groups are in processes of their own."""
+        return len(self.groups) > 1
+
+    def data_versions(self) -> list[int]:
+        """The version of each group of a tenure store; nothing if this user may not ask, or the release is too old."""
+
+        def version_of(number: int, node: str | None) -> Any:
+            hello = [(b"HELLO", b"2", b"GROUP", b"%d" % number, b"%d" % len(self.groups))] if node else []
+            with contextlib.closing(Connection(self.url, 0, node)) as own:  # after HELLO it is no longer redirected
+                return own.run([*hello, NEWEST_VERSION])[-1]
+
+        replies = [retrying(functools.partial(version_of, *one)) for one in enumerate(self.groups)]
+        return [] if any(isinstance(one, ErrorReply) for one in replies) else [int(one[0]) for one in replies]
 
     def note_groups(self, progress: Progress, consequence: str) -> None:
         """Warn if this is a member with several groups. Its Redis port reaches only the first."""
@@ -152,6 +191,8 @@ class Server:
 
     def key_counts(self) -> dict[int, int]:
         """The number of keys in each database that has any."""
+        if self.has_groups:
+            return self._key_counts_of_groups()
         # A follower's INFO may lag behind the cluster, whereas DBSIZE is linearizable.
         listed = re.findall(rb"^db(\d+):", self.call(b"INFO", b"keyspace"), re.MULTILINE)
         others = sorted({*range(USUAL_DATABASES), *map(int, listed)} - {0})
@@ -164,6 +205,14 @@ class Server:
             elif b"%d" % database in listed:
                 raise MigrationError(f"{self.name} refuses SELECT {database}: {selected}")
         return {database: count for database, count in counts.items() if count}
+
+    def _key_counts_of_groups(self) -> dict[int, int]:
+        """Redis clients cannot select the other databases, which hold the caches of `tenure.connect`."""
+        counts: collections.Counter[int] = collections.Counter()
+        for node in self.groups:
+            listed = re.findall(rb"^db(\d+):keys=(\d+)", self.call_at(node, b"INFO", b"keyspace"), re.MULTILINE)
+            counts.update({int(one): int(count) for one, count in listed} | {0: self.call_at(node, b"DBSIZE")})
+        return dict(+counts)
 
     def primary_link(self) -> PrimaryLink | None:
         """The link of a replica to its primary. None for a primary, and for tenure, whose reads are never old."""
@@ -197,21 +246,29 @@ class Server:
 
     def libraries(self) -> list[bytes]:
         """The source code of the function libraries."""
-        found = self._optional(b"FUNCTION", b"LIST", b"WITHCODE") or ()
-        return [dict(zip(one[::2], one[1::2], strict=True))[b"library_code"] for one in found]
+        found = []
+        for node in self.groups:
+            with contextlib.suppress(Refusal):  # by old or hosted servers
+                found += self.call_at(node, b"FUNCTION", b"LIST", b"WITHCODE")
+        return list(dict.fromkeys(dict(zip(one[::2], one[1::2], strict=True))[b"library_code"] for one in found))
 
     def keys(self, progress: Progress, activity: str) -> Iterator[tuple[int, list[bytes]]]:
         """Every key once, in batches of one database."""
         counts = self.key_counts()
+        if self.left_out is not None:
+            self.left_out.databases |= {database: count for database, count in counts.items() if database}
+            counts = {0: counts.get(0, 0)}
         progress.begin(activity, sum(counts.values()))
-        for database in counts:
+        for database, node in itertools.product(counts, self.groups):
             seen = set() if database else {CHECKPOINT}  # SCAN may repeat a key, and Redis refuses a file that does
             cursor = None
             while cursor != b"0":
-                cursor, found = self.call(b"SCAN", cursor or b"0", b"COUNT", b"%d" % BATCH_KEYS, database=database)
+                cursor, found = self.call_at(
+                    node, b"SCAN", cursor or b"0", b"COUNT", b"%d" % BATCH_KEYS, database=database
+                )
                 keys = [key for key in dict.fromkeys(found) if key not in seen]
                 seen.update(keys)
-                yield database, keys
+                yield database, keys if self.left_out is None else [key for key in keys if self.left_out.admits(0, key)]
                 progress.advance(len(keys))
 
     def existing(self, database: int, keys: list[bytes]) -> set[bytes]:

@@ -141,10 +141,10 @@ def test_a_file_with_a_right_checksum_and_wrong_contents_is_damage(tmp_path, cha
 
 
 def test_a_newer_format_is_named(tmp_path):
-    (tmp_path / "members").write_text('{"version": 2, "more": []}')
+    (tmp_path / "members").write_text('{"version": 3, "more": []}')
     with pytest.raises(NewerFormat) as caught:
         read(tmp_path)
-    assert (caught.value.found, caught.value.supported) == (2, 1)
+    assert (caught.value.found, caught.value.supported) == (3, 2)
 
 
 def test_a_directory_that_cannot_be_written_is_a_storage_error(tmp_path):

@@ -79,7 +79,7 @@ class LimitCalls:
             limiter = self._limiter_of(key)
         if limiter is None:
             check_amounts(limit, cost)
-            backend, name = self._groups.owner_of(key), name_of(key, per, sliding)
+            backend, name = self._groups.owner_of_name(key), name_of(key, per, sliding)
             steps = counters.count_alone(name, limit, cost)
             return noted(counters.perform(backend, steps, deadline_of(timeout)), backend, name, limit)
         decision = limiter.decide_quickly(key, limit, per, cost, sliding, exact)
@@ -119,7 +119,7 @@ class LimitCalls:
         name, deadline = name_of(key, per, sliding), deadline_of(timeout)
         if (limiter := self._limiter_of(key)) is not None:
             limiter.wait(limiter.send_counts([name], deadline))
-        return counters.perform(self._groups.owner_of(key), counters.peek(name, limit, cost), deadline)
+        return counters.perform(self._groups.owner_of_name(key), counters.peek(name, limit, cost), deadline)
 
     def reset_limit(self, key: Key, *, per: Duration, timeout: Duration | None = None) -> None:
         """Set the count of a rate limit to 0, for both the fixed and the sliding window.
@@ -139,7 +139,7 @@ class LimitCalls:
         names, deadline = [name_of(key, per, sliding) for sliding in (False, True)], deadline_of(timeout)
         if (limiter := self._limiter_of(key)) is not None:
             limiter.wait(limiter.send_counts(names, deadline))
-        counters.perform(self._groups.owner_of(key), counters.reset(names), deadline)
+        counters.perform(self._groups.owner_of_name(key), counters.reset(names), deadline)
         if limiter is not None:
             limiter.forget(names)
 
@@ -151,7 +151,7 @@ class LimitCalls:
         if not may_keep_threads():
             return None
         try:
-            self._groups.owner_of(key).check_async()
+            self._groups.owner_of_name(key).check_async()
         except InvalidArgument:
             return None
         self._limiter = limiter = self._services().limiter.get()
@@ -192,7 +192,7 @@ class AsyncLimitCalls:
             limiter = store._limiter_of(key)
         if limiter is None:
             check_amounts(limit, cost)
-            backend, name = store._groups.owner_of(key), name_of(key, per, sliding)
+            backend, name = store._groups.owner_of_name(key), name_of(key, per, sliding)
             steps = counters.count_alone(name, limit, cost)
             return noted(await counters.perform_async(backend, steps, deadline_of(timeout)), backend, name, limit)
         decision = limiter.decide_quickly(key, limit, per, cost, sliding, exact)
@@ -217,13 +217,15 @@ class AsyncLimitCalls:
         store, name, deadline = self._store, name_of(key, per, sliding), deadline_of(timeout)
         if (limiter := store._limiter_of(key)) is not None:
             await limiter.wait_async(limiter.send_counts([name], deadline))
-        return await counters.perform_async(store._groups.owner_of(key), counters.peek(name, limit, cost), deadline)
+        return await counters.perform_async(
+            store._groups.owner_of_name(key), counters.peek(name, limit, cost), deadline
+        )
 
     async def reset_limit(self, key: Key, *, per: Duration, timeout: Duration | None = None) -> None:  # noqa: ASYNC109
         """Set the count of a rate limit to 0, for both the fixed and the sliding window. See `KeyValue.reset_limit`."""
         names, deadline = [name_of(key, per, sliding) for sliding in (False, True)], deadline_of(timeout)
         if (limiter := self._store._limiter_of(key)) is not None:
             await limiter.wait_async(limiter.send_counts(names, deadline))
-        await counters.perform_async(self._store._groups.owner_of(key), counters.reset(names), deadline)
+        await counters.perform_async(self._store._groups.owner_of_name(key), counters.reset(names), deadline)
         if limiter is not None:
             limiter.forget(names)

@@ -93,7 +93,7 @@ class ServiceCalls:
             InvalidArgument: a field has neither a default nor a valid value.
             Timeout: the group does not answer, and this process knows no value for a field without a default.
         """
-        self._groups.only("settings")
+        self._groups.check_settings(key_bytes(prefix))
         settings: M = self._services().settings(key_bytes(prefix), model, timeout, strict=strict)
         return settings
 
@@ -154,6 +154,6 @@ class AsyncServiceCalls:
 
         See `KeyValue.settings`.
         """
-        self._store._groups.only("settings")
+        self._store._groups.check_settings(key_bytes(prefix))
         settings: M = await self._store._services().settings_async(key_bytes(prefix), model, timeout, strict=strict)
         return settings

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import time
+from functools import partial
 from random import getrandbits
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 from zlib import crc32
 
 from tenure.adapters.dynamodb.errors import ApiError
 from tenure.adapters.dynamodb.point_reads import point_reads
+from tenure.adapters.dynamodb.routing import CheckedReads
 from tenure.adapters.dynamodb.service import RETRY_AFTER_MS, Reply, refusal
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Mapping
 
+    from tenure.adapters.dynamodb.routing import Router
     from tenure.adapters.dynamodb.service import Service
     from tenure.adapters.dynamodb.signature import Verifier
 
@@ -40,15 +43,17 @@ class Response(NamedTuple):
 class Front:
     """The HTTP side of a `Service`."""
 
-    def __init__(self, service: Service, verifier: Verifier | None = None) -> None:
-        """Without a `verifier` every signature is accepted."""
+    def __init__(self, service: Service, verifier: Verifier | None = None, router: Router | None = None) -> None:
+        """Without a `verifier` every signature is accepted. A `router` is for a store with several groups."""
         self.service = service
+        self.router = router
         self.accept(verifier)
 
     def accept(self, verifier: Verifier | None) -> None:
         """From now on, accept only requests that `verifier` accepts, on both the fast and the general path."""
         self.verifier = verifier
-        self.point_reads = point_reads(self.service.space, verifier)
+        reads = point_reads(self.service.space, verifier)
+        self.point_reads = reads if self.router is None else CheckedReads(reads, self.router)
 
     def respond(self, method: str, path: str, headers: Headers, body: bytes) -> Response | Awaitable[Response]:
         """Answer a request, without suspending if possible."""
@@ -72,11 +77,15 @@ class Front:
                 self.verifier.verify(method, path, headers, body, time.time())
         except ApiError as error:
             return finished(refusal(error), headers)
+        target, route = headers.get(b"x-amz-target", b"").decode("latin-1"), None
+        if self.router is not None:
+            route = partial(self.router.route, path, headers, body, partial(self.service.reply, target, body))
         reply = self.service.reply(
-            headers.get(b"x-amz-target", b"").decode("latin-1"),
+            target,
             body,
             address=headers.get(b"host", b"").decode("latin-1"),
             invocation=headers.get(b"amz-sdk-invocation-id"),
+            route=route,
         )
         return finished(reply, headers) if isinstance(reply, Reply) else finished_later(reply, headers)
 

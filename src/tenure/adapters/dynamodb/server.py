@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Mapping
 
+    from tenure.adapters.dynamodb.routing import Router
     from tenure.adapters.space import Space
     from tenure.store import Store
 
@@ -110,6 +111,8 @@ class Server:
         jobs = [self._clients.watch(), *([] if self._maintenance is None else [self._maintenance.run()])]
         if self._key_file is not None:
             jobs.append(self._follow(self._key_file))
+        if self._front.router is not None:
+            jobs.append(self._front.router.forwarder.watch())
         self._tasks = [self._loop.create_task(job) for job in jobs]
         return self._listener.port
 
@@ -132,6 +135,8 @@ class Server:
             _, late = await asyncio.wait(under_way, timeout=CLOSING_S)
             for task in late:
                 task.cancel()
+        if self._front.router is not None:
+            self._front.router.forwarder.close()
         await asyncio.sleep(0)  # the transports' last callbacks
 
     def _end(self) -> None:
@@ -181,11 +186,37 @@ def serve(
         AddressUnavailable: it cannot be listened on.
         CredentialsError: `keys_file` cannot be used.
     """
+    return start_server(
+        store,
+        address,
+        keys=keys,
+        keys_file=keys_file,
+        tls=tls,
+        region=region,
+        account=account,
+        insecure=insecure,
+        upkeep=upkeep,
+    )
+
+
+def start_server(
+    store: Store | Space,
+    address: str,
+    *,
+    keys: Mapping[str, str] | None,
+    keys_file: str | os.PathLike[str] | None,
+    tls: ssl.SSLContext | None,
+    insecure: bool,
+    upkeep: bool = True,
+    router: Router | None = None,
+    **names: str,
+) -> Server:
+    """`serve`, also for one group of a larger store. `names` are the region and the account."""
     key_file = None if keys_file is None else KeyFile(keys_file, "dynamodb_keys_file")
     if key_file is not None:
         keys = key_file.secrets
     lacking = [name for name, given in (("access keys", keys), ("TLS", tls)) if not given]
     check_listen_address(resolve_listen_address("dynamodb", address)[0], insecure=insecure, lacking=lacking)
     space = space_of(store)
-    front = Front(Service(space, region=region, account=account), Verifier(keys) if keys else None)
+    front = Front(Service(space, **names), Verifier(keys) if keys else None, router)
     return Server(space, address, front, tls, upkeep=upkeep, key_file=key_file)

@@ -136,11 +136,18 @@ class Service:
         self.parts = Parts()
 
     def reply(
-        self, target: str, body: bytes, *, address: str = "", invocation: bytes | None = None
+        self,
+        target: str,
+        body: bytes,
+        *,
+        address: str = "",
+        invocation: bytes | None = None,
+        route: Callable[[Any], Reply | Awaitable[Reply] | None] | None = None,
     ) -> Reply | Awaitable[Reply]:
         """Carry out the operation that `target` names.
 
         `invocation` is the request id that the SDK's retries keep. A read under the lease is answered at once.
+        `route` gets the decoded request, and returns the reply if other groups give it.
         """
         try:
             entry = OPERATIONS.get(target)
@@ -148,6 +155,8 @@ class Service:
                 name = target.rpartition(".")[2][:100]
                 raise ApiError("UnknownOperationException", f"The operation {name!r} is not supported by tenure")
             request = entry.read(body)
+            if route is not None and (routed := route(request)) is not None:
+                return routed
             context = RequestContext(date(self.space), self.region, self.account, address)
             prepared = entry.prepare(request, context)
             if isinstance(prepared, Write):

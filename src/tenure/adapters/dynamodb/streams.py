@@ -193,8 +193,9 @@ def list_streams(request: shapes.ListStreams, context: RequestContext) -> Read:
             if table.stream is not None and request.table_name in {None, table.name, arn(table.name, context)}
         ]
         after = request.exclusive_start_stream_arn
-        if after is not None:
-            found = [one for one in found if one["StreamArn"] > after]
+        if after is not None:  # the order is that of the names: the ARN of `shop.orders` is less than that of `shop`
+            name = match[1] if (match := ARN.fullmatch(after)) else ""
+            found = [one for one in found if (name and one["TableName"], one["StreamArn"]) > (name, after)]
         limit = request.limit or 100
         if len(found) > limit:
             return {"Streams": found[:limit], "LastEvaluatedStreamArn": found[limit - 1]["StreamArn"]}
@@ -256,13 +257,19 @@ def written(bookmark: Bookmark) -> str:
     return urlsafe_b64encode(msgspec.json.encode(bookmark)).decode()
 
 
-def get_records(request: shapes.GetRecords, context: RequestContext) -> Read:
-    """Return records from an iterator, and the next iterator unless a disabled stream is exhausted."""
+def bookmark_in(iterator: str) -> Bookmark:
+    """The reverse of `written`. Raises `ApiError`."""
     try:
-        at = msgspec.json.decode(urlsafe_b64decode(request.shard_iterator), type=Bookmark)
+        at = msgspec.json.decode(urlsafe_b64decode(iterator), type=Bookmark)
         at.number.to_bytes(NUMBER_BYTES, "big")
     except (ValueError, OverflowError):
         raise invalid("Invalid ShardIterator") from None
+    return at
+
+
+def get_records(request: shapes.GetRecords, context: RequestContext) -> Read:
+    """Return records from an iterator, and the next iterator unless a disabled stream is exhausted."""
+    at = bookmark_in(request.shard_iterator)
 
     def work(reader: Reader) -> Answer:
         table = find_table(reader, at.table)

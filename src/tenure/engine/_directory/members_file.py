@@ -25,6 +25,7 @@ from typing import Any
 
 from tenure._storage.error import owner_of
 from tenure._storage.owner import keep_owner
+from tenure.engine._directory.share import Share, parse_share
 from tenure.errors import InvalidArgument, NewerFormat, StorageError
 
 __all__ = [
@@ -42,7 +43,7 @@ __all__ = [
 ]
 
 FILE_NAME = "members"
-FORMAT_VERSION = 1
+FORMAT_VERSION = 2  # only for a roster with a share, which earlier releases must not take for a whole store
 MAX_BYTES = 1 << 20
 MAX_ADDRESS_CHARACTERS = 512
 
@@ -71,6 +72,7 @@ class Roster:
         base_index: changes in the log up to here are part of the base.
         entries: the address book.
         groups: how many groups the directory's host has.
+        share: which group of a larger store the cluster is; None: it is a whole store.
 
     Raises:
         InvalidArgument: it contradicts itself.
@@ -82,6 +84,7 @@ class Roster:
     base_index: int = 0
     entries: tuple[RosterEntry, ...] = ()
     groups: int = 1
+    share: Share | None = None
 
     def __post_init__(self) -> None:
         everybody = (*self.base_voters, *self.base_learners)
@@ -135,13 +138,14 @@ def is_id(id: object) -> bool:
 
 def roster_json(roster: Roster) -> dict[str, Any]:
     """Convert a roster to the JSON form used in the file and between members."""
-    return {
+    table = {
         "cluster_id": str(roster.cluster_id),
         "base_index": roster.base_index,
         "base_voters": list(roster.base_voters),
         "base_learners": list(roster.base_learners),
         "entries": [[one.id, one.address, one.index, one.start] for one in roster.entries],
     } | ({} if roster.groups == 1 else {"groups": roster.groups})
+    return table if roster.share is None else table | {"share": list(roster.share)}
 
 
 def parse_roster(table: Any) -> Roster:
@@ -155,6 +159,7 @@ def parse_roster(table: Any) -> Roster:
             base_index=whole(table["base_index"]),
             entries=entries,
             groups=whole(table.get("groups", 1)),
+            share=parse_share(table.get("share")),
         )
         for one in entries:
             whole(one.index)
@@ -220,7 +225,8 @@ def write(directory: str | os.PathLike[str], roster: Roster, *, sync: bool = Tru
         StorageError: it could not be made durable; the file has either its old or its new contents.
     """
     table = roster_json(roster)
-    text = json.dumps({"version": FORMAT_VERSION, "checksum": checksum(table), "roster": table}, indent=1) + "\n"
+    version = 1 if roster.share is None else FORMAT_VERSION
+    text = json.dumps({"version": version, "checksum": checksum(table), "roster": table}, indent=1) + "\n"
     replace_file(Path(directory) / FILE_NAME, text, sync=sync)
 
 

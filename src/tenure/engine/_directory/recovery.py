@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from tenure._storage.records import Entry, RecoveredGroup
+    from tenure.engine._directory.share import Share
 
 __all__ = ["Recovered", "Survivor", "pending", "recover", "survey", "survivor"]
 
@@ -90,6 +91,7 @@ class Recovered:
     base_index: int
     kept: Path
     groups: int = 1
+    share: Share | None = None
 
 
 def survey(directory: str | os.PathLike[str], member_id: int) -> Survivor:
@@ -187,11 +189,21 @@ def surveyed(folder: Path, groups: dict[int, RecoveredGroup], cluster_id: uuid.U
 
 def recorded_groups(folder: Path) -> int:
     """The number of groups, which decides where keys belong. The log lacks those that never reached this member."""
-    try:
-        roster = members_file.read(folder)
-    except StorageError:  # recovery writes a new file
-        return 1
+    roster = recorded_roster(folder)
     return 1 if roster is None else roster.groups
+
+
+def recorded_share(folder: Path) -> Share | None:
+    """Which group of a larger store the directory belongs to. The new cluster is the same group."""
+    roster = recorded_roster(folder)
+    return None if roster is None else roster.share
+
+
+def recorded_roster(folder: Path) -> Roster | None:
+    try:
+        return members_file.read(folder)
+    except StorageError:  # recovery writes a new file
+        return None
 
 
 def last_of(group: RecoveredGroup) -> tuple[int, int]:
@@ -224,6 +236,7 @@ def build(
         base_index=last_index,
         entries=(RosterEntry(member_id, address, last_index),),
         groups=len(found.groups),
+        share=recorded_share(folder),
     )
     members_file.write(built, roster)
     note_machine(str(built), in_python=has_python_machine(folder), sync=True)
@@ -290,4 +303,5 @@ def finish(folder: Path) -> Recovered:
     """Swap the new files in. The caller holds the lock."""
     about = swap.exchange(folder, BUILT)
     cluster_id, kept = uuid.UUID(about["cluster_id"]), folder / about["kept"]
-    return Recovered(cluster_id, about["member_id"], about["base_index"], kept, recorded_groups(folder))
+    groups, share = recorded_groups(folder), recorded_share(folder)
+    return Recovered(cluster_id, about["member_id"], about["base_index"], kept, groups, share)

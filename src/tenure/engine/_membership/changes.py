@@ -42,9 +42,10 @@ if TYPE_CHECKING:
     import uuid
     from collections.abc import Callable, Mapping, Sequence
 
+    from tenure.engine._directory.share import Share
     from tenure.engine._runtime.outcome import Outcome
 
-__all__ = ["GroupMembership", "membership_of", "open_roster"]
+__all__ = ["GroupMembership", "check_share", "membership_of", "open_roster"]
 
 logger = logging.getLogger("tenure.engine")
 
@@ -72,6 +73,7 @@ def open_roster(
     bootstrap: Sequence[int],
     learners: Sequence[int],
     groups: int = 1,
+    share: Share | None = None,
 ) -> Roster:
     """Load the directory's roster, or build one from the arguments for a new directory.
 
@@ -84,7 +86,9 @@ def open_roster(
             base_voters=tuple(sorted(bootstrap)),
             base_learners=tuple(sorted(learners)),
             groups=groups,
+            share=share,
         )
+    check_share(directory, found.share, share)
     if found.cluster_id != cluster_id:
         # A directory has only the UUID that is derived from the name.
         how = " by its name or by this UUID" if called(found.cluster_id) == str(found.cluster_id) else ""
@@ -113,7 +117,22 @@ def open_roster(
         base_index=found.base_index,
         entries=tuple(book[id] for id in sorted(book)),
         groups=found.groups,
+        share=share,
     )
+
+
+def check_share(directory: str | os.PathLike[str], found: Share | None, wanted: Share | None) -> None:
+    """Raise `InvalidArgument` if a directory has other keys than its new user expects."""
+    if found == wanted:
+        return
+    if wanted is None:
+        why = f"{found}, which is not a whole store: run it with `tenure serve`, and use `tenure.connect` or a URL"
+    else:
+        why = (
+            f"{found or 'a store with one group'}, not to {wanted}: correct the settings. To change the groups, copy "
+            "the data to new directories, as docs/groups.md describes"
+        )
+    raise InvalidArgument(f"group: {directory} belongs to {why}", field="group")
 
 
 def membership_of(found: Mapping[str, Any], addresses: Mapping[int, str], leader: int | None) -> Membership:

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
     from tenure._redis.connections.edge import RedisFrontEnd
+    from tenure.engine._directory.share import Share
     from tenure.engine._network.front_ends import HostFacts
 
 __all__ = ["RedisClients", "RedisProperties"]
@@ -45,13 +46,21 @@ def redis_endpoints(address: str | None, listen: str | None, peer_host: str) -> 
 
 
 class RedisClients:
-    """A `FrontEndFactory`. `NativeEngine` documents the arguments.
+    """A `FrontEndFactory`. `NativeEngine` and `ShareEngine` document the arguments.
 
     Attributes:
         place, front: None without an address, and before the factory was called.
     """
 
-    def __init__(self, address: str | None, listen: str | None, password: str | None, io_threads: object) -> None:
+    def __init__(
+        self,
+        address: str | None,
+        listen: str | None,
+        password: str | None,
+        io_threads: object,
+        share: Share | None = None,
+        first_map: bytes = b"",
+    ) -> None:
         if isinstance(io_threads, bool) or not isinstance(io_threads, int) or not 0 <= io_threads <= MAX_IO_THREADS:
             raise refuse("io_threads", f"{io_threads!r} is not a number of threads, 0 to {MAX_IO_THREADS}")
         if io_threads and address is None and listen is None:
@@ -59,6 +68,7 @@ class RedisClients:
         self._addresses = (address, listen)
         self._password = password
         self._io_threads = io_threads
+        self._share = None if share is None else (*share, first_map)
         self.endpoints: RedisEndpoints | None = None
         self.front: RedisFrontEnd | None = None
 
@@ -94,6 +104,7 @@ class RedisClients:
             name=facts.cluster.encode() if isinstance(facts.cluster, str) else None,
             tls=facts.tls,
             io_threads=self._io_threads,
+            share=self._share,
         )
         return self.front
 

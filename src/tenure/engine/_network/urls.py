@@ -36,6 +36,7 @@ QUERY = re.compile(
     rf"[?&](?:{'|'.join((*OF_MEMBERS, *OF_POSTGRESQL))}|user|host|dbname|options|application_name|passfile|ssl\w+)="
 )
 HOST = re.compile(r"(\[[^\]]*\]|[^:\[\]]*)(?::([0-9]{1,5}))?")
+BETWEEN_MEMBERS = re.compile(r"([,+])")
 BAD_ESCAPE = re.compile(r"%(?![0-9A-Fa-f]{2})")
 SECRET_SETTING = re.compile(r"(?i)((?:password|secret|token|key)=).*", re.DOTALL)
 BOOLEANS = dict.fromkeys(("1", "true", "yes", "on"), True) | dict.fromkeys(("0", "false", "no", "off"), False)
@@ -43,7 +44,10 @@ BOOLEANS = dict.fromkeys(("1", "true", "yes", "on"), True) | dict.fromkeys(("0",
 
 @dataclasses.dataclass(frozen=True)
 class MembersUrl:
-    """`tenure://:password@host:port,host:port`: the addresses at which Redis clients reach members."""
+    """`tenure://:password@host:port,host:port`: the addresses at which Redis clients reach members.
+
+    `addresses` is split at the commas. A + in one of them ends a group and begins the next.
+    """
 
     addresses: tuple[str, ...]
     password: str | None = dataclasses.field(default=None, repr=False)
@@ -97,9 +101,14 @@ def without_password(url: str) -> str:
         is_user = colon or POSTGRESQL.fullmatch(scheme[1].lower())  # Redis clients take a lone word for the password
         shown = f"{user}{colon and ':***'}@" if is_user else "***@"
     hosts = re.split(r"[/?]", rest, maxsplit=1)[0]
-    if "@" in rest.partition("?")[0] or not all(map(HOST.fullmatch, hosts.split(","))):
+    if "@" in rest.partition("?")[0] or not all(map(HOST.fullmatch, split_hosts(hosts, scheme[1]))):
         return f"{scheme[0]}{slashes}***"
     return f"{scheme[0]}{slashes}{shown}" + SECRET_SETTING.sub(r"\1***", rest)
+
+
+def split_hosts(hosts: str, scheme: str) -> list[str]:
+    """Only members have groups, so a + separates nothing in other URLs."""
+    return BETWEEN_MEMBERS.split(hosts)[::2] if scheme.lower() in USES_TLS else hosts.split(",")
 
 
 def names_postgresql(text: str) -> bool:
@@ -131,7 +140,7 @@ def parse_url(url: str) -> MembersUrl | MemoryUrl | PostgresqlUrl:
         if rest != "/":
             raise malformed("a process has one store in memory, without a name or settings: write only memory://")
         return MemoryUrl()
-    parts = parts_of(rest[1:])
+    parts = parts_of(rest[1:], scheme)
     return members_url(parts, uses_tls=USES_TLS[scheme]) if scheme in USES_TLS else postgresql_url(parts)
 
 
@@ -145,7 +154,7 @@ def split_credentials(text: str) -> tuple[str | None, str]:
     return (None, text) if at < 0 else (text[:at], text[at + 1 :])
 
 
-def parts_of(text: str) -> Parts:
+def parts_of(text: str, scheme: str) -> Parts:
     credentials, rest = split_credentials(text)
     if credentials is not None and re.search(r"[/?]", credentials):
         raise malformed("an @ follows a / or a ?: in a password, write / as %2F and ? as %3F; elsewhere, @ as %40")
@@ -155,7 +164,7 @@ def parts_of(text: str) -> Parts:
         raise malformed("it has a space or a #: put a comment on a line of its own, and write %20 or %23 in a value")
     location, _, query = rest.partition("?")
     hosts, slash, path = location.partition("/")
-    for number, host in enumerate(hosts.split(","), 1):
+    for number, host in enumerate(split_hosts(hosts, scheme), 1):
         if (found := HOST.fullmatch(host)) is None or int(found[2] or 1) not in range(1, 65536):
             raise malformed(
                 f"its address number {number} is not host:port; an @ must follow a password, "
@@ -180,15 +189,15 @@ def members_url(parts: Parts, *, uses_tls: bool) -> MembersUrl:
     user, colon, password = (parts.credentials or "").partition(":")
     if colon and user not in ("", "default"):
         raise malformed("a store takes the members' Redis password and no user name: write tenure://:PASSWORD@host")
-    addresses = []
-    for host in parts.hosts.split(","):
+    pieces = BETWEEN_MEMBERS.split(parts.hosts)  # the separators are at the odd positions
+    for position, host in list(enumerate(pieces))[::2]:
         found = HOST.fullmatch(host)
         if found is None or not found[1]:
             raise malformed("it names no member: write tenure://host:port,host:port with their Redis addresses")
-        addresses.append(f"{found[1]}:{found[2] or REDIS_PORT}")
+        pieces[position] = f"{found[1]}:{found[2] or REDIS_PORT}"
     typed = decoded(password if colon else user) or settings.get("password") or None
     return MembersUrl(
-        tuple(addresses),
+        tuple("".join(pieces).split(",")),
         password_of_file(settings, has_other=typed is not None) or typed,
         uses_tls,
         settings.get("ca_file"),

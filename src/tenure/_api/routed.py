@@ -1,0 +1,134 @@
+"""`RoutedKeyValue`: the calls of a store with several groups, whether they are in this process or reached by a network.
+
+Each group has a *part*: a store of that group alone, which takes every key, and has the group's limiter and schedules.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, TypeVar
+
+from tenure._api.commands import key_bytes
+from tenure._api.groups import Groups, only_owner
+from tenure._api.keyvalue import KeyValue
+from tenure.errors import SpansGroups
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Sequence
+
+    from tenure._api.backend import Backend
+    from tenure._api.commands import Key
+    from tenure._api.limits.limiter import Limiter
+    from tenure._api.services.registry import Services
+    from tenure._api.transactions import Transaction
+    from tenure._core.read_source import ReadHandle
+    from tenure.config import Duration
+
+__all__ = ["OneGroup", "RoutedKeyValue"]
+
+logger = logging.getLogger("tenure")
+
+T = TypeVar("T")
+
+FOREIGN_NAME = (
+    "%s may belong to another group than this `of(key)`, where other callers look for it: give both one {tag}"
+)
+
+
+class RoutedKeyValue(KeyValue):
+    """Sends each call to the group that owns its key or name."""
+
+    def _route_over(self, parts: Sequence[KeyValue]) -> None:
+        """The constructor of each subclass begins here."""
+        self._parts = {part._groups.backends[0]: part for part in parts}
+        self._views: dict[Backend, KeyValue] = {}
+        KeyValue.__init__(self, Groups(tuple(self._parts)), None)
+
+    def _new_view(self, key: Key, part: KeyValue) -> KeyValue:
+        return OneGroup(self._groups, key, part)
+
+    def of(self, key: Key) -> KeyValue:
+        """Return the store of the group that owns `key`. Its calls raise `SpansGroups` for a key of another group."""
+        owner = self._groups.owner_of(key)
+        if owner not in self._views:
+            self._views.setdefault(owner, self._new_view(key, self._parts[owner]))
+        return self._views[owner]
+
+    def run(
+        self,
+        function: Callable[[Transaction], T],
+        *,
+        keys: Iterable[Key] | None = None,
+        timeout: Duration | None = None,
+    ) -> T:
+        """Run `function` as a transaction in one group, retry it after conflicts, and return its result.
+
+        The function may use any key of that group. All else, including the other errors, is as for `KeyValue.run`.
+
+        Args:
+            function: takes the `Transaction`, and reads and writes through it.
+            keys: keys that choose the group; None: the first key that the function uses.
+            timeout: seconds for all attempts; None: any number of attempts, with the engine's default for each step.
+
+        Raises:
+            SpansGroups: `keys` belong to several groups, or the function has used a key of another group. Nothing was
+                written.
+        """
+        store = self if keys is None else only_owner(map(self.of, keys))
+        return store.transactions.run(function, timeout)
+
+    def _limiter_of(self, key: Key) -> Limiter | None:
+        return limiter_of(self._parts[self._groups.owner_of(key)], key)
+
+
+def limiter_of(part: KeyValue, key: Key) -> Limiter | None:
+    limiter = part._limiter
+    return limiter if limiter is not None and limiter.here[0] else part._limiter_of(key)
+
+
+class OneGroup(KeyValue):
+    """What `of` returns. Listings and watchers show this group's keys only.
+
+    A lock of the same name in another group is another lock, and a setting in another group is never seen here. The
+    groups of one process have always accepted such names, so they only warn.
+    """
+
+    _refuses_foreign_names = False
+
+    def __init__(self, whole: Groups, key: Key, part: KeyValue) -> None:
+        groups = whole.of(key, with_records=True)
+        groups.check_name = NameCheck(whole, groups.backends[0], refuses=self._refuses_foreign_names)
+        super().__init__(groups, None)
+        self._part = part
+
+    def _get_generally(self, key: Key, timeout: Duration | None, max_age: Duration | None) -> bytes | None:
+        value = self._part.get(key, max_age=max_age, timeout=timeout)
+        if value is None:
+            self._groups.check_key(key_bytes(key))
+        return value
+
+    def _limiter_of(self, key: Key) -> Limiter | None:
+        self._groups.owner_of_name(key)
+        return limiter_of(self._part, key)
+
+    def _read_handle(self) -> ReadHandle:
+        return self._part._read_handle()
+
+    def _services(self) -> Services:
+        return self._part._services()
+
+
+class NameCheck:
+    """A `Groups.check_name` that refuses the names of other groups, or else warns about the first."""
+
+    def __init__(self, whole: Groups, owner: Backend, *, refuses: bool) -> None:
+        self._whole, self._owner, self._refuses = whole, owner, refuses
+        self._has_warned = False
+
+    def __call__(self, name: bytes | None, what: str) -> None:
+        if self._has_warned or (name is not None and self._whole.owner_of(name) is self._owner):
+            return
+        if self._refuses:
+            raise SpansGroups(FOREIGN_NAME % what, groups=len(self._whole.backends))
+        self._has_warned = True
+        logger.warning(FOREIGN_NAME, what, extra={"event": "foreign_name"})

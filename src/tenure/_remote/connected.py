@@ -1,0 +1,156 @@
+"""`Connected`: the `Store` of a process that is only a client, and runs no member (server) of the Raft group."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from tenure._api import spans
+from tenure._api.checked_state import CheckedState
+from tenure._api.commands import deadline_of, key_bytes, left_of, max_age_s
+from tenure._api.keyvalue import BREATH, AsyncKeyValue, KeyValue
+from tenure._api.reads import USE_RUN
+from tenure._api.snapshots import check_limit, span
+from tenure._api.views import LATER_PAGES
+from tenure._docstrings import complete_docstrings
+from tenure._remote.threads import in_thread
+from tenure.errors import InvalidArgument
+from tenure.store import WithoutMember
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Callable, Iterator
+
+    from tenure._api.commands import Key
+    from tenure._api.transactions import Transaction
+    from tenure._remote.backend import Remote
+    from tenure.config import Duration
+
+__all__ = ["AsyncConnected", "Connected", "fetched"]
+
+T = TypeVar("T")
+
+NO_MEMBER = "a store from `tenure.connect` has no `{}`, since its members run elsewhere: use `tenure.open` for one"
+
+
+class Connected(WithoutMember):
+    """The store that `tenure.connect` returns. Closing the store closes its sockets.
+
+    A snapshot or a listing shows one consistent state as long as the keys that it has read stay unchanged. After such a
+    change, reading from it raises `Conflict`.
+    """
+
+    _backend: Remote
+    _no_member = NO_MEMBER
+
+    def __init__(self, remote: Remote) -> None:
+        self._own(remote)
+
+    @property
+    def holder_pid(self) -> int:
+        """Raises `AttributeError`: a store of `tenure.connect` has no member."""
+        raise AttributeError(NO_MEMBER.format("holder_pid"))
+
+    def _new_aio(self) -> AsyncConnected:
+        return AsyncConnected(self)
+
+    def __repr__(self) -> str:
+        return f"<Store connected to {self._backend.addresses}>"
+
+
+class AsyncConnected(AsyncKeyValue):
+    """The awaitable calls of a `Connected`. They use the sockets of the caller's event loop."""
+
+    def __init__(self, store: Connected) -> None:
+        self._bind(store)
+        self._remote = store._backend
+
+    async def get(  # type: ignore[override]
+        self,
+        key: Key,
+        default: object = None,
+        *,
+        max_age: float | None = None,
+        timeout: float | None = None,  # noqa: ASYNC109
+    ) -> object:
+        """Return the value of `key` as bytes, or `default` if the key does not exist. See `KeyValue.get`."""
+        if max_age is not None:
+            return await super().get(key, default, max_age=max_age, timeout=timeout)
+        # A client has no local replica, so this skips the general read path and the cost of its nested coroutines.
+        value = await spans.query_async(self._remote, (b"GET", key_bytes(key)), timeout)
+        return default if value is None else value
+
+    async def items(
+        self,
+        prefix: Key = b"",
+        *,
+        start: Key | None = None,
+        stop: Key | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+        max_age: Duration | None = None,
+        timeout: Duration | None = None,  # noqa: ASYNC109
+    ) -> AsyncIterator[tuple[bytes, bytes]]:
+        """Yield (key, value) pairs, sorted by the bytes of the keys, for `async for`.
+
+        All pairs are fetched before the first is yielded. See `KeyValue.items`.
+        """
+        if max_age is not None:
+            max_age_s(max_age)
+        check_limit(limit)
+        deadline, (first, end) = deadline_of(timeout), span(prefix, start, stop)
+        pairs = await self._fetch(deadline, first=first, end=end, reverse=reverse, limit=limit)
+        for number, pair in enumerate(pairs, 1):
+            yield pair
+            if number % BREATH == 0:
+                await asyncio.sleep(0)
+
+    async def _fetch(self, deadline: float | None, **wanted: Any) -> Iterator[tuple[bytes, bytes]]:
+        return await fetched(self._remote, deadline, **wanted)
+
+    def transaction(self, *, timeout: Duration | None = None) -> Transaction:
+        """Raise `InvalidArgument`, since reads over a connection would block the event loop. Use `run` instead.
+
+        Args:
+            timeout: is ignored.
+        """
+        raise InvalidArgument(USE_RUN, field="transaction")
+
+    async def run(
+        self,
+        function: Callable[[Transaction], T | Awaitable[T]],
+        *,
+        timeout: Duration | None = None,  # noqa: ASYNC109
+    ) -> T:
+        """Run `function` as a transaction, retry it after conflicts, and return its result.
+
+        `function` runs in a thread of its own, and must not be a coroutine function. See `KeyValue.run`.
+        """
+
+        def attempt(transaction: Transaction) -> T:
+            result = function(transaction)
+            if isinstance(result, Awaitable):
+                raise InvalidArgument("function: runs in a thread, so define it without `async`", field="function")
+            return result
+
+        deadline = deadline_of(timeout)
+        return await in_thread(lambda: self._store.run(attempt, timeout=left_of(deadline)), deadline)
+
+
+complete_docstrings(AsyncConnected, KeyValue)
+
+
+async def fetched(
+    remote: Remote, deadline: float | None, *, first: bytes, end: bytes | None, reverse: bool, limit: int | None
+) -> Iterator[tuple[bytes, bytes]]:
+    """Return the pairs of one group from `first` to before `end`, all from one state."""
+    remote.check()
+    state = CheckedState(remote, None)
+    pairs: list[tuple[bytes, bytes]] = []
+    while most := LATER_PAGES if limit is None else min(limit - len(pairs), LATER_PAGES):
+        found, more = await state.page_async(first, end, reverse, most, left_of(deadline))
+        pairs += found
+        if more is None:
+            break
+        first, end = (first, more) if reverse else (more, end)
+    return iter(pairs)

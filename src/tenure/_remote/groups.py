@@ -1,0 +1,205 @@
+"""`ConnectedGroups`: what `tenure.connect` returns for a store with several groups. Any thread.
+
+Each group has a `Remote` of its own, so an outage of one delays no call to another. Every connection names the group
+that it expects, and a member of any other refuses it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Any, Self, cast
+
+from tenure._api import key_reads
+from tenure._api.codec import ReplyError
+from tenure._api.keyvalue import AsyncKeyValue
+from tenure._api.routed import OneGroup, RoutedKeyValue
+from tenure._process.background import Overdue, background
+from tenure._process.clock import now_s
+from tenure._process.forks import PerProcess
+from tenure._remote.attempts import misplaced
+from tenure._remote.backend import FAILURES, MAX_CONNECTIONS, Remote
+from tenure._remote.connected import AsyncConnected, Connected, fetched
+from tenure._remote.member import NotSentError
+from tenure._remote.protocol import WRONG_GROUP
+from tenure._remote.route import ask_once
+from tenure.config import MAX_SECONDS, as_seconds
+from tenure.engine._directory.share import Share
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    import ssl
+    from collections.abc import Iterator, Sequence
+
+    from tenure._api.commands import Key
+    from tenure._api.groups import Groups
+    from tenure._api.keyvalue import KeyValue
+    from tenure._remote.attempts import Attempts
+    from tenure._remote.member import Member
+    from tenure.config import Duration
+
+__all__ = ["ConnectedGroups"]
+
+SURVEY_S = 1.0
+
+
+class Survey:
+    """Makes sure that all lists of addresses belong to one store. A copy of a store has the same numbers of groups.
+
+    The first call waits until a member of each group has been greeted, so that a wrong list is refused before anything
+    is written. A group that does not answer then is checked when it is first used.
+    """
+
+    def __init__(self) -> None:
+        self.groups: list[list[Member]] = []
+        self.is_due = True
+        self._store: bytes | None = None
+        self._running: PerProcess[list[asyncio.Task[None]]] = PerProcess(list)
+
+    def check_store(self, name: bytes) -> None:
+        """See `Member.check_store`."""
+        known = self._store = self._store or name
+        if name != known:
+            names = " and ".join(sorted(repr(one.decode(errors="replace")) for one in (name, known)))
+            raise ReplyError(f"{WRONG_GROUP}the listed groups belong to different stores, {names}")
+
+    async def wait(self) -> None:
+        """Raise `InvalidArgument` if a list is wrong. Runs on the background loop, where callers share one survey."""
+        running = self._running.get()
+        if not running or running[0].done():
+            running[:] = [background().create_task(self._greet_all())]
+            running[0].add_done_callback(lambda task: task.cancelled() or task.exception())  # its callers may be gone
+        await asyncio.shield(running[0])
+
+    async def _greet_all(self) -> None:
+        deadline = now_s() + SURVEY_S
+        outcomes = await asyncio.gather(*(greet_any(one, deadline) for one in self.groups), return_exceptions=True)
+        for outcome in outcomes:
+            if isinstance(outcome, BaseException):
+                self._store = None  # the first name may be the wrong one
+                raise outcome
+        self.is_due = not any(outcomes)
+
+
+async def greet_any(members: list[Member], deadline: float) -> bool:
+    """Return whether one of the members has accepted a connection. Raises `InvalidArgument` if it is misplaced."""
+
+    async def greet(member: Member) -> bool | InvalidArgument:
+        try:
+            await ask_once(member, [b"PING"], deadline)
+        except FAILURES as error:
+            return misplaced(member, error.__cause__ if isinstance(error, NotSentError) else error) or False
+        return True
+
+    tasks = [asyncio.create_task(greet(member)) for member in members]
+    try:
+        for next_outcome in asyncio.as_completed(tasks):
+            if isinstance(outcome := await next_outcome, InvalidArgument):
+                raise outcome
+            if outcome:
+                return True
+    finally:
+        for task in tasks:
+            task.cancel()
+    return False
+
+
+class GroupRemote(Remote):
+    """The `Remote` of one of several groups."""
+
+    def belong_to(self, share: Share, survey: Survey) -> None:
+        """Call it before the first request."""
+        self._survey = survey
+        survey.groups.append(self._route.members)
+        for member in self._route.members:
+            member.share, member.check_store = share, survey.check_store
+
+    def _ask(self, call: Attempts, most: int = MAX_CONNECTIONS) -> Any:
+        if self._survey.is_due and not self._closed:
+            with contextlib.suppress(Overdue, RuntimeError):  # the second: no thread can run the survey
+                background().run(self._survey.wait, (call.deadline - now_s()) / 2)
+        return super()._ask(call, most)
+
+    async def _ask_async(self, call: Attempts) -> Any:
+        if self._survey.is_due and not self._closed:
+            with contextlib.suppress(Overdue, RuntimeError):
+                await background().run_async(self._survey.wait, (call.deadline - now_s()) / 2)
+        return await super()._ask_async(call)
+
+
+class ConnectedGroups(RoutedKeyValue, Connected):
+    """It has the calls of `ShardedKeyValue`, and closes like any `Store`."""
+
+    def __init__(
+        self,
+        groups: Sequence[Sequence[tuple[str, int]]],
+        password: str | None,
+        tls: ssl.SSLContext | None,
+        timeout_s: float,
+    ) -> None:
+        survey = Survey()
+        remotes = [GroupRemote(addresses, password, tls, timeout_s) for addresses in groups]
+        for number, remote in enumerate(remotes):
+            remote.belong_to(Share(number, len(remotes)), survey)
+        self._stores = [Connected(remote) for remote in remotes]
+        self._route_over(self._stores)
+
+    @property
+    def _backend(self) -> Remote:  # type: ignore[override]
+        """Only the integrations ask a store for its backend."""
+        self._groups.refuse_integration("`admin.serve`, like every integration,")
+
+    def _new_view(self, key: Key, part: KeyValue) -> KeyValue:
+        return ConnectedGroup(self._groups, key, part)
+
+    def _new_aio(self) -> AsyncGroups:
+        return AsyncGroups(self)
+
+    def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:
+        """Close the connections of every group. See `Store.close`."""
+        timeout_s = None if timeout is None else min(as_seconds("timeout", timeout), MAX_SECONDS)
+        with contextlib.ExitStack() as stack:
+            for store in self._stores:
+                stack.callback(store._backend.close)
+            for store in self._stores:  # these end first, since a scheduled run may use the keys of any group
+                stack.callback(store._end_services, timeout_s if graceful else 0)
+
+    def __enter__(self) -> Self:
+        self._groups.check()
+        return self
+
+    async def __aexit__(self, *exc_info: Any) -> None:
+        try:
+            await asyncio.gather(*(store._end_services_async() for store in self._stores))
+        finally:
+            await asyncio.gather(*(store.__aexit__(*exc_info) for store in self._stores))
+
+    def __repr__(self) -> str:
+        return f"<Store connected to {'+'.join(store._backend.addresses for store in self._stores)}>"
+
+
+class ConnectedGroup(OneGroup):
+    """What `ConnectedGroups.of` returns."""
+
+    _refuses_foreign_names = True
+
+    def __init__(self, whole: Groups, key: Key, part: KeyValue) -> None:
+        super().__init__(whole, key, part)
+        self._backend = self._groups.backends[0]  # for `tenure page --of`
+
+    def _new_aio(self) -> AsyncGroups:
+        return AsyncGroups(self)
+
+
+class AsyncGroups(AsyncConnected):
+    """The awaitable calls of `ConnectedGroups` and of `ConnectedGroup`."""
+
+    def __init__(self, store: KeyValue) -> None:
+        self._bind(store)
+
+    get = AsyncKeyValue.get  # type: ignore[assignment]
+
+    async def _fetch(self, deadline: float | None, **wanted: Any) -> Iterator[tuple[bytes, bytes]]:
+        remotes = cast("tuple[Remote, ...]", self._groups.backends)
+        listings = [await fetched(remote, deadline, **wanted) for remote in remotes]
+        return key_reads.merged(self._groups, listings, wanted)

@@ -1,0 +1,99 @@
+"""`ServedGroup`: what `tenure serve` adds to a member whose cluster is one group of a larger store."""
+
+from __future__ import annotations
+
+import os
+from typing import TYPE_CHECKING, Any
+
+from tenure._api.groups import slots_of
+from tenure._remote.group_map import GroupMap
+from tenure._remote.sightings import Contact
+from tenure._remote.store import context_of
+from tenure.config import refuse
+from tenure.engine._directory.conversion import is_fresh
+from tenure.engine._network.addresses import parse_dial_address
+
+if TYPE_CHECKING:
+    import ssl
+
+    from tenure._configuration.groups import Layout
+    from tenure._configuration.settings_file import Settings
+    from tenure.adapters.dynamodb.routing import Router
+    from tenure.config import Config
+
+__all__ = ["ServedGroup", "check_start"]
+
+MIN_ANSWER_S = 1.0
+FORWARDING_S = 5.0  # how much longer than the owner's own timeout a forwarded request may take
+
+
+def check_start(settings: Settings, *, exercise: bool) -> None:
+    """Raise `InvalidArgument` for options that a member of one of several groups cannot have."""
+    if settings.layout is None:
+        return
+    if exercise:
+        raise refuse("exercise", "would write the keys of other groups: send a load with `tenure.connect` instead")
+    if settings.layout.is_recovered and settings.roster is None and is_fresh(settings.directory):
+        raise refuse("cluster", "a UUID does not say which group it is, so an empty directory needs --join")
+
+
+class Trust:
+    """Returns the TLS context that checks other members' certificates, a new one when the authority's file changes."""
+
+    def __init__(self, config: Config) -> None:
+        self._config = config
+        self._made: tuple[object, ssl.SSLContext | None] | None = None
+
+    def __call__(self) -> ssl.SSLContext | None:
+        """Any thread. Raises `CredentialsError` or `OSError` if the file cannot be used."""
+        if self._config.certificate_file is None:
+            return None
+        file = self._config.authority_file
+        stamp = None if file is None else ((found := os.stat(file)).st_ino, found.st_mtime_ns, found.st_size)  # noqa: PTH116
+        if (made := self._made) is None or made[0] != stamp:
+            self._made = made = (stamp, context_of(file or True))
+        return made[1]
+
+
+class ServedGroup:
+    """Observes all groups from its construction until `map.close`.
+
+    Attributes:
+        map: where the groups are now.
+    """
+
+    def __init__(self, settings: Settings, layout: Layout) -> None:
+        self._layout, self._config, self._trust = layout, settings.config, Trust(settings.config)
+        answer_s = max(MIN_ANSWER_S, settings.config.election_timeout_s)
+        contact = Contact(layout.store, settings.redis_password, self._trust, answer_s)
+        self.map = GroupMap(self._addresses("redis"), settings.member_id, contact)
+        self.map.start()
+
+    def _addresses(self, name: str) -> list[dict[int, tuple[str, int]]]:
+        return [
+            {id: parse_dial_address(name, text) for id, one in group.items() if (text := getattr(one, name))}
+            for group in self._layout.members
+        ]
+
+    def router(self) -> Router:
+        """Return the way to the DynamoDB endpoints of the other groups."""
+        from tenure.adapters.dynamodb.forwarding import Forwarder
+        from tenure.adapters.dynamodb.routing import Router
+
+        timeout_s = self._config.call_timeout_s + FORWARDING_S
+        forwarder = Forwarder(self._addresses("dynamodb"), self.map, self._trust, timeout_s)
+        return Router(self._layout.store, self._layout.share, forwarder)
+
+    def report(self) -> dict[str, Any]:
+        """Return the field `layout` of this member's status."""
+        layout = self._layout
+        groups = [
+            {
+                "first_slot": (slots := slots_of(number, layout.share.groups))[0],
+                "last_slot": slots[-1],
+                "leader": self.map.leader(number),
+                "admins": {str(id): one.admin for id, one in members.items() if one.admin is not None},
+            }
+            for number, members in enumerate(layout.members)
+        ]
+        return {"store": layout.store, "group": layout.share.group, "groups": groups}
