@@ -1,13 +1,18 @@
 """Do several groups, or threads for Redis clients, raise a cluster's capacity? And what does a sharded `get` cost?
 
-Three hosts are processes of this machine, so their rates say nothing about three machines. The figures are processor
-time instead: that of the busiest host, or of its busiest thread, limits a real cluster. The variants alternate.
+Groups are measured in both forms: in processes of their own, and several in each host. All are processes of this
+machine, so their rates say nothing about several machines. The figures are processor time instead: that of the busiest
+process, or of its busiest thread, limits a real cluster. The variants alternate.
 """
 
 from __future__ import annotations
 
 import contextlib
+import itertools
+import json
+import os
 import random
+import socket
 import statistics
 import subprocess
 import tempfile
@@ -15,13 +20,17 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
+from unittest import mock
 
 import options
+import redis
 
 import tenure
+from tenure._api.groups import slot_of, slots_of
 from tenure._bench.processes import Remote, close_all
 from tenure.admin.host_operations import Leaders
+from tenure.cli.demo_cluster import DemoCluster, Member, ask
 from tenure.coordinator import KeyValueMachine, ShardedCoordinator
 from tenure.engine import NativeEngine
 from tenure.engine._network.ports import reserved_ports
@@ -34,6 +43,11 @@ if TYPE_CHECKING:
 WRITERS = 16  # threads on each host
 VALUE = b"v" * 64
 TIMEOUT_S = 60.0
+LOADS = {  # options of redis-benchmark, thousands of requests, and the goal for the busiest process
+    "pipelined SET": ("-t set -c 48 -P 32", 300, 0.5),
+    "SET of 144 clients": ("-t set -c 144", 60, 0.6),
+    "GET of 144 clients": ("-t get -c 144", 100, 0.5),
+}
 
 
 class Host:
@@ -151,10 +165,182 @@ def compare_reads(count: int, rounds: int) -> None:
             compare(f"time of a get, keys of {size} bytes: 4 groups / 1", *variants, rounds=rounds)
 
 
+# ------------------------------------------------------------------------------------ groups in processes of their own
+
+
+@contextlib.contextmanager
+def served(groups: int, packages: str | None = None) -> Iterator[DemoCluster]:
+    """Groups of three members that have leaders. With `packages`, they import tenure from that folder."""
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        DemoCluster(Path(folder), rate=None, groups=groups, dynamodb=groups > 1) as cluster,
+    ):
+        with mock.patch.dict(os.environ, {} if packages is None else {"PYTHONPATH": packages}):
+            cluster.start()
+        leaders_of(cluster)
+        yield cluster
+
+
+def leaders_of(cluster: DemoCluster) -> list[Member]:
+    """Wait until each group has a leader, and the first member's map names them all."""
+    deadline, members = time.monotonic() + TIMEOUT_S, list(cluster.members.values())
+    while time.monotonic() < deadline:
+        leaders = [one for one in members if ask(one) and one.leads and one.report["lease_remaining_ns"]]
+        named = [group["leader"] for group in members[0].report.get("layout", {}).get("groups", ())]
+        if len(leaders) == members[-1].group + 1 and named in ([], [one.id for one in leaders]):
+            return leaders
+        time.sleep(0.1)
+    raise TimeoutError("a group has no leader")
+
+
+def processor_times_s(cluster: DemoCluster, work: Callable[[], object]) -> list[float]:
+    """The processor time of each member during `work`."""
+
+    def times_ns() -> list[int]:
+        # The id of a process's own clock, as clock_getcpuclockid(3) makes it. It includes threads that have ended.
+        return [time.clock_gettime_ns((~one.process.pid << 3) | 2) for one in cluster.members.values() if one.process]
+
+    before = times_ns()
+    work()
+    return [(now - began) / 1e9 for now, began in zip(times_ns(), before, strict=True)]
+
+
+def redis_load_s(cluster: DemoCluster, combine: Callable[[list[float]], float], load: str, count: int) -> float:
+    """The largest or the total processor time for a load of redis-benchmark, which goes to the leaders."""
+    leaders = leaders_of(cluster)
+    port = (leaders[0] if len(leaders) == 1 else cluster.members[1]).redis.rpartition(":")[2]
+    line = [
+        "redis-benchmark",
+        "-h",
+        "127.0.0.1",
+        "-p",
+        port,
+        *load.split(),
+        "-n",
+        str(count),
+        "-r",
+        "10000",
+        "-d",
+        "64",
+    ]
+    line += ["--cluster"] * (len(leaders) > 1)
+    return combine(processor_times_s(cluster, partial(subprocess.run, line, check=True, capture_output=True)))
+
+
+def client_of(cluster: DemoCluster) -> redis.Redis | redis.RedisCluster:
+    """A client of redis-py with its default settings."""
+    leaders = leaders_of(cluster)
+    kind = redis.Redis if len(leaders) == 1 else redis.RedisCluster
+    return kind(host="127.0.0.1", port=int(leaders[0].redis.rpartition(":")[2]))
+
+
+def stored_bytes(cluster: DemoCluster, count: int) -> float:
+    """The memory that new keys take in the fullest member."""
+
+    def used_bytes() -> list[int]:
+        return [one.report["store"]["used_bytes"] for one in leaders_of(cluster)]
+
+    before = used_bytes()
+    with client_of(cluster) as client, client.pipeline(transaction=False) as pipeline:
+        for _ in range(count):
+            pipeline.set(random.randbytes(12).hex(), 16 * VALUE)
+        pipeline.execute()
+    return max(now - began for now, began in zip(used_bytes(), before, strict=True))
+
+
+def send_to_dynamodb(member: Member, operation: str, request: dict[str, object], rounds: int, width: int = 32) -> None:
+    """Send a request on each of `width` connections at once, and repeat that."""
+    body, (host, _, port) = json.dumps(request, separators=(",", ":")), str(member.dynamodb).rpartition(":")
+    head = f"POST / HTTP/1.1\r\nHost: {host}\r\nX-Amz-Target: DynamoDB_20120810.{operation}\r\n"
+    with contextlib.ExitStack() as stack:
+        links = [stack.enter_context(socket.create_connection((host, int(port)), TIMEOUT_S)) for _ in range(width)]
+        for _ in range(rounds):
+            for link in links:  # each put has another key, so that none conflicts
+                own = body.replace("NEW-KEY", f"{random.randrange(10**7):07}")
+                link.sendall(f"{head}Content-Length: {len(own)}\r\n\r\n{own}".encode())
+            for link in links:
+                answer = link.recv(1 << 16)  # it is small, and written at once
+                assert answer.startswith(b"HTTP/1.1 200"), answer
+
+
+def compare_forwarding(cluster: DemoCluster, scale: int, rounds: int) -> None:
+    """Requests for a table of the last group, sent to the leader of the first and to its own."""
+    first, *_, owner = leaders = leaders_of(cluster)
+    table = {"TableName": name_in(owner.group, len(leaders))}
+    key = {"KeySchema": [{"AttributeName": "p", "KeyType": "HASH"}], "BillingMode": "PAY_PER_REQUEST"}
+    attributes = {"AttributeDefinitions": [{"AttributeName": "p", "AttributeType": "S"}]}
+    send_to_dynamodb(owner, "CreateTable", table | key | attributes, 1, 1)
+    send_to_dynamodb(owner, "PutItem", table | {"Item": {"p": {"S": "read"}, "v": {"S": VALUE.decode()}}}, 1, 1)
+
+    def total_s(member: Member, *load: Any) -> float:
+        return sum(processor_times_s(cluster, partial(send_to_dynamodb, member, *load)))
+
+    for load, goal in (
+        (("GetItem", table | {"Key": {"p": {"S": "read"}}, "ConsistentRead": True}, scale), 10),
+        (("PutItem", table | {"Item": {"p": {"S": "NEW-KEY"}, "v": {"S": VALUE.decode()}}}, scale // 5), 2.5),
+    ):
+        variants = (partial(total_s, member, *load) for member in (first, owner))
+        compare(f"all processes, {load[0]}: forwarded / local (goal {goal})", *variants, rounds=rounds)
+
+
+def name_in(group: int, groups: int) -> str:
+    """A name for a key or a table of this group."""
+    return next(name for number in itertools.count() if slot_of(name := f"name{number}") in slots_of(group, groups))
+
+
+def pause_after_kill_s(cluster: DemoCluster) -> float:
+    """The time from killing a leader until redis-py's next write to its group has succeeded."""
+    *_, leader = leaders = leaders_of(cluster)
+    key = name_in(leader.group, len(leaders))
+    with client_of(cluster) as client:
+        client.set(key, VALUE)
+        began = time.monotonic()
+        cluster.kill(leader)
+        while time.monotonic() < began + TIMEOUT_S:
+            with contextlib.suppress(redis.RedisError):
+                client.set(key, VALUE)
+                break
+        pause_s = time.monotonic() - began
+    cluster.start([leader.id])
+    return pause_s
+
+
+def compare_served(groups: int, scale: int, rounds: int, former: str | None) -> None:
+    """The goals of groups in processes of their own."""
+    with served(1) as one:
+        with served(groups) as several:
+            for name, (load, count, goal) in LOADS.items():
+                for label, combine in (("busiest process", max), ("all processes", sum)):
+                    variants = (partial(redis_load_s, each, combine, load, count * scale) for each in (several, one))
+                    bound = f" (goal {goal})" if combine is max else ""
+                    compare(f"{label}, {name}: {groups} groups / 1{bound}", *variants, rounds=rounds)
+            variants = (partial(stored_bytes, each, 10 * scale) for each in (several, one))
+            compare(f"a member's memory: {groups} groups / 1 (goal 0.4)", *variants, rounds=1)
+            compare_forwarding(several, scale, rounds)
+            pause_s, timeout_s = partial(pause_after_kill_s, several), tenure.Config().election_timeout_s
+            compare("redis-py's pause after a kill / election timeout (goal 2.5)", pause_s, lambda: timeout_s, rounds)
+        if former is not None:
+            with served(1, former) as old:
+                for name, (load, count, _) in LOADS.items():
+                    variants = (partial(redis_load_s, each, sum, load, count * scale) for each in (one, old))
+                    compare(f"one group, {name}: this build / former (goal 1.02)", *variants, rounds=3 * rounds)
+
+
 def main() -> None:
     """Print the ratios."""
-    is_quick = options.is_quick(__doc__)
-    rounds, scale = (1, 100) if is_quick else (5, 1000)
+    parser = options.parser(__doc__)
+    parser.add_argument("--former", metavar="FOLDER", help="also compare one group with the build in this `src` folder")
+    parser.add_argument("--only", choices=("processes", "hosts"), help="measure only this form of groups")
+    given = options.parse(parser)
+    rounds, scale = (1, 100) if given.quick else (5, 1000)
+    if given.only != "hosts":
+        compare_served(*((2, 10) if given.quick else (3, scale)), rounds, given.former)
+    if given.only != "processes":
+        compare_hosts(scale, rounds)
+
+
+def compare_hosts(scale: int, rounds: int) -> None:
+    """Several groups in each host, and threads for Redis clients."""
     compare_reads(5 * scale, rounds)
     with three_hosts() as plain:
         with three_hosts(groups=3) as spread:

@@ -1,4 +1,7 @@
-"""A released build sends no number of groups in its handshake, and still shares a cluster of several with this one."""
+"""A released build sends no number of groups in its handshake, and still shares a cluster of several with this one.
+
+A release without groups in processes of their own never takes one of them for a whole store: hazard G4 of design 23.
+"""
 
 from __future__ import annotations
 
@@ -8,9 +11,10 @@ import sys
 
 import pytest
 from tests.faults.conftest import LONG
-from tests.faults.previous import previous_commit, previous_packages
+from tests.faults.previous import full_name, previous_commit, previous_packages
 from tests.harness.ports import free_addresses
-from tests.harness.processes import Process
+from tests.harness.processes import TENURE, Process
+from tests.harness.served_groups import ServedGroups
 from tests.harness.timing import FAILOVER
 from tests.harness.waiting import wait_until
 
@@ -52,3 +56,40 @@ def test_a_former_build_takes_part_in_every_group(tmp_path):
         assert int(former.read_line()) == 8
         # If the former host was slow to start, the notice of the wait for it takes a moment to go.
         wait_until(lambda: engine.status().notices == (), "no notice is left")
+
+
+WITHOUT_SHARES = "39ca597c"  # the last such release
+FORMER_CLIENT = """
+import sys, tenure
+store = tenure.connect(sys.argv[1], timeout=60)
+print(len(store))
+for call in (lambda: store.set(sys.argv[2], b""), store.lock(sys.argv[2]).acquire):
+    try:
+        call()
+    except tenure.errors.InvalidArgument as error:
+        print(error)
+"""
+
+
+@pytest.mark.uninstrumented
+@pytest.mark.timeout(1800)  # it may wait for the compiler
+def test_g4_a_former_build_does_not_take_a_group_for_the_store(tmp_path):
+    environment = os.environ | {"PYTHONPATH": str(previous_packages(full_name(WITHOUT_SHARES), commands=True))}
+
+    def former(*command):
+        done = subprocess.run(list(map(str, command)), env=environment, capture_output=True, text=True, check=False)
+        return done.stdout + done.stderr
+
+    with ServedGroups(tmp_path, (1, 1)) as shop, shop.connect() as store:
+        for group in (0, 1):
+            store[shop.name_in(group)] = b""
+        count, *refusals = former(sys.executable, "-c", FORMER_CLIENT, shop.address(2, "redis"), "a").splitlines()
+        assert (count, ["WRONGGROUP" in one for one in refusals]) == ("1", [True, True])
+        admin = shop.address(2, "admin")
+        newcomer = ("--id", 3, "--peer", shop.address(3, "peer"), "--directory", tmp_path / "3")
+        assert "unknown settings: group" in former(*TENURE, "serve", "--join", admin, *newcomer)
+        subprocess.run([*TENURE, "backup", tmp_path / "saved", "--admin", admin], check=True)
+    assert "needs a newer tenure" in former(*TENURE, "restore", tmp_path / "saved", tmp_path / "restored")
+    assert "unknown settings: group" in former(*TENURE, "serve", shop.file, "--id", 2)
+    member = ("--cluster", "shop/1-of-2", "--member", f"2={shop.address(2, 'peer')}", "--directory", tmp_path / "2")
+    assert "written by a newer tenure" in former(*TENURE, "serve", *member)

@@ -39,6 +39,7 @@ DOCUMENTS = [
     "docs/caching.md",
     "docs/testing.md",
     "docs/engine.md",
+    "docs/groups.md",
     "docs/redis.md",
     "docs/dynamodb.md",
     "docs/operations.md",

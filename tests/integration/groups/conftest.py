@@ -1,0 +1,22 @@
+from __future__ import annotations
+
+import pytest
+from tests.harness.served_groups import ACCESS_KEY, SECRET_KEY, ServedGroups
+
+ADMIN_TOKEN = "a-token-for-the-tests-of-groups"
+
+
+@pytest.fixture(scope="module")
+def shop(tmp_path_factory):
+    """Three groups. The last has two members, so that one is a follower."""
+    folder = tmp_path_factory.mktemp("shop")
+    files = {
+        "dynamodb_keys_file": f"[test]\naws_access_key_id = {ACCESS_KEY}\naws_secret_access_key = {SECRET_KEY}\n",
+        "admin_token_file": ADMIN_TOKEN,
+    }
+    for name, text in files.items():
+        (folder / name).touch(0o600)
+        (folder / name).write_text(text)
+    settings = {name: name for name in files}
+    with ServedGroups(folder, (1, 1, 2), front_ends=("redis", "dynamodb"), settings=settings) as store:
+        yield store

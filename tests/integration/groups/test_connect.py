@@ -1,0 +1,219 @@
+"""`tenure.connect` over several groups. G1 and G3 are hazards of design 23."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import json
+import logging
+import subprocess
+import sys
+import threading
+import urllib.error
+import urllib.request
+
+import pytest
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.ports import free_port
+from tests.harness.processes import TENURE, Process
+from tests.harness.served_groups import ServedGroups
+from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.wire import Status, Wire
+from tests.integration.groups.conftest import ADMIN_TOKEN
+
+import tenure
+import tenure.admin
+from tenure.coordinator import KeyValueMachine, ShardedCoordinator
+from tenure.engine import NativeEngine
+from tenure.errors import Closed, InvalidArgument, LockHeld, SpansGroups
+from tenure.prometheus import Collector
+
+
+@dataclasses.dataclass
+class Flags:
+    is_new: bool = False
+
+
+@pytest.fixture
+def store(shop, monkeypatch):
+    monkeypatch.setattr("tenure._remote.groups.SURVEY_S", HANG_S)
+    with shop.connect() as connected:
+        yield connected
+
+
+def test_keys_are_stored_by_their_owners_and_listed_in_order(shop, store):
+    pairs = [(b"list/%02d" % number, b"%d" % number) for number in range(40)]
+    keys = [key for key, _ in pairs]
+
+    async def awaited():
+        await asyncio.gather(*(store.aio.set(key, value) for key, value in pairs[20:]))
+        assert await store.aio.get_many(keys) == [value for _, value in pairs]
+        assert (await store.aio.get(keys[0]), await store.aio.get("absent", 7)) == (b"0", 7)
+        assert [one async for one in store.aio.items("list/", reverse=True, limit=5)] == pairs[:-6:-1]
+        assert [one async for one in store.of(keys[0]).aio.keys("list/")] == list(store.of(keys[0]).keys("list/"))
+        assert await store.aio.run(lambda transaction: transaction.get(keys[1])) == b"1"
+        with pytest.raises(SpansGroups):
+            await store.of(shop.name_in(0)).aio.get(shop.name_in(1, "absent"))
+
+    for key, value in pairs[:20]:
+        store[key] = value
+    asyncio.run(awaited())
+    assert list(store.items("list/")) == pairs
+    for group, ids in enumerate(shop.groups):
+        with shop.wire(ids[0]) as wire:
+            assert sorted(wire.call("KEYS", "list/*")) == [key for key in keys if shop.group_of(key) == group]
+    assert store.delete(*keys) == 40
+
+
+def test_locks_limits_and_caches_are_shared_with_a_store_of_a_url(shop, store):
+    calls = []
+
+    def square(number):
+        calls.append(number)
+        return number * number
+
+    with tenure.open(f"tenure://{shop.addresses()}?timeout_s={HANG_S}") as other:
+        for group in range(3):
+            name = shop.name_in(group, "shared")
+            with store.lock(name, ttl=HANG_S), pytest.raises(LockHeld), other.of(name).lock(name, timeout=0):
+                pass
+            assert [bool(one.limit(name, 2, per=3600)) for one in (store, other.of(name), store)] == [True, True, False]
+            assert store.limit(name, 1000, per=600)
+            assert store.of(name).peek_limit(name, 1000, per=600).remaining < 1000
+        for one in (store, other):
+            assert list(map(one.cached(ttl=3600, name="square")(square), range(9))) == [n * n for n in range(9)]
+    assert calls == list(range(9))
+    with pytest.raises(Closed):
+        other.of("a").get("a")
+
+
+def test_settings_watches_and_schedules_work_in_one_group(shop, store):
+    ran, group = threading.Event(), store.of("{flags}")
+    flags = group.settings("{flags}/", Flags, timeout=HANG_S)
+    with group.watch("{flags}/") as watch:
+        store.json["{flags}/is_new"] = True
+        assert next(iter(watch)).value == b"true"
+    wait_until(lambda: flags.is_new)
+    group.every(0.1, name="tick")(ran.set)
+    assert ran.wait(HANG_S)
+    where = ["--url", str(shop.file), "--timeout", str(HANG_S)]
+    listed = subprocess.run(
+        [*TENURE, "schedules", *where, "--of", "{flags}"], capture_output=True, text=True, check=True
+    )
+    assert "tick" in listed.stdout
+    refused = subprocess.run([*TENURE, "page", *where], capture_output=True, text=True, check=False)
+    assert (refused.returncode, "add --of KEY" in refused.stderr) == (1, True)
+
+
+def test_what_needs_one_group_is_refused_with_the_remedy(shop, store):
+    both = dict.fromkeys((shop.name_in(0, "both"), shop.name_in(1, "both")), b"")
+    calls = {
+        "{tag}": (lambda: store.set_many(both), lambda: store.run(lambda one: [one.set(key, b"") for key in both])),
+        "of(key)": (store.snapshot, store.watch, lambda: store.settings("a/", Flags), lambda: store.every(1, name="a")),
+        "with one group": (lambda: tenure.admin.serve(store), lambda: Collector(store)),
+    }
+    for remedy, call in ((remedy, call) for remedy, several in calls.items() for call in several):
+        with pytest.raises(SpansGroups) as refusal:
+            call()
+        assert remedy in str(refusal.value)
+    assert store.get_many(both) == [None, None]
+    project = "from django.conf import settings; settings.configure(TENURE_URL={!r}); from tenure.django import store"
+    program = project.format(f"tenure://{shop.addresses()}") + "; store.get('a')"
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    assert "Django needs a store with one group" in done.stderr
+
+
+def test_g3_a_group_refuses_the_locks_limits_and_settings_of_another(shop, store):
+    group, foreign = store.of(shop.name_in(0)), shop.name_in(1)
+    calls = [
+        *(lambda face=face: face.lock(foreign) for face in (group, group.aio)),
+        *(lambda face=face: face.elected(foreign) for face in (group, group.aio)),
+        *(lambda face=face: face.semaphore(foreign, 2) for face in (group, group.aio)),
+        *(lambda exact=exact: group.limit(foreign, 100, per=1, exact=exact) for exact in (None, True)),
+        lambda: group.peek_limit(foreign, 1, per=1),
+        lambda: group.reset_limit(foreign, per=1),
+        lambda: asyncio.run(group.aio.limit(foreign, 100, per=1)),
+        lambda: group.lock(shop.name_in(1, "tenure:")),
+        lambda: group.settings(f"{{{foreign}}}/", Flags),
+        lambda: group.settings(shop.name_in(0), Flags),  # without a tag, its fields are in all groups
+        lambda: asyncio.run(group.aio.settings("flags/", Flags)),
+    ]
+    assert group.limit(shop.name_in(0), 100, per=1)  # so that it has a limiter
+    for call in calls:
+        with pytest.raises(SpansGroups, match="tag"):
+            call()
+
+
+def test_g3_wrong_lists_are_refused_at_the_first_call(shop, tmp_path, monkeypatch):
+    monkeypatch.setattr("tenure._remote.groups.SURVEY_S", HANG_S)
+    first, second, third = shop.addresses().split("+")
+    name = shop.name_in(2, "wrong")
+    copy = ServedGroups(tmp_path / "copy", settings={"cluster": "copy"})
+    with tenure.open(tmp_path / "plain", redis="127.0.0.1:0") as plain, copy.spawn(3) as member:
+        member.wait_ready()
+        lists = {
+            third: shop.addresses(),
+            f"{first}+{second}": "listed as group . of 2",
+            f"{second}+{first}+{third}": "this member is in group",
+            f"{first}+{second}+{copy.address(3, 'redis')}": "different stores, 'copy' and 'shop'",
+            f"{first}+{second}+{plain.engine.redis_address}": "a store with one group",
+        }
+        for addresses, reason in lists.items():
+            for call in (lambda one: one.lock(name).acquire(), lambda one: asyncio.run(one.aio.set(name, b""))):
+                pattern = reason.replace("+", r"\+")
+                with tenure.connect(addresses, timeout=HANG_S) as wrong, pytest.raises(InvalidArgument, match=pattern):
+                    call(wrong)
+        with copy.wire(3) as wire:
+            assert (wire.call("DBSIZE"), len(plain)) == (0, 0)
+    with shop.wire(3) as wire:
+        assert wire.call("KEYS", "wrong*") == []
+
+
+def test_a_group_that_is_down_does_not_keep_a_client_from_the_others(shop):
+    first, second, _ = shop.addresses().split("+")
+    with tenure.connect([f"{first}+{second}+127.0.0.1:{free_port()}"], timeout=HANG_S) as store:
+        assert store.increment(shop.name_in(1, "alone")) == 1
+
+
+def test_g1_the_page_edits_no_key_of_another_group(shop, store):
+    def switch(address, key):
+        body = json.dumps({"database": 0, "key": key.encode().hex(), "expected": "true"}).encode()
+        headers = {"Authorization": f"Bearer {ADMIN_TOKEN}", "Content-Type": "application/json"}
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        try:
+            answer = opener.open(urllib.request.Request(f"{address}page/flag", body, headers), timeout=HANG_S)
+        except urllib.error.HTTPError as error:
+            answer = error
+        with answer:
+            return answer.read().decode()
+
+    own, foreign = shop.name_in(1, "flag"), shop.name_in(2, "flag")
+    command = [*TENURE, "page", "--url", shop.file, "--of", own, "--port", 0, "--token-file", "admin_token_file"]
+    with Process(command, stdout=subprocess.PIPE, text=True, cwd=shop.folder) as page:
+        for address in (f"http://{shop.address(2, 'admin')}/", page.read_line().strip()):
+            store[own] = store[foreign] = b"true"
+            switch(address, own)
+            assert "belongs to another group" in switch(address, foreign)
+            assert store.get_many([own, foreign]) == [b"false", b"true"]
+
+
+def test_with_one_group_of_is_the_store_itself(tmp_path):
+    with tenure.open(tmp_path) as member, tenure.open("memory://") as memory, tenure.connect("127.0.0.1:1") as client:
+        assert all(one.of("{flags}") is one for one in (member, memory, client))
+
+
+def test_g11_the_groups_of_one_process_keep_their_behaviour(tmp_path, caplog):
+    with LocalCluster(1, groups=4, directory=tmp_path / "locks") as cluster:
+        spread = ShardedCoordinator.over(cluster.engines[1]).kv
+        with caplog.at_level(logging.WARNING), spread.lock("a"), spread.of("{b}").lock("a", timeout=0):
+            spread.of("{b}").lock("a")
+    assert sum("may belong to another group" in message for message in caplog.messages) == 1
+    arguments = {"cluster_id": "four", "member_id": 1, "members": {1: f"127.0.0.1:{free_port()}"}, "groups": 4}
+    with NativeEngine(KeyValueMachine(), directory=tmp_path / "keys", redis="127.0.0.1:0", **arguments) as engine:
+        engine.wait_for_leader(timeout=HANG_S)
+        with Wire(int(engine.redis_address.rpartition(":")[2])) as wire:
+            assert wire.run("MSET a 1 b 2 c 3 d 4; SELECT 1; PUBLISH a b") == [Status(b"OK"), Status(b"OK"), 0]
+            assert b"cluster support disabled" in wire.call("CLUSTER", "SLOTS")
+            assert b"Syntax error" in wire.call("HELLO", 3, "GROUP", 0, 4)
+        assert engine.state_machine.count() == 4
+    assert json.loads((tmp_path / "keys/members").read_text())["version"] == 1
