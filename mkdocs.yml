@@ -79,6 +79,7 @@ nav:
   - Deploy and operate:
       - workers.md
       - postgresql.md
+      - groups.md
       - security.md
       - operations.md
       - monitoring.md
@@ -141,3 +142,4 @@ nav:
           - internals/design/0020-postgresql.md
           - internals/design/0021-eviction.md
           - internals/design/0022-repetition.md
+          - internals/design/0023-groups-in-processes.md
