@@ -11,7 +11,7 @@ from tenure.engine._directory.share import MAX_GROUPS, Share
 from tenure.engine._network.addresses import parse_dial_address
 
 if TYPE_CHECKING:
-    from tenure._configuration.settings_file import MemberAddresses
+    from tenure._configuration.member_table import MemberAddresses
 
     Members = dict[int, MemberAddresses]
 

@@ -37,6 +37,7 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._configuration.doubts import check_text
 from tenure._configuration.groups import Layout, layout_of
+from tenure._configuration.member_table import MemberAddresses
 from tenure._configuration.sizes import size_in_bytes
 from tenure.adapters.dynamodb.access_keys import read_access_keys
 from tenure.admin.address import split_address
@@ -79,27 +80,6 @@ KNOWN = {
 FILES = {"admin_token_file", "redis_password_file", "dynamodb_keys_file", *CREDENTIAL_FILES}
 PASSWORD_VARIABLE = "TENURE_REDIS_PASSWORD"
 ASK_FOR_ID = "set TENURE_MEMBER_ID, or use --id to say which member this is"
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class MemberAddresses:
-    """Where one member of the cluster is found, as "host:port"; only `peer` is needed.
-
-    The fields that end in `listen` are the local listen addresses, if those differ from what others dial. `group`
-    is for a store with several groups (`groups.py`).
-    """
-
-    peer: str
-    redis: str | None = None
-    admin: str | None = None
-    directory: str | None = None
-    learner: bool = False
-    listen: str | None = None
-    redis_listen: str | None = None
-    admin_listen: str | None = None
-    dynamodb: str | None = None
-    dynamodb_listen: str | None = None
-    group: int | None = None
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

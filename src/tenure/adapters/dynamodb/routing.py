@@ -24,11 +24,10 @@ from tenure.adapters.dynamodb.streams import bookmark_in
 from tenure.engine._directory.share import Share
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Mapping
 
     from tenure._dynamodb.point_reads import PointReads
     from tenure.adapters.dynamodb.forwarding import Forwarder
-    from tenure.adapters.dynamodb.front import Headers
 
 __all__ = ["CheckedReads", "Router"]
 
@@ -78,7 +77,12 @@ class Router:
         self.own_mark = b"\r\n%b: %b\r\n" % (MARK, self._marks[share.group])
 
     def route(
-        self, path: str, headers: Headers, body: bytes, here: Callable[[], Reply | Awaitable[Reply]], request: Any
+        self,
+        path: str,
+        headers: Mapping[bytes, bytes],
+        body: bytes,
+        here: Callable[[], Reply | Awaitable[Reply]],
+        request: Any,
     ) -> Reply | Awaitable[Reply] | None:
         """Return the reply to a request, or None if this group answers it alone. Raises `ApiError`.
 
@@ -102,7 +106,7 @@ class Router:
             return self._list(request, path, headers, body, here)
         return None
 
-    def _forward(self, group: int, path: str, headers: Headers, body: bytes) -> Awaitable[Reply]:
+    def _forward(self, group: int, path: str, headers: Mapping[bytes, bytes], body: bytes) -> Awaitable[Reply]:
         lines = [b"%b: %b\r\n" % field for field in headers.items() if field[0] not in OF_THE_CONNECTION]
         head = b"POST %b HTTP/1.1\r\n%b: %b\r\n" % (path.encode("latin-1"), MARK, self._marks[group])
         return self.forwarder.ask(group, b"".join((head, *lines, b"content-length: %d\r\n\r\n" % len(body), body)))
@@ -111,7 +115,7 @@ class Router:
         self,
         request: shapes.ListTables | shapes.ListStreams,
         path: str,
-        headers: Headers,
+        headers: Mapping[bytes, bytes],
         body: bytes,
         here: Callable[[], Reply | Awaitable[Reply]],
     ) -> Reply:
