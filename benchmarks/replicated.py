@@ -4,8 +4,8 @@ Run `python benchmarks/replicated.py`; `pip install pysyncobj` adds that library
 the callers are threads of its leader. The rounds alternate, and the medians of their ratios are compared. The goal for
 `call` is 1.2 times the time of `dispatch`.
 
-tenure syncs every write to a majority of the disks. PySyncObj keeps its log in memory here, and each of its rows is the
-best of several settings.
+tenure syncs every write to a majority of the disks. PySyncObj keeps its log in memory here, and runs with several
+settings: compare its fastest.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from __future__ import annotations
 import contextlib
 import importlib.util
 import json
+import logging
 import multiprocessing
 import pickle
 import statistics
@@ -31,6 +32,8 @@ from tenure.replicated import Replicated, command
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
+
+    Measure = Callable[[int, float], float]
 
 GOAL = 1.2
 CALLERS = (1, 64)
@@ -83,6 +86,8 @@ def replicated(id, members, directory):
 def peer(settings, id, members, directory):
     import pysyncobj
 
+    logging.disable()  # it warns of resent entries at such short ticks
+
     class PeerStock(pysyncobj.SyncObj):
         def __init__(self):
             others = [address for other, address in members.items() if other != id]
@@ -120,7 +125,7 @@ def serve(kind, id, members, directory, pipe) -> None:
 
 
 @contextlib.contextmanager
-def group(kind) -> Iterator[Callable[[int, float], float]]:
+def group(kind) -> Iterator[Measure]:
     """Start three members. Yields a function that measures the calls a second of so many callers."""
     context = multiprocessing.get_context("spawn")
     members = {id: f"127.0.0.1:{port}" for id, port in enumerate(free_ports(3), 1)}
@@ -152,29 +157,34 @@ def group(kind) -> Iterator[Callable[[int, float], float]]:
                 process.join()
 
 
+def compare(first: Measure, second: Measure, callers: int, rounds: int, seconds: float) -> tuple[float, float, float]:
+    """Return the median rate of each, and the median ratio of the first to the second."""
+    pairs = [(first(callers, seconds), second(callers, seconds)) for _ in range(rounds)]
+    return *map(statistics.median, zip(*pairs, strict=True)), statistics.median(one / other for one, other in pairs)
+
+
 def main() -> None:
     is_quick = options.is_quick(__doc__)
-    rounds, seconds = (1, 0.05) if is_quick else (15, 0.5)
-    rates = {}
-    with group(by_hand) as dispatch, group(replicated) as call:
-        for callers in CALLERS:
-            pairs = [(dispatch(callers, seconds), call(callers, seconds)) for _ in range(rounds)]
-            usual, rates[callers] = map(statistics.median, zip(*pairs, strict=True))
-            ratio = statistics.median(one / other for one, other in pairs)
-            print(
-                f"{callers:2} callers: dispatch {usual:7,.0f}/s, call {rates[callers]:7,.0f}/s, "
-                f"time of call / dispatch {ratio:.2f}, goal {GOAL:g} {'met' if ratio <= GOAL else 'MISSED'}"
-            )
-    if importlib.util.find_spec("pysyncobj") is None:
-        return
-    found = {}
-    for name, settings in list(PEER_SETTINGS.items())[: 1 if is_quick else None]:  # one at a time, since they poll
-        with group(partial(peer, settings)) as measure:
+    rounds, seconds = (1, 0.05) if is_quick else (31, 0.2)
+    with group(replicated) as call:
+        with group(by_hand) as dispatch:
             for callers in CALLERS:
-                found[callers, name] = statistics.median(measure(callers, seconds) for _ in range(min(rounds, 5)))
-    for callers in CALLERS:
-        rate, name = max((rate, name) for (count, name), rate in found.items() if count == callers)
-        print(f"{callers:2} callers: PySyncObj {rate:7,.0f}/s ({name}), call / PySyncObj {rates[callers] / rate:.1f}")
+                usual, rate, ratio = compare(dispatch, call, callers, rounds, seconds)
+                print(
+                    f"{callers:2} callers: dispatch {usual:7,.0f}/s, call {rate:7,.0f}/s, "
+                    f"time of call / dispatch {ratio:.2f}, goal {GOAL:g} {'met' if ratio <= GOAL else 'MISSED'}"
+                )
+        if importlib.util.find_spec("pysyncobj") is None:
+            return
+        # Its members poll. So they run one setting at a time, and take processor time from `call`, too.
+        for name, settings in list(PEER_SETTINGS.items())[: 1 if is_quick else None]:
+            with group(partial(peer, settings)) as measure:
+                for callers in CALLERS:
+                    rate, theirs, ratio = compare(call, measure, callers, min(rounds, 7), 2 * seconds)
+                    print(
+                        f"{callers:2} callers: call {rate:7,.0f}/s, PySyncObj {theirs:7,.0f}/s, "
+                        f"ratio of the rates {ratio:5.1f} ({name})"
+                    )
 
 
 if __name__ == "__main__":

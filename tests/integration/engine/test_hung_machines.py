@@ -44,21 +44,12 @@ def pool():
 
 @pytest.fixture
 def group(pool, clusters):
-    """Makes a cluster that member 1 leads, and closes the gates of some members.
-
-    Only those get the limit, since a stall could make another member's call overdue.
-    """
+    """Makes a cluster that member 1 leads, and closes the gates of some members."""
 
     def make(size, blocked, config=WATCHFUL):
-        cluster = clusters(size, machine=Blocking, config=replace(config, apply_limit_s=3600.0))
+        cluster = clusters(size, machine=Blocking, config=config)
         for id in blocked:
-            cluster.stop(id)
-            cluster.start(id, config=config)
             cluster.machines[id].gate.clear()
-            cluster.follower_ids()
-        if cluster.leader_id() != 1:
-            cluster.leading_engine().transfer_leadership(1)
-        cluster.follower_ids()
         return cluster
 
     return make

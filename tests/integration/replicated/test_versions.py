@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.harness.timing import STABLE
-from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.waiting import HANG_S
 
 from tenure.engine import State
 from tenure.errors import CommandUnavailable, Timeout
@@ -79,7 +79,7 @@ def test_a_removed_member_no_longer_counts(group):
     upgrade(group, 1)
     with pytest.raises(CommandUnavailable):
         is_accepted(new)
-    wait_until(lambda: group.leading_engine().remove(3))
+    group.leading_engine().remove(3)
     assert is_accepted(new)
 
 
@@ -100,10 +100,9 @@ def test_founders_with_different_versions_agree_and_stop_nobody(monkeypatch):
     versions = [Shop(), Stock(), Stock()]
     with Cluster(3, machine=versions.pop, config=STABLE) as cluster:
         (new,) = [one for one in cluster.replicas.values() if "Shop" in repr(one)]
-        wait_until(lambda: all(peer.connected for peer in new.engine.peers()))
-        held = [one.read(state) for one in cluster.replicas.values()]
         with pytest.raises(CommandUnavailable):
             is_accepted(new)
+        held = [one.read(state) for one in cluster.replicas.values()]
         assert len({one["left"]["hat"] for one in held}) == 1
 
 

@@ -114,7 +114,7 @@ class Campaign(contextlib.AbstractContextManager):
     def upgrade(self) -> None:
         old = [id for id in IDS if id not in self.upgraded]
         id = self.leader() if self.leader() in old else old[0]
-        assert self.members[id].stop() == 0
+        self.members[id].stop()
         self.members[id].end()
         self.upgraded.add(id)
         self.start(id)

@@ -14,7 +14,7 @@ from collections import Counter
 from tests.harness.tree import ROOT
 
 from tenure.config import Config
-from tenure.errors import CommandUnavailable, OutcomeUnknown, Refused
+from tenure.errors import Closed, CommandUnavailable, OutcomeUnknown, Refused
 from tenure.replicated import Replicated, command
 from tenure.replicated._answers import AnswerTable
 
@@ -100,6 +100,8 @@ def main(given: dict) -> None:
                 read()
                 if given["is_upgraded"] and number % 10 == 1:
                     audit()
+            except Closed:
+                return
             except (Refused, OutcomeUnknown):
                 continue
 
