@@ -17,7 +17,7 @@ from tenure._bench.leases.loads import Load, timed
 from tenure._bench.leases.member import Read, Write
 from tenure._bench.leases.relay import HOST, Relay
 from tenure._bench.leases.results import Comparison, Row, Side
-from tenure._bench.leases.timeline import Timeline
+from tenure._bench.leases.timeline import Timeline, attempt
 from tenure._bench.results import times
 from tenure.cli.bench import bench
 
@@ -91,6 +91,26 @@ def timeline_with(*reads):
 def test_a_read_is_stale_if_it_misses_a_write_that_was_acknowledged_before_it_began(began_ms, value, is_stale):
     read = Read(began_ms * MS, (began_ms + 2) * MS, value, 0)
     assert timeline_with(read).stale_reads == [read] * is_stale
+
+
+class LeaderWithoutFence:
+    """Takes the place of the leader's process. It answers from its memory, whether it holds a lease or not."""
+
+    def __init__(self, name, factory, *arguments):
+        self._member = member = factory(*arguments)
+        member.store.get = lambda key, default, timeout: member.engine.state_machine.get(key) or default
+        self.close = member.close
+
+    def call(self, method, *arguments):
+        return getattr(self._member, method)(*arguments)
+
+
+def test_a_leader_that_ignores_its_lease_is_caught(tmp_path):
+    with cluster.Cluster(tmp_path, "lease", LeaderWithoutFence) as members:
+        recorded, has_led = attempt(members)
+        while not has_led:  # the machine has stalled before the cut
+            recorded, has_led = attempt(members)
+    assert set(recorded.stale_reads) & set(recorded.lease_reads)
 
 
 def side_of(*timings, **counts):
