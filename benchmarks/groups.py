@@ -44,9 +44,9 @@ WRITERS = 16  # threads on each host
 VALUE = b"v" * 64
 TIMEOUT_S = 60.0
 LOADS = {  # options of redis-benchmark, thousands of requests, and the goal for the busiest process
-    "pipelined SET": ("-t set -c 48 -P 32", 300, 0.5),
-    "SET of 144 clients": ("-t set -c 144", 60, 0.6),
-    "GET of 144 clients": ("-t get -c 144", 100, 0.5),
+    "pipelined SET": ("-t set -c 48 -P 32", 200, 0.5),
+    "SET of 144 clients": ("-t set -c 144", 40, 0.6),
+    "GET of 144 clients": ("-t get -c 144", 60, 0.5),
 }
 
 
@@ -138,7 +138,12 @@ def busiest_thread_s(leader: Remote, command: str, count: int) -> float:
 
 def compare(label: str, numerator: Callable[[], float], denominator: Callable[[], float], rounds: int) -> None:
     """Print the median ratio of two alternating measurements, and its range."""
-    ratios = [numerator() / denominator() for _ in range(rounds + 1)][1:]  # the first round warms up
+    show(label, [numerator() / denominator() for _ in range(rounds + 1)])
+
+
+def show(label: str, ratios: list[float]) -> None:
+    """Print the median of the rounds' ratios, and their range."""
+    ratios = ratios[1:]  # the first round warms up
     print(f"{label:<62} {statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})", flush=True)
 
 
@@ -205,8 +210,8 @@ def processor_times_s(cluster: DemoCluster, work: Callable[[], object]) -> list[
     return [(now - began) / 1e9 for now, began in zip(times_ns(), before, strict=True)]
 
 
-def redis_load_s(cluster: DemoCluster, combine: Callable[[list[float]], float], load: str, count: int) -> float:
-    """The largest or the total processor time for a load of redis-benchmark, which goes to the leaders."""
+def redis_load_s(cluster: DemoCluster, load: str, count: int) -> list[float]:
+    """Each member's processor time for a load of redis-benchmark, which goes to the leaders."""
     leaders = leaders_of(cluster)
     port = (leaders[0] if len(leaders) == 1 else cluster.members[1]).redis.rpartition(":")[2]
     line = [
@@ -224,7 +229,7 @@ def redis_load_s(cluster: DemoCluster, combine: Callable[[list[float]], float], 
         "64",
     ]
     line += ["--cluster"] * (len(leaders) > 1)
-    return combine(processor_times_s(cluster, partial(subprocess.run, line, check=True, capture_output=True)))
+    return processor_times_s(cluster, partial(subprocess.run, line, check=True, capture_output=True))
 
 
 def client_of(cluster: DemoCluster) -> redis.Redis | redis.RedisCluster:
@@ -276,8 +281,8 @@ def compare_forwarding(cluster: DemoCluster, scale: int, rounds: int) -> None:
         return sum(processor_times_s(cluster, partial(send_to_dynamodb, member, *load)))
 
     for load, goal in (
-        (("GetItem", table | {"Key": {"p": {"S": "read"}}, "ConsistentRead": True}, scale), 10),
-        (("PutItem", table | {"Item": {"p": {"S": "NEW-KEY"}, "v": {"S": VALUE.decode()}}}, scale // 5), 2.5),
+        (("GetItem", table | {"Key": {"p": {"S": "read"}}, "ConsistentRead": True}, scale // 5), 10),
+        (("PutItem", table | {"Item": {"p": {"S": "NEW-KEY"}, "v": {"S": VALUE.decode()}}}, scale // 10), 2.5),
     ):
         variants = (partial(total_s, member, *load) for member in (first, owner))
         compare(f"all processes, {load[0]}: forwarded / local (goal {goal})", *variants, rounds=rounds)
@@ -310,10 +315,11 @@ def compare_served(groups: int, scale: int, rounds: int, former: str | None) -> 
     with served(1) as one:
         with served(groups) as several:
             for name, (load, count, goal) in LOADS.items():
-                for label, combine in (("busiest process", max), ("all processes", sum)):
-                    variants = (partial(redis_load_s, each, combine, load, count * scale) for each in (several, one))
-                    bound = f" (goal {goal})" if combine is max else ""
-                    compare(f"{label}, {name}: {groups} groups / 1{bound}", *variants, rounds=rounds)
+                pairs = [
+                    [redis_load_s(each, load, count * scale) for each in (several, one)] for _ in range(rounds + 1)
+                ]
+                show(f"busiest process, {name}: {groups} groups / 1 (goal {goal})", [max(a) / max(b) for a, b in pairs])
+                show(f"all processes, {name}: {groups} groups / 1", [sum(a) / sum(b) for a, b in pairs])
             variants = (partial(stored_bytes, each, 10 * scale) for each in (several, one))
             compare(f"a member's memory: {groups} groups / 1 (goal 0.4)", *variants, rounds=1)
             compare_forwarding(several, scale, rounds)
@@ -322,8 +328,10 @@ def compare_served(groups: int, scale: int, rounds: int, former: str | None) -> 
         if former is not None:
             with served(1, former) as old:
                 for name, (load, count, _) in LOADS.items():
-                    variants = (partial(redis_load_s, each, sum, load, count * scale) for each in (one, old))
-                    compare(f"one group, {name}: this build / former (goal 1.02)", *variants, rounds=3 * rounds)
+                    pairs = [
+                        [redis_load_s(each, load, count * scale) for each in (one, old)] for _ in range(2 * rounds)
+                    ]
+                    show(f"one group, {name}: this build / former (goal 1.02)", [sum(a) / sum(b) for a, b in pairs])
 
 
 def main() -> None:

@@ -57,13 +57,14 @@ class Clients:
 
     def __init__(self, shop, stack):
         self.shop, self.store = shop, stack.enter_context(shop.connect(timeout=2 * CALL_S))
-        self.cluster = stack.enter_context(cluster_client(shop))
+        self.clusters = [stack.enter_context(cluster_client(shop)) for _ in GROUPS]  # one for each thread
         self.sdks = {id: shop.sdk(id, timeout_s=CALL_S) for id in (1, 5, 9)}
 
     def redis_py(self, key, writes, source):
+        cluster = self.clusters[self.shop.group_of(key)]
         if writes:
-            return self.cluster.incr(key)
-        return self.cluster.get(key) if source.random() < 0.5 else self.cluster.eval(GET, 1, key)
+            return cluster.incr(key)
+        return cluster.get(key) if source.random() < 0.5 else cluster.eval(GET, 1, key)
 
     def connect(self, key, writes, _):
         return self.store.increment(key) if writes else self.store.get(key)
@@ -79,19 +80,22 @@ class Clients:
 @pytest.mark.parametrize("rounds", [10 if LONG else 1, pytest.param(20, marks=pytest.mark.release)])
 def test_each_key_is_linearizable_while_leaders_are_killed_and_frozen(shop, rounds):
     history, done, is_over = [], collections.Counter(), threading.Event()
+    unknown = collections.Counter()
     kinds = ("redis_py", "connect", "boto3")
 
     def work(kind, group, seed):
         source = random.Random(seed)
         while not is_over.wait(0.01):
             # The keys change, since each unknown outcome makes the search of its key longer.
-            key, writes = shop.name_in(group, f"{rounds}/{len(history) // 500}/"), source.random() < 0.5
+            counters = (group, kind == "boto3")
+            key, writes = shop.name_in(group, f"{rounds}/{unknown[counters] // 8}/"), source.random() < 0.5
             name, begun = f"item {key}" if kind == "boto3" else key, time.monotonic_ns()
             try:
                 found = getattr(clients, kind)(key, writes, source)
             except FAILURES:
                 if writes:
                     history.append(Operation(seed, "incr", name, 1, None, begun, None, "unknown"))
+                    unknown[counters] += 1
                 time.sleep(0.1)
                 continue
             out = None if found is None else int(found) if writes else str(int(found))
@@ -143,7 +147,9 @@ def test_g6_a_group_without_its_majority_stops_only_its_own_keys(shop):
         with ThreadPoolExecutor(len(reads)) as pool:
             assert all(isinstance(one.exception(), FAILURES) for one in list(map(pool.submit, reads)))
 
-        with redis.RedisCluster("127.0.0.1", shop.port(survivor, "redis")) as client:
+        with wait_until(
+            lambda: redis.RedisCluster("127.0.0.1", shop.port(survivor, "redis")), ignoring=FAILURES
+        ) as client:
             for group in (1, 2):
                 assert store.increment(keys[group]) == 1
                 assert store.run(lambda transaction, key=keys[group]: transaction.get(key)) == b"1"

@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Any, Self, cast
 from tenure._api import key_reads
 from tenure._api.codec import ReplyError
 from tenure._api.keyvalue import AsyncKeyValue
+from tenure._api.locks.blocks import Caller
+from tenure._api.locks.renewals import has_claims
 from tenure._api.routed import OneGroup, RoutedKeyValue
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
@@ -159,20 +161,33 @@ class ConnectedGroups(RoutedKeyValue, Connected):
         """Close the connections of every group. See `Store.close`."""
         timeout_s = None if timeout is None else min(as_seconds("timeout", timeout), MAX_SECONDS)
         with contextlib.ExitStack() as stack:
-            for store in self._stores:
-                stack.callback(store._backend.close)
-            for store in self._stores:  # these end first, since a scheduled run may use the keys of any group
-                stack.callback(store._end_services, timeout_s if graceful else 0)
+            for backend in self._groups.backends:
+                stack.callback(backend.close)
+            self._end_services(timeout_s if graceful else 0)
+
+    def _end_services(self, timeout_s: float | None = None, caller: Caller | None = None) -> None:
+        """A scheduled run may use the limits and locks of any group, so all runs end before those do."""
+        started = [store._background for store in self._stores if store._background is not None]
+        for services in started:
+            services.stop_schedules()
+        for services in started:
+            services.finish_runs(timeout_s)
+        for services in started:
+            services.send_counts(timeout_s)
+            services.close(0)
+        super()._end_services(timeout_s, caller)
 
     def __enter__(self) -> Self:
         self._groups.check()
         return self
 
     async def __aexit__(self, *exc_info: Any) -> None:
+        backends = self._groups.backends
         try:
-            await asyncio.gather(*(store._end_services_async() for store in self._stores))
+            if has_claims(backends) or any(store._background is not None for store in self._stores):
+                await asyncio.to_thread(self._end_services, None, Caller())
         finally:
-            await asyncio.gather(*(store.__aexit__(*exc_info) for store in self._stores))
+            await asyncio.gather(*(backend.close_async() for backend in backends))
 
     def __repr__(self) -> str:
         return f"<Store connected to {'+'.join(store._backend.addresses for store in self._stores)}>"

@@ -85,7 +85,7 @@ class Observer:
                 self._fail(Seen.REFUSING, what or f"it answers {error}")
             except (ssl.SSLError, CredentialsError) as error:
                 self._fail(Seen.SILENT if isinstance(error, ssl.SSLEOFError) else Seen.REFUSING, str(error))
-            except (OSError, ValueError, LookupError, TypeError) as error:  # the last three: another protocol
+            except Exception as error:  # noqa: BLE001 - also a reply in another protocol, which must not freeze the map
                 self._fail(Seen.SILENT, str(error) or "it does not answer")
             await asyncio.sleep(INTERVAL_S)
 

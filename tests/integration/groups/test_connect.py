@@ -105,6 +105,30 @@ def test_settings_watches_and_schedules_work_in_one_group(shop, store):
     assert (refused.returncode, "add --of KEY" in refused.stderr) == (1, True)
 
 
+@pytest.mark.parametrize("is_awaited", [False, True])
+def test_closing_lets_a_run_finish_with_its_lock_in_another_group(shop, store, monkeypatch, is_awaited):
+    monkeypatch.setattr("tenure._api.services.registry.RUNS_S", HANG_S)
+    name, began, outcomes = shop.name_in(0, f"closing-{is_awaited}-"), threading.Event(), []
+    assert store.limit(name, 1000, per=3600)  # so that the lock's group has services, which end first
+
+    @store.of(shop.name_in(2)).every(0.1, name=name)
+    def job(run):
+        with store.lock(name, ttl=HANG_S) as lock:
+            began.set()
+            run.stopping.wait(HANG_S)
+            outcomes.append((bool(store.limit(name, 1000, per=3600)), store.increment(name), lock.lost.is_set()))
+
+    async def leave():
+        async with store:
+            pass
+
+    assert began.wait(HANG_S)
+    asyncio.run(leave()) if is_awaited else store.close()
+    assert outcomes == [(True, 1, False)]
+    with pytest.raises(Closed):
+        store.get(name)
+
+
 def test_what_needs_one_group_is_refused_with_the_remedy(shop, store):
     both = dict.fromkeys((shop.name_in(0, "both"), shop.name_in(1, "both")), b"")
     calls = {
