@@ -15,10 +15,10 @@ TABLES = ("log", "pieces", "posts", "snapshots")
 
 def end_sessions(server):
     """End all connections to the database `app`, but those of the superuser."""
-    text = (
-        "SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity WHERE datname = 'app' AND usename <> 'postgres'"
-    )
-    server.sql(text, database="postgres")
+    text = "SELECT pid FROM pg_stat_activity WHERE datname = 'app' AND usename <> 'postgres'"
+    pids = [pid for (pid,) in server.sql(text, database="postgres")]
+    ending = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid = ANY (%s)"
+    wait_until(lambda: not server.sql(ending, pids, database="postgres"), "the sessions end")
 
 
 def set_read_only(server, is_read_only):
@@ -59,7 +59,9 @@ def template(server, _):
     server.sql("CREATE DATABASE saved TEMPLATE app OWNER app", database="postgres")
     server.sql("ALTER DATABASE app ALLOW_CONNECTIONS true", database="postgres")
     yield
-    server.sql("DROP DATABASE app WITH (FORCE)", database="postgres")
+    server.sql("ALTER DATABASE app ALLOW_CONNECTIONS false", database="postgres")
+    end_sessions(server)
+    server.sql("DROP DATABASE app", database="postgres")
     server.sql("ALTER DATABASE saved RENAME TO app", database="postgres")
 
 

@@ -29,7 +29,7 @@ SETTINGS = {
     "listen_addresses": "127.0.0.1",
     "unix_socket_directories": "",
     "shared_buffers": "32MB",
-    "wal_keep_size": "64MB",
+    "shared_preload_libraries": "pg_stat_statements",
 }
 ACCESS = "host all guarded 127.0.0.1/32 scram-sha-256\nhost all,replication all 127.0.0.1/32 trust\n"
 names = (f"s{os.getpid()}_{number}" for number in itertools.count())
@@ -95,6 +95,11 @@ def empty_data() -> Path:
     return folder / "data"
 
 
+def version() -> int:
+    """The servers' major version."""
+    return int((empty_data() / "PG_VERSION").read_text())
+
+
 class Server:
     """A running primary, or a standby of `source`, which it reaches at the port `via`."""
 
@@ -102,7 +107,8 @@ class Server:
         self.port, self.folder = free_port(), new_folder(parent)
         self.data, self.log = self.folder / "data", self.folder / "log"
         self.url = url_of(self.port)
-        self._settings = SETTINGS | settings
+        kept_wal = {"wal_keep_size": "64MB"} if version() > 12 else {"wal_keep_segments": 4}
+        self._settings = SETTINGS | kept_wal | settings
         self.process = None
         if source is None:
             run("cp", "-R", "--preserve=mode", empty_data(), self.data)
@@ -141,6 +147,12 @@ class Server:
         with psycopg.connect(url_of(self.port, "postgres", database), autocommit=True) as connection:
             cursor = connection.execute(text, values or None)
             return cursor.fetchall() if cursor.description is not None else None
+
+    def statement_texts(self):
+        """What `pg_stat_statements` has of the statements that the superuser did not send."""
+        self.sql("CREATE EXTENSION IF NOT EXISTS pg_stat_statements", database="postgres")
+        query = "SELECT query FROM pg_stat_statements WHERE userid <> 'postgres'::regrole"
+        return [text for (text,) in self.sql(query, database="postgres")]
 
     def tool(self, name, *arguments):
         """Run a client such as `pg_dump` on the database."""

@@ -56,7 +56,7 @@ def mixed() -> list[Step]:
     first, *later = releases()
     converted = (*PYTEST, "tests/faults/test_first_version.py")
     beside = (*PYTEST, "tests/faults/test_mixed_versions.py")
-    also = {"01a181e4": ("tests/faults/test_mixed_postgresql.py",)}
+    also = dict.fromkeys(later[later.index("01a181e4") :], ("tests/faults/test_mixed_postgresql.py",))
     return [
         Step(f"upgrade from {first}", converted, variables={"TENURE_FAULTS_ROUNDS": "2"}),
         *(

@@ -17,6 +17,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.soak import cached_load
 from tests.soak.postgresql.application import CONNECTIONS, Application
 from tests.soak.postgresql.checker import check_diaries
+from tests.soak.postgresql.leaks import check_log, check_statistics
 
 import tenure
 
@@ -36,6 +37,7 @@ IN_STEP = "SELECT FROM pg_stat_replication WHERE sync_state = 'sync' AND flush_l
 class FaultsOfPostgresql(Campaign):
     def start(self):
         self.numbers, self.has_had_round = itertools.count(), False
+        self.statement_texts, self.logs = set(), {}
         self.primary = self.stack.enter_context(Server(**SETTINGS))
         self.primary.sql("SET ROLE app; CREATE TABLE orders (id int PRIMARY KEY)")
         tenure.open(self.primary.url).close()
@@ -170,6 +172,8 @@ class FaultsOfPostgresql(Campaign):
         most = ANSWERS_BETWEEN_FAULTS * (5 if self.has_had_round else 1)  # CI runs only the first round
         goal = self.count() + self.random.randint(ANSWERS_BETWEEN_FAULTS, most)
         wait_until(lambda: self.count() >= goal, "the instances get answers", timeout_s=2 * HANG_S)
+        self.statement_texts.update(self.primary.statement_texts())  # the next fault may erase these two
+        self.logs[self.primary.port] = self.primary.log.read_text(errors="replace")
 
     def count(self):
         return sum(diary.read_bytes().count(b'"ok"') for diary in self.folder.glob("*.diary"))
@@ -181,5 +185,7 @@ class FaultsOfPostgresql(Campaign):
 
     def check(self):
         self.report.operations["statements of the application"] = self.application.statements
+        self.report.operations["entries in pg_stat_statements"] = len(self.statement_texts)
+        yield from [check_statistics(self.statement_texts), *map(check_log, self.logs.values())]
         yield from cached_load.check_cached(self.folder, self.report.operations, self.undone)
         yield from [*check_diaries(self.folder, self.report.operations, self.undone), *self.application.errors]
