@@ -8,11 +8,12 @@ from tests.model.postgresql.world import first_fault
 
 # A schedule that fails without the rule, as `python -m tests.model.postgresql` prints it.
 SEEDS = {
-    "hash": 2, "predecessor": 208, "answered": 1, "all_rows_seen": 13, "post_ends": 171, "refusal_by_row": 29,
-    "timeout_by_row": 1, "refusal_confirmed": 1, "slack": 1466, "step": 94, "step_when_new": 33, "age_from_sending": 3,
-    "age_by_wall": 3, "hold_from_before": 3, "own_statement": 1, "only_if_leased": 0, "wait": 1, "wait_for_latest": 14,
-    "no_lease_with_ttl": 22, "restore_is_seen": 2, "last_row_seen": 6, "epoch_closes": 29, "epoch_jumps": 4,
-    "clock_first": 184, "epoch_pauses": 2, "wait_for_drift": 316, "witness_has_seen": 165, "wait_from_seeing": 410,
+    "hash": 0, "predecessor": 5, "answered": 0, "all_rows_seen": 14, "post_ends": 138, "refusal_by_row": 29,
+    "timeout_by_row": 1, "refusal_confirmed": 1, "slack": 848, "step": 28, "step_when_new": 81,
+    "age_from_sending": 19, "age_by_wall": 3, "hold_from_before": 3, "own_statement": 1, "only_if_leased": 1,
+    "wait": 14, "wait_for_drift": 961, "first_lock_jumps": 34, "wait_for_latest": 1, "no_lease_with_ttl": 39,
+    "restore_is_seen": 2, "last_row_seen": 4, "epoch_closes": 24, "epoch_jumps": 2, "epoch_pauses": 4,
+    "clock_first": 107, "witness_has_seen": 1600, "wait_from_seeing": 925,
 }  # fmt: skip
 
 

@@ -124,6 +124,10 @@ class Checker:
         if answer is Answer.REFUSED and not any(value % 2 for value in self._values_since(call.began)):
             raise Fault(f"stale refusal: request {id}")
 
+    def granted_elsewhere(self, token: int) -> None:
+        self.seen["moves that were called off"] += 1
+        self._token = max(self._token, token)
+
     def uses_lock(self, id: int) -> None:
         self.seen["uses of the lock"] += 1
         if id != self._holder:

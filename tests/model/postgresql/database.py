@@ -54,6 +54,10 @@ class Database:
     def cut(self, kept: int) -> None:
         del self.log[:-kept]
 
+    def end_sessions(self) -> None:
+        """A move takes longer than a post lasts."""
+        self._posts = []
+
     def restart(self) -> None:
         """The table of posts is unlogged, so they are gone."""
         self.identity = self.identity._replace(start=self.identity.start + 1)

@@ -49,6 +49,7 @@ class Instance:
         self._fresh: Instant | None = None  # None: this copy may lack any number of rows
         self._closing_seen = self._write_seen = self.clocks.now()
         self._slack = SLACK
+        self._arrived = 0.0  # the database's clock at the first reply
         self._posts: tuple[Post, ...] = ()
         self._flight: Flight | None = None
         self._requests: dict[int, Request] = {}
@@ -126,6 +127,13 @@ class Instance:
         row = evaluation.without_expired(start)
         if last.epoch != self._identity:
             return evaluation.new_epoch(row, self._identity, self._highest_version, wall, self.on), (), ()
+        wants_lock = any(request.kind is Kind.LOCK for request in self._requests.values())
+        if (
+            wants_lock
+            and last.version < int(min(self._arrived, row.reading.database) * 1e6)
+            and self.on("first_lock_jumps")
+        ):
+            return row._replace(version=int(row.reading.database * 1e6)), (), ()
         row = self._with_requests(row) if self._requests else self._with_lease(row)
         answers, own = dict(row.answers), self._requests
         posts = tuple(
@@ -197,6 +205,7 @@ class Instance:
         if flight is None or flight.statement is not statement:
             return
         self._flight, self._identity, self._posts = None, reply.identity, reply.posts
+        self._arrived = self._arrived or reply.clock
         if reply.rows is None:
             self._load(reply.snapshot)
             self.send()

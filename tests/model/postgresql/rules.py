@@ -52,6 +52,7 @@ RULES = {
     "epoch_closes": Rule("An epoch closes the prefix, which lost rows may have leased.", "stale read"),
     "epoch_jumps": Rule("With an epoch, versions jump to the database's clock.", "token"),
     "clock_first": Rule("They jump 2^32 above the last known version only if the clock is below it.", "token"),
+    "first_lock_jumps": Rule("Before a process asks for a lock, versions jump to the clock at its start.", "token"),
     "epoch_pauses": Rule("After a failover, no lock is granted for the length of a TTL.", "early end"),
 }
 NOT_REACHED = {"witness_margin", "longer_by_slack", "never_catch_up"}  # no schedule has failed without these

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import heapq
 import itertools
+import math
 import random
 from functools import partial
 from typing import TYPE_CHECKING
@@ -34,6 +35,7 @@ class World:
         self._events: list[tuple[float, int, Instance | None, Callable[[], None]]] = []
         self._order = itertools.count()
         self._stepped_at = -BETWEEN_STEPS
+        self._sessions = 0  # how often all were ended
         pick = self.random.choice
         self._loss, self._lateness = pick((0, 0, 0.05, 0.2)), pick((0, 0.02, 0.1, 0.25))
         self._has_slow_commits = seed % 5 == 0  # of closing rows; readers see the lease until then
@@ -54,6 +56,8 @@ class World:
         for fault in (self._freeze, self._replace, *of_database):
             if self.random.random() < 0.4:
                 self._repeat(pick((1, 5)), fault)
+        if seed % 7 == 6:
+            self._repeat(10, self._call_off_move)
 
     def on(self, rule: str) -> bool:
         return rule != self._off
@@ -84,6 +88,8 @@ class World:
 
     def transmit(self, instance: Instance, statement: Statement) -> None:
         def arrive(checked: float | None = None) -> None:
+            if sessions != self._sessions:
+                return
             is_closing = statement.row is not None and statement.row.closed_by == statement.row.hash
             if is_closing and self._has_slow_commits and checked is None and not statement.row.answers:
                 self.later(self.random.uniform(0, 3), None, partial(arrive, self.database.clock()))
@@ -92,6 +98,7 @@ class World:
             if self.random.random() >= self._loss:
                 self.later(self._delay(), instance, partial(instance.receive, statement, reply))
 
+        sessions = self._sessions
         if self.random.random() >= self._loss:
             self.later(self._delay(), None, arrive)
         self.later(self.random.choice((0.2, 1.0, 4.0)), instance, partial(instance.give_up, statement))
@@ -117,6 +124,15 @@ class World:
 
     def _replace(self) -> None:
         self.instances[self.random.randrange(3)] = Instance(self)
+
+    def _call_off_move(self) -> None:
+        """A copy on another server has given a token. All instances start again here, without their sessions."""
+        if not self.checker.seen["steps back"] and not self.checker.seen["steps forward"]:
+            self._stepped_at = math.inf  # the two servers' clocks agree
+            self.checker.granted_elsewhere(int(self.database.clock() * 1e6) - 1)
+            self.database.end_sessions()
+            self.instances = [Instance(self) for _ in self.instances]
+            self._sessions += 1
 
     def _cut(self) -> None:
         self.database.cut(kept=self.random.choice((1, 2, 5)))
