@@ -1,4 +1,4 @@
-"""Instances of release 01a181e4 and of this build use one store in PostgreSQL, which that release has made."""
+"""Instances of an earlier release and of this build use one store in PostgreSQL, which that release has made."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import contextlib
 import os
 
 import pytest
-from tests.faults.previous import full_name, previous_packages
+from tests.faults.previous import full_name, previous_commit, previous_packages
 from tests.harness import postgresql_operations as operations
 from tests.harness.postgresql_server import Server
 from tests.harness.waiting import HANG_S
@@ -22,11 +22,12 @@ TOKEN = f"with store.lock('gate', timeout={HANG_S}) as gate: pass\ngate.token"
 
 
 def epochs(site):
-    return sum(Row.decode(body).epoch is not None for (body,) in site.sql("SELECT body FROM @.log WHERE n > 0"))
+    found = (Row.decode(body).epoch for (body,) in site.sql("SELECT body FROM @.log WHERE n > 0"))
+    return sum(epoch is not None and not epoch.continues for epoch in found)
 
 
 def former_instance(site):
-    packages = previous_packages(full_name("01a181e4"))
+    packages = previous_packages(previous_commit())
     worker = site.stack.enter_context(Worker(site.url(), ["env", f"PYTHONPATH={packages}"]))
     site.stack.callback(worker.kill)
     assert worker.do("tenure.__file__").startswith(str(packages))
@@ -45,9 +46,11 @@ def test_the_upgrade_and_every_restore_beside_the_former_release():
         new = site.open(read_mostly=["flags/"], failover_pause_s=1)
         last = [new.increment("count") for _ in range(300)][-1]
         assert max(last, old.answer()) == 600
-        assert epochs(site) == 2, "the releases begin no epochs in turn"
+        first_epochs = 1 + (previous_commit() == full_name("01a181e4"))  # replacing its functions begins one
+        assert epochs(site) == first_epochs, "the releases begin no epochs in turn"
         assert not is_free(new, "door")
         assert old.do("held.lost.is_set()") is False
+        assert token_of(site.open(), "gate") < old.do(TOKEN) < token_of(site.open(), "gate")
 
         site.server.crash()
         site.server.start()
@@ -61,7 +64,7 @@ def test_the_upgrade_and_every_restore_beside_the_former_release():
                 tokens.append(token_of(passing, "gate"))
             tokens += [old.do(TOKEN), token_of(new, "gate")]
         assert tokens == sorted(set(tokens))
-        assert epochs(site) == 3 + len(operations.RESTORES)
+        assert epochs(site) == first_epochs + 1 + len(operations.RESTORES)
 
         site.sql("ALTER TABLE @.log DROP CONSTRAINT log_pkey")
         assert isinstance(old.do("store.increment('count', timeout=1)"), str)

@@ -28,7 +28,8 @@ from tenure._store.chunks cimport Chunks, Loading, chunks_of, loading_into
 from tenure._store.codec cimport Reader, reader_of
 from tenure._store.effects cimport effects_check, end_of, move_date
 from tenure._store.freshness cimport MAX_PREFIXES, Freshness, Instant
-from tenure._store.journal cimport journal_restart
+from tenure._store.journal cimport journal_announce, journal_restart
+from tenure._store.level cimport level_set
 from tenure._store.machine cimport KeyValueMachine, journal_of
 from tenure._store.node cimport BY_KEY, Item, Key, field_ends_of, item_key
 from tenure._store.reading cimport View, is_ours, key_of
@@ -204,8 +205,8 @@ cdef class Driver:
                 raise MemoryError("no memory to apply an entry")
             raise ValueError("an unknown kind of effect")
 
-    def jump(self, uint64_t version) -> None:
-        """Continue at a higher version. Watchers cannot follow across that."""
+    def jump(self, uint64_t version, *, bint is_seamless=False) -> None:
+        """Continue at a higher version. Watchers can follow across that only if it `is_seamless`."""
         if version <= self.store.versions.committed:
             raise ValueError("versions only rise")
         store_follow(self.store)
@@ -216,7 +217,15 @@ cdef class Driver:
             store_follow(self.store)
             raise MemoryError("no memory for a state")
         versions_commit(self.store.versions, version)
-        journal_restart(journal_of(self.store), version)
+        if is_seamless:
+            journal_of(self.store).filters = True       # its next record then says that the skipped versions changed nothing
+            journal_announce(journal_of(self.store), version)
+        else:
+            journal_restart(journal_of(self.store), version)
+
+    def record_level(self, uint32_t kinds) -> None:
+        """Evaluate a change that records the level as members do, so that they may write these kinds of effects."""
+        level_set(self.store, kinds)
 
     def tidy(self) -> bool:
         """Free some of what no reader needs. Returns whether there is more."""

@@ -92,21 +92,33 @@ cdef class Snapshot:
         """The group's time now, by this machine's clock."""
         return group_time_ms(self.view.shared)
 
-    def is_settled(self, uint32_t database=0) -> bool:
-        """Whether none of its keys has expired by this machine's clock alone."""
-        return self.overdue_ms(database) == 0
+    def is_settled(self, uint32_t database=0, bytes first not None=b"", bytes end=None) -> bool:
+        """Whether none of its keys from `first` up to `end` has expired by this machine's clock alone."""
+        cdef int64_t now_ms = group_time_ms(self.view.shared)
+        cdef Key lower, upper, key
+        cdef Cursor c
+        cdef const Item* item = self.first_unexpired(&c, database)
+        key_of(first, &lower)
+        key_of(end or b"", &upper)
+        while item != NULL and end_of(item) <= now_ms:
+            key = item_key(item, BY_KEY)
+            if key_compare(key, lower) >= 0 and (end is None or key_compare(key, upper) < 0):
+                return False
+            cursor_next(&c)
+            item = cursor_item(&c)
+        return True
+
+    cdef const Item* first_unexpired(self, Cursor* c, uint32_t database) except? NULL:
+        """The first key whose expiry is after the state's own time, in the order of expiries."""
+        cdef const Root* root = self.root(database)
+        cdef uint64_t front = swapped64(root.time_ms + 1)
+        cursor_seek(c, self.base, root.databases[database].ends, Key(<const char*>&front, FRONT_BYTES))
+        return cursor_item(c)
 
     def overdue_ms(self, uint32_t database=0) -> int:
         """How long ago, rounded up, the first of its keys expired by this machine's clock alone; 0 if none has."""
-        cdef const Root* root = self.root(database)
-        cdef uint64_t front = swapped64(root.time_ms + 1)
-        cdef Key after
         cdef Cursor c
-        cdef const Item* item
-        after.bytes = <const char*>&front
-        after.size = FRONT_BYTES
-        cursor_seek(&c, self.base, root.databases[database].ends, after)
-        item = cursor_item(&c)
+        cdef const Item* item = self.first_unexpired(&c, database)
         return 0 if item == NULL else max(0, group_time_ms(self.view.shared) + 1 - end_of(item))
 
     def get(self, bytes key not None, uint32_t database=0):

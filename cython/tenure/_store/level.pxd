@@ -16,7 +16,7 @@ state is newer than the record, the group was downgraded meanwhile, and the tria
                level on trial (0: none), the group's time when that trial began
 """
 
-from libc.stdint cimport int64_t
+from libc.stdint cimport int64_t, uint32_t
 
 from tenure._core.evaluation cimport Builds
 from tenure._store.store cimport Store
@@ -25,5 +25,7 @@ from tenure._store.store cimport Store
 cdef void level_load(Store* store) noexcept nogil
 # Between entries: advances the level, and sets `Head.kinds`.
 cdef void level_follow(Store* store, const Builds* builds, int64_t now_ms) noexcept nogil
+# Records a level without a trial, in an atomic write of its own. For a state that no group has led.
+cdef void level_set(Store* store, uint32_t reached) noexcept nogil
 # Before an entry is closed: adds the record to its last atomic write, if that is due.
 cdef void level_record(Store* store) noexcept nogil

@@ -88,6 +88,12 @@ cdef void level_follow(Store* s, const Builds* builds, int64_t now_ms) noexcept 
         write(s)
 
 
+cdef void level_set(Store* s, uint32_t reached) noexcept nogil:
+    s.level = Level(reached, 0, 0)
+    store_atomic_write(s, 0, NULL)
+    write(s)
+
+
 cdef void level_record(Store* s) noexcept nogil:
     if s.entry.size != 0 and (s.level_differs or s.level.tried != 0):
         s.head.begun = True         # the entry ends in an atomic write, and this continues it

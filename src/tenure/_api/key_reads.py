@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from tenure._api import reads
 from tenure._api.codec import pin
 from tenure._api.commands import deadline_of, key_bytes, left_of
-from tenure._api.snapshots import Snapshot
+from tenure._api.snapshots import Snapshot, span
 from tenure._api.views import ReadView
 
 if TYPE_CHECKING:
@@ -97,17 +97,28 @@ def in_order(groups: Groups, keys: list[bytes], answers: list[tuple[list[bytes],
 # ------------------------------------------------------------------------------------------------ snapshots, listings
 
 
-def snapshot(groups: Groups, backend: Backend, timeout: Duration | None, max_age: Duration | None) -> Snapshot:
-    """Take a snapshot of the group that `backend` reaches."""
-    state, age = reads.recent_state(backend, max_age) or (reads.newest_state(backend, timeout), 0.0)
+def snapshot(
+    groups: Groups,
+    backend: Backend,
+    timeout: Duration | None,
+    max_age: Duration | None,
+    bounds: reads.Bounds = reads.ALL_KEYS,
+) -> Snapshot:
+    """Take a snapshot of the group that `backend` reaches. Outside `bounds`, it may show keys that have expired."""
+    state, age = reads.recent_state(backend, max_age) or (reads.newest_state(backend, timeout, 0, bounds), 0.0)
     return Snapshot(ReadView(state), age, groups)
 
 
 async def snapshot_async(
-    groups: Groups, backend: Backend, timeout: Duration | None, max_age: Duration | None
+    groups: Groups,
+    backend: Backend,
+    timeout: Duration | None,
+    max_age: Duration | None,
+    bounds: reads.Bounds = reads.ALL_KEYS,
 ) -> Snapshot:
     """The asyncio form of `snapshot`."""
-    state, age = reads.recent_state(backend, max_age) or (await reads.newest_state_async(backend, timeout), 0.0)
+    recent = reads.recent_state(backend, max_age)
+    state, age = recent or (await reads.newest_state_async(backend, timeout, 0, bounds), 0.0)
     return Snapshot(ReadView(state), age, groups)
 
 
@@ -117,10 +128,11 @@ def items(
     """List the (key, value) pairs of all groups, sorted by key. `wanted` has the arguments of `Snapshot.items`."""
     if (leased := leased_snapshot(groups, max_age, wanted["prefix"])) is not None:
         return leased.items(**wanted)
+    bounds = span(wanted["prefix"], wanted["start"], wanted["stop"])
     if groups.sole is not None:
-        return snapshot(groups, groups.sole, timeout, max_age).items(**wanted)
+        return snapshot(groups, groups.sole, timeout, max_age, bounds).items(**wanted)
     deadline = deadline_of(timeout)
-    snapshots = [snapshot(groups, backend, left_of(deadline), max_age) for backend in groups.backends]
+    snapshots = [snapshot(groups, one, left_of(deadline), max_age, bounds) for one in groups.backends]
     return merged(groups, [one.items(**wanted) for one in snapshots], wanted)
 
 
@@ -130,8 +142,8 @@ async def items_async(
     """The asyncio form of `items`."""
     if (leased := leased_snapshot(groups, max_age, wanted["prefix"])) is not None:
         return leased.items(**wanted)
-    deadline = deadline_of(timeout)
-    snapshots = [await snapshot_async(groups, one, left_of(deadline), max_age) for one in groups.backends]
+    deadline, bounds = deadline_of(timeout), span(wanted["prefix"], wanted["start"], wanted["stop"])
+    snapshots = [await snapshot_async(groups, one, left_of(deadline), max_age, bounds) for one in groups.backends]
     return merged(groups, [one.items(**wanted) for one in snapshots], wanted)
 
 

@@ -111,12 +111,20 @@ async def read_async(backend: Backend, kind: Read, keys: list[bytes], timeout: D
 
 # --------------------------------------------------------------------------------------------------------- whole states
 
+Bounds = tuple[bytes, bytes | None]  # the first key of a range, and its end
+ALL_KEYS: Bounds = (b"", None)
 
-def newest_state(backend: Backend, timeout: Duration | None, database: int = 0) -> PinnedState:
-    """Return a state that shows every acknowledged write and no expired key."""
+
+def newest_state(
+    backend: Backend, timeout: Duration | None, database: int = 0, bounds: Bounds = ALL_KEYS
+) -> PinnedState:
+    """Return a state that shows every acknowledged write, and no expired key within `bounds`.
+
+    Confirming an expiry takes a write, so a caller that reads only a range should name it.
+    """
     view = spans.fence(backend, deadline := deadline_of(timeout), b"snapshot")
     if view is not None:
-        if (state := pin(view)).is_settled(database):
+        if (state := pin(view)).is_settled(database, *bounds):
             return state
         try:
             with as_a_read():
@@ -131,11 +139,13 @@ def newest_state(backend: Backend, timeout: Duration | None, database: int = 0) 
     return CheckedState(backend, timeout_seconds(timeout))
 
 
-async def newest_state_async(backend: Backend, timeout: Duration | None, database: int = 0) -> PinnedState:
+async def newest_state_async(
+    backend: Backend, timeout: Duration | None, database: int = 0, bounds: Bounds = ALL_KEYS
+) -> PinnedState:
     """The asyncio form of `newest_state`."""
     view = await spans.fence_async(backend, deadline := deadline_of(timeout), b"snapshot")
     if view is not None:
-        if (state := pin(view)).is_settled(database):
+        if (state := pin(view)).is_settled(database, *bounds):
             return state
         try:
             with as_a_read():
@@ -168,7 +178,8 @@ async def range_async(
 ) -> tuple[dict[bytes, bytes], int]:
     """Return all keys and values of a range in the newest state, and that state's version. Never blocks the loop."""
     if (view := await backend.fence_async(deadline := deadline_of(timeout_s))) is not None:
-        state = held if (held := pin(view)).is_settled(0) else await newest_state_async(backend, left_of(deadline))
+        is_settled = (held := pin(view)).is_settled(0, first, end)
+        state = held if is_settled else await newest_state_async(backend, left_of(deadline), 0, (first, end))
         if not isinstance(state, CheckedState):
             return dict(ReadView(state).items(first, end)), state.version
     return await checked_range_async(backend, first, end, deadline)

@@ -11,7 +11,7 @@ from urllib.parse import unquote
 from tenure._postgresql import errors
 from tenure.config import refuse
 from tenure.engine._network.password_files import read_password
-from tenure.errors import CredentialsError, InvalidArgument
+from tenure.errors import CredentialsError, InvalidArgument, Unauthorized
 
 try:
     import psycopg
@@ -23,12 +23,14 @@ except ImportError as error:
     raise InvalidArgument(message, field="url") from error
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Mapping, Sequence
 
 __all__ = ["Address", "schema_of"]
 
 NAME = re.compile(r"[A-Za-z0-9_-]{1,56}")
 CONNECT_S = 3
+OLDEST_SERVER = 120000
+HOST_LISTS = ("host", "hostaddr", "port")
 NOT_A_URL = (
     "libpq does not accept it. Write postgresql://USER:PASSWORD@HOST:PORT/DATABASE, with percent-encoding for "
     "the characters @ : / ? # % and spaces in the password, and check the names of its parameters"
@@ -50,6 +52,7 @@ class Address:
     Attributes:
         parameters: libpq's connection parameters; None if a function makes the connections.
         password_file: a file that is read for each connection, so that the password can be rotated.
+        other_passwords: those to try if the server refuses the last one that it accepted, in this order.
     """
 
     def __init__(
@@ -60,6 +63,9 @@ class Address:
     ) -> None:
         self.password_file = password_file
         self._has_connected = False
+        self._first_host = 0  # of a list of hosts
+        self.other_passwords: Sequence[str] = ()
+        self._accepted_password: str | None = None
         self._diagnosis: tuple[str, errors.ServerError] | None = None  # the last diagnosed login error, by its message
         self.name = name
         self.schema = schema_of(name)
@@ -85,12 +91,42 @@ class Address:
     def _own_timeout(self) -> str | None:
         return (self.parameters or {}).get("connect_timeout", os.environ.get("PGCONNECT_TIMEOUT"))
 
-    def connect(self, factor: int = 1) -> psycopg.Connection[Any]:
+    @property
+    def has_several_hosts(self) -> bool:
+        """Whether another host can be tried after one was refused."""
+        return any("," in (self.parameters or {}).get(name, "") for name in HOST_LISTS)
+
+    def pass_over(self, reached: tuple[str, str, str]) -> None:
+        """Have the next attempt begin with the host after the one with this name, numeric address and port."""
+        lists = [(self.parameters or {}).get(name, "").split(",") for name in HOST_LISTS]
+        for at in range(max(map(len, lists))):
+            if all(
+                len(given) <= max(at, 1) or given[at] in {"", one} for given, one in zip(lists, reached, strict=True)
+            ):
+                self._first_host = at + 1
+                return
+
+    def connect(self, factor: int = 1, *, is_brief: bool = False) -> psycopg.Connection[Any]:
         """Open a connection, or raise `ServerError`. This blocks, and may call the application's function.
 
-        `factor` multiplies the default connect timeout.
+        `factor` multiplies the default connect timeout. With `is_brief`, the user's own timeout does not count.
         """
-        parameters = None if self.parameters is None else self._completed(self.parameters, factor)
+        if self.parameters is None:
+            return self._checked(None)
+        parameters = self._completed(self.parameters, factor) | ({"connect_timeout": CONNECT_S} if is_brief else {})
+        if not self.other_passwords or self.password_file is not None:
+            return self._checked(parameters)
+        own = parameters.get("password")
+        *earlier, last = dict.fromkeys([self._accepted_password or own, *self.other_passwords, own])
+        for password in earlier:
+            try:
+                return self._checked(parameters | {"password": password})
+            except errors.ServerError as error:
+                if error.error is not Unauthorized:
+                    raise
+        return self._checked(parameters | {"password": last})
+
+    def _checked(self, parameters: dict[str, Any] | None) -> psycopg.Connection[Any]:
         try:
             connection = self._connect(parameters)
         except psycopg.Error as error:
@@ -102,7 +138,10 @@ class Address:
                 f"the function that connects has returned a {type(connection).__name__}: return `psycopg.connect(...)`"
             )
             raise errors.ServerError(text, InvalidArgument)
-        self._has_connected = True
+        if 0 < (version := connection.info.server_version) < OLDEST_SERVER:
+            connection.close()
+            raise errors.unsupported(f"version {version // 10000} lacks the setting plan_cache_mode")
+        self._has_connected, self._accepted_password = True, (parameters or {}).get("password")
         return connection
 
     def _completed(self, given: Mapping[str, str], factor: int) -> dict[str, Any]:
@@ -116,7 +155,12 @@ class Address:
                 parameters["password"] = read_password(self.password_file, "password_file")
             except CredentialsError as error:
                 raise errors.ServerError(str(error)) from None
-        return parameters | dict(given)
+        parameters |= given
+        for name in HOST_LISTS:
+            if len(values := given.get(name, "").split(",")) > 1:
+                first = self._first_host % len(values)
+                parameters[name] = ",".join(values[first:] + values[:first])
+        return parameters
 
     def _connect(self, parameters: dict[str, Any] | None) -> object:
         if parameters is not None:

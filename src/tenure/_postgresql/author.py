@@ -16,12 +16,14 @@ import secrets
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
+from tenure._postgresql.calls import new_id
 from tenure._postgresql.drafts import Draft, answer_of
 from tenure._postgresql.leases import EVERY_KEY, LEASE_MS
-from tenure._postgresql.rows import Answer, Post, Prefix, Row, State, Status, chained
+from tenure._postgresql.rows import RAISE, Answer, Post, Prefix, Row, State, Status, chained
 from tenure._postgresql.servers import next_epoch
 from tenure._postgresql.tables import Offer
 from tenure._process.clock import now_s
+from tenure._store import locks
 from tenure._store.driver import KINDS
 
 if TYPE_CHECKING:
@@ -53,11 +55,13 @@ class Author:
     """Decides what an instance's next statement sends. Background thread only; the copy must be up to date.
 
     Attributes:
+        arrived_ms: the database's clock when this process began to use the server, or last found it read-only.
         raises_kinds: whether the next row should enable all kinds of effects (changes to the store) that this release
             can write (rule 24).
     """
 
     def __init__(self, copy: Copy, calls: Calls, time: GroupTime, maintenance: Maintenance) -> None:
+        self.arrived_ms = 0
         self.raises_kinds = False
         self._copy, self._calls, self._time, self._maintenance = copy, calls, time, maintenance
         self._posts: list[Post] = []  # other instances' posts, from the last reply
@@ -91,6 +95,27 @@ class Author:
             row.kinds = KINDS
         return self._offer(ledger, row, 0)
 
+    def _seamless_epoch(self, own: list[Call]) -> Offer | None:
+        """Return the offer of a row that only raises the version to the database's clock, if that is due (rule 28).
+
+        Another server may have given tokens up to the instant at which a process arrived here. In case the row loses,
+        a post asks the other authors for it.
+        """
+        wanted_ms = self.arrived_ms * any(call.lock is not None and call.lock.kind == locks.TAKE for call in own)
+        asked_ms = [
+            int.from_bytes(post.request[len(RAISE) :]) for post in self._posts if post.request.startswith(RAISE)
+        ]
+        version = self._copy.driver.version
+        if version >= max([wanted_ms, *asked_ms]) * 1000 or version >= (clock_ms := self._time.clock_ms()) * 1000:
+            return None
+        ledger, row = self._begin()
+        former, now_ms = ledger.epoch, row.time_ms
+        row.epoch = former._replace(
+            version=clock_ms * 1000, arrival=former.first_version, continues=former.unbroken_from
+        )
+        post = Post(new_id(), former.version, ledger.number, now_ms, now_ms + POST_MS, RAISE + wanted_ms.to_bytes(8))
+        return self._offer(ledger, row, 0)._replace(posts=[(NO_LOCK, post)] * (version < wanted_ms * 1000))
+
     def read(self, call: Call) -> None:
         """Answer a read from the up-to-date copy. A read that would remove an expired key is queued as a write."""
         ledger, row = self._begin()
@@ -118,6 +143,8 @@ class Author:
             return None
         if self._is_crowded and any(call.due_at <= now for call in own):
             return Offer()
+        if own and (raising := self._seamless_epoch(own)) is not None:
+            return raising
         ledger, row = self._begin()
         posts = {call.id: self._post_of(call, ledger, row.time_ms) for call in own if not call.is_forsaken}
         row.answers = {call.id: Answer(Status.TIMEOUT) for call in own if call.id not in posts}

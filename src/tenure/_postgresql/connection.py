@@ -42,6 +42,7 @@ class Connection:
         self.made_at = now_s()
         self.is_open = True
         self._connection = connection
+        self._reached = (connection.info.host, connection.info.hostaddr, str(connection.info.port))
         self._pq = connection.pgconn
         self._pq.nonblocking = 1
         self._socket = self._pq.socket
@@ -52,12 +53,12 @@ class Connection:
         this_process().let_go_in_children(self, self._socket, close_copy)
 
     @classmethod
-    async def to(cls, address: Address, factor: int) -> Connection:
-        """Connect in another thread, since resolving a name blocks. `factor` lengthens the default timeouts."""
+    async def to(cls, address: Address, factor: int, *, is_brief: bool = False) -> Connection:
+        """Connect in another thread, since resolving a name blocks. The other arguments are `Address.connect`'s."""
         limit_s, is_awaited = CONNECTING_S + 2 * address.connect_timeout_s(factor), True
 
         def connect() -> psycopg.Connection[Any]:
-            connection = address.connect(factor)
+            connection = address.connect(factor, is_brief=is_brief)
             if not is_awaited:
                 connection.close()
             return connection
@@ -79,6 +80,11 @@ class Connection:
             self._nap.close()
             self._loop.remove_reader(self._socket)
             self._connection.close()
+
+    def refuse(self, address: Address) -> None:
+        """Close the connection, and have the next one made to another of the address's hosts."""
+        address.pass_over(self._reached)
+        self.close()
 
     async def run(self, text: bytes, silence_s: float) -> PGresult | None:
         """Run SQL, and return the last result set, or None. Raises `Silence` if nothing arrives for `silence_s`."""

@@ -55,7 +55,7 @@ class Copy:
         """Load the snapshot of row `number`. For a new store, it has no `summary` (encoded ledger) and no chunks."""
         ledger = Ledger(number, row_hash, Row.decode(summary) if summary else Row(0, 0, 0))
         left = self.left if self._was_cut else None
-        is_later = left is not None and left.epoch[:3] == ledger.epoch[:3] and left.number < number
+        is_later = left is not None and left.epoch.is_continued_by(ledger.epoch) and left.number < number
         is_direct = is_later or self.shown.version == 0
         self.driver = driver = self.shown if is_direct else Driver(KeyValueMachine(), MAX_VALUE_BYTES)
         if pieces is not None:
@@ -101,7 +101,7 @@ class Copy:
         assert ledger is not None
         try:
             if row.epoch is not None and row.epoch.version != self.driver.version:  # else this is a second attempt
-                self.driver.jump(row.epoch.version)
+                self.driver.jump(row.epoch.version, is_seamless=bool(row.epoch.continues))
             if row.effects:
                 self.driver.apply(row.effects)
         except ValueError as error:
@@ -120,7 +120,7 @@ class Copy:
         return (
             self.driver is not self.shown
             and self.ledger is not None
-            and self.ledger.epoch.version <= self.shown.version
+            and self.ledger.epoch.unbroken_from <= self.shown.version
         )
 
     async def show(self) -> None:
@@ -145,4 +145,5 @@ class Copy:
         """
         assert self.ledger is not None
         is_open = post.id not in self._answered and post.after >= self._seen_after
-        return is_open and post.epoch == self.ledger.epoch.version and now_ms <= post.ends_ms
+        epoch = self.ledger.epoch
+        return is_open and epoch.unbroken_from <= post.epoch <= epoch.version and now_ms <= post.ends_ms

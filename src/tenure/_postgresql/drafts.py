@@ -128,7 +128,7 @@ class Draft:
     def _evaluate(self, ticket: int, post: Post) -> Answer | None:
         driver, now_ms, epoch = self._copy.driver, self.row.time_ms, self._ledger.epoch
         if (lock := lock_request(post.request)) is None:
-            if read_before(post.request, epoch.version):
+            if read_before(post.request, epoch.unbroken_from):
                 return CONFLICT
             return answer_of(*driver.evaluate(ticket, post.request, now_ms)) or Answer(Status.MALFORMED)
         waited_ms = max(0, now_ms - post.arrived_ms)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from typing import TYPE_CHECKING
 
 from tenure.errors import DiskFull, InvalidArgument, Refused, Unauthorized
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Container, Iterator
 
     from tenure.errors import TenureError
 
@@ -16,20 +17,25 @@ __all__ = [
     "BUSY",
     "CANCELLED",
     "MISSING",
+    "NO_FUNCTION",
     "NO_KEY",
     "READ_ONLY",
     "STANDBY",
     "ServerError",
     "Silence",
+    "lacking_features",
     "of_connecting",
     "of_statement",
+    "unsupported",
 ]
 
 BUSY = "55P03"  # lock_not_available
 CANCELLED = "57014"  # as by statement_timeout
 READ_ONLY = "25006"
 NO_KEY = "the store's tables have no primary key: wait for their restore to end"
-MISSING = {"3F000", "42P01", "42883"}  # no such schema, table or function
+NO_FUNCTION = "42883"
+MISSING = {"3F000", "42P01", NO_FUNCTION}  # no such schema, table or function
+UNSUPPORTED = {"0A000", "42703", "42704"}  # no such feature, column, type or setting
 STANDBY = (
     "the server is a standby: give the address of the primary. A logical subscriber counts as one until its "
     "subscription is dropped"
@@ -112,6 +118,22 @@ def wrong_option(said: str) -> ServerError:
     )
 
 
+def unsupported(lack: str, state: str | None = None) -> ServerError:
+    """Return the error for a server that cannot keep a store."""
+    return ServerError(f"the server is not supported ({lack}): use PostgreSQL 12 or later", InvalidArgument, state)
+
+
+@contextlib.contextmanager
+def lacking_features(states: Container[str | None]) -> Iterator[None]:
+    """Report these failures as an unsupported server. The statement must need nothing of the store's schema."""
+    try:
+        yield
+    except ServerError as error:
+        if error.state not in states:
+            raise
+        raise unsupported(str(error).partition("(")[2].rpartition(")")[0], error.state) from None
+
+
 def of_statement(state: str, text: str, *, is_rolled_back: bool) -> ServerError:
     """Return the error for a statement that failed with the SQLSTATE `state` and the message `text`.
 
@@ -129,6 +151,8 @@ def of_statement(state: str, text: str, *, is_rolled_back: bool) -> ServerError:
         return ServerError(f"{text}: check the server's disk, its standbys and pg_locks", None, known)
     if state == CANCELLED:
         return Silence(f"a statement took too long ({said}): check the server's load and pg_locks", None, known)
+    if state in UNSUPPORTED:
+        return unsupported(said, known)
     if state == "42P10":  # no unique index fits an ON CONFLICT clause
         return ServerError(NO_KEY, None, known)
     if state in MISSING:

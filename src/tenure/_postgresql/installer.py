@@ -24,6 +24,7 @@ CREATED = "%s was created, and is empty. If you meant to restore it, drop the sc
 FORBIDDEN = "it does not exist, and create=False forbids creating it: restore it, or run what `{}` prints"
 GONE = "the store's schema has disappeared: restore it, or restart this process for an empty store"
 EMPTY = "the store's tables are empty: wait for their restore to end, or run what `{}` prints"
+RENAMED = "its schema was renamed, and its functions still use the former name: have its owner run what `{}` prints"
 OUTDATED = (
     "%s has the functions of an earlier release, with which a restore can give a lock's token twice. "
     "Have its owner run what `%s` prints; instances may keep running%s"
@@ -54,18 +55,35 @@ class Installer:
         """Mark the present connection as unchecked, so that `is_due` is true."""
         self._checked = 0
 
+    async def vet(self, tables: Tables) -> Findings:
+        """Check that `tables` reach a primary that has the store, or may get it. Changes nothing."""
+        found = await tables.inspect()
+        if found.is_standby:
+            raise ServerError(STANDBY)
+        if found.exists and not found.has_key:
+            raise ServerError(NO_KEY)
+        if not found.exists and self._has_seen_store:
+            raise ServerError(GONE)
+        if found.is_renamed and not (found.is_owner and found.is_writable):
+            raise ServerError(RENAMED.format(self._command), InvalidArgument)
+        return found
+
     async def check(self, *, is_new_server: bool) -> None:
         """Check the server and the schema, and create or upgrade the schema if needed.
 
         With `is_new_server`, also check that the tables are not empty.
         """
         self.doubt()
-        number, found = self._tables.session.connections, await self._tables.inspect()
-        if found.is_standby:
-            self._tables.session.disconnect()
-            raise ServerError(STANDBY)
-        if found.exists and not found.has_key:
-            raise ServerError(NO_KEY)
+        number = self._tables.session.connections
+        try:
+            found = await self.vet(self._tables)
+        except ServerError as error:
+            if str(error) == STANDBY:
+                self._tables.session.refuse()
+            raise
+        if found.is_renamed:  # its functions would use the tables of the former name
+            await self._tables.install()
+            found = await self._tables.inspect()
         has_snapshot = has_marker = found.exists
         if found.exists and (is_new_server or found.is_outdated):
             has_snapshot, has_marker = await self._tables.contents()
@@ -79,7 +97,7 @@ class Installer:
 
     async def _create(self, *, exists: bool) -> Findings:
         if self._has_seen_store:
-            raise ServerError(EMPTY.format(self._command) if exists else GONE)
+            raise ServerError(EMPTY.format(self._command))
         if not self._may_create:
             raise ServerError(FORBIDDEN.format(self._command), InvalidArgument)
         if exists and not await self._tables.is_unused():  # new rows would make a data-only restore fail

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import collections
+import contextlib
 import logging
 import math
 from typing import TYPE_CHECKING, NamedTuple
@@ -25,8 +26,8 @@ from tenure._postgresql.errors import MISSING, READ_ONLY, STANDBY, ServerError
 from tenure._postgresql.installer import Installer
 from tenure._postgresql.maintenance import Maintenance
 from tenure._postgresql.naps import Nap
-from tenure._postgresql.rows import FORMAT, Epoch, Unknown
-from tenure._postgresql.servers import Servers
+from tenure._postgresql.rows import FORMAT, Unknown
+from tenure._postgresql.servers import REPLACED, Servers
 from tenure._postgresql.tables import Tables
 from tenure._process.background import background
 from tenure._process.clock import now_s
@@ -86,7 +87,7 @@ class Instance:
         self.here = this_process().here
         self.terms = terms
         self.copy = Copy(machine, terms.prefixes)
-        self.tables = Tables(terms.address)
+        self.tables = Tables(terms.address, self._vet)
         self.installer = Installer(self.tables, terms.address, may_create=terms.may_create)
         self.maintenance = Maintenance(self.tables)
         self.calls = Calls()
@@ -98,7 +99,7 @@ class Instance:
         self._time = clock.GroupTime()
         self.author = Author(self.copy, self.calls, self._time, self.maintenance)
         self.servers = Servers()
-        self._lost_row: int | None = None  # a missing row; reported unless the server proves to be a former primary
+        self._lost_row: int | None = None  # a missing row; reported once the store is loaded again
         self._id = new_id()
         self._has_reached_end = False  # on this connection
         self._end: Callable[[], TenureError] | None = None  # makes the error for all further calls
@@ -219,6 +220,7 @@ class Instance:
             self.installer.doubt()
         elif error.state == READ_ONLY:  # as after a switchover
             self.tables.session.renew_soon()
+            self.author.arrived_ms = 0
         self._retry_at = now_s() + min(
             FIRST_RETRY_S * (2 ** min(self._failures, 10) - 1), LAST_RETRY_S
         ) * chance.uniform(0.5, 1)
@@ -292,17 +294,24 @@ class Instance:
             yield await self.tables.piece(snapshot, number)
             self.counts["pieces"] += 1
 
+    async def _vet(self, tables: Tables) -> None:
+        """Raise `ServerError` unless a new connection is fit to replace the present one. Changes nothing (rule 26)."""
+        if (found := await self.installer.vet(tables)).exists and not found.is_renamed:
+            with contextlib.suppress(Unknown):  # it is reported once the connection is in use
+                await self.servers.check(tables, await tables.server(), self.copy.left or self.copy.ledger)
+
     async def _meet_server(self) -> None:
         await self.installer.check(is_new_server=True)
         sent, before = clock.now(), self.servers.present
         server = await self.tables.server()
         self._time.note_round_trip(sent, clock.now())
-        known = self.copy.left or self.copy.ledger
         try:
-            self.servers.accept(server, Epoch() if known is None else known.epoch)
-        except ServerError:
-            self.tables.session.disconnect()
+            await self.servers.check(self.tables, server, self.copy.left or self.copy.ledger)
+        except ServerError as error:
+            if str(error) == REPLACED:
+                self.tables.session.refuse()
             raise
+        self.servers.present = server
         if server.identity != before.identity:
             self._resume()
 
@@ -316,15 +325,8 @@ class Instance:
             self._time.forget()
             self._lost_row = None
 
-    def _check_server(self) -> None:
-        """After a reload, refuse the server if it is a former primary, or else log any lost rows (rules 20, 21)."""
-        if self.copy.left is not None and self.copy.ledger is not None:
-            try:
-                self.servers.compare(self.copy.ledger.epoch, self.copy.left.epoch)
-            except ServerError:
-                self._resume()
-                self.tables.session.disconnect()
-                raise
+    def _report_lost_rows(self) -> None:
+        """Call after a reload (rule 20)."""
         if self._lost_row is not None:
             self.counts["losses"] += 1
             text = (
@@ -364,9 +366,9 @@ class Instance:
         self.author.hear(offer, reply, took_s)
         if not await self._follow(offer, reply):
             return
-        self._check_server()
+        self._report_lost_rows()
         self._time.learn(reply.clock_ms, sent, arrived, ledger.last)
-        self._has_reached_end = True
+        self._has_reached_end, self.author.arrived_ms = True, self.author.arrived_ms or reply.clock_ms
         if not self._needs_epoch():
             await self._confirm(sent, fenced, has_epoch=True)
         elif not self._may_write_unasked():  # rule 17
@@ -412,7 +414,7 @@ class Instance:
         """Apply the rows of a reply. Returns whether the copy has reached the end of the log."""
         self._has_reached_end = False
         if reply.outcome == b"standby":
-            self.tables.session.disconnect()
+            self.tables.session.refuse()
             raise ServerError(STANDBY)
         if reply.identity != self.servers.present.identity:
             await self._meet_server()
@@ -429,7 +431,7 @@ class Instance:
                 row = self.copy.apply(body, own and own.row)
                 answers.update(row.answers)
                 self.counts["rows"] += 1
-                self.counts["epochs"] += row.epoch is not None
+                self.counts["epochs"] += row.epoch is not None and not row.epoch.continues
         finally:
             self._publish()
             for request in answers.keys() & self.calls.writes.keys():

@@ -8,7 +8,6 @@ after such reads stop.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import math
 from typing import TYPE_CHECKING
 
@@ -28,6 +27,7 @@ WATCHED_AGE_S = 1.0  # the default `max_age` of a copy that has watchers
 SHORTEST_S, LONGEST_S = 0.01, 86400.0  # between two polls
 LINGER_POLLS, LINGER_S = 10, 10.0  # polling continues after the last read, for whichever is less
 ATTEMPT_S = 5.0
+RETRY_S = 1.0  # after a failed poll, however long the period is
 CLOCK = 7 / 8  # shortens each age, in case this machine's clock is slow
 
 
@@ -88,7 +88,7 @@ class Refresher:
         self._period_s, self._bits = min(self._periods, default=math.inf), sum(1 << one for one in self._prefixes)
 
     async def _run(self) -> None:
-        asked_at = -math.inf
+        asked_at, has_failed = -math.inf, False
         try:
             while not self._is_stopped:
                 self._take_marks()
@@ -97,22 +97,26 @@ class Refresher:
                 # Other calls and other processes refresh the copy, too. But they may not ask for these leases.
                 since_s = now_s() - asked_at
                 if self._has_leases():
+                    has_failed &= self._cell.age_s > since_s
                     since_s = min(since_s, self._cell.age_s * CLOCK)
-                if since_s >= self._period_s:
+                period_s = min(self._period_s, RETRY_S) if has_failed else self._period_s
+                if since_s >= period_s:
                     asked_at = now_s()
-                    with contextlib.suppress(TenureError):
-                        await self._refresh_or_stop()
+                    has_failed = not await self._poll()
                 else:
                     self._rest = asyncio.get_running_loop().create_future()
-                    await asyncio.wait([self._rest], timeout=self._period_s - since_s)
+                    await asyncio.wait([self._rest], timeout=period_s - since_s)
         finally:
             self._task, self._period_s, self._bits = None, math.inf, 0
 
     def _has_leases(self) -> bool:
         return all(map(self._cell.has_lease, self._prefixes))
 
-    async def _refresh_or_stop(self) -> None:
+    async def _poll(self) -> bool:
+        """Refresh the copy, and return whether that has succeeded. A closed store stops the polling."""
         try:
             await self._refresh(self._bits, ATTEMPT_S)
-        except Closed:
-            self._is_stopped = True
+        except TenureError as error:
+            self._is_stopped |= isinstance(error, Closed)
+            return False
+        return True

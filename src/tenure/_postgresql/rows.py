@@ -18,12 +18,26 @@ import struct
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-__all__ = ["RELEASE", "Answer", "Epoch", "Post", "Prefix", "Row", "Server", "State", "Status", "Unknown", "chained"]
+__all__ = [
+    "RAISE",
+    "RELEASE",
+    "Answer",
+    "Epoch",
+    "Post",
+    "Prefix",
+    "Row",
+    "Server",
+    "State",
+    "Status",
+    "Unknown",
+    "chained",
+]
 
 FORMAT = 1
-RELEASE = 2  # the version of the requests; raise it for a request that an earlier release would refuse or misread
+RELEASE = 3  # the version of the requests; raise it for a request that an earlier release would refuse or misread
 OPTIONAL = 128
 REVOCATION = b"\4\4"  # the first bytes of a request that revokes a lock
+RAISE = b"\xffraise"  # begins a post that asks for a version above a reading of the clock: ms u64
 
 HEAD = struct.Struct("!Bqqq")
 RECORD = struct.Struct("!BI")
@@ -45,6 +59,7 @@ class Record:
     ATTEMPT = 6  # u8: 1 if the row's author writes a snapshot of it, 0 if it checks the last attempt
     ARRIVAL = 128  # i64, after an epoch: see `Epoch.arrival`
     SEEN = 129  # time i64, a prefix: its closing row had been seen committed before that time
+    CONTINUES = 130  # i64, after an epoch: see `Epoch.continues`
 
 
 class Status:
@@ -99,6 +114,7 @@ class Epoch(NamedTuple):
 
     Attributes:
         arrival: the version of the first epoch on this server, if only restarts have followed it. Otherwise 0.
+        continues: for a *seamless* epoch, which only raises the version: that of the last other epoch. Otherwise 0.
         version: the store's version at the start of the epoch, which identifies the epoch.
         grants_from_ms: no lock is granted before this time, since a failover may have lost held locks.
     """
@@ -107,6 +123,16 @@ class Epoch(NamedTuple):
     grants_from_ms: int = 0
     server: Server = Server()
     arrival: int = 0
+    continues: int = 0
+
+    @property
+    def unbroken_from(self) -> int:
+        """The version since which the server has certainly lost no row."""
+        return self.continues or self.version
+
+    def is_continued_by(self, later: Epoch) -> bool:
+        """Whether `later` is this epoch, or only seamless epochs lead to it."""
+        return later.unbroken_from in {self.unbroken_from, self.version} and self[1:3] == later[1:3]
 
     @property
     def first_version(self) -> int:
@@ -168,6 +194,8 @@ class Row:
             records.append((Record.EPOCH, EPOCH.pack(*self.epoch[:2], *self.epoch.server)))
             if self.epoch.arrival:
                 records.append((Record.ARRIVAL, INSTANT.pack(self.epoch.arrival)))
+            if self.epoch.continues:
+                records.append((Record.CONTINUES, INSTANT.pack(self.epoch.continues)))
         if self.seen_ms:
             records += [(Record.SEEN, INSTANT.pack(at_ms) + prefix) for prefix, at_ms in self.seen_ms.items()]
         if self.kinds is not None:
@@ -216,6 +244,8 @@ class Row:
             self.attempt = bool(content[0])
         elif kind == Record.ARRIVAL and self.epoch is not None:
             self.epoch = self.epoch._replace(arrival=INSTANT.unpack_from(content)[0])
+        elif kind == Record.CONTINUES and self.epoch is not None:
+            self.epoch = self.epoch._replace(continues=INSTANT.unpack_from(content)[0])
         elif kind == Record.SEEN:
             self.seen_ms[content[INSTANT.size :]] = INSTANT.unpack_from(content)[0]
         elif kind < OPTIONAL:
@@ -231,6 +261,8 @@ def chained(previous: bytes, body: bytes) -> bytes:
 
 def release_of(request: bytes) -> int:
     """Return the lowest format level (`RELEASE`) that understands a request. Older processes skip its post."""
+    if request.startswith(RAISE):
+        return 3
     return 2 if b"TENURE.EVICTABLE" in request[:64] or request.startswith(REVOCATION) else 1
 
 

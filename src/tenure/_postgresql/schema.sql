@@ -1,5 +1,6 @@
 -- One store is one schema. No row is ever updated. This script may be run repeatedly, by several sessions at once.
--- It creates the store, fills the empty tables of a schema-only copy, and replaces the functions of an earlier revision.
+-- It creates the store, fills the empty tables of a schema-only copy, and replaces the functions of an earlier revision
+-- or of a renamed schema.
 -- A function's arguments and replies never change, so that older releases go on working. Nor does an upgrade add a table,
 -- a column or a function: those would stop logical replication, or `pg_restore --clean` of an earlier dump.
 DO $create$
@@ -12,7 +13,7 @@ DECLARE
 BEGIN
 PERFORM pg_advisory_xact_lock(hashtext('{name}'));
 is_new := NOT EXISTS (SELECT FROM pg_tables WHERE schemaname = '{name}' AND tablename = 'log');
-SELECT coalesce(substring(prosrc FROM 'revision ([0-9]+)')::int, 1) < {revision},
+SELECT coalesce(substring(prosrc FROM 'revision ([0-9]+)')::int, 1) < {revision} OR strpos(prosrc, '{schema}.log') = 0,
        pg_has_role(proowner, 'USAGE') AND has_schema_privilege(pronamespace, 'CREATE')
   INTO is_outdated, may_replace FROM pg_proc JOIN pg_namespace ON pg_namespace.oid = pronamespace
  WHERE nspname = '{name}' AND proname = 'exchange_1';

@@ -10,12 +10,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from tenure._postgresql.errors import ServerError
-from tenure._postgresql.rows import Epoch, Server
+from tenure._postgresql.rows import Epoch, Row, Server, chained
 
 if TYPE_CHECKING:
     from tenure._postgresql.copy import Copy
+    from tenure._postgresql.ledger import Ledger
+    from tenure._postgresql.tables import Tables
 
-__all__ = ["Servers", "next_epoch"]
+__all__ = ["REPLACED", "Servers", "next_epoch"]
 
 LEAP = 1 << 32  # added to the version at a new epoch, if the database's clock is not above the version
 REPLACED = (
@@ -34,34 +36,43 @@ class Servers:
 
     def __init__(self) -> None:
         self.present = Server()
-        self._refused: tuple[bytes, int] | None = None  # so that its store is not loaded again at each attempt
+        self._refused: tuple[bytes, int] | None = None  # so that its log is not read again at each attempt
 
-    def accept(self, server: Server, own: Epoch) -> None:
-        """Make `server` the present one, or raise `ServerError` if it is known to be a former primary.
+    async def check(self, tables: Tables, server: Server, own: Ledger | None) -> None:
+        """Raise `ServerError` if `server`, which `tables` reach, is a former primary.
 
-        `own` is the epoch of this process's copy of the store.
+        `own` is the ledger of this process's copy of the store. A promoted or restored server may lack the copy's last
+        row too. But its last epoch was written elsewhere, or is later than the copy's. A former primary still has an
+        older epoch that it wrote itself.
         """
+        if own is None or is_same(server, own.epoch.server):
+            return
         # Servers made from one image have the same system. Only physical copies also share the table's number.
-        is_related = (server.system, server.table) == (own.server.system, own.server.table)
-        is_older_timeline = is_related and 0 < server.timeline < own.server.timeline
-        if is_older_timeline or self._refused == (server.identity, own.first_version):
+        is_related = (server.system, server.table) == (own.epoch.server.system, own.epoch.server.table)
+        is_older_timeline = is_related and 0 < server.timeline < own.epoch.server.timeline
+        refusal = (server.identity, own.epoch.first_version)
+        if is_older_timeline or self._refused == refusal:
             raise ServerError(REPLACED)
-        self.present = server
+        if (await tables.tail(own.number, own.hash)).outcome in {b"lost", b"cut"}:
+            found = await last_epoch(tables)
+            if is_same(server, found.server) and found.first_version < own.epoch.first_version:
+                self._refused = refusal
+                raise ServerError(REPLACED)
 
-    def compare(self, found: Epoch, own: Epoch) -> None:
-        """Raise `ServerError` if the present server, which lacks the local copy's last row, is a former primary.
 
-        `found` is the last epoch in the server's log, and `own` the copy's. On a promoted or restored server, `found`
-        was written elsewhere, or is later than `own`. A former primary still has an older epoch that it wrote itself.
-        """
-        server = self.present
-        if (
-            is_same(server, found.server)
-            and not is_same(server, own.server)
-            and found.first_version < own.first_version
-        ):
-            self.present, self._refused = Server(), (server.identity, own.first_version)
-            raise ServerError(REPLACED)
+async def last_epoch(tables: Tables) -> Epoch:
+    """Read the last epoch of a server's log, without loading its store."""
+    snapshot = await tables.newest_snapshot()
+    number, row_hash = snapshot.number, snapshot.hash
+    found = Row.decode(snapshot.summary).epoch if snapshot.summary else None
+    while True:
+        reply = await tables.tail(number, row_hash)
+        if reply.outcome not in {b"end", b"more"}:
+            raise ServerError("its log has changed while it was checked: if that repeats, restore it")
+        for body in reply.bodies():
+            number, row_hash, found = number + 1, chained(row_hash, body), Row.decode(body).epoch or found
+        if reply.outcome == b"end":
+            return found or Epoch()
 
 
 def is_same(server: Server, former: Server) -> bool:

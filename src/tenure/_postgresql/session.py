@@ -1,12 +1,15 @@
 """`Session`: keeps one connection to PostgreSQL, replaces it periodically, and sets the timeouts of statements.
 
-A second connection exists only until it replaces the first. The server ends each statement shortly before the client
+A second connection exists only until it has been accepted, and replaces the first. Without any connection, a patient
+attempt and a brief one may run side by side. The server ends each statement shortly before the client
 would time out, so no abandoned statement occupies a third connection. Rule numbers refer to
 docs/internals/design/0020-postgresql.md. This module implements rule 26.
 """
 
 from __future__ import annotations
 
+import asyncio
+import functools
 import logging
 import math
 from typing import TYPE_CHECKING
@@ -18,9 +21,11 @@ from tenure._process.background import background
 from tenure._process.clock import now_s
 
 if TYPE_CHECKING:
-    import asyncio
+    from collections.abc import Awaitable, Callable
 
     from tenure._postgresql.address import Address
+
+    Run = Callable[[bytes, "GrowingTimeout | None"], Awaitable[list[bytes]]]  # as `Session.row`
 
 __all__ = ["GrowingTimeout", "Session"]
 
@@ -28,6 +33,7 @@ logger = logging.getLogger("tenure.postgresql")
 
 RENEWAL_S = 60.0  # a connection is replaced after this, to follow DNS (rule 21), or closed if it was idle as long
 NEXT_ATTEMPT_S = 2.0  # the initial delay after a failed replacement
+BRIEF_EVERY_S = 3.25  # between the brief attempts beside a patient one; a little more than the default timeout
 SILENCE_S = 3.0  # the initial timeout of a statement
 BYTES_PER_S = 2 << 20  # a large statement gets more time
 SERVERS_SHARE = 0.8  # `statement_timeout`, as a fraction of the client's timeout
@@ -65,15 +71,20 @@ class Session:
         connections: the number of connections used so far.
     """
 
-    def __init__(self, address: Address) -> None:
+    def __init__(self, address: Address, vet: Callable[[Run], Awaitable[None]] | None = None) -> None:
+        """`vet` runs statements on a new connection, and raises `ServerError` to refuse it.
+
+        It is only called if there is a choice: a working connection, or another host.
+        """
         self.statements = self.connections = 0
-        self._address = address
+        self._address, self._vet = address, vet
         self._connection: Connection | None = None
         self._successor: Connection | None = None  # takes over once the running statement has ended
         self._connecting: asyncio.Task[ServerError | None] | None = None
+        self._brief: asyncio.Task[ServerError | None] | None = None  # a second attempt, beside a patient one
         self._is_busy = False
         self._failed_renewals = 0
-        self._used_at = self._renew_at = 0.0
+        self._used_at = self._renew_at = self._attempted_at = 0.0
         self._statement_timeout, self._connect_timeout = GrowingTimeout(MEMORY_S), GrowingTimeout(MEMORY_S)
 
     def usable_for_s(self) -> float:
@@ -85,8 +96,22 @@ class Session:
         """Close the current connection, if any, and open a new one."""
         if self._connection is not None:
             self._connection.close()
-        if (error := await self._start_connecting()) is not None:
+        before, patient = self.connections, self._start_connecting()
+        while self.connections == before and not patient.done():
+            # The patient attempt may wait at an address that the name no longer leads to.
+            if (self._brief is None or self._brief.done()) and now_s() >= self._attempted_at + BRIEF_EVERY_S:
+                self._brief, self._attempted_at = background().spawn(self._connect(is_brief=True)), now_s()
+            if self._brief is None or self._brief.done():
+                await asyncio.wait([patient], timeout=self._attempted_at + BRIEF_EVERY_S - now_s())
+            else:
+                await asyncio.wait([patient, self._brief], return_when=asyncio.FIRST_COMPLETED)
+        if self.connections == before and (error := patient.result()) is not None:
             raise error
+
+    def refuse(self) -> None:
+        """Close the current connection, whose server must not be used. The next one tries another host first."""
+        if self._connection is not None:
+            self._connection.refuse(self._address)
 
     def renew_soon(self) -> None:
         """Bring the connection's replacement forward, since the address may lead to a new primary by now."""
@@ -95,23 +120,28 @@ class Session:
 
     def disconnect(self) -> None:
         """Close all connections."""
-        if self._connecting is not None:
-            self._connecting.cancel()
+        for attempt in (self._connecting, self._brief):
+            if attempt is not None:
+                attempt.cancel()
         for connection in (self._connection, self._successor):
             if connection is not None:
                 connection.close()
-        self._connecting = self._successor = None
+        self._connecting = self._brief = self._successor = None
 
     def _start_connecting(self) -> asyncio.Task[ServerError | None]:
         if self._connecting is None or self._connecting.done():
-            self._connecting = background().spawn(self._connect())
+            self._connecting, self._attempted_at = background().spawn(self._connect()), now_s()
         return self._connecting
 
-    async def _connect(self) -> ServerError | None:
+    async def _connect(self, *, is_brief: bool = False) -> ServerError | None:
         """Open the next connection. A failure is returned, not raised, and leaves the current connection in use."""
+        before = self.connections
         try:
-            self._successor = await Connection.to(self._address, self._connect_timeout.factor)
+            connection = await Connection.to(self._address, self._connect_timeout.factor, is_brief=is_brief)
+            await self._check(connection)
         except ServerError as error:
+            if is_brief or self.connections != before:
+                return error
             if isinstance(error, Silence):
                 self._connect_timeout.grow()
             if self.usable_for_s() and not self._failed_renewals:
@@ -120,9 +150,21 @@ class Session:
             self._renew_at = now_s() + min(NEXT_ATTEMPT_S * 2 ** min(self._failed_renewals, 10), RENEWAL_S)
             self._failed_renewals += 1
             return error
+        if self.connections != before and self.usable_for_s():  # the other attempt was faster
+            connection.close()
+            return None
+        self._successor = connection
         if not self._is_busy:
             self._switch()
         return None
+
+    async def _check(self, connection: Connection) -> None:
+        if self._vet is not None and (self.usable_for_s() or self._address.has_several_hosts):
+            try:
+                await self._vet(functools.partial(self._row_on, connection))
+            except BaseException:
+                connection.refuse(self._address)
+                raise
 
     def _switch(self) -> None:
         if self._connection is not None:
@@ -139,24 +181,28 @@ class Session:
         """
         if self._connection is None or not self._connection.is_open:
             raise ServerError("the server has closed the connection")
-        began, growth = now_s(), growth or self._statement_timeout
-        if began >= self._renew_at:
+        if now_s() >= self._renew_at and self._successor is None and (self._brief is None or self._brief.done()):
             self._start_connecting()
-        shortest_s = SILENCE_S + round(len(text) / BYTES_PER_S)  # `pg_stat_statements` has an entry for each timeout
-        limit_s = shortest_s * growth.factor
-        self.statements += 1
         self._is_busy = True
         try:
-            text = b"SET LOCAL statement_timeout=%d;%b" % (limit_s * SERVERS_SHARE * 1000, text)
-            result = await self._connection.run(text, limit_s)
-        except Silence:
-            growth.grow()
-            raise
+            return await self._row_on(self._connection, text, growth)
         finally:
             self._is_busy, self._used_at = False, now_s()
             if self._successor is not None:
                 self._switch()
-        if self._used_at - began > shortest_s / 2:
+
+    async def _row_on(self, connection: Connection, text: bytes, growth: GrowingTimeout | None) -> list[bytes]:
+        began, growth = now_s(), growth or self._statement_timeout
+        shortest_s = SILENCE_S + round(len(text) / BYTES_PER_S)  # `pg_stat_statements` has an entry for each timeout
+        limit_s = shortest_s * growth.factor
+        self.statements += 1
+        try:
+            text = b"SET LOCAL statement_timeout=%d;%b" % (limit_s * SERVERS_SHARE * 1000, text)
+            result = await connection.run(text, limit_s)
+        except Silence:
+            growth.grow()
+            raise
+        if now_s() - began > shortest_s / 2:
             growth.keep()
         if result is None or not result.ntuples:
             return []

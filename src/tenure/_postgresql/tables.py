@@ -9,21 +9,23 @@ Only numbers, base64 and the validated name of the schema are interpolated into 
 
 from __future__ import annotations
 
+import copy
 from binascii import a2b_base64, b2a_base64
 from importlib import resources
 from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._postgresql.address import schema_of
-from tenure._postgresql.errors import BUSY, CANCELLED, ServerError
+from tenure._postgresql.errors import BUSY, CANCELLED, MISSING, NO_FUNCTION, ServerError, lacking_features
 from tenure._postgresql.rows import Post, Server
 from tenure._postgresql.session import GrowingTimeout, Session
 from tenure._process.clock import now_s
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator
+    from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
 
     from tenure._postgresql.address import Address
     from tenure._postgresql.rows import Row
+    from tenure._postgresql.session import Run
 
 __all__ = ["Findings", "Offer", "Reply", "Snapshot", "Tables", "script"]
 
@@ -45,7 +47,7 @@ INSPECTION = (
     b" EXISTS (SELECT FROM pg_index WHERE indrelid = log AND indisprimary),"
     b" has_table_privilege(log, 'INSERT') AND current_setting('transaction_read_only') = 'off',"
     b" coalesce(substring(prosrc FROM 'revision ([0-9]+)')::int, 1) < %d,"
-    b" pg_has_role(proowner, 'USAGE') AND has_schema_privilege(pronamespace, 'CREATE')"
+    b" pg_has_role(proowner, 'USAGE') AND has_schema_privilege(pronamespace, 'CREATE'), strpos(prosrc, '@.log') = 0"
     b" FROM to_regclass('@.log') AS log LEFT JOIN pg_proc ON pg_proc.oid = to_regproc('@.exchange_1')" % REVISION
 )
 
@@ -172,6 +174,7 @@ class Findings(NamedTuple):
         is_standby: the server is a standby, or a logical subscriber of the log.
         is_outdated: the SQL functions are of an earlier revision.
         is_owner: this role may replace the functions.
+        is_renamed: the functions name another schema.
     """
 
     is_standby: bool
@@ -180,18 +183,26 @@ class Findings(NamedTuple):
     is_writable: bool
     is_outdated: bool
     is_owner: bool
+    is_renamed: bool
 
 
 class Tables:
     """Runs the statements of one store, for one task at a time. Failures raise `ServerError`."""
 
-    def __init__(self, address: Address) -> None:
-        self.session = Session(address)
+    def __init__(self, address: Address, vet: Callable[[Tables], Awaitable[None]] | None = None) -> None:
+        """`vet` gets the tables as a new connection reaches them, and raises `ServerError` to refuse it."""
+        self.session = Session(address, vet and (lambda run: vet(self._over(run))))
+        self._run: Run = self.session.row
         self._address = address
         self._schema = b'"%b"' % address.schema.encode()
         self._bulk = GrowingTimeout()  # for statements that move or delete much
         self._is_outdated = True
         self._answered_at = 0.0
+
+    def _over(self, run: Run) -> Tables:
+        tables = copy.copy(self)
+        tables._run = run
+        return tables
 
     @property
     def statements(self) -> int:
@@ -200,7 +211,7 @@ class Tables:
 
     async def _row(self, text: bytes, growth: GrowingTimeout | None = None) -> list[bytes]:
         """Run a statement in which `@` stands for the schema, and return the fields of its first row."""
-        fields = await self.session.row(text.replace(b"@", self._schema), growth)
+        fields = await self._run(text.replace(b"@", self._schema), growth)
         self._answered_at = now_s()
         return fields
 
@@ -236,7 +247,8 @@ class Tables:
 
     async def inspect(self) -> Findings:
         """Look the store up in the system catalog. This needs no permission on the tables, and waits for no lock."""
-        found = Findings(*(field == b"t" for field in await self._row(INSPECTION)))
+        with lacking_features(MISSING):
+            found = Findings(*(field == b"t" for field in await self._row(INSPECTION)))
         self._is_outdated = found.is_outdated
         return found
 
@@ -263,7 +275,8 @@ class Tables:
 
     async def install(self) -> None:
         """Create or upgrade the store, unless another instance is faster (rule 23)."""
-        await self.session.row(WRITING + script(self._address.name).encode(), self._bulk)
+        with lacking_features({NO_FUNCTION}):
+            await self.session.row(WRITING + script(self._address.name).encode(), self._bulk)
 
     async def drop(self) -> None:
         """Delete the store with all its data."""

@@ -252,6 +252,8 @@ class Holder:
 
     def _reconsider(self) -> None:
         with self._changed:
+            requests = [request for guest in self._guests.values() for request in guest.requests or ()]
+            self.tenant.note_arguments([given for _, given in sorted(requests, key=lambda request: -request[0])])
             if not self.closing and (reason := self._reason_to_leave()):
                 with contextlib.suppress(RuntimeError):  # the next check tries again
                     self.hand_over(reason)

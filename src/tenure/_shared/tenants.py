@@ -17,7 +17,7 @@ from tenure.engine.protocol import Status
 from tenure.errors import DirectoryLocked, InvalidArgument, TenureError
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
     from pathlib import Path
 
     from tenure._store.machine import KeyValueMachine
@@ -63,6 +63,9 @@ class Tenant(Protocol):
 
     def answer(self, name: str, arguments: tuple[Any, ...], named: dict[str, Any]) -> object:
         """Answer a call of an attached process. `NotImplemented`: it knows no such call."""
+
+    def note_arguments(self, arguments: Sequence[Mapping[str, Any]]) -> None:
+        """Take note of the arguments of all stores that are open, the newest first."""
 
     def end_session(self, last_word: bytes) -> None:
         """Send the last request of a process that has left."""
@@ -158,6 +161,9 @@ class MemberTenant:
 
         self._report = self._report or report_of(Coordinator(self.engine))
         return self._report.status()
+
+    def note_arguments(self, arguments: Sequence[Mapping[str, Any]]) -> None:
+        """A member takes other arguments only when it is opened again."""
 
     def end_session(self, last_word: bytes) -> None:
         """See `Tenant`."""

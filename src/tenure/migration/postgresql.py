@@ -45,16 +45,31 @@ def write_backup(terms: Terms, output: IO[bytes], timeout_s: float) -> None:
         is_import = is_unfinished(store._backend.fence(None))
         instance = store._backend.instance
 
-        async def dump() -> Chunks:
-            return instance.copy.shown.dump(INDEX)
+        async def dump() -> tuple[Chunks, int]:
+            ledger = instance.copy.ledger or instance.copy.left
+            return instance.copy.shown.dump(), 0 if ledger is None else ledger.kinds
 
         snapshots = SnapshotFolder(folder, cluster_uuid(UNNAMED).bytes, sync=False)
-        snapshots.write(0, records.Snapshot(INDEX, TERM, (1,)), background().run(dump))
+        snapshots.write(0, records.Snapshot(INDEX, TERM, (1,)), with_level(*background().run(dump)).dump(INDEX))
         with new_archive(output) as archive:
             archive.write(Path(folder, name := snapshot_name(0, INDEX, TERM)), name)
             add_manifest(
                 archive, Manifest(secrets.token_hex(16), UNNAMED, taken, __version__, [(INDEX, TERM)], is_import)
             )
+
+
+def with_level(chunks: Chunks, kinds: int) -> Driver:
+    """Load a dump, and add the store's level to it. Members keep that in their state, and PostgreSQL in its rows."""
+    driver = Driver(KeyValueMachine(), MAX_VALUE_BYTES)
+    loading = driver.loading()
+    for chunk in chunks:
+        loading.feed(chunk)
+    driver.adopt(loading)
+    if kinds:
+        driver.begin(kinds)
+        driver.record_level(kinds)
+        driver.apply(driver.take_entry())
+    return driver
 
 
 def restore(path: Path, address: Address) -> Manifest:

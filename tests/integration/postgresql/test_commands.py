@@ -153,3 +153,15 @@ def test_a_restored_cache_keeps_the_ttls_of_its_fields_and_is_not_evicted(site, 
     assert len(list(store.keys("key/"))) == 50
     assert 800 < store._backend.query([b"HTTL", b"flags/hash", b"FIELDS", b"1", b"field"], None)[0] <= 1000
     assert store._backend.instance.copy.driver.has_ttl_below(b"flags/")
+
+
+def test_a_member_that_is_restored_from_postgresql_revokes_at_once(site, tmp_path):
+    site.open()["key"] = b"1"
+    for arguments in (
+        ("backup", tmp_path / "file", "--url", site.url()),
+        ("restore", tmp_path / "file", tmp_path / "data"),
+    ):
+        done = command(*map(str, arguments), timeout=2 * HANG_S)
+        assert done.returncode == 0, done.stderr
+    with tenure.open(tmp_path / "data", config=STABLE) as store, store.lock("door") as lock:
+        assert (store["key"], lock.revoke(lock.token)) == (b"1", True)

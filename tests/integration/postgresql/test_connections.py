@@ -193,9 +193,7 @@ def test_a_store_that_one_login_owns_is_shared_after_reassign_owned(site):
 
 
 def test_the_statistics_of_statements_get_no_value_and_do_not_grow(stack, monkeypatch):
-    settings = {"shared_preload_libraries": "pg_stat_statements", "pg_stat_statements.track": "all"}
-    site = Site(stack.enter_context(Server(**settings)), stack)
-    site.sql("CREATE EXTENSION pg_stat_statements")
+    site = Site(stack.enter_context(Server(**{"pg_stat_statements.track": "all"})), stack)
     store = site.open()
     store["key"] = SECRET
     monkeypatch.setattr(tables, "RECENT_S", 0)  # as after a second of quiet
@@ -205,7 +203,7 @@ def test_the_statistics_of_statements_get_no_value_and_do_not_grow(stack, monkey
             store["key"] = SECRET * size
             piece = tables.Snapshot(1, b"", size, 0, b""), SECRET * size
             tenure._process.background.background().run(lambda: instance.tables.add_piece(*piece))  # noqa: B023
-        return [text for (text,) in site.sql("SELECT query FROM pg_stat_statements")]
+        return site.server.statement_texts()
 
     instance = site.open()._backend.instance
     few, many = texts_after(range(1, 4)), texts_after(range(100, 4100, 100))

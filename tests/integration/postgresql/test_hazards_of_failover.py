@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import threading
 from collections import Counter
@@ -41,6 +42,7 @@ def without_jump(monkeypatch):
         return servers.next_epoch(copy, *arguments)._replace(version=copy.driver.version + 1)
 
     monkeypatch.setattr(author, "next_epoch", next_epoch)
+    monkeypatch.setattr(author.Author, "_seamless_epoch", lambda *_: None)
 
 
 def test_p12_no_token_is_given_twice_and_the_loss_is_an_error_in_the_log(own_site, monkeypatch, caplog, broken):
@@ -134,8 +136,7 @@ def test_p11_a_write_waits_for_leases_that_lost_rows_may_have_given(own_site, mo
 @pytest.mark.parametrize("has_met_it", [True, False])
 def test_p14_an_instance_does_not_return_to_a_replaced_primary(own_site, monkeypatch, broken, has_met_it):
     if broken:
-        monkeypatch.setattr(servers.Servers, "accept", lambda self, server, _: setattr(self, "present", server))
-        monkeypatch.setattr(servers.Servers, "compare", lambda *_: None)
+        monkeypatch.setattr(servers.Servers, "check", lambda *_: asyncio.sleep(0))
     name = own_site.network()
     own_site.open()["key"] = b"old"
     store = own_site.open(name) if has_met_it else None

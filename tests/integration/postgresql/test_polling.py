@@ -10,7 +10,10 @@ from tests.harness.waiting import wait_until
 from tests.integration.postgresql.sites import ENDLESS_S, statements
 
 import tenure
-from tenure.errors import InvalidArgument
+from tenure._api.caching import outages
+from tenure._postgresql import refresher
+from tenure._store.copy_reads import CopyCell
+from tenure.errors import InvalidArgument, Timeout
 
 
 @dataclasses.dataclass
@@ -47,6 +50,57 @@ def test_settings_and_requested_runs_arrive_at_the_interval(site, shared):
     other.json["flags/size"] = 3
     other.every(86400, name="report", take_part=False)(lambda: None).run_now()
     wait_until(lambda: flags.size == 3 and runs)
+
+
+def test_after_an_outage_a_cache_does_not_wait_for_the_interval(site):
+    network, computed = site.network(), []
+    store = site.open(network, poll_interval=ENDLESS_S)
+    price = store.cached(ttl=ENDLESS_S, name="price", timeout=0.3)(lambda: computed.append(1))
+
+    def is_hit():
+        before = len(computed)
+        price()
+        return len(computed) == before
+
+    wait_until(is_hit)
+    network.point()
+    assert not is_hit()
+    time.sleep(outages.PROBE_TIMEOUT_S + 0.2)  # the first probe fails
+    network.point(site.server.port)
+    wait_until(is_hit)
+
+
+def test_a_poll_that_fails_is_repeated_before_the_interval_is_over(monkeypatch):
+    monkeypatch.setattr(refresher, "RETRY_S", 0.01)
+    cell, polls = CopyCell(()), []
+
+    async def refresh(leases, timeout_s):
+        polls.append(leases)
+        if len(polls) < 3:
+            raise Timeout("the server is away")
+
+    polling = refresher.Refresher(cell, refresh)
+    cell.use.accept(refresher.watched_age_s(ENDLESS_S))
+    polling.notice()
+    try:
+        wait_until(lambda: len(polls) >= 3)
+        time.sleep(0.1)
+        assert len(polls) == 3
+    finally:
+        polling.stop()
+
+
+def test_a_cache_stops_probing_a_database_that_refuses_writes(site):
+    site.open()
+    store = site.open(f"{site.server.url}&options=-c%20default_transaction_read_only%3Don")
+    assert store.cached(ttl=1, name="price")(lambda: 5)() == 5
+
+    def is_silent():
+        before = statements(store)
+        time.sleep(0.6)  # longer than the pause between probes
+        return statements(store) == before
+
+    wait_until(is_silent)
 
 
 @pytest.mark.parametrize("arguments", [{"poll_interval": 0}, {"poll_interval": 1e6}, {"create": "no"}])

@@ -28,7 +28,8 @@ def read_only_database(site):
 
 
 def reading_role(site):
-    site.sql(f'CREATE ROLE "{site.name}" LOGIN IN ROLE pg_read_all_data')
+    site.sql(f'CREATE ROLE "{site.name}" LOGIN; GRANT USAGE ON SCHEMA @ TO "{site.name}"')
+    site.sql(f'GRANT SELECT ON ALL TABLES IN SCHEMA @ TO "{site.name}"')
     return url_of(site.server.port, site.name), Unauthorized
 
 
@@ -93,9 +94,9 @@ def test_after_a_restart_each_read_asks_until_the_database_is_writable(stack):
 
 
 def test_without_an_epoch_an_instance_requires_the_last_row_that_it_saw(site):
-    url, _ = reading_role(site)
     with site.open() as writer:
         writer["key"] = b"old"
+    url, _ = reading_role(site)
     with operations.data_after_truncate(site.server, site.schema), site.open() as writer:
         writer["key"] = b"new"
         reader = site.open(url)

@@ -8,6 +8,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
+from tests.harness.postgresql_operations import end_sessions
 from tests.harness.postgresql_server import PASSWORD, url_of
 from tests.harness.waiting import wait_until
 from tests.integration.sharing.workers import keepers, mapped_stores
@@ -58,6 +59,24 @@ def test_workers_share_one_copy_and_count_each_write_once_while_holders_die(site
     assert max(worker.answer() for worker in workers) == 1200 == int(observer["count"])
     assert [worker.finish() for worker in workers] == [0, 0, 0]
     wait_until(lambda: not keepers(folder) and connections(site) == 0)
+
+
+@pytest.mark.parametrize("source", ["variable", "url"])
+def test_the_holder_uses_the_password_of_a_newer_worker(own_site, source):
+    def worker(password):
+        login = "guarded" if source == "variable" else f"guarded:{password}"
+        launcher = ["env", f"PGPASSWORD={password}"] * (source == "variable")
+        return own_site.worker(url_of(own_site.server.port, login), launcher, "shared=True")
+
+    old = worker(PASSWORD)
+    assert old.do("store.increment('count')") == 1
+    own_site.sql("ALTER ROLE guarded PASSWORD 'rotated'")
+    new, mistyped = worker("rotated"), worker("mistyped")
+    end_sessions(own_site.server)
+    assert [one.do("store.get('count')") for one in (old, new, mistyped)] == [b"1"] * 3
+    folder = Path(new.do("str(store._backend._link.directory.path)"))
+    assert [one.finish() for one in (mistyped, new, old)] == [0] * 3
+    wait_until(lambda: not keepers(folder))
 
 
 def test_stores_of_other_names_or_prefixes_are_not_mixed(site):

@@ -83,11 +83,16 @@ class Outage:
                 self._probe_checked_at = 0.0
                 self._count_failure(data, writes=writes)
             raise
+        if writes and self._began:  # a probe that the store refused has not ended the outage
+            self._probe_soon(data)
 
     def _count_failure(self, data: Database, *, writes: bool) -> None:
         activity = activity_of(data.backend)
         count(activity.cache_failed_writes if writes else activity.cache_failed_reads)
         self._has_lost_writes |= writes
+        self._probe_soon(data)
+
+    def _probe_soon(self, data: Database) -> None:
         if now_s() >= self._probe_checked_at + PROBE_TIMEOUT_S:  # again, in case no thread could be started
             self._probe_checked_at = now_s()
             background().post(self._start_probe, Database(data.backend, data.number, PROBE_TIMEOUT_S))
@@ -99,10 +104,15 @@ class Outage:
             self._probe = background().spawn(self._probe_until_answered(data))
 
     async def _probe_until_answered(self, data: Database) -> None:
-        while not await self._is_answered(data):
+        while (error := await self._probe_once(data)) is not None:
             if data.backend.is_closed():
                 return
-            await asyncio.sleep(max(PROBE_PAUSE_S, data.backend.traits.poll_interval_s))
+            if type(error) in data.backend.traits.read_only_errors:
+                # The database answers, so calls fail without waiting. More probes would only keep it awake.
+                self._skips_reads = self._skips_writes = False
+                self._probe_checked_at = 0.0
+                return
+            await asyncio.sleep(PROBE_PAUSE_S)
         has_lost_writes, self._has_lost_writes = self._has_lost_writes, False
         self._skips_reads = self._skips_writes = False
         if (began := self._began.pop(None, None)) is not None:
@@ -110,8 +120,8 @@ class Outage:
             level = logging.WARNING if has_lost_writes else logging.INFO
             problems.log(logger, level, "the store answers again after %.1f s%s", now_s() - began, remark)
 
-    async def _is_answered(self, data: Database) -> bool:
-        """Probe the store with a read and a write. Returns whether both were answered.
+    async def _probe_once(self, data: Database) -> Exception | None:
+        """Probe the store with a read and a write. Returns the error, unless both were answered.
 
         Reads are allowed again as soon as the read succeeds. They may work long before writes do, as in a database that
         has lost its synchronous standby.
@@ -121,10 +131,10 @@ class Outage:
             self._skips_reads = False
             await data.write_async(b"SET", PROBE_KEY, b"", b"PX", b"1")
         except (StoreFull, InvalidArgument):
-            return True
-        except (TenureError, OSError):
-            return False
-        return True
+            return None
+        except (TenureError, OSError) as error:
+            return error
+        return None
 
 
 outages: PerProcess[WeakKeyDictionary[Backend, Outage]] = PerProcess(WeakKeyDictionary)

@@ -108,7 +108,7 @@ async def keep_listed(backend: Backend, prefix: bytes, fields: Mapping[str, Fiel
             try:
                 await review(backend, prefix, notes)
             except TenureError as error:  # a leader of release 3757888 keeps no notes
-                await asyncio.sleep(max(RETRY_S if error.retryable else REVIEW_S, backend.traits.poll_interval_s))
+                await asyncio.sleep(RETRY_S if error.retryable else max(REVIEW_S, backend.traits.poll_interval_s))
             else:
                 await asyncio.sleep(max(REVIEW_S, backend.traits.poll_interval_s))
     finally:

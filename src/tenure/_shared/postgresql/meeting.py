@@ -18,7 +18,7 @@ from tenure.errors import StorageError
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-__all__ = ["CopyArguments", "RendezvousDirectory"]
+__all__ = ["SECRETS", "CopyArguments", "RendezvousDirectory"]
 
 SECRETS = {"password": "postgresql_password", "sslpassword": "key_password"}  # messages hide what has such a name
 FILES = ("passfile", "sslcert", "sslcrl", "sslcrldir", "sslkey", "sslrootcert")
@@ -40,6 +40,8 @@ class CopyArguments(NamedTuple):
         for name in FILES:
             if parameters.get(name, "") not in {"", "system"}:
                 parameters[name] = os.path.abspath(parameters[name])  # noqa: PTH100 - a renewal replaces links
+        if address.password_file is None and "service" not in parameters and "PGSERVICE" not in os.environ:
+            parameters.setdefault("password", os.environ.get("PGPASSWORD", ""))  # the holder's own may be older
         secrets = {ours: parameters.pop(theirs, "") for theirs, ours in SECRETS.items()}
         settings = {"name": address.name, "read_mostly": list(prefixes), "failover_pause_s": pause_s}
         if address.password_file is not None:

@@ -12,12 +12,12 @@ from tenure._postgresql.calls import MAX_REQUEST_BYTES, MAX_VALUE_BYTES
 from tenure._postgresql.instance import Instance
 from tenure._process.background import Overdue, background
 from tenure._shared.postgresql.front import Front
-from tenure._shared.postgresql.meeting import CopyArguments
+from tenure._shared.postgresql.meeting import SECRETS, CopyArguments
 from tenure._shared.tenants import LAST_WORD_S, exporter_of
 from tenure._store.machine import KeyValueMachine
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
 __all__ = ["CopyTenant"]
 
@@ -85,6 +85,11 @@ class CopyTenant:
         if name == "metrics":
             return [tuple(one) for one in report.metrics_of(self._instance)]
         return tuple(report.overview_of(self._instance)) if name == "overview" else NotImplemented
+
+    def note_arguments(self, arguments: Sequence[Mapping[str, Any]]) -> None:
+        """See `Tenant`. The server may accept only the password of a newer process."""
+        passwords = (one.get(SECRETS["password"]) for one in arguments)
+        self._instance.terms.address.other_passwords = list(filter(None, passwords))
 
     def end_session(self, last_word: bytes) -> None:
         """See `Tenant`."""
