@@ -94,7 +94,6 @@ class Member:
 
     def __init__(self, directory: str, cluster_id: bytes, id: int, addresses: dict[int, str], reads: Reads) -> None:
         """`addresses` are those at which this member reaches the others."""
-        logging.getLogger("tenure").setLevel(logging.ERROR)  # a leader is cut off on purpose
         config = Config(reads=reads, tells_address=False, stall_limit_s=STALL_LIMIT_S)
         self.engine = NativeEngine(
             KeyValueMachine(),
@@ -106,6 +105,9 @@ class Member:
             config=config,
         )
         self._closing = contextlib.ExitStack()
+        logger = logging.getLogger("tenure")
+        self._closing.callback(logger.setLevel, logger.level)
+        logger.setLevel(logging.ERROR)  # a leader is cut off on purpose
         self._closing.callback(self.engine.close, graceful=False)
         self.store = Store(self.engine)
         self._recording: Recording[Read | Write] | None = None
