@@ -77,6 +77,7 @@ class Clients:
         return sdk.get_item(**item, ConsistentRead=True).get("Item", {}).get("n", {}).get("N")
 
 
+@pytest.mark.timeout(900)
 @pytest.mark.parametrize("rounds", [10 if LONG else 1, pytest.param(20, marks=pytest.mark.release)])
 def test_each_key_is_linearizable_while_leaders_are_killed_and_frozen(shop, rounds):
     history, done, is_over = [], collections.Counter(), threading.Event()
