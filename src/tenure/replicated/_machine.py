@@ -9,6 +9,7 @@ Refusals are ordinary answers here, so that the table keeps them and their class
 
 from __future__ import annotations
 
+import contextlib
 import pickle
 import struct
 from typing import TYPE_CHECKING, Any
@@ -95,7 +96,7 @@ class ReplicatedMachine:
             result = method(self.owner, *args, **kwargs)
         except Refused as refusal:
             return encode_refusal(refusal)
-        return encode_refusal(result) if isinstance(result, Refused) else pickle.dumps(result, PROTOCOL)
+        return pickle.dumps(result, PROTOCOL)
 
     def _announce(self, data: bytes) -> None:
         if data[0] != ANNOUNCE:
@@ -132,23 +133,30 @@ def encode_call(name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> byt
 
 
 def encode_refusal(refusal: Refused) -> bytes:
-    """A subclass may have any constructor, so its fields are sent. The plain form serves if those cannot be pickled."""
-    try:
-        exact = pickle.dumps((type(refusal), refusal.args, vars(refusal)), PROTOCOL)
-    except Exception:  # noqa: BLE001 - a refusal must not cause a rollback
-        exact = b""
-    return bytes([REFUSAL]) + pickle.dumps((exact, refusal_to_bytes(refusal)), PROTOCOL)
+    """A subclass may have any constructor, so its fields are sent, each by itself: a bad one spoils no other."""
+    state = object.__getstate__(refusal)
+    attributes, slots = state if isinstance(state, tuple) else (state, {})
+    fields = {}
+    for name, value in {"__class__": type(refusal), "args": refusal.args, **(attributes or {}), **slots}.items():
+        with contextlib.suppress(Exception):  # a refusal must not cause a rollback
+            fields[name] = pickle.dumps(value, PROTOCOL)
+    return bytes([REFUSAL]) + pickle.dumps((fields, refusal_to_bytes(refusal)), PROTOCOL)
 
 
 def decode_refusal(answer: bytes) -> Refused:
-    exact, plain = pickle.loads(answer[1:])
+    """The plain form stands in for the class, the message and the details where those cannot be unpickled."""
+    fields, text = pickle.loads(answer[1:])
+    plain = refusal_from_bytes(text)
     try:
-        cls, args, fields = pickle.loads(exact)
+        cls = pickle.loads(fields.pop("__class__"))
         refusal: Refused = cls.__new__(cls)
     except Exception:  # noqa: BLE001 - also if only a later version has the class
-        return refusal_from_bytes(plain)
-    refusal.args = args
-    vars(refusal).update(fields)
+        return plain
+    object.__setattr__(refusal, "args", plain.args)  # it may be a frozen dataclass
+    vars(refusal).update(details=plain.details)
+    for name, data in fields.items():
+        with contextlib.suppress(Exception):
+            object.__setattr__(refusal, name, pickle.loads(data))
     return refusal
 
 
@@ -163,5 +171,6 @@ def result_of(answer: bytes) -> Any:
         raise decode_refusal(answer)
     assert answer == FORGOTTEN
     raise OutcomeUnknown(
-        "the call is too old for the table of answers: it may have taken effect, but does not run again"
+        "the call is too old for the table of answers, or its result too large: it may have taken effect, but does not "
+        "run again"
     )

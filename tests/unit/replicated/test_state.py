@@ -127,11 +127,57 @@ def test_a_restore_removes_what_a_failed_command_has_added():
     assert vars(one.owner) == {"a": 1}
 
 
-def test_a_refusal_that_cannot_be_pickled_is_a_plain_refusal():
-    (answer,) = run("raise Refused('no', lock=threading.Lock(), left=1)", machine())
-    with pytest.raises(Refused, match="no") as caught:
+class Declined(Refused):
+    pass
+
+
+class Unreadable:
+    def __reduce__(self):
+        return int, ("no number",)
+
+
+@dataclasses.dataclass(frozen=True)
+class Frozen(Refused):
+    left: int
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class FrozenSlots(Refused):
+    left: int
+
+
+def refusal_of(expression):
+    (answer,) = run(f"raise {expression}", machine())
+    with pytest.raises(Refused) as caught:
         result_of(answer)
-    assert caught.value.details["left"] == 1
+    return caught.value
+
+
+@pytest.mark.parametrize(
+    ("expression", "cls"),
+    [
+        ("Declined('no', why=threading.Lock(), left=1)", Declined),
+        ("Declined('no', why=Unreadable(), left=1)", Declined),
+        ("type('Local', (Declined,), {})('no', left=1)", Refused),
+    ],
+)
+def test_a_refusal_loses_only_what_cannot_be_pickled(expression, cls):
+    refusal = refusal_of(expression)
+    assert (type(refusal), str(refusal), refusal.details["left"]) == (cls, "no", 1)
+
+
+@pytest.mark.parametrize("cls", [Frozen, FrozenSlots])
+def test_a_refusal_may_be_a_frozen_dataclass(cls):
+    assert refusal_of(f"{cls.__name__}(left=1)") == cls(1)
+
+
+def test_a_refusal_that_is_returned_is_a_result():
+    class Returning(Thing):
+        def run(self, statement):
+            return Declined(statement)
+
+    (answer,) = run("no", machine(Returning))
+    assert type(result_of(answer)) is Declined
 
 
 def test_a_result_that_the_caller_cannot_read_is_no_refusal():
