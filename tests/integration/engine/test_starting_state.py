@@ -102,7 +102,7 @@ def test_a_damaged_file_or_a_failing_restore_refuses_the_start(start, tmp_path):
     pay_in(start, funded())
     amnesiac = funded(7)
     amnesiac.restore = lambda pieces: 1 / 0
-    with pytest.raises(InvalidArgument, match="initial-state: ZeroDivisionError"):
+    with pytest.raises(InvalidArgument, match=r"initial-state: ZeroDivisionError.* or delete the file"):
         start(amnesiac)
     path = tmp_path / "data" / initial_state_file.FILE_NAME
     path.write_bytes(path.read_bytes().replace(b"100", b"900"))

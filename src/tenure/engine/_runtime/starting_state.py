@@ -43,7 +43,9 @@ def start_machine(machine: CheckedMachine, edge: MachineEdge, directory: str, *,
             initial_state_file.write(directory, initial, sync=sync)
         elif (stored := initial_state_file.read(directory)) is not None:
             if stored != initial:
-                with refusing(f"restore raised an exception for {directory}/{initial_state_file.FILE_NAME}:"):
+                path = f"{directory}/{initial_state_file.FILE_NAME}"
+                remedy = ". Let restore accept that snapshot, or delete the file to begin with this object's own state"
+                with refusing(f"restore raised an exception for {path}:", remedy):
                     machine.restore(stored)
             initial = stored
         elif is_reused:
@@ -56,14 +58,14 @@ def start_machine(machine: CheckedMachine, edge: MachineEdge, directory: str, *,
 
 
 @contextlib.contextmanager
-def refusing(what: str) -> Iterator[None]:
+def refusing(what: str, remedy: str = "") -> Iterator[None]:
     """Turn an exception of the machine into a refusal to start."""
     try:
         yield
     except StorageError:
         raise
     except Exception as error:
-        raise refuse("state_machine", f"{what} {type(error).__name__}: {error}") from error
+        raise refuse("state_machine", f"{what} {type(error).__name__}: {error}{remedy}") from error
 
 
 def warn_of_reuse(machine: CheckedMachine, why: str) -> None:
