@@ -11,7 +11,7 @@ from tenure._store.machine import KeyValueMachine
 from tenure.engine._directory.cluster_name import UNNAMED
 from tenure.engine._network.ports import free_ports
 from tenure.engine.native import NativeEngine
-from tenure.errors import AddressUnavailable, InvalidArgument
+from tenure.errors import AddressUnavailable, Closed, InvalidArgument
 
 if TYPE_CHECKING:
     import os
@@ -65,12 +65,20 @@ def open_engine(
     else:
         raise AssertionError("the last attempt returns or raises")
     try:
-        if engine.configuration().voters == (member_id,):
+        if voters_of(engine) == (member_id,):
             engine.wait_for_leader()
     except BaseException:
         engine.close(graceful=False)
         raise
     return engine
+
+
+def voters_of(engine: NativeEngine) -> tuple[int, ...]:
+    try:
+        return engine.configuration().voters
+    except Closed:
+        engine.linearizable_read()  # the member has failed on its own log, and this error names the cause
+        raise
 
 
 def free_addresses(ids: Iterable[T]) -> dict[T, str]:

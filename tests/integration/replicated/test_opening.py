@@ -13,11 +13,11 @@ from click.testing import CliRunner
 from tests.harness.ports import free_addresses
 from tests.harness.timing import STABLE
 from tests.harness.tree import ROOT
-from tests.harness.waiting import HANG_S
+from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure.cli.app import app
-from tenure.engine import State
+from tenure.engine import NativeEngine, State
 from tenure.errors import DirectoryLocked, InvalidArgument, MemberFailed
 from tenure.replicated import Replicated
 
@@ -92,11 +92,19 @@ def test_a_locked_directory_points_to_the_manual(stock):
     assert "\n### Deploying\n" in (ROOT / "docs/engine.md").read_text()
 
 
-def test_the_directory_of_a_store_is_not_harmed(tmp_path):
+def test_the_directory_of_a_store_is_not_harmed(tmp_path, monkeypatch):
+    configuration = NativeEngine.configuration
+
+    def after_the_failure(engine):
+        wait_until(lambda: engine.state is State.FAILED)
+        return configuration(engine)
+
     with tenure.open(tmp_path, config=STABLE) as store:
         store["a"] = b"1"
-    with pytest.raises((InvalidArgument, MemberFailed)), Replicated(Stock, tmp_path, config=STABLE) as stock:
-        stock.call(Stock.add, "hat")
+    with monkeypatch.context() as patch:
+        patch.setattr(NativeEngine, "configuration", after_the_failure)
+        with pytest.raises(MemberFailed):
+            Replicated(Stock, tmp_path, config=STABLE)
     with tenure.open(tmp_path, config=STABLE) as store:
         assert store["a"] == b"1"
 
