@@ -4,6 +4,9 @@ The loop watches the call, since Python may be stuck as well: the call may hold 
 member whose call is overdue reports that to its peers. If it leads, it hands over to a voter that has reported nothing.
 It does so once for a log index, and then does not stand for election until the call returns. A command that is slow
 everywhere keeps running wherever it began, and the last member to begin it stays the leader, unless another finishes.
+
+If the next leader fails, the hung member may have the longest log, so that nobody else can be elected. After a long time
+without a leader, it therefore begins anew: it stands for election, and hands over again.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -18,6 +21,7 @@ from tenure._raft.types cimport LEADER, NO_MEMBER, OK
 
 cdef enum:
     REPORT_EVERY_NS = 1000000000    # a report can be lost, and a peer can join
+    PATIENCE = 4                    # election timeouts without a leader, in which the others can elect one
 
 
 cdef uint64_t overdue_index(const Member* m, int64_t monotonic_ns) noexcept nogil:
@@ -48,6 +52,8 @@ cdef void give_way(Member* m, uint64_t index, int64_t now_ns) noexcept nogil:
     cdef uint64_t target
     if m.python.offered_index == index and m.raft.lead != NO_MEMBER and m.raft.lead != m.id:
         m.python.yielded_index = index
+    if m.python.yielded_index == index and m.raft.leader_silent_ticks > PATIENCE * <int64_t>m.raft.config.election_ticks:
+        m.python.offered_index = m.python.yielded_index = 0
     if m.raft.role == LEADER and m.raft.transferee == NO_MEMBER and m.python.yielded_index != index:
         target = successor(m.raft)
         if target != 0 and raft_transfer(m.raft, target, now_ns) == OK:

@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 import pytest
+from tests.harness.network import Network
 from tests.harness.timing import FAILOVER, NO_ELECTIONS
 from tests.harness.waiting import HANG_S, wait_until
 
@@ -143,17 +144,27 @@ def test_a_member_that_has_handed_over_is_not_elected_while_it_hangs(group, pool
         assert hung.state is State.FOLLOWER
 
 
-def test_the_others_elect_a_leader_with_the_vote_of_a_member_that_hangs(pool, clusters):
-    cluster = clusters(3, machine=Blocking, config=replace(FAILOVER, apply_limit_s=LIMIT_S))
-    hung = cluster.leading_engine()
-    cluster.machines[hung.member_id].gate.clear()
-    pool.submit(hung.propose, b"wait", repeatable=True)
-    wait_until(lambda: counter(hung, "hung_index"))
-    others = [id for id in cluster.engines if id != hung.member_id]
-    leader = cluster.leader_id(among=others)
-    cluster.kill(leader)
-    others.remove(leader)
-    assert cluster.leader_id(among=others) == others[0]
+@pytest.mark.parametrize("is_behind", [False, True])
+def test_the_last_member_that_does_not_hang_comes_to_lead(pool, clusters, is_behind):
+    """It needs the vote of the hung one. If its log is shorter, the hung one must lead first."""
+    with Network() as network:
+        cluster = clusters(3, machine=Blocking, config=replace(FAILOVER, apply_limit_s=LIMIT_S), network=network)
+        hung = cluster.leading_engine()
+        cluster.machines[hung.member_id].gate.clear()
+        pool.submit(hung.propose, b"wait", repeatable=True)
+        wait_until(lambda: counter(hung, "hung_index"))
+        others = [id for id in cluster.engines if id != hung.member_id]
+        leader = cluster.leader_id(among=others)
+        (last,) = set(others) - {leader}
+        if is_behind:
+            network.cut((leader, last))
+            pool.submit(cluster.engines[leader].propose, b"add a 1", repeatable=True)
+            behind = cluster.engines[last]  # unless a stall has made it the leader
+            wait_until(lambda: behind.status().last_index < hung.status().last_index or behind.state is State.LEADER)
+        cluster.kill(leader)
+        network.drop((leader, last))
+        assert cluster.leader_id(among=[last]) == last
+        assert not healthy(hung)
 
 
 def test_readers_snapshots_and_restores_do_not_count(pool, clusters):
