@@ -30,6 +30,7 @@ SETTINGS = {
     "unix_socket_directories": "",
     "shared_buffers": "32MB",
     "shared_preload_libraries": "pg_stat_statements",
+    "password_encryption": "scram-sha-256",  # the default from PostgreSQL 14
 }
 ACCESS = "host all guarded 127.0.0.1/32 scram-sha-256\nhost all,replication all 127.0.0.1/32 trust\n"
 names = (f"s{os.getpid()}_{number}" for number in itertools.count())

@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.harness import postgresql_server
+from tests.harness.postgresql_operations import end_sessions
 from tests.harness.postgresql_server import Server, bouncer, url_of
 from tests.harness.waiting import wait_until
 from tests.integration.postgresql.sites import ENDLESS_S, Site, await_timeout, connections, counts, error_of
@@ -165,7 +166,7 @@ def test_a_rotated_password_is_read_for_the_next_connection(own_site, tmp_path, 
     monkeypatch.chdir("/")
     own_site.sql("ALTER ROLE guarded PASSWORD 'second'")
     (tmp_path / "password").write_text("second\n")
-    own_site.sql("SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity WHERE usename = 'guarded'")
+    end_sessions(own_site.server)
     assert store.get("key") is None
 
 

@@ -149,7 +149,7 @@ def test_a_primary_that_becomes_a_subscriber_takes_no_further_row(site):
     store = site.open()
     store["key"] = b"1"
     rows = site.count("log")
-    site.sql("INSERT INTO pg_subscription_rel VALUES (0, '@.log'::regclass, 'r', NULL)")
+    site.sql("INSERT INTO pg_subscription_rel VALUES (0, '@.log'::regclass, 'r', '0/0')")
     await_timeout("logical subscriber", store.increment, "key", may_be_sent=True)
     assert site.count("log") == rows
     site.sql("DELETE FROM pg_subscription_rel WHERE srrelid = '@.log'::regclass")
