@@ -127,13 +127,22 @@ def test_a_backup_stays_its_group_or_becomes_a_store_of_another_name(stopped, tm
         assert store[key] == b"saved"
 
 
-def test_g2_a_recovered_group_stays_in_its_store_and_takes_only_its_own_members(tmp_path):
+def test_g2_a_recovered_group_stays_in_its_store_and_takes_only_its_own_members(tmp_path, caplog):
     with ServedGroups(tmp_path, (1, 2), config=SHORT_PROMISES) as shop, shop.connect() as store:
         store[key := shop.name_in(1)] = b"kept"
         shop.kill(2)
         shop.kill(3)
         confirmed = "--yes-i-understand-that-writes-may-be-lost"
-        said = run("recover", tmp_path / "2", "--address", shop.address(2, "peer"), confirmed)
+        recover = ("recover", tmp_path / "2", "--address", shop.address(2, "peer"))
+        roster = tmp_path / "2" / "members"
+        roster.write_bytes(roster.read_bytes()[:100])
+        assert "one of several groups: remove that file" in run(*recover, confirmed, exit_code=1)
+        roster.unlink()
+        assert "not confirmed" in run(*recover, exit_code=2)
+        assert "is taken for a whole store" in caplog.text
+        shop.start(2)
+        shop.kill(2)
+        said = run(*recover, confirmed)
         assert "still group 1 of 2" in said
         cluster = ["--cluster", re.search(r"serve FILE --cluster (\S+)", said)[1]]
         shop.groups[1] = (2,)

@@ -49,6 +49,9 @@ COMPLETE, MOVED = swap.COMPLETE, swap.MOVED  # kept for programs written for ear
 KEPT = "before-recovery"
 ENTRY_NORMAL, ENTRY_FOUNDING = 0, 3
 BATCH_BYTES = 4 << 20
+RENEW_ROSTER = (
+    "remove that file, start the member with `tenure serve` and the settings of all groups, stop it, and then recover"
+)
 
 
 class LogEnd(NamedTuple):
@@ -177,6 +180,8 @@ def opened(folder: Path, member_id: int) -> Iterator[WriteAheadLog]:
 
 def surveyed(folder: Path, groups: dict[int, RecoveredGroup], cluster_id: uuid.UUID, member_id: int) -> Survivor:
     """Summarise all groups of the directory."""
+    if recorded_roster(folder) is None:
+        doubt_share(folder / members_file.FILE_NAME)
     ends = tuple(
         LogEnd(*last_of(groups[number]), groups[number].hard.commit) if number in groups else LogEnd(0, 0, 0)
         for number in range(max(recorded_groups(folder), max(groups, default=0) + 1))
@@ -185,6 +190,23 @@ def surveyed(folder: Path, groups: dict[int, RecoveredGroup], cluster_id: uuid.U
         raise InvalidArgument("the log is empty: there is nothing to recover", field="directory")
     promise_ns = max(group.hard.promise_bound_ns for group in groups.values())
     return Survivor(cluster_id, member_id, *ends[0], promise_ns / 1e9, ends)
+
+
+def doubt_share(file: Path) -> None:
+    """Only this lost file knew the share. Without it, one group's keys would become a store that looks whole."""
+    try:
+        remains = file.read_bytes()
+    except OSError:
+        remains = b""
+    if b'"share"' in remains or b'"version": 2' in remains:
+        raise StorageError(f"{file} is damaged, and belongs to one of several groups: {RENEW_ROSTER}", path=str(file))
+    logger.warning(
+        "%s is missing or damaged, so the directory is taken for a whole store. If its settings have `group`, do "
+        "not go on, or go back to the files in %s; %s",
+        file,
+        KEPT,
+        RENEW_ROSTER,
+    )
 
 
 def recorded_groups(folder: Path) -> int:
