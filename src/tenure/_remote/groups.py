@@ -49,19 +49,22 @@ class Survey:
     """Makes sure that all lists of addresses belong to one store. A copy of a store has the same numbers of groups.
 
     The first call waits until a member of each group has been greeted, so that a wrong list is refused before anything
-    is written. A group that does not answer then is checked when it is first used.
+    is written. A group that does not answer then is checked when it is first used. If only one has answered,
+    it may itself be the stranger, so a different name then makes all calls wait for a new survey.
     """
 
     def __init__(self) -> None:
         self.groups: list[list[Member]] = []
         self.is_due = True
         self._store: bytes | None = None
+        self._is_confirmed = False  # by two groups
         self._running: PerProcess[list[asyncio.Task[None]]] = PerProcess(list)
 
     def check_store(self, name: bytes) -> None:
         """See `Member.check_store`."""
         known = self._store = self._store or name
         if name != known:
+            self.is_due = not self._is_confirmed
             names = " and ".join(sorted(repr(one.decode(errors="replace")) for one in (name, known)))
             raise ReplyError(f"{WRONG_GROUP}the listed groups belong to different stores, {names}")
 
@@ -80,7 +83,7 @@ class Survey:
             if isinstance(outcome, BaseException):
                 self._store = None  # the first name may be the wrong one
                 raise outcome
-        self.is_due = not any(outcomes)
+        self.is_due, self._is_confirmed = not any(outcomes), outcomes.count(True) > 1
 
 
 async def greet_any(members: list[Member], deadline: float) -> bool:

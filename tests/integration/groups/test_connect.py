@@ -193,6 +193,20 @@ def test_g3_wrong_lists_are_refused_at_the_first_call(shop, tmp_path, monkeypatc
         assert wire.call("KEYS", "wrong*") == []
 
 
+def test_g3_a_stranger_that_answered_alone_is_left_once_another_group_answers(shop, tmp_path, monkeypatch):
+    monkeypatch.setattr("tenure._remote.groups.SURVEY_S", HANG_S)
+    late = ServedGroups(tmp_path, settings={"cluster": "late"})
+    addresses = "+".join([shop.address(1, "redis"), *late.addresses().split("+")[1:]])
+    name = shop.name_in(0, "stranger")
+    with tenure.connect(addresses, timeout=HANG_S) as store:
+        assert store.get(name) is None
+        with late.spawn(2) as member:
+            member.wait_ready()
+            for key in (shop.name_in(1), name):
+                with pytest.raises(InvalidArgument, match="different stores"):
+                    store.increment(key)
+
+
 def test_a_group_that_is_down_does_not_keep_a_client_from_the_others(shop):
     first, second, _ = shop.addresses().split("+")
     with tenure.connect([f"{first}+{second}+127.0.0.1:{free_port()}"], timeout=HANG_S) as store:
