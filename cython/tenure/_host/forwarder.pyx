@@ -28,7 +28,7 @@ in circles. See docs/internals/design/0022-repetition.md; `peer_requests.pyx` is
 """
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t
-from libc.stdlib cimport calloc, free
+from libc.stdlib cimport calloc, free, qsort
 from libc.string cimport memcpy, memset
 from libcpp.atomic cimport atomic, memory_order_relaxed
 
@@ -232,14 +232,13 @@ cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
     """Requeue a command that was not executed. False if its caller is gone or later commands have gone ahead."""
     cdef Forwarder* f = d.forwarder
     cdef Blob* copy
-    cdef size_t at = f.returned.size
     # a thread that waits for this one command has sent no later one
     cdef bint stands_alone = d.caller.waiter != NULL and d.caller.waiter.inbox == NULL
     if (d.flags & FROM_PEER and is_over) or f.closing or f.member.raft.failed != OK:
         return False
     if d.term != f.term and not stands_alone and not d.flags & REPEATABLE:
         return False
-    if not f.returned.reserve(at + 1):
+    if not f.returned.reserve(f.returned.size + 1):
         return False
     if d.here:
         # the log writer may still be using the old blob
@@ -252,9 +251,7 @@ cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
     put_back(d)                                           # a blocked request has already had its claim reopened
     if caller_gave_up(&d.caller):
         return False
-    while at and f.returned.data[at - 1].number > d.number:
-        at -= 1
-    f.returned.insert(at, d)
+    f.returned.push(d)
     return True
 
 
@@ -427,11 +424,17 @@ cdef bint may_hand_on(Forwarder* f) noexcept nogil:
     return has_leader and anything_waits(f)
 
 
+cdef int compare_arrivals(const void* left, const void* right) noexcept nogil:
+    cdef uint64_t a = (<Delivery**>left)[0].number, b = (<Delivery**>right)[0].number
+    return <int>(a > b) - <int>(a < b)
+
+
 cdef bint line_up(Forwarder* f) noexcept nogil:
-    """Put returned commands ahead of the waiting ones. False without memory."""
+    """Put returned commands ahead of the waiting ones, in their order of arrival. False without memory."""
     cdef size_t count = f.returned.size, behind = f.waiting.size - f.waiting_head, i
     if count == 0:
         return True
+    qsort(f.returned.data, count, sizeof(Delivery*), compare_arrivals)
     if not f.returned.append(f.waiting.data + f.waiting_head, behind):
         return False
     for i in range(count):

@@ -8,14 +8,13 @@ from tenure._store.node cimport Item
 
 
 cdef bint asks_to_wait(const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
-    cdef uint32_t i
+    cdef uint32_t i = 1
     if not command.flags & FLAG_BLOCKING or command.group != GROUP_STREAM:
         return (command.flags & FLAG_BLOCKING) != 0
-    for i in range(1, count):
+    while i < count and not is_word(arguments[i], b"streams"):
         if is_word(arguments[i], b"block"):
             return True
-        if is_word(arguments[i], b"streams"):
-            break
+        i += 3 if is_word(arguments[i], b"group") else 1        # a group or a consumer may be named like an option
     return False
 
 

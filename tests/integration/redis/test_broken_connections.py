@@ -70,6 +70,33 @@ def test_no_command_is_sent_before_the_lost_ones_are_repeated(held_apart: Member
             assert [wire.reply() for _ in range(31)] == [Status(b"OK")] + [b"%d" % turn] * 30
 
 
+def test_a_group_may_be_named_like_an_option_of_xreadgroup(held_apart: Members) -> None:
+    leader, follower = held_apart.leader(), held_apart.follower()
+    with Wire(follower.port) as wire:
+        wire.run("XGROUP CREATE events streams $ MKSTREAM")
+        with Wire(follower.port) as worker:
+            worker.pipeline("XREADGROUP GROUP streams first BLOCK 0 STREAMS events >")
+            wait_until(lambda: gauge(leader, "waiting") == 1)
+            assert has_blocked_clients(follower)
+        wait_until(lambda: gauge(leader, "waiting") == 0)
+        script = "return redis.call('XREADGROUP', 'GROUP', 'streams', 'block', 'STREAMS', KEYS[1], '>')"
+        wire.run("XADD events 1-0 n 1")
+        assert wire.call("EVAL", script, 1, "events") == [[b"events", [[b"1-0", [b"n", b"1"]]]]]
+
+
+def test_a_long_pipeline_is_repeated_in_its_order(held_apart: Members) -> None:
+    """The second pipeline reuses the slots of the first, so its commands are taken back last to first."""
+    leader, follower = held_apart.leader(), held_apart.follower()
+    with Wire(follower.port) as wire:
+        for turn in range(2):
+            forwarded = gauge(follower, "forwarded")
+            held_apart.network.cut((follower.id, leader.id))
+            wire.send(encode("INCR", f"count/{turn}") * 200)
+            wait_until(lambda goal=forwarded + 200: gauge(follower, "forwarded") >= goal)
+            reset(held_apart, follower, leader)
+            assert [wire.reply() for _ in range(200)] == list(range(1, 201))
+
+
 @pytest.mark.parametrize("id", ["$", "+"])
 def test_a_repeated_xread_skips_no_entry(held_apart: Members, id: str) -> None:
     leader, follower = held_apart.leader(), held_apart.follower()
