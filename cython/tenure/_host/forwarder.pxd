@@ -67,7 +67,7 @@ cdef struct Forwarder:
     Vec[Delivery*] waiting      # not sent yet, in order
     size_t waiting_head
     uint64_t waiting_bytes
-    Vec[Delivery*] returned     # sent and certainly not executed, in order; they go before `waiting`
+    Vec[Delivery*] returned     # to be sent again, in any order; they go before `waiting`
     uint64_t term               # the last term for which anything was sent
     uint64_t ended_term         # the leaders of this and earlier terms accept no more commands
     uint32_t under_way          # handed on for `term`, without an outcome
