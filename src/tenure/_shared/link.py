@@ -211,6 +211,7 @@ class Link:
         if self.handshake and not self.closed and str(last_error) != str(self.last_error):
             logger.error("cannot take over the member of %s: %s", self.directory.path, last_error)
         self.last_error = last_error
+        self._farewell = {}  # if its plan keeps failing, this process's own arguments may still work
         until = time.monotonic() + RETRY_S
         while not self.closed and time.monotonic() < until:
             time.sleep(POLL_S)

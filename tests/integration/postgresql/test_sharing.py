@@ -79,6 +79,20 @@ def test_the_holder_uses_the_password_of_a_newer_worker(own_site, source):
     wait_until(lambda: not keepers(folder))
 
 
+def test_a_takeover_finds_the_password_that_is_neither_the_holders_nor_the_newest(own_site):
+    def worker(password):
+        return own_site.worker(url_of(own_site.server.port, f"guarded:{password}"), arguments="shared=True")
+
+    holder = worker(PASSWORD)
+    own_site.sql("ALTER ROLE guarded PASSWORD 'rotated'")
+    right, mistyped = worker("rotated"), worker("mistyped")
+    assert holder.finish() == 0
+    assert [one.do("store.increment('count')") for one in (right, mistyped)] == [1, 2]
+    folder = Path(right.do("str(store._backend._link.directory.path)"))
+    assert [one.finish() for one in (mistyped, right)] == [0] * 2
+    wait_until(lambda: not keepers(folder))
+
+
 def test_stores_of_other_names_or_prefixes_are_not_mixed(site):
     one, same = site.open(shared=True), site.open(shared=True)
     others = [site.open(shared=True, read_mostly=["flags/"]), type(site)(site.server, site.stack).open(shared=True)]
