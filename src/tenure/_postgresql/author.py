@@ -55,7 +55,7 @@ class Author:
     """Decides what an instance's next statement sends. Background thread only; the copy must be up to date.
 
     Attributes:
-        arrived_ms: the database's clock when this process began to use the server, or last found it read-only.
+        arrived_ms: the database's clock when this process began or resumed using the server, or found it read-only.
         raises_kinds: whether the next row should enable all kinds of effects (changes to the store) that this release
             can write (rule 24).
     """

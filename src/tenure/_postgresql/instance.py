@@ -51,6 +51,7 @@ logger = logging.getLogger("tenure.postgresql")
 FIRST_RETRY_S, LAST_RETRY_S = 0.02, 1.0
 BACK_OFF_S = 0.2  # after an append that the server has not taken
 DUTY_BACK_OFF_S = 2.0  # the same for maintenance rows; longer than a retry, so that reads get their turn
+ABSENCE_S = 30.0  # without a reply for this long, an instance may have missed a move and its reversal (rule 28)
 NO_EPOCH = (
     "the server lacks rows that this instance has seen, and takes no writes: point the address at the primary, "
     "make it writable, or restart this process"
@@ -278,6 +279,8 @@ class Instance:
         self._has_reached_end = False
         if not self.tables.session.usable_for_s():
             await self.tables.session.connect()
+            if now_s() > self.confirmed_at + ABSENCE_S:
+                self.author.arrived_ms = 0
         if self.copy.ledger is not None and self.installer.is_due:
             await self.installer.check(is_new_server=False)
         elif self.copy.ledger is None:

@@ -118,6 +118,16 @@ def test_tokens_rise_when_a_move_is_called_off(own_site, monkeypatch, broken):
         assert (token_of(store, "door") < seen) == broken
 
 
+def test_tokens_rise_at_an_instance_that_was_idle_during_the_move(own_site, monkeypatch):
+    monkeypatch.setattr("tenure._postgresql.instance.ABSENCE_S", 0)
+    idle = own_site.open()
+    token_of(idle, "door")
+    with own_site.open(moved(own_site), failover_pause_s=0) as store:
+        seen = token_of(store, "door")
+    operations.end_sessions(own_site.server)
+    assert token_of(idle, "door") > seen
+
+
 def test_raising_the_version_disturbs_no_watch_transaction_or_lock(site):
     store = site.open()
     store["key"] = b"0"
