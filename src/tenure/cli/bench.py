@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+import signal
 import sys
 from functools import partial
 from pathlib import Path
@@ -172,6 +173,7 @@ def measured(console: Console, suite: Callable[[Callable[[str, float], None]], T
     from rich.progress import BarColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 
     columns = (SpinnerColumn(), TextColumn("{task.description:<40}"), BarColumn(bar_width=40), TimeElapsedColumn())
+    handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the members' data is removed
     try:
         # a refresh takes a core for a moment, on a machine that may have two: rarely
         with Progress(*columns, console=console, transient=True, refresh_per_second=2) as progress:
@@ -181,6 +183,8 @@ def measured(console: Console, suite: Callable[[Callable[[str, float], None]], T
         leave("tenure: interrupted", EXIT_INTERRUPTED)
     except (RuntimeError, OSError) as error:
         leave(f"tenure: the benchmark failed: {error}", EXIT_FAILED)
+    finally:
+        signal.signal(signal.SIGTERM, handler)
 
 
 def show(console: Console, report: Report, *, goals: bool) -> None:

@@ -5,12 +5,14 @@ from __future__ import annotations
 import contextlib
 import json
 import socket
+import subprocess
+import sys
 import threading
 import time
 
 import pytest
 from click.testing import CliRunner
-from tests.harness.waiting import HANG_S
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._bench.leases import clients, cluster, comparison
 from tenure._bench.leases.loads import Load, timed
@@ -76,6 +78,17 @@ def test_it_prints_tables_draws_two_plots_and_removes_its_members(short_run):
     assert sorted(path.name for path in folder.iterdir()) == ["found.json", "plots"]
     for name in ("delays.png", "timeline.png"):
         assert (folder / "plots" / name).read_bytes().startswith(b"\x89PNG")
+
+
+def test_sigterm_removes_the_members_data(tmp_path):
+    command = [sys.executable, "-m", "tenure.cli", "bench", "--leases", "--directory", tmp_path]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as running:
+        try:
+            wait_until(lambda: any(tmp_path.glob("*/lease-1")), "the first leader's directory")
+        finally:
+            running.terminate()
+        assert "tenure: interrupted" in running.communicate(timeout=HANG_S)[1]
+    assert not any(tmp_path.iterdir())
 
 
 def timeline_with(*reads):
