@@ -50,6 +50,11 @@ def test_the_upgrade_and_every_restore_beside_the_former_release():
         assert epochs(site) == first_epochs, "the releases begin no epochs in turn"
         assert not is_free(new, "door")
         assert old.do("held.lost.is_set()") is False
+        old.do("changes = store.watch('watched')")
+        token_of(site.open(), "gate")
+        new["watched"] = b"1"
+        assert old.do("next(changes).key") == b"watched", "a newer instance's lock ends no watch"
+        new._backend.allow_all_kinds()
         assert token_of(site.open(), "gate") < old.do(TOKEN) < token_of(site.open(), "gate")
 
         site.server.crash()

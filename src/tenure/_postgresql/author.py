@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from tenure._postgresql.rows import Server
     from tenure._postgresql.tables import Reply
 
-__all__ = ["Author", "chance"]
+__all__ = ["Author", "chance", "is_upgraded"]
 
 POST_MS, REPOST_S = 1500, 0.5  # a post's lifetime, and the interval at which its owner renews it
 EARLY = 0.7  # after this fraction of `REPOST_S`, a post is renewed by any statement that is sent anyway
@@ -51,13 +51,18 @@ ARRIVAL = attrgetter("arrived_ms")
 chance = secrets.SystemRandom()  # forked instances must not draw alike
 
 
+def is_upgraded(ledger: Ledger) -> bool:
+    """Whether the store allows all that this release can write."""
+    return ledger.kinds >= KINDS and ledger.allows_seamless
+
+
 class Author:
     """Decides what an instance's next statement sends. Background thread only; the copy must be up to date.
 
     Attributes:
         arrived_ms: the database's clock when this process began or resumed using the server, or found it read-only.
         raises_kinds: whether the next row should enable all kinds of effects (changes to the store) that this release
-            can write (rule 24).
+            can write (rule 24), and seamless epochs.
     """
 
     def __init__(self, copy: Copy, calls: Calls, time: GroupTime, maintenance: Maintenance) -> None:
@@ -92,7 +97,7 @@ class Author:
         if ledger.epoch.version or self._copy.has_gone_back:
             row.prefixes[EVERY_KEY] = Prefix(State.CLOSING, LEASE_MS)
         if not ledger.kinds:
-            row.kinds = KINDS
+            row.kinds, row.allows_seamless = KINDS, True
         return self._offer(ledger, row, 0)
 
     def _seamless_epoch(self, own: list[Call]) -> Offer | None:
@@ -101,7 +106,9 @@ class Author:
         Another server may have given tokens up to the instant at which a process arrived here. In case the row loses,
         a post asks the other authors for it.
         """
-        wanted_ms = self.arrived_ms * any(call.lock is not None and call.lock.kind == locks.TAKE for call in own)
+        assert self._copy.ledger is not None
+        takes_lock = any(call.lock is not None and call.lock.kind == locks.TAKE for call in own)
+        wanted_ms = self.arrived_ms if takes_lock and self._copy.ledger.allows_seamless else 0
         asked_ms = [
             int.from_bytes(post.request[len(RAISE) :]) for post in self._posts if post.request.startswith(RAISE)
         ]
@@ -220,8 +227,8 @@ class Author:
         return not is_timely or is_asked or copy.driver.due_ms <= time.clock_ms() - skew_ms - OVERDUE_MS
 
     def _has_duty(self, ledger: Ledger, row: Row) -> bool:
-        if self.raises_kinds and ledger.kinds < KINDS:
-            row.kinds = KINDS
+        if self.raises_kinds and not is_upgraded(ledger):
+            row.kinds, row.allows_seamless = max(ledger.kinds, KINDS), True
         return row.kinds is not None or row.skew_ms != ledger.last.skew_ms or self._maintenance.is_snapshot_missing
 
     def _schedule(self, call: Call, draft: Draft, has_row: object) -> int | None:

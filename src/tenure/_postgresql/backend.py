@@ -20,6 +20,7 @@ from tenure._api.reads import as_a_read
 from tenure._api.views import count_keys
 from tenure._postgresql import report
 from tenure._postgresql.asking import CLOSING_S, ask, ask_async, end
+from tenure._postgresql.author import is_upgraded
 from tenure._postgresql.calls import MAX_REQUEST_BYTES, late_error, too_large
 from tenure._postgresql.instance import Instance
 from tenure._postgresql.refresher import Refresher, watched_age_s
@@ -28,7 +29,6 @@ from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
 from tenure._store.copy_reads import CopyCell
-from tenure._store.driver import KINDS
 from tenure._store.machine import KeyValueMachine
 from tenure.config import check_seconds
 from tenure.errors import Closed, DiskFull, Refused, Unauthorized
@@ -198,18 +198,18 @@ class InstanceBackend(Backend):
         local.refresher.notice()
         return local.view
 
-    def allow_all_kinds(self) -> tuple[int, int]:
-        """Upgrade the store, so that it allows every kind of effect (change) that this release can write (rule 24).
+    def allow_all_kinds(self) -> tuple[int, int, bool]:
+        """Upgrade the store, so that it allows every kind of change that this release can write (rules 24 and 28).
 
-        Returns the highest allowed kind before and after the upgrade.
+        Returns the highest allowed kind of effect before and after, and whether the upgrade allowed seamless epochs.
         """
-        instance, deadline, found = self.instance, now_s() + self._timeout_s, list[int]()
-        while not found or found[-1] < KINDS:
+        instance, deadline, found = self.instance, now_s() + self._timeout_s, list[tuple[int, bool, bool]]()
+        while not found or not found[-1][2]:
             self.fence(deadline)
             instance.author.raises_kinds = True
             if (ledger := instance.copy.ledger) is not None:
-                found.append(ledger.kinds)
-        return found[0], found[-1]
+                found.append((ledger.kinds, ledger.allows_seamless, is_upgraded(ledger)))
+        return found[0][0], found[-1][0], not found[0][1]
 
 
 class InstanceMonitor(Monitor[InstanceBackend]):

@@ -20,6 +20,7 @@ class Ledger:
         hash: the last row's hash.
         last: the last row.
         kinds: the highest kind of effect (change to the store) that may be written (rule 24).
+        allows_seamless: whether an instance may ask for a seamless epoch (rule 28).
         prefixes: the key prefixes that are leased to readers, or whose leases are running out.
         seen_ms: for each prefix whose leases are running out, a time from which writers may count their wait for that
             (rule 15).
@@ -31,6 +32,7 @@ class Ledger:
         self.number, self.hash, self.last = number - 1, row_hash, summary
         self.epoch = Epoch()
         self.kinds = 0
+        self.allows_seamless = False
         self.prefixes: dict[bytes, Prefix] = {}
         self.seen_ms: dict[bytes, int] = {}
         self.unsaved_bytes = 0
@@ -43,6 +45,7 @@ class Ledger:
         self.unsaved_bytes += size
         self.epoch = row.epoch or self.epoch
         self.kinds = row.kinds or self.kinds
+        self.allows_seamless |= row.allows_seamless
         for prefix, change in row.prefixes.items():
             self.prefixes[prefix] = change
             self.seen_ms.pop(prefix, None)
@@ -59,5 +62,5 @@ class Ledger:
         last = self.last
         return Row(
             last.time_ms, last.skew_ms, last.ahead_ms, prefixes=dict(self.prefixes), epoch=self.epoch, kinds=self.kinds,
-            attempt=last.attempt, seen_ms=dict(self.seen_ms),
+            attempt=last.attempt, seen_ms=dict(self.seen_ms), allows_seamless=self.allows_seamless,
         )  # fmt: skip

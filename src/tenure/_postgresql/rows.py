@@ -60,6 +60,7 @@ class Record:
     ARRIVAL = 128  # i64, after an epoch: see `Epoch.arrival`
     SEEN = 129  # time i64, a prefix: its closing row had been seen committed before that time
     CONTINUES = 130  # i64, after an epoch: see `Epoch.continues`
+    SEAMLESS = 131  # empty: seamless epochs are allowed from now on
 
 
 class Status:
@@ -171,6 +172,7 @@ class Row:
         skew_ms: the database's clock minus the group's time.
         ahead_ms: the database's clock minus the wall clock of the process that wrote the row, or a little less.
         seen_ms: for CLOSING prefixes, a time from which any writer may count its wait for the leases (rule 15).
+        allows_seamless: the row allows seamless epochs, which end the watches of release 39ca597c (rule 28).
     """
 
     time_ms: int
@@ -183,6 +185,7 @@ class Row:
     kinds: int | None = None
     attempt: bool | None = None
     seen_ms: dict[bytes, int] = field(default_factory=dict)
+    allows_seamless: bool = False
 
     def encode(self) -> bytes:
         """Return the stored form."""
@@ -200,6 +203,8 @@ class Row:
             records += [(Record.SEEN, INSTANT.pack(at_ms) + prefix) for prefix, at_ms in self.seen_ms.items()]
         if self.kinds is not None:
             records.append((Record.KINDS, bytes([self.kinds])))
+        if self.allows_seamless:
+            records.append((Record.SEAMLESS, b""))
         if self.attempt is not None:
             records.append((Record.ATTEMPT, bytes([self.attempt])))
         if self.effects:
@@ -246,6 +251,8 @@ class Row:
             self.epoch = self.epoch._replace(arrival=INSTANT.unpack_from(content)[0])
         elif kind == Record.CONTINUES and self.epoch is not None:
             self.epoch = self.epoch._replace(continues=INSTANT.unpack_from(content)[0])
+        elif kind == Record.SEAMLESS:
+            self.allows_seamless = True
         elif kind == Record.SEEN:
             self.seen_ms[content[INSTANT.size :]] = INSTANT.unpack_from(content)[0]
         elif kind < OPTIONAL:

@@ -45,12 +45,14 @@ def upgrade(url: str | None) -> None:
     """Allow all kinds of changes that this release knows. Instances of earlier releases stop when they meet one."""
     location = database_url(url)
 
-    def raise_kinds() -> tuple[int, int]:
+    def raise_kinds() -> tuple[int, int, bool]:
         with database(location, 10.0) as store:
             return store._backend.allow_all_kinds()
 
-    before, after = ask(raise_kinds, as_json=False)
+    before, after, guards_tokens = ask(raise_kinds, as_json=False)
     click.echo(f"the store's level {'is already' if before == after else f'has risen from {before} to'} {after}")
+    if guards_tokens:
+        click.echo("from now on, tokens also rise if a move to another server is called off")
 
 
 def show_status(location: PostgresqlUrl, timeout_s: float, *, as_json: bool) -> None:

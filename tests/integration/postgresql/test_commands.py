@@ -17,7 +17,7 @@ from tests.harness.timing import FAILOVER, STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import TENURE, environment
 from tests.integration.cli.processes import tenure as command
-from tests.integration.postgresql.sites import ENDLESS_S, Site
+from tests.integration.postgresql.sites import ENDLESS_S, Site, token_of
 
 import tenure
 
@@ -62,6 +62,26 @@ def test_an_operator_raises_the_level_of_a_store_that_an_older_release_has_made(
     monkeypatch.undo()
     store["key"] = b""
     assert "has risen from 13" in output("postgresql", "upgrade", "--url", site.url())
+
+
+def test_a_store_of_the_former_release_gets_no_seamless_epoch_until_it_is_upgraded(site, monkeypatch):
+    """That release would end its watches."""
+    from tenure._postgresql.rows import Row
+
+    def leaps():
+        version = site.open().snapshot().version
+        site.sql("SELECT pg_sleep(0.01)")
+        return token_of(site.open(), "door") > version + 1000
+
+    encode = Row.encode
+    monkeypatch.setattr(Row, "encode", lambda row: encode(setattr(row, "allows_seamless", False) or row))
+    with site.open() as founder:
+        founder["key"] = b""
+    monkeypatch.undo()
+    assert not leaps()
+    assert "tokens also rise" in output("postgresql", "upgrade", "--url", site.url())
+    assert leaps()
+    assert "tokens" not in output("postgresql", "upgrade", "--url", site.url())
 
 
 def test_the_page_and_its_metrics(site):
