@@ -121,7 +121,7 @@ def seal(data: bytearray, header_bytes: int) -> None:
     struct.pack_into("<I", data, 12, crc32c(data[16:header_bytes], crc32c(data[:12])))
 
 
-@pytest.mark.parametrize(("what", "version"), [("identity", 2), ("wal-*.log", 1), ("snap-*", 1), ("members", 1)])
+@pytest.mark.parametrize(("what", "version"), [("identity", 2), ("wal-*.log", 1), ("snap-*", 1), ("members", 2)])
 def test_a_directory_of_a_later_version_is_refused_by_name(what: str, version: int, tmp_path: Path) -> None:
     """Fails when a later version is taken for damage, or is read as if it were this one; nothing may be changed."""
     directory = unpack(RECORDED[-1], tmp_path / "member")
