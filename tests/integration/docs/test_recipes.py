@@ -37,8 +37,8 @@ class Recipe:
         self.folder = folder
         self.blocks = blocks(document, section)
         typed = commands(self.blocks)
-        if document == DOCUMENT:
-            typed.insert(0, commands(blocks(document))[0])  # what the page's introduction exports
+        if document.endswith(DOCUMENT) and (first := commands(blocks(document))[0]).startswith("export "):
+            typed.insert(0, first)  # what the page's introduction exports
         self.commands = [command for command in typed if not command.startswith("export ")]
         self.processes = Processes(folder)
         exported = [word for command in typed if command.startswith("export ") for word in command.split()[1:]]
