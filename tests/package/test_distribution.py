@@ -18,7 +18,7 @@ from tests.harness.waiting import HANG_S
 # Nothing in the package imports the first: `capi.hpp` does, in other people's modules. The second one is imported where
 # an environment variable of the tests asks for it.
 NOBODY_SAYS_SO = {"tenure._core.capsule"}
-FOR_TESTS = {PACKAGES / "tenure" / "_dev" / name for name in ("fuzz", "raft")}
+FOR_TESTS = {PACKAGES / "tenure" / "_dev" / name for name in ("forwarding", "fuzz", "raft")}
 
 
 def imported_by_python(path):
