@@ -89,8 +89,10 @@ def test_a_frozen_process_does_not_get_the_lock_once_for_each_waiter(tmp_path, w
     options = {"redis": "127.0.0.1:0"} if way == "connect" else {}
     with tenure.open(where, shared=shared, config=STABLE, **options) as store, Worker(where) as worker:
         opening = f"connect({store.engine.redis_address!r})" if options else f"open(directory, shared={shared})"
+        # Over PostgreSQL, the first lock of a process raises the version to the clock.
+        assert worker.do(f"store = tenure.{opening}\nwith store.lock('other', timeout={HANG_S}): pass\nTrue") is True
         with store.lock("till", ttl=ENDLESS_S) as first:
-            assert worker.do(f"store = tenure.{opening}\n{QUEUE_UP}")
+            assert worker.do(QUEUE_UP)
             worker.freeze()
         try:
             for _ in range(2):
