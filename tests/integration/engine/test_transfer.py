@@ -242,7 +242,7 @@ def test_a_partial_snapshot_that_is_no_longer_needed_is_deleted(linked):
     last = write(cluster.leading_engine(), 2500, keys=KEYS, size=100)
     caught_up(cluster, last)
     cluster.kill(BEHIND)
-    left = link.folder / f"snapnew-in-{0:08x}-{100:016x}-{1:016x}-{5000:016x}-{random.getrandbits(31) | 1:08x}"
+    left = link.folder / f"snapnew-in-{0:08x}-{EVERY:016x}-{1:016x}-{5000:016x}-{random.getrandbits(31) | 1:08x}"
     left.write_bytes(bytes(3000))
     useless = link.folder / "snapnew-in-00000000-0000000000000064-0000000000000001"
     useless.write_bytes(b"of an older build")
