@@ -18,7 +18,7 @@ from tenure._version import __version__
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
-    from tenure._api.caching.functions import AsyncCached, Cached
+    from tenure._api.caching.protocols import AsyncCached, Cached
     from tenure._api.changes import Change
     from tenure._api.holders import LockOwner
     from tenure._api.keyvalue import AsyncKeyValue, KeyValue
@@ -67,13 +67,13 @@ __all__ = [
 ]
 
 _MODULE_OF = {
-    "AsyncCached": "tenure._api.caching.functions",
+    "AsyncCached": "tenure._api.caching.protocols",
     "AsyncKeyValue": "tenure._api.keyvalue",
     "AsyncLock": "tenure._api.locks",
     "AsyncPermit": "tenure._api.locks",
     "AsyncSemaphore": "tenure._api.locks",
     "AsyncWatch": "tenure._api.watching",
-    "Cached": "tenure._api.caching.functions",
+    "Cached": "tenure._api.caching.protocols",
     "Change": "tenure._api.changes",
     "Config": "tenure.config",
     "Decision": "tenure._api.limits.limiter",

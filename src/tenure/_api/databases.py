@@ -122,9 +122,15 @@ class Database:
 
     def has_only(self, prefix: bytes) -> bool:
         """Whether all keys, of any type, begin with `prefix`."""
+        return is_committed(spans.send(self.backend, self._nothing_outside(prefix), self.timeout_s))
+
+    async def has_only_async(self, prefix: bytes) -> bool:
+        """The asyncio form of `has_only`."""
+        return is_committed(await spans.send_async(self.backend, self._nothing_outside(prefix), self.timeout_s))
+
+    def _nothing_outside(self, prefix: bytes) -> bytes:
         first, end = range_around([prefix])
-        request = transaction.encode(self.number, ANY_VERSION, {}, [(b"", first, 0), (end or b"", None, 0)], {})
-        return is_committed(spans.send(self.backend, request, self.timeout_s))
+        return transaction.encode(self.number, ANY_VERSION, {}, [(b"", first, 0), (end or b"", None, 0)], {})
 
     def ttl_ms(self, key: bytes) -> int | None:
         """Return the remaining TTL in milliseconds: -1 if the key has no TTL, None if the key does not exist."""

@@ -19,7 +19,7 @@ from tenure.errors import InvalidArgument
 if TYPE_CHECKING:
     from tenure._api.backend import Backend
 
-__all__ = ["mark", "mark_for_older_leader"]
+__all__ = ["mark", "mark_async", "mark_for_older_leader"]
 
 logger = logging.getLogger("tenure")
 
@@ -42,15 +42,32 @@ def mark(backend: Backend, database: int, evictable: bool | None, timeout_s: flo
 
     A process sends each mark once. A refused mark is sent again by a call after `ASK_AGAIN_S`.
     """
-    due, key = due_at.setdefault(backend, {}), (database, evictable)
-    if due.get(key, 0) > now_s():
-        return
-    if is_accepted(backend, commands.mark_evictable(database, CHOICES[evictable]), timeout_s):
-        due[key] = math.inf
-        return
-    if evictable is False and key not in due:
+    if is_due(backend, database, evictable):
+        request = commands.mark_evictable(database, CHOICES[evictable])
+        note_answer(backend, database, evictable, accepted=is_accepted(backend, request, timeout_s))
+
+
+async def mark_async(backend: Backend, database: int, evictable: bool | None, timeout_s: float | None) -> None:
+    """The asyncio form of `mark`."""
+    if is_due(backend, database, evictable):
+        request = commands.mark_evictable(database, CHOICES[evictable])
+        try:
+            commands.outcome(await spans.send_async(backend, request, timeout_s))
+        except InvalidArgument:
+            note_answer(backend, database, evictable, accepted=False)
+        else:
+            note_answer(backend, database, evictable, accepted=True)
+
+
+def is_due(backend: Backend, database: int, evictable: bool | None) -> bool:
+    return due_at.setdefault(backend, {}).get((database, evictable), 0) <= now_s()
+
+
+def note_answer(backend: Backend, database: int, evictable: bool | None, *, accepted: bool) -> None:
+    due, key = due_at[backend], (database, evictable)
+    if not accepted and evictable is False and key not in due:
         logger.warning("the leader's release cannot protect database %d from eviction: upgrade all members", database)
-    due[key] = now_s() + ASK_AGAIN_S
+    due[key] = math.inf if accepted else now_s() + ASK_AGAIN_S
 
 
 def mark_for_older_leader(backend: Backend, database: int, timeout_s: float | None) -> bool:

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
     from tenure._api.backend import Backend
+    from tenure._api.caching.store_calls import AsyncCalls
 
 __all__ = ["TenureCache"]
 
@@ -141,6 +142,10 @@ class TenureCache(BaseCache):
     def _mark(self, data: Database) -> None:
         for database, evictable in self._marks.items():
             eviction_marks.mark(data.backend, database, evictable, self._timeout_s)
+
+    async def _mark_for_claim(self, calls: AsyncCalls) -> None:
+        for database, evictable in self._marks.items():
+            await calls.mark(database, evictable)
 
     def _guarded(self, call: Callable[[], T], *, writes: bool) -> T:
         """Make a call of the store. With "fail_open", it raises at once during a known outage."""
@@ -329,8 +334,8 @@ class TenureCache(BaseCache):
         seconds = self.get_backend_timeout(timeout)
         if not self.computes_once or not callable(default) or seconds == 0:
             return None
-        stale_ms = self.stale_ms if seconds else 0
-        policy = Policy((seconds or 0) * 1000, stale_ms, round(CLAIM_TTL_S * 1000), self.fails_open, self._mark)
+        stale_ms, claim_ttl_ms = self.stale_ms if seconds else 0, round(CLAIM_TTL_S * 1000)
+        policy = Policy((seconds or 0) * 1000, stale_ms, claim_ttl_ms, self.fails_open, self._mark_for_claim)
         try:
             return Computation(self._data, self._key(key, version), policy)
         except TenureError as error:  # the store cannot be opened

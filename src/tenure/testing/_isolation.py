@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import threading
 from typing import TYPE_CHECKING
 
@@ -43,6 +44,8 @@ def begin_test() -> None:
     """Give the next test a fresh store."""
     global is_in_test
     is_in_test = True
+    if closures := sys.modules.get("tenure._api.caching.closures"):  # tests without a store do not import it
+        closures.forget_closures()
     for one in made:
         one.reset()
 

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from tenure._api import commands, reads
+from tenure._api.caching.closures import forget_closures
 from tenure._api.codec import encode, locks
 from tenure._api.databases import DATABASES
 from tenure._api.locks.renewals import renewals
@@ -70,6 +71,7 @@ class Sandbox:
         backend = self._backend
         self._scheduler.end_test()
         backend.outages = clock.shift_ms = 0
+        forget_closures()
         for claim in self._held_claims():
             claim.lose(None)
             renewals().forget(claim)

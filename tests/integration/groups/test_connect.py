@@ -82,7 +82,12 @@ def test_locks_limits_and_caches_are_shared_with_a_store_of_a_url(shop, store):
             assert store.of(name).peek_limit(name, 1000, per=600).remaining < 1000
         for one in (store, other):
             assert list(map(one.cached(ttl=3600, name="square")(square), range(9))) == [n * n for n in range(9)]
-    assert calls == list(range(9))
+        cached = other.cached(ttl=3600, name="square")(square)
+        assert calls == list(range(9))
+        cached.invalidate_all()
+        cached(0), cached.invalidate(0)
+        assert list(map(cached, range(9))) == [n * n for n in range(9)]
+    assert calls == [*range(9), 0, *range(9)]
     with pytest.raises(Closed):
         other.of("a").get("a")
 

@@ -12,6 +12,7 @@ import os
 import subprocess
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
@@ -28,7 +29,7 @@ from tests.integration.sharing.workers import Worker
 
 import tenure
 from tenure._api.activity import activity_of
-from tenure._api.caching import computation
+from tenure._api.caching import computation, polls, store_calls
 from tenure._api.caching.keys import Keys
 from tenure._api.databases import Database
 from tenure.errors import InvalidArgument, OutcomeUnknown, StoreFull, Timeout
@@ -46,7 +47,7 @@ def prices(country):
         time.sleep(0.01)
     return os.getpid()
 
-from tenure._api.caching.computation import BlockingCalls
+from tenure._api.caching.store_calls import BlockingCalls
 async def sleep(self, seconds):
     open(f"{{directory}}/waits-{{os.getpid()}}", "w").close()
     time.sleep(seconds)
@@ -70,13 +71,13 @@ def pool():
 @pytest.fixture
 def waiters(monkeypatch):
     """The threads that have waited for another caller's result."""
-    found, sleep = set(), computation.BlockingCalls.sleep
+    found, sleep = set(), store_calls.BlockingCalls.sleep
 
     def noted(self, seconds):
         found.add(threading.get_ident())
         return sleep(self, seconds)
 
-    monkeypatch.setattr(computation.BlockingCalls, "sleep", noted)
+    monkeypatch.setattr(store_calls.BlockingCalls, "sleep", noted)
     return found
 
 
@@ -142,6 +143,72 @@ def test_a_waiter_computes_after_the_function_has_raised(box, pool, waiters):
     assert (type(first.exception(HANG_S)), second.result(HANG_S), gated.call()) == (StopIteration, 2, 2)
 
 
+@pytest.mark.parametrize("outcome", ["raises", "is too large"])
+def test_the_waiters_of_a_failed_computation_compute_side_by_side(tmp_path, pool, waiters, outcome):
+    runs, together = [], threading.Barrier(3)
+    with tenure.open(tmp_path, config=dataclasses.replace(STABLE, max_unit_bytes=1 << 20)) as store:
+
+        @store.cached(ttl=600, claim_ttl=10 * HANG_S, timeout=HANG_S)
+        def page():
+            runs.append(None)
+            if len(runs) > 1:
+                together.wait(HANG_S)
+                return "small"
+            wait_until(lambda: len(waiters) == 3)
+            return "x" * (2 << 20) if outcome == "is too large" else 1 / 0
+
+        first = pool.submit(page)
+        wait_until(lambda: runs)
+        others = [pool.submit(page) for _ in range(3)]
+        assert [one.result(HANG_S) for one in others] == ["small"] * 3
+        assert (first.exception(HANG_S) is None) == (outcome == "is too large")
+        assert (page(), len(runs)) == ("small", 4)
+
+
+def test_a_failure_keeps_no_later_callers_from_sharing_a_computation(box, pool, waiters):
+    gated = Gated(box.store)
+    gated.failing.add(1)
+    gated.gates[1].set()
+    assert pool.submit(gated.call).exception(HANG_S)
+    second, waiter = gated.start(pool), pool.submit(gated.call)
+    wait_until(lambda: waiters)
+    gated.gates[2].set()
+    assert (second.result(HANG_S), waiter.result(HANG_S), gated.runs) == (2, 2, 2)
+
+
+def test_the_waiters_of_a_process_share_their_polls(box, monkeypatch):
+    reads, pauses, read = [], [], Database.get_many_async
+    monkeypatch.setattr(polls, "now_s", lambda: 0.0)  # no poll falls due
+    monkeypatch.setattr(Database, "get_many_async", lambda data, keys: reads.append(keys) or read(data, keys))
+    monkeypatch.setattr(store_calls.AsyncCalls, "sleep", lambda _, seconds: pauses.append(seconds) or asyncio.sleep(0))
+
+    @box.store.cached(ttl=600, claim_ttl=10 * HANG_S, timeout=HANG_S)
+    async def slow():
+        while len(pauses) < 5000:  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        monkeypatch.setattr(polls, "now_s", time.monotonic)
+        return len(reads)
+
+    async def main():
+        return await asyncio.gather(*(slow() for _ in range(100)))
+
+    assert max(asyncio.run(main())) <= 300
+
+
+def test_a_miss_needs_no_thread_of_the_default_executor(store):
+    @store.cached(ttl=60, timeout=HANG_S)
+    async def one():
+        return 1
+
+    async def main():
+        executor = ThreadPoolExecutor()
+        executor.shutdown()
+        asyncio.get_running_loop().set_default_executor(executor)
+        return await one()
+
+    assert asyncio.run(main()) == 1
+
+
 def test_a_long_computation_renews_its_claim_and_publishes(box, pool):
     gated, data = Gated(box.store, claim_ttl=HANG_S / 10), Database(box.store._backend, 15)
     first = gated.start(pool)
@@ -178,6 +245,42 @@ def test_an_invalidation_right_before_the_commit_keeps_the_result_out(box, monke
 
     monkeypatch.setattr(Database, "commit", overtaken)
     assert (gated.call(), gated.call()) == (1, 2)
+
+
+@pytest.mark.parametrize("listings_before", range(4))
+def test_no_result_from_before_invalidate_all_survives_it(box, pool, monkeypatch, listings_before):
+    gated, listings, keys = Gated(box.store, stale=60), [], Database.keys
+    old = gated.start(pool)
+
+    def finish_if_due():
+        if len(listings) == listings_before:
+            gated.gates[1].set()
+            old.result(HANG_S)
+
+    def listed(data, prefix):
+        finish_if_due()
+        listings.append(prefix)
+        return keys(data, prefix)
+
+    monkeypatch.setattr(Database, "keys", listed)
+    gated.call.invalidate_all()
+    finish_if_due()
+    gated.gates[2].set()
+    assert (list(keys(Database(box.store._backend, 15), b"")), gated.call()) == ([], 2)
+
+
+def test_invalidate_all_deletes_in_pages_and_spares_other_functions(store, monkeypatch):
+    numbers, sizes, write = iter(range(1000)), [], Database.write
+    own, other = (
+        store.cached(ttl=600, stale=600, name=name, timeout=HANG_S)(lambda _: next(numbers))
+        for name in ("a*", "a*:json:b")
+    )
+    before = [own(key) for key in range(10)], other(0)
+    monkeypatch.setattr("tenure._api.databases.PAGE", b"4")
+    monkeypatch.setattr(Database, "write", lambda data, *command: sizes.append(len(command)) or write(data, *command))
+    own.invalidate_all()
+    assert sizes == [5, 5, 3] * 2
+    assert (min(own(key) for key in range(10)), other(0)) == (11, before[1])
 
 
 def test_the_previous_result_serves_after_an_expiry_but_not_after_an_invalidation(box, pool, waiters):
@@ -313,6 +416,33 @@ def test_only_pickle_keeps_what_json_cannot(box):
     assert function() == {1}
 
 
+@pytest.mark.parametrize(("result", "warnings"), [([{"a": {7: 1}}], 1), ({None: 1}, 1), ({"7": '"8":'}, 0)])
+def test_keys_that_json_changes_are_reported_once(box, caplog, result, warnings):
+    for argument in range(2):
+        box.store.cached(ttl=60, name=f"returns {result}")(lambda _: result)(argument)
+    assert caplog.text.count('serializer="pickle"') == warnings
+
+
+@pytest.mark.parametrize("serializer", ["json", "pickle"])
+def test_an_entry_that_cannot_be_loaded_is_replaced(store, serializer):
+    numbers, data = iter(range(10)), Database(store._backend, 15)
+    decorate = store.cached(ttl=600, stale=600, name=f"damaged {serializer}", serializer=serializer, timeout=HANG_S)
+
+    async def number_async():
+        return next(numbers)
+
+    function, awaited = decorate(lambda: next(numbers)), decorate(number_async)
+    assert function() == 0
+    (key,) = data.keys(f"tenure:cached:damaged {serializer}:".encode())
+    for expected, call in enumerate((function, lambda: asyncio.run(awaited())), 1):
+        data.write(b"SET", key, b"ca_module_that_is_gone\nOrder\n.")
+        assert (call(), call()) == (expected, expected)
+    data.write(b"DEL", key)
+    data.write(b"SET", computation.PREVIOUS + key, b"?")
+    data.write(b"SET", computation.CLAIM + key, b"of a dead process", b"PX", b"100")
+    assert function() == 3
+
+
 # ------------------------------------------------------------------------------------------------ full stores, outages
 
 
@@ -335,6 +465,22 @@ def test_results_are_evicted_and_no_other_key_is(tmp_path, caplog, has_other_key
         with pytest.raises(StoreFull) if has_other_keys else contextlib.nullcontext():
             store.set_many({f"more/{number}": bytes(10_000) for number in range(10)})
             store.set_many({f"most/{number}": bytes(10_000) for number in range(10)})
+
+
+@pytest.mark.parametrize("size", [600_000, 2 << 20, 40 << 20])
+def test_a_result_that_is_too_large_is_returned_over_a_connection(tmp_path, size):
+    config = dataclasses.replace(STABLE, max_unit_bytes=1 << 20)
+    with (
+        tenure.open(tmp_path, redis="127.0.0.1:0", config=config) as member,
+        tenure.connect(member.engine.redis_address) as store,
+    ):
+        report = store.cached(ttl=60, stale=60, name="report", serializer="pickle", timeout=HANG_S)(bytes_of)
+        assert len(report(size)) == size
+        assert not activity_of(store._backend).cache_outages.total
+
+
+def bytes_of(size):
+    return bytes(size)
 
 
 def test_without_a_majority_calls_compute_and_invalidations_raise(caplog):

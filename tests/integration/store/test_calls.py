@@ -400,6 +400,8 @@ def test_cached_results(store, plain):
     assert [finish(function(key)) for key in ("a", "", "a", "")] == [["a", 1], None, ["a", 1], None]
     finish(function.invalidate(key="a"))
     assert [finish(function("a")), finish(function("")), finish(function(key="a"))] == [["a", 3], None, ["a", 3]]
+    finish(function.invalidate_all())
+    assert [finish(function("")), finish(function("a"))] == [None, ["a", 5]]
     assert list(plain.keys()) == list(plain.keys("tenure:limit:"))  # counters of other tests may remain
 
 

@@ -39,7 +39,7 @@ class CacheCalls:
         """Return a decorator that keeps the results of a function or a coroutine function in the store.
 
         Of all callers that miss a result, one computes it and the others wait. In an outage, each computes without
-        storing. The decorated function has `invalidate`, which takes the same arguments.
+        storing. The decorated function has `invalidate`, which takes the same arguments, and `invalidate_all`.
 
         Args:
             ttl: seconds for which a result is kept; `math.inf`: until it is invalidated or evicted.
@@ -53,7 +53,8 @@ class CacheCalls:
         Raises:
             InvalidArgument: from a call: an argument's type cannot be part of a cache key, or the result is not JSON.
         """
-        from tenure._api.caching.functions import SERIALIZERS, Decorator, mark_evictable
+        from tenure._api.caching.functions import Decorator, mark_evictable
+        from tenure._api.caching.serializers import SERIALIZERS
 
         if serializer not in SERIALIZERS:
             raise refuse("serializer", f'expected "json" or "pickle", not {serializer!r}')

@@ -11,7 +11,9 @@ An invalidation deletes all three keys. So whatever a linearizable read finds af
 computed, after the invalidation. Callers share results only through such reads, also within one process. A claim that
 expires or is evicted costs a second computation, but never that guarantee.
 
-The steps are written once, as coroutines. Over `BlockingCalls` they never suspend, so they need no event loop.
+A computation that raises, or whose value cannot be stored, writes its token to a fourth key, the *failure*. Its waiters
+then stop waiting: one takes the claim, and the others compute without storing. That key holds no result, so an
+invalidation need not delete it, and releases that do not know it may share the entry.
 """
 
 from __future__ import annotations
@@ -19,31 +21,35 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import secrets
-import time
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tenure._api.caching.outages import is_outage, logger, outage_of
+from tenure._api.caching.polls import poll_of
+from tenure._api.caching.store_calls import AsyncCalls, BlockingCalls, run_blocking
 from tenure._api.commands import number
 from tenure._process.background import background
 from tenure._process.clock import now_s
-from tenure.errors import StoreFull, TenureError, TooLarge
+from tenure._process.signals import is_from_signal_handler
+from tenure.errors import InvalidArgument, StoreFull, TenureError, TooLarge
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Coroutine, Iterator
+    from collections.abc import Awaitable, Callable, Iterator
 
+    from tenure._api.caching.polls import Poll
     from tenure._api.databases import Database, Writes
 
 __all__ = ["CLAIM", "CLAIM_TTL_S", "PREVIOUS", "Computation", "Policy", "keys_of"]
 
-T = TypeVar("T")
-
 CLAIM = b"tenure:cached:\0claim:"
 PREVIOUS = b"tenure:cached:\0previous:"
+FAILURE = b"tenure:cached:\0failure:"
+FAILURE_TTL_MS = b"5000"  # many times the longest pause of a waiter
 CLAIM_TTL_S = 10.0
 RENEWALS = 4  # within the claim's TTL
 FIRST_PAUSE_S = 0.002
 WARN_AGAIN_S = 60.0
+MISSING: Any = object()  # in place of a result, which may be None
 
 running: ContextVar[tuple[Computation, ...]] = ContextVar("tenure_computations", default=())
 warned_at: dict[type, float] = {}
@@ -54,6 +60,27 @@ def keys_of(key: bytes) -> list[bytes]:
     return [key, CLAIM + key, PREVIOUS + key]
 
 
+def warn_now_and_then(kind: type, message: str, *arguments: object) -> None:
+    if now_s() >= warned_at.get(kind, -WARN_AGAIN_S) + WARN_AGAIN_S:
+        warned_at[kind] = now_s()
+        logger.warning(message, *arguments)
+
+
+def warn_not_stored(error: TenureError) -> None:
+    warn_now_and_then(type(error), "a result is not cached, so every call computes it: %s", error)
+
+
+def loaded(load: Callable[[bytes], Any], key: bytes, value: bytes) -> Any:
+    """Return `load(value)`, or `MISSING` if that raises, as it does for a pickle of a class that was renamed."""
+    try:
+        return load(value)
+    except Exception as error:
+        if is_from_signal_handler(error):
+            raise
+        warn_now_and_then(type(error), "the cached result %r cannot be loaded, so it is computed again: %r", key, error)
+        return MISSING
+
+
 class Policy(NamedTuple):
     """The TTLs of a cache's entries, and how the cache handles outages and eviction.
 
@@ -62,146 +89,121 @@ class Policy(NamedTuple):
         stale_ms: how much longer the stale copy is kept; 0: there is no copy.
         claim_ttl_ms: the TTL of a claim, after which the claim of a dead process expires.
         fails_open: whether a call computes without storing in an outage. Otherwise it raises.
-        mark: tells the store whether it may evict the database's keys. It may block, and is called before each claim.
+        mark: tells the store whether it may evict the database's keys. It is awaited before each claim.
     """
 
     ttl_ms: int
     stale_ms: int
     claim_ttl_ms: int
     fails_open: bool
-    mark: Callable[[Database], object]
-
-
-class AsyncCalls:
-    """The store calls and sleeps that a `Computation` awaits, for asyncio."""
-
-    def __init__(self, data: Database) -> None:
-        self.data = data
-
-    async def read(self, keys: list[bytes]) -> list[bytes | None]:
-        return await self.data.get_many_async(keys)
-
-    async def write(self, *command: bytes) -> Any:
-        return await self.data.write_async(*command)
-
-    async def version(self) -> int:
-        return await self.data.version_async()
-
-    async def commit(self, version: int | None, exists: dict[bytes, bool], writes: Writes) -> bool:
-        return await self.data.commit_async(version, exists, writes)
-
-    async def mark(self, policy: Policy) -> None:
-        await asyncio.to_thread(policy.mark, self.data)
-
-    async def sleep(self, seconds: float) -> None:
-        await asyncio.sleep(seconds)
-
-
-class BlockingCalls(AsyncCalls):
-    """The calls of `AsyncCalls` in a form that blocks the thread and never suspends."""
-
-    async def read(self, keys: list[bytes]) -> list[bytes | None]:
-        return self.data.get_many(keys, None)
-
-    async def write(self, *command: bytes) -> Any:
-        return self.data.write(*command)
-
-    async def version(self) -> int:
-        return self.data.version()
-
-    async def commit(self, version: int | None, exists: dict[bytes, bool], writes: Writes) -> bool:
-        return self.data.commit(version, exists, writes)
-
-    async def mark(self, policy: Policy) -> None:
-        policy.mark(self.data)
-
-    async def sleep(self, seconds: float) -> None:
-        time.sleep(seconds)  # noqa: ASYNC251
-
-
-def run_blocking(steps: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine that never suspends, without an event loop, and return its result."""
-    try:
-        steps.send(None)
-    except StopIteration as end:
-        result: T = end.value
-        return result
-    raise AssertionError("a blocking step has suspended")
+    mark: Callable[[AsyncCalls], Awaitable[None]]
 
 
 class Computation:
-    """Gets or computes the value for one cache miss. Only the calling thread or task uses the object."""
+    """Gets or computes the value for one cache miss. Only the calling thread or task uses the object.
 
-    def __init__(self, data: Database, key: bytes, policy: Policy) -> None:
-        self._data, self._policy = data, policy
+    `load` turns a value into the caller's result. Another caller's value that it rejects counts as missing.
+    """
+
+    def __init__(self, data: Database, key: bytes, policy: Policy, load: Callable[[bytes], Any] = bytes) -> None:
+        self._data, self._policy, self._load = data, policy, load
         self._key, self._claim, self._previous = keys_of(key)
         self._token = b""  # empty unless the store may have this call's claim
         self._is_claimed = self._is_running = False
         self._renewals: asyncio.Task[None] | None = None
 
-    def result(self, compute: Callable[[], bytes]) -> bytes:
-        """Return the entry's value. `compute` is called unless another caller provides it."""
+    def result(self, compute: Callable[[], bytes]) -> Any:
+        """Return the entry's result. `compute` is called unless another caller provides the value."""
         calls = BlockingCalls(self._data)
         try:
-            if (found := run_blocking(self._find_or_claim(calls))) is not None:
+            if (found := run_blocking(self._find_or_claim(calls))) is not MISSING:
                 return found
             try:
                 with self._computing():
                     value = compute()
             except Exception:
-                run_blocking(self._release(calls))
+                run_blocking(self._give_up(calls))
                 raise
-            return run_blocking(self._publish(calls, value))
+            return self._own_or_stored(value, run_blocking(self._publish(calls, value)))
         finally:
             self._release_later()
 
-    async def result_async(self, compute: Callable[[], Awaitable[bytes]]) -> bytes:
+    async def result_async(self, compute: Callable[[], Awaitable[bytes]]) -> Any:
         """The asyncio form of `result`."""
         calls = AsyncCalls(self._data)
         try:
-            if (found := await self._find_or_claim(calls)) is not None:
+            if (found := await self._find_or_claim(calls)) is not MISSING:
                 return found
             try:
                 with self._computing():
                     value = await compute()
             except Exception:
-                await self._release(calls)
+                await self._give_up(calls)
                 raise
-            return await self._publish(calls, value)
+            return self._own_or_stored(value, await self._publish(calls, value))
         finally:
             self._release_later()
 
     # ----------------------------------------------------------------------------------------------------------- steps
 
-    async def _find_or_claim(self, calls: AsyncCalls) -> bytes | None:
-        """Wait for another caller's value, or take the claim. Returns the value, or None if this call must compute.
+    async def _find_or_claim(self, calls: AsyncCalls) -> Any:
+        """Wait for another caller's value, or take the claim. Returns the result, or `MISSING` if this call computes.
 
-        While another caller has the claim, a stale copy is returned if there is one. In an outage, at the store's
-        memory limit or in a recursive call, the call computes without the claim.
+        While another caller has the claim, a stale copy is returned if there is one. The call computes without the
+        claim in an outage, at the store's memory limit, in a recursive call, and once another computation has failed.
         """
-        backend, policy = self._data.backend, self._policy
-        keys = [self._key, self._claim, self._previous][: 3 if policy.stale_ms else 2]
-        pause_s, max_pause_s = FIRST_PAUSE_S, backend.traits.max_read_pause_s
         with self._tolerating_failures():
+            entry = await self._read(calls)
+            if (found := self._result_of(entry[0])) is not MISSING:
+                return found
+            with poll_of(self._data, self._key).waiting() as poll:
+                if entry[0] is not None:
+                    with self._guard(writes=True):
+                        await calls.write(b"DEL", self._key, self._previous)
+                    entry = await self._read(calls)
+                return await self._wait_or_claim(calls, poll, entry)
+        return MISSING  # type: ignore[unreachable]  # after a tolerated failure
+
+    async def _wait_or_claim(self, calls: AsyncCalls, poll: Poll, entry: list[bytes | None]) -> Any:
+        pause_s, max_pause_s = FIRST_PAUSE_S, self._data.backend.traits.max_read_pause_s
+        earlier_failure = entry[2]
+        while True:
+            value, claim, failure, *previous = entry
+            if value is not None:
+                return self._result_of(value)
+            poll.seen = seen = (claim, failure)
+            if claim is None:
+                if await poll.try_claim(lambda: self._take_claim(calls)):
+                    return MISSING
+            elif previous and (found := self._result_of(previous[0])) is not MISSING:
+                return found
+            elif any(one._is_running and one._token == claim for one in running.get()):
+                return MISSING  # a recursive call would wait for itself
+            if failure not in (None, earlier_failure):
+                return MISSING
             while True:
-                with self._guard(writes=False):
-                    value, claim, *previous = await calls.read(keys)
-                if value is not None:
-                    return value
-                if claim is None:
-                    if await self._take_claim(calls):
-                        break
-                elif previous and previous[0] is not None:
-                    return previous[0]
-                elif any(one._is_running and one._token == claim for one in running.get()):
-                    break  # a recursive call would wait for itself
                 await calls.sleep(pause_s)
+                is_due = poll.should_read(seen, pause_s)
                 pause_s = min(1.5 * pause_s, max_pause_s)
-        return None
+                if is_due:
+                    break
+            entry = await self._read(calls)
+
+    async def _read(self, calls: AsyncCalls) -> list[bytes | None]:
+        keys = [self._key, self._claim, FAILURE + self._key, self._previous]
+        with self._guard(writes=False):
+            return await calls.read(keys if self._policy.stale_ms else keys[:3])
+
+    def _result_of(self, value: bytes | None) -> Any:
+        return MISSING if value is None else loaded(self._load, self._key, value)
+
+    def _own_or_stored(self, own: bytes, stored: bytes) -> Any:
+        found = MISSING if stored is own else self._result_of(stored)
+        return self._load(own) if found is MISSING else found
 
     async def _take_claim(self, calls: AsyncCalls) -> bool:
         with self._guard(writes=True):
-            await calls.mark(self._policy)
+            await self._policy.mark(calls)
             self._token = secrets.token_hex(16).encode()
             writes: Writes = {self._claim: (self._token, self._policy.claim_ttl_ms)}
             self._is_claimed = await calls.commit(None, {self._key: False, self._claim: False}, writes)
@@ -217,15 +219,28 @@ class Computation:
         writes: Writes = {self._claim: None, self._key: (value, policy.ttl_ms)}
         writes[self._previous] = (value, policy.ttl_ms + policy.stale_ms) if policy.stale_ms else None
         with self._tolerating_failures(), self._guard(writes=True):
-            while True:  # a renewal may cause a conflict; the loop ends with the claim's TTL at the latest
+            while self._token:  # a renewal may cause a conflict; the loop ends with the claim's TTL at the latest
                 version = await calls.version()  # first: a claim that is unchanged since then is the one read next
                 stored, claim = await calls.read([self._key, self._claim])
                 if stored is not None:
                     return stored
-                if claim != self._token or await calls.commit(version, {self._claim: True, self._key: False}, writes):
-                    self._token = b""
+                exists = {self._claim: True, self._key: False}
+                try:
+                    if claim != self._token or await calls.commit(version, exists, writes):
+                        self._token = b""
+                except (StoreFull, InvalidArgument) as error:  # over `connect`, not every refused size is `TooLarge`
+                    warn_not_stored(error)
+                    await self._give_up(calls)
                     break
         return value
+
+    async def _give_up(self, calls: AsyncCalls) -> None:
+        """Report to the waiters that no value will come, and release the claim."""
+        if self._token:
+            with contextlib.suppress(TenureError, OSError):
+                with contextlib.suppress(StoreFull, InvalidArgument):
+                    await calls.write(b"SET", FAILURE + self._key, self._token, b"PX", FAILURE_TTL_MS)
+                await self._release(calls)
 
     async def _release(self, calls: AsyncCalls) -> None:
         """Release the claim, so that the next caller can compute. If that fails, the claim expires by its TTL."""
@@ -250,9 +265,7 @@ class Computation:
         try:
             yield
         except (StoreFull, TooLarge) as error:
-            if now_s() >= warned_at.get(type(error), -WARN_AGAIN_S) + WARN_AGAIN_S:
-                warned_at[type(error)] = now_s()
-                logger.warning("a result is not cached, so every call computes it: %s", error)
+            warn_not_stored(error)
         except TenureError as error:
             if not self._policy.fails_open or not is_outage(error, self._data.backend):
                 raise

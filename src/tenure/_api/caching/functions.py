@@ -8,116 +8,59 @@ from __future__ import annotations
 
 import functools
 import inspect
-import json
-import pickle
-from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeAlias, TypeVar, overload
+from typing import TYPE_CHECKING, Any, ParamSpec, TypeAlias, TypeVar, overload
 from weakref import WeakKeyDictionary
 
-from tenure._api import eviction_marks
-from tenure._api.caching.computation import Computation, keys_of
+from tenure._api.caching.closures import Closure
+from tenure._api.caching.computation import Computation
+from tenure._api.caching.invalidation import Invalidation
 from tenure._api.caching.keys import PREFIX, Keys, is_small_scalar
+from tenure._api.caching.methods import Method, may_be_method
 from tenure._api.caching.outages import logger
+from tenure._api.caching.protocols import Cached
+from tenure._api.caching.serializers import SERIALIZERS
 from tenure._api.codec import UNDECIDED, LeaseReads
 from tenure._api.databases import Database
-from tenure._api.json_values import to_json
-from tenure._docstrings import complete_docstrings
+from tenure._process.signals import is_from_signal_handler
 from tenure.config import refuse
-from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
+    from collections.abc import Callable
 
     from tenure._api.backend import Backend
     from tenure._api.caching.computation import Policy
+    from tenure._api.caching.protocols import Inferred, InferredMethod, TakesSelf
+    from tenure._api.caching.store_calls import AsyncCalls
 
-__all__ = ["SERIALIZERS", "AsyncCached", "Cached", "Decorator", "mark_evictable"]
+__all__ = ["Decorator", "mark_evictable"]
 
 P = ParamSpec("P")
 R = TypeVar("R")
-R_co = TypeVar("R_co", covariant=True)
+S = TypeVar("S")
 Entry: TypeAlias = "tuple[bytes, list[bytes], LeaseReads]"  # the key, `[key]`, and the reader of the key's group
 
 MAX_REMEMBERED = 4096  # keys of one function
-PICKLE_PROTOCOL = 5  # every supported Python reads it
 SHARED_DATABASE = (
     "database %d has other keys, so `cached` does not make it evictable. If it did so before they came, they can be "
     "evicted: pass another `database`, and check `CONFIG GET evictable-databases`"
 )
 
-parse_json = json.JSONDecoder().raw_decode  # `json.loads` would take most of a hit's time
 has_other_keys: WeakKeyDictionary[Backend, dict[int, bool]] = WeakKeyDictionary()
 
 
-class Cached(Protocol[P, R_co]):
-    """A function whose results are cached in the store. The decorator `store.cached(...)` returns it."""
-
-    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co:
-        """Return the stored result of a call, or compute and store it. The function's exceptions reach the caller.
-
-        Args:
-            *args: the positional arguments of the call.
-            **kwargs: its keyword arguments.
-
-        Raises:
-            InvalidArgument: an argument's type cannot be part of a cache key, or the result is not JSON.
-        """
-
-    def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
-        """Delete the stored result of a call. No later call gets a result whose computation began before.
-
-        Args:
-            *args: the positional arguments of the call.
-            **kwargs: its keyword arguments.
-
-        Raises:
-            Timeout, OutcomeUnknown: the store has not answered, so the result may still be there.
-        """
-
-
-class AsyncCached(Protocol[P, R_co]):
-    """A coroutine function whose results are cached in the store. The decorator `store.cached(...)` returns it."""
-
-    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R_co]:
-        """Return the stored result of a call, or compute and store it. The function's exceptions reach the caller.
-
-        See `Cached.__call__`.
-        """
-
-    async def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> None:
-        """Delete the stored result of a call. No later call gets a result whose computation began before.
-
-        See `Cached.invalidate`.
-        """
-
-
-complete_docstrings(AsyncCached, Cached)
-
-
-def dump_json(result: object) -> bytes:
-    try:
-        return to_json(result)
-    except InvalidArgument as error:
-        raise InvalidArgument(f'{error}: return plain data, or pass serializer="pickle"', field="value") from None
-
-
-SERIALIZERS: dict[str, tuple[Callable[[Any], bytes], Callable[[bytes], Any]]] = {
-    "json": (dump_json, lambda value: parse_json(value.decode())[0]),
-    "pickle": (functools.partial(pickle.dumps, protocol=PICKLE_PROTOCOL), pickle.loads),
-}
-
-
-def mark_evictable(data: Database) -> None:
+async def mark_evictable(calls: AsyncCalls) -> None:
     """Mark the cache's database as evictable, unless it also holds keys that do not belong to `cached`.
 
     The mark would let the store evict those keys, too.
     """
-    known = has_other_keys.setdefault(data.backend, {})
-    if data.number not in known:
-        known[data.number] = not data.has_only(PREFIX)
-        if known[data.number]:
-            logger.warning(SHARED_DATABASE, data.number)
-    if not known[data.number]:
-        eviction_marks.mark(data.backend, data.number, None, data.timeout_s)
+    known, database = has_other_keys.setdefault(calls.data.backend, {}), calls.data.number
+    if database not in known:
+        is_shared = not await calls.has_only(PREFIX)
+        if is_shared and database not in known:  # many misses may have asked at once
+            logger.warning(SHARED_DATABASE, database)
+        known[database] = is_shared
+    if not known[database]:
+        await calls.mark(database, None)
 
 
 class Decorator:
@@ -133,25 +76,33 @@ class Decorator:
         self._serializer, self._database, self._timeout_s = serializer, database, timeout_s
 
     @overload
-    def __call__(self, function: Callable[P, Coroutine[Any, Any, R]]) -> AsyncCached[P, R]: ...  # type: ignore[overload-overlap]
+    def __call__(self, function: TakesSelf[S, P, R]) -> InferredMethod[S, P, R]: ...
     @overload
-    def __call__(self, function: Callable[P, R]) -> Cached[P, R]: ...
+    def __call__(self, function: Callable[P, R]) -> Inferred[P, R]: ...
     def __call__(self, function: Callable[..., Any]) -> Any:
         """Return the cached form of a function or a coroutine function."""
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise refuse("function", "is a generator, which has no result to store: return a list")
         keys = Keys(function, self._name, self._serializer)
-        wrap = self._wrap_async if inspect.iscoroutinefunction(function) else self._wrap
-        call, invalidate = wrap(function, keys, self._reader(keys))
-        invalidate.__doc__ = Cached.invalidate.__doc__
-        functools.update_wrapper(call, function).__dict__["invalidate"] = invalidate
-        return call
+        may_cache = Closure(function, keys.name, self._database).owns_name if self._name is None else lambda: True
+        is_async = inspect.iscoroutinefunction(function)
+        call = (self._wrap_async if is_async else self._wrap)(function, keys, may_cache)
+        invalidation = Invalidation(self._store, keys, self._database, self._timeout_s)
+        invalidate, bound, everything = invalidation.functions_async() if is_async else invalidation.functions()
+        invalidate.__doc__, everything.__doc__ = Cached.invalidate.__doc__, Cached.invalidate_all.__doc__
+        vars(functools.update_wrapper(call, function)).update(invalidate=invalidate, invalidate_all=everything)
+        if not may_be_method(function):
+            return call
+        vars(call).update(_invalidate=invalidate, _invalidate_bound=bound)
+        return Method(call)
 
     def _data(self, key: bytes) -> Database:
         groups = self._store._groups
         return Database(groups.sole or groups.writer_of([key]), self._database, self._timeout_s)
 
-    def _reader(self, keys: Keys) -> Callable[[tuple[Any, ...], dict[str, Any]], tuple[bytes, Any]]:
+    def _reader(
+        self, keys: Keys, may_cache: Callable[[], bool]
+    ) -> Callable[[tuple[Any, ...], dict[str, Any]], tuple[bytes, Any]]:
         """Return the function that looks a call up in local memory, which is the hot path.
 
         That function returns the call's key and the cached value. The value is None after a miss, or if local memory
@@ -178,7 +129,11 @@ class Decorator:
                 entry = remembered.get(call)
             except TypeError:  # an argument cannot be hashed
                 entry = None
-            key, alone, reads = entry or look_up(call, args, kwargs)
+            if entry is None:
+                if not may_cache():
+                    return keys.of(args, kwargs), None
+                entry = look_up(call, args, kwargs)
+            key, alone, reads = entry
             view = reads._view_now(alone)
             if view is UNDECIDED or (value := view.get(key, False, database)) is UNDECIDED:
                 return key, None
@@ -186,38 +141,49 @@ class Decorator:
 
         return read
 
-    def _wrap(self, function: Callable[..., Any], keys: Keys, read: Callable[..., tuple[bytes, Any]]) -> Any:
-        dump, load = SERIALIZERS[self._serializer]
+    def _wrap(self, function: Callable[..., Any], keys: Keys, may_cache: Callable[[], bool]) -> Any:
+        (dump, load), read = SERIALIZERS[self._serializer], self._reader(keys, may_cache)
 
-        def miss(key: bytes, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
-            return Computation(self._data(key), key, self._policy).result(lambda: dump(function(*args, **kwargs)))
+        def miss(key: bytes, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+            def compute() -> bytes:
+                return dump(keys.name, function(*args, **kwargs))
+
+            if not may_cache():
+                return load(compute())
+            return Computation(self._data(key), key, self._policy, load).result(compute)
 
         def call(*args: Any, **kwargs: Any) -> Any:
             key, value = read(args, kwargs)
-            return load(miss(key, args, kwargs) if value is None else value)
+            if value is not None:
+                try:
+                    return load(value)
+                except Exception as error:  # the `Computation` reports the entry, and replaces it
+                    if is_from_signal_handler(error):
+                        raise
+            return miss(key, args, kwargs)
 
-        def invalidate(*args: Any, **kwargs: Any) -> None:
-            key = keys.of(args, kwargs)
-            self._data(key).write(b"DEL", *keys_of(key))
+        return call
 
-        return call, invalidate
+    def _wrap_async(self, function: Callable[..., Any], keys: Keys, may_cache: Callable[[], bool]) -> Any:
+        (dump, load), read = SERIALIZERS[self._serializer], self._reader(keys, may_cache)
 
-    def _wrap_async(self, function: Callable[..., Any], keys: Keys, read: Callable[..., tuple[bytes, Any]]) -> Any:
-        dump, load = SERIALIZERS[self._serializer]
-
-        async def miss(key: bytes, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
+        async def miss(key: bytes, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
             async def compute() -> bytes:
-                return dump(await function(*args, **kwargs))
+                return dump(keys.name, await function(*args, **kwargs))
 
+            if not may_cache():
+                return load(await compute())
             (data := self._data(key)).backend.check_async()
-            return await Computation(data, key, self._policy).result_async(compute)
+            return await Computation(data, key, self._policy, load).result_async(compute)
 
         async def call(*args: Any, **kwargs: Any) -> Any:
             key, value = read(args, kwargs)
-            return load(await miss(key, args, kwargs) if value is None else value)
+            if value is not None:
+                try:
+                    return load(value)
+                except Exception as error:
+                    if is_from_signal_handler(error):
+                        raise
+            return await miss(key, args, kwargs)
 
-        async def invalidate(*args: Any, **kwargs: Any) -> None:
-            key = keys.of(args, kwargs)
-            await self._data(key).write_async(b"DEL", *keys_of(key))
-
-        return call, invalidate
+        return call

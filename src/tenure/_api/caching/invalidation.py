@@ -1,0 +1,111 @@
+"""`Invalidation`: deletes the entries of one cached function. Any thread.
+
+`computation.py` explains why no older result can come back once an entry's claim, value and stale copy are gone.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Any
+
+from tenure._api.caching.computation import CLAIM, PREVIOUS, keys_of
+from tenure._api.caching.keys import HASH_CHARACTERS
+from tenure._api.databases import Database
+from tenure.errors import InvalidArgument, SpansGroups
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tenure._api.backend import Backend
+    from tenure._api.caching.keys import Keys
+
+__all__ = ["Invalidation"]
+
+
+class Invalidation:
+    """Provides `invalidate` and `invalidate_all` of the function that has these `keys`."""
+
+    def __init__(self, store: Any, keys: Keys, database: int, timeout_s: float | None) -> None:
+        self._store, self._keys, self._database, self._timeout_s = store, keys, database, timeout_s
+
+    def functions(self) -> tuple[Callable[..., object], ...]:
+        """Return `invalidate`, its form for a method, which takes the instance first, and `invalidate_all`."""
+
+        def delete(keys: list[bytes]) -> None:
+            for data, names in self._by_group(keys):
+                data.write(b"DEL", *names)
+
+        def invalidate(*args: Any, **kwargs: Any) -> None:
+            delete(self._keys.to_invalidate(args, kwargs))
+
+        def invalidate_bound(instance: object, /, *args: Any, **kwargs: Any) -> None:
+            delete(self._keys_of_method(instance, args, kwargs))
+
+        def invalidate_all() -> None:
+            self._delete_all()
+
+        return invalidate, invalidate_bound, invalidate_all
+
+    def functions_async(self) -> tuple[Callable[..., object], ...]:
+        """Return the asyncio forms of `functions`."""
+
+        async def delete(keys: list[bytes]) -> None:
+            for data, names in self._by_group(keys):
+                await data.write_async(b"DEL", *names)
+
+        async def invalidate(*args: Any, **kwargs: Any) -> None:
+            await delete(self._keys.to_invalidate(args, kwargs))
+
+        async def invalidate_bound(instance: object, /, *args: Any, **kwargs: Any) -> None:
+            await delete(self._keys_of_method(instance, args, kwargs))
+
+        async def invalidate_all() -> None:
+            await asyncio.to_thread(self._delete_all)
+
+        return invalidate, invalidate_bound, invalidate_all
+
+    def _keys_of_method(self, instance: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> list[bytes]:
+        """Return the keys for `instance.method.invalidate(*args, **kwargs)`.
+
+        Programs of release 39ca597c pass `self` among the arguments. If both readings fit, both entries are deleted.
+        """
+        explicit = []
+        with contextlib.suppress(TypeError, InvalidArgument):
+            explicit = self._keys.to_invalidate(args, kwargs)
+        try:
+            return self._keys.to_invalidate((instance, *args), kwargs) + explicit
+        except (TypeError, InvalidArgument):
+            if explicit and (not args or have_common_class(instance, args[0])):
+                return explicit
+            raise
+
+    def _delete_all(self) -> None:
+        """Delete all entries, a page at a time.
+
+        Claims go first. A computation that began earlier has then either lost its claim, or published its value and
+        its stale copy, which the later listings find.
+        """
+        for backend in self._store._groups.backends:
+            data = self._data(backend)
+            for prefix in (family + one for family in (CLAIM, b"", PREVIOUS) for one in self._keys.prefixes):
+                size = len(prefix) + HASH_CHARACTERS  # the name of another function may begin with this prefix
+                data.delete_all(key for key in data.keys(prefix) if len(key) == size)
+
+    def _data(self, backend: Backend) -> Database:
+        return Database(backend, self._database, self._timeout_s)
+
+    def _by_group(self, keys: list[bytes]) -> list[tuple[Database, list[bytes]]]:
+        groups = self._store._groups
+        names: dict[Backend, list[bytes]] = {}
+        for key in keys:
+            try:
+                names.setdefault(groups.sole or groups.writer_of([key]), []).extend(keys_of(key))
+            except SpansGroups:  # the store of one group has not cached an equal call whose key belongs to another
+                if key is keys[0]:
+                    raise
+        return [(self._data(backend), some) for backend, some in names.items()]
+
+
+def have_common_class(one: object, other: object) -> bool:
+    return any(isinstance(other, kind) for kind in type(one).__mro__[:-1])

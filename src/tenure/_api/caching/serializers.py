@@ -1,0 +1,61 @@
+"""The formats in which `store.cached` keeps results. Any thread."""
+
+from __future__ import annotations
+
+import functools
+import json
+import pickle
+import re
+from typing import TYPE_CHECKING, Any
+
+from tenure._api.caching.outages import logger
+from tenure._api.json_values import to_json
+from tenure.errors import InvalidArgument
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+__all__ = ["SERIALIZERS"]
+
+PICKLE_PROTOCOL = 5  # every supported Python reads it
+CONVERTED_KEY = re.compile(rb'"(?:-?\d[\d.e+-]*|true|false|null)":')  # spares most results the walk through them
+CHANGED_KEYS = (
+    "the cached function %s returns a dictionary with keys that are not text, and JSON turns them into text: pass "
+    'serializer="pickle" to keep them'
+)
+
+parse_json = json.JSONDecoder().raw_decode  # `json.loads` would take most of a hit's time
+
+
+def has_only_text_keys(result: object) -> bool:
+    pending = [result]
+    while pending:
+        if isinstance(value := pending.pop(), dict):
+            if not all(isinstance(key, str) for key in value):
+                return False
+            pending += value.values()
+        elif isinstance(value, list | tuple):
+            pending += value
+    return True
+
+
+@functools.lru_cache(1024)  # by name, since a closure may be decorated again for each request
+def warn_once_of_keys(name: str) -> None:
+    logger.warning(CHANGED_KEYS, name)
+
+
+def dump_json(name: str, result: object) -> bytes:
+    try:
+        value = to_json(result)
+    except InvalidArgument as error:
+        raise InvalidArgument(f'{error}: return plain data, or pass serializer="pickle"', field="value") from None
+    if CONVERTED_KEY.search(value) and not has_only_text_keys(result):
+        warn_once_of_keys(name)
+    return value
+
+
+# `dump(name of the function, result)` and `load(value)`
+SERIALIZERS: dict[str, tuple[Callable[[str, Any], bytes], Callable[[bytes], Any]]] = {
+    "json": (dump_json, lambda value: parse_json(value.decode())[0]),
+    "pickle": (lambda _, result: pickle.dumps(result, PICKLE_PROTOCOL), pickle.loads),
+}

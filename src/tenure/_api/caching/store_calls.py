@@ -1,0 +1,84 @@
+"""The store calls that a cache miss makes, in two forms. So the steps of a miss are written once, as coroutines.
+
+Over `BlockingCalls` such a coroutine never suspends, so it needs no event loop. `AsyncCalls` needs no thread.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from tenure._api import eviction_marks
+
+if TYPE_CHECKING:
+    from collections.abc import Coroutine
+
+    from tenure._api.databases import Database, Writes
+
+__all__ = ["AsyncCalls", "BlockingCalls", "run_blocking"]
+
+T = TypeVar("T")
+
+
+class AsyncCalls:
+    """The store calls and sleeps that a `Computation` awaits, for asyncio."""
+
+    def __init__(self, data: Database) -> None:
+        self.data = data
+
+    async def read(self, keys: list[bytes]) -> list[bytes | None]:
+        return await self.data.get_many_async(keys)
+
+    async def write(self, *command: bytes) -> Any:
+        return await self.data.write_async(*command)
+
+    async def version(self) -> int:
+        return await self.data.version_async()
+
+    async def commit(self, version: int | None, exists: dict[bytes, bool], writes: Writes) -> bool:
+        return await self.data.commit_async(version, exists, writes)
+
+    async def has_only(self, prefix: bytes) -> bool:
+        return await self.data.has_only_async(prefix)
+
+    async def mark(self, database: int, evictable: bool | None) -> None:
+        await eviction_marks.mark_async(self.data.backend, database, evictable, self.data.timeout_s)
+
+    async def sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+
+class BlockingCalls(AsyncCalls):
+    """The calls of `AsyncCalls` in a form that blocks the thread and never suspends."""
+
+    async def read(self, keys: list[bytes]) -> list[bytes | None]:
+        return self.data.get_many(keys, None)
+
+    async def write(self, *command: bytes) -> Any:
+        return self.data.write(*command)
+
+    async def version(self) -> int:
+        return self.data.version()
+
+    async def commit(self, version: int | None, exists: dict[bytes, bool], writes: Writes) -> bool:
+        return self.data.commit(version, exists, writes)
+
+    async def has_only(self, prefix: bytes) -> bool:
+        return self.data.has_only(prefix)
+
+    async def mark(self, database: int, evictable: bool | None) -> None:
+        eviction_marks.mark(self.data.backend, database, evictable, self.data.timeout_s)
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)  # noqa: ASYNC251
+
+
+def run_blocking(steps: Coroutine[Any, Any, T]) -> T:
+    """Run a coroutine that never suspends, without an event loop, and return its result."""
+    try:
+        steps.send(None)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    raise AssertionError("a blocking step has suspended")
