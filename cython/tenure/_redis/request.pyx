@@ -22,6 +22,7 @@ from tenure._store.field_ends cimport expired_fields_count, field_ends_find
 from tenure._store.machine cimport LANGUAGE_REDIS, Language, add_language
 from tenure._store.node cimport OWN_DATABASE, Item, Key, Root
 from tenure._store.store cimport Store, store_key, store_undo, store_atomic_write
+from tenure._store.swaps cimport swap_version
 from tenure._store.versions cimport Savepoint
 
 cdef enum:
@@ -263,8 +264,9 @@ cdef uint64_t watched_version(Store* store, uint32_t database, Key key, bint* ok
     if item == NULL:
         return 0
     cdef const Item* ends = field_ends_find(store.versions.base, &store.versions.head, database, key)
+    cdef uint64_t version = max(item.birth, swap_version(store.versions.base, &store.versions.head, database))
     # The odd factor keeps the sum away from all versions that the key may get later.
-    return item.birth + expired_fields_count(store.versions.base, ends, store.head.now_ms) * 0x9E3779B97F4A7C15ULL
+    return version + expired_fields_count(store.versions.base, ends, store.head.now_ms) * 0x9E3779B97F4A7C15ULL
 
 
 cdef int unchanged(Store* store, Reader* r, uint64_t count, bint* same) noexcept nogil:

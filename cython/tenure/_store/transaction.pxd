@@ -11,7 +11,7 @@
 
 Everything is written if nothing that was read has changed since; else nothing is. A key has changed when the version that last
 touched it is a later one, so a request need not repeat what it has seen. A version of a committed state names the same state
-on all members for ever.
+on all members for ever. A swap of the database changes all its keys (swaps.pxd).
 
 A key that expires counts as changed, but its later removal does not. Processes of earlier releases include expired keys in a
 range's count. That count is never too low, so it can only cause a needless conflict.

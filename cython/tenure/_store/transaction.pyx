@@ -17,6 +17,7 @@ from tenure._store.reading cimport EXPIRY_PASSED, key_of, expiry_state_of
 from tenure._store.store cimport (
     Store, store_atomic_write, store_changed, store_confirm_expiries, store_is_full, store_key, store_undo,
 )
+from tenure._store.swaps cimport swap_version
 from tenure._store.tree cimport Cursor, cursor_item, cursor_next, cursor_seek, key_compare
 from tenure._store.versions cimport Savepoint
 
@@ -66,7 +67,7 @@ cdef uint64_t count_unchanged(const char* base, const Root* root, uint32_t datab
     cdef uint64_t version = take_number(r), count = take_number(r), unchanged = 0, keys
     cdef const Item* item
     cdef Key key, end
-    cdef bint ends
+    cdef bint ends, is_swapped = swap_version(base, root, database) > version
     for _ in range(count):
         key = take_bytes(r)
         keys = take_number(r)
@@ -76,7 +77,7 @@ cdef uint64_t count_unchanged(const char* base, const Root* root, uint32_t datab
             item = key_find(base, root, database, key)
             if item != NULL and expiry_state_of(root, item, NULL) == EXPIRY_PASSED:
                 item = NULL
-            changed[0] = (item != NULL) != (keys != 0) or (item != NULL and item.birth > version)
+            changed[0] = (item != NULL) != (keys != 0) or (item != NULL and (is_swapped or item.birth > version))
             unchanged += not changed[0]
     count = take_number(r)
     for _ in range(count):
@@ -88,7 +89,8 @@ cdef uint64_t count_unchanged(const char* base, const Root* root, uint32_t datab
         if r.bad:
             return unchanged
         if not changed[0]:
-            changed[0] = not range_unchanged(base, root, database, key, &end if ends else NULL, keys, version)
+            changed[0] = (is_swapped and keys != 0) or not range_unchanged(
+                base, root, database, key, &end if ends else NULL, keys, version)
             unchanged += not changed[0]
     return unchanged
 

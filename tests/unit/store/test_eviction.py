@@ -179,6 +179,7 @@ def test_what_a_snapshot_keeps_does_not_empty_the_cache():
 def test_the_counted_memory_is_the_memory_in_use_after_changes_of_every_kind():
     cache, rng = Cache("allkeys-lru", limit=None), random.Random(1)
     cache.call("SET", "first", 1)
+    cache.call("SWAPDB", 0, 1)  # its records are not evictable
     cache.host.own_reads()
     fixed = cache.used - evictable_bytes_of(cache.machine)
     for turn in range(3000):

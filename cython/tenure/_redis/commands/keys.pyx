@@ -11,10 +11,11 @@ from tenure._redis.commands.expiry cimport expire_at, reply_invalid_expire
 from tenure._redis.keyspace_events cimport announce
 from tenure._redis.table cimport declare
 from tenure._store.changes cimport ALL_DATABASES
-from tenure._store.effects cimport NEVER, copy_key, drop_key, end_of, flush_database, move_key, set_end, swap_databases
+from tenure._store.effects cimport NEVER, Head, copy_key, drop_key, end_of, flush_database, move_key, set_end, swap_databases
 from tenure._store.expired_keys cimport live_between
 from tenure._store.keyspace_events cimport NOTIFY_GENERIC, NOTIFY_NEW
 from tenure._store.node cimport OWN_DATABASE, Item, Key
+from tenure._store.swaps cimport record_swap
 
 
 cdef void type_(Call* c) noexcept nogil:
@@ -290,6 +291,10 @@ cdef void flushall(Call* c) noexcept nogil:
     flush(c, ALL_DATABASES)
 
 
+cdef bint swap_and_record(Head* h, uint32_t one, uint32_t other) noexcept nogil:
+    return swap_databases(h, one, other) and (one == other or (record_swap(h, one) and record_swap(h, other)))
+
+
 cdef void swapdb(Call* c) noexcept nogil:
     cdef int64_t one, other
     if not take_index(c, 1, b"ERR invalid first DB index", &one):
@@ -298,7 +303,7 @@ cdef void swapdb(Call* c) noexcept nogil:
         return
     if not 0 <= one < OWN_DATABASE or not 0 <= other < OWN_DATABASE:
         reply_error(c, b"ERR DB index is out of range")
-    elif changed(c, swap_databases(&c.store.head, <uint32_t>one, <uint32_t>other)):
+    elif changed(c, swap_and_record(&c.store.head, <uint32_t>one, <uint32_t>other)):
         reply_ok(c)
 
 
