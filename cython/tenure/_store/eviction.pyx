@@ -6,19 +6,20 @@ Samples are short runs of neighbours, which share a descent and the copies of th
 from libc.stdint cimport UINT32_MAX, UINT64_MAX, uint32_t
 
 from tenure._core.vec cimport Vec
+from tenure._store.collector cimport collect_for_room
 from tenure._store.effects cimport drop_key, end_of
 from tenure._store.keyspace_events cimport NOTIFY_EVICTED, put_event
 from tenure._store.memory_settings cimport ALL_KEYS_RANDOM, VOLATILE_LRU, VOLATILE_RANDOM, VOLATILE_TTL
 from tenure._store.node cimport (
-    BY_KEY, HAS_TTL, IS_RESERVED, KEY_CLASSES, KEYSPACES, OWN_DATABASE, Database, Item, Key, field_ends_of, item_key, key_class,
+    BY_KEY, HAS_TTL, IS_RESERVED, KEY_CLASSES, OWN_DATABASE, Database, Item, Key, field_ends_of, item_key, key_class,
 )
 from tenure._store.read_log cimport READ_SLOTS, read_log_drain, use_hash
 from tenure._store.settings_in_use cimport has_settings_in_use, is_setting_in_use
-from tenure._store.space cimport allocated_bytes, fetch
+from tenure._store.space cimport fetch
+from tenure._store.state_size cimport head_bytes
 from tenure._store.store cimport store_atomic_write, store_entry_bytes, store_limit
 from tenure._store.tree cimport Cursor, cursor_item, cursor_next, cursor_select, tree_count, tree_rank
 from tenure._store.uses cimport MAX_FREQUENCY, next_random, uses_idle_ms, uses_look_up, uses_prefetch, uses_read, uses_set_clock
-from tenure._store.versions cimport Shared
 
 cdef enum:
     RUN = 8                     # neighbours in a sample
@@ -69,22 +70,14 @@ cdef Key BEHIND_OWN_RECORDS = Key(b"tenure;", 7)
 
 # ------------------------------------------------------------------------------------------------------------- memory
 
-cdef uint64_t state_bytes(const Root* root) noexcept nogil:
-    cdef uint64_t bytes = allocated_bytes(sizeof(Shared)) + 2 * allocated_bytes(sizeof(Root))
-    cdef uint32_t i
-    for i in range(<uint32_t>KEYSPACES):
-        bytes += root.databases[i].bytes
-    return bytes
-
-
-cdef inline uint64_t head_bytes(const Store* s) noexcept nogil:
-    """What the store will use once no reader needs an older state. Eviction cannot free what readers keep."""
-    return min(state_bytes(&s.versions.head), s.space.in_use)       # copies of a key count their shared value twice
-
-
 cdef inline bint is_above_limit(const Store* s) noexcept nogil:
     cdef uint64_t limit = store_limit(s)
-    return s.space.in_use > limit and head_bytes(s) > limit
+    return s.space.in_use > limit and head_bytes(s.versions) > limit
+
+
+cdef inline uint64_t goal_bytes(const Store* s) noexcept nogil:
+    """Removal stops a little below the limit, so that the next writes need none."""
+    return store_limit(s) - min(store_limit(s) // 64, <uint64_t>MAX_MARGIN_BYTES)
 
 
 cdef bint has_to_evict(const Store* s) noexcept nogil:
@@ -216,9 +209,9 @@ cdef void rank_samples(Store* s, Sample* samples, uint32_t count) noexcept nogil
 # ----------------------------------------------------------------------------------------------------------- evicting
 
 cdef bint remove_victims(Store* s, const Sample* victims, uint32_t count, uint64_t max_entry_bytes) noexcept nogil:
-    """Stops a little below the limit, so that the next writes need no round. False: this entry can take no more."""
-    cdef uint64_t goal = store_limit(s) - min(store_limit(s) // 64, <uint64_t>MAX_MARGIN_BYTES)
-    cdef uint64_t bytes = head_bytes(s), before
+    """False: this entry can take no more."""
+    cdef uint64_t goal = goal_bytes(s)
+    cdef uint64_t bytes = head_bytes(s.versions), before
     cdef const Database* all = s.versions.head.databases
     cdef uint32_t i, database
     cdef Key key
@@ -238,17 +231,21 @@ cdef bint remove_victims(Store* s, const Sample* victims, uint32_t count, uint64
     return True
 
 
-cdef bint evict(Store* s, int64_t now_ms) noexcept nogil:
+cdef bint make_room(Store* s, int64_t now_ms) noexcept nogil:
     cdef Sample samples[SAMPLES]
     cdef uint32_t count, victims, _round
     cdef bint goes_on
     cdef uint64_t max_entry_bytes, written = s.entry.size - min(s.write_begins_at, s.entry.size)
     if not s.can_evict and s.eviction.databases:        # a new leader may have loaded far more than its limit
-        store_word(&s.former_bytes, max(s.former_bytes, head_bytes(s)), RELAXED)       # relaxed: others read a statistic
+        store_word(&s.former_bytes, max(s.former_bytes, head_bytes(s.versions)), RELAXED)       # relaxed: others read a statistic
     s.can_evict = s.eviction.databases != 0
-    if not has_to_evict(s):
+    if not is_above_limit(s):
         return False
     store_atomic_write(s, now_ms, NULL)
+    if collect_for_room(s, goal_bytes(s), written):
+        return True
+    if not has_to_evict(s):
+        return False
     take_reads(s, s.head.now_ms)
     max_entry_bytes = store_entry_bytes(s) + MAX_LOGGED_BYTES
     for _round in range(<uint32_t>min(ROUNDS + written // BYTES_PER_ROUND, <uint64_t>MAX_ROUNDS)):

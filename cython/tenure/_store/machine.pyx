@@ -29,7 +29,7 @@ from tenure._store.dump cimport (
 )
 from tenure._store.effects cimport effects_check, end_of, key_find
 from tenure._store.elements cimport TYPE_STRING
-from tenure._store.eviction cimport evict, has_to_evict, take_reads
+from tenure._store.eviction cimport has_to_evict, make_room, take_reads
 from tenure._store.first_release cimport EarlierMachine
 from tenure._store.journal cimport (
     Journal, journal_add, journal_announce, journal_new, journal_release, journal_restart, journal_retain,
@@ -257,16 +257,20 @@ cdef int resume_in(Store* s, Vec[char]* answer, bint give_up) noexcept nogil:
     return code
 
 
+cdef inline bint may_lack_room(const Store* s) noexcept nogil:
+    return s.space.in_use + s.space.unusable > s.max_bytes
+
+
 cdef int machine_evaluate(
         void* self, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil:
     cdef Store* s = <Store*>self
     cdef int code
-    if s.eviction.databases and not s.can_evict:
-        evict(s, now_ms)
+    if not s.can_evict and (s.eviction.databases or may_lack_room(s)):
+        make_room(s, now_ms)
     s.request_begins_at, s.can_withdraw = s.entry.size, False
     code = evaluate_in(s, ticket, request, size, now_ms, answer)
-    if s.eviction.databases and code == EVALUATION_DONE:
-        evict(s, now_ms)
+    if code == EVALUATION_DONE and may_lack_room(s):
+        make_room(s, now_ms)
     return code
 
 
@@ -277,8 +281,8 @@ cdef bint machine_withdraw(void* self) noexcept nogil:
 cdef int machine_resume(void* self, Vec[char]* answer, bint give_up) noexcept nogil:
     cdef Store* s = <Store*>self
     cdef int code = resume_in(s, answer, give_up)
-    if s.eviction.databases and code == EVALUATION_DONE and not give_up:
-        evict(s, s.head.now_ms)
+    if code == EVALUATION_DONE and not give_up and may_lack_room(s):
+        make_room(s, s.head.now_ms)
     return code
 
 
@@ -385,7 +389,7 @@ cdef void machine_others_reads(void* self, const uint64_t* records, size_t count
 
 cdef bint machine_collect(void* self, int64_t now_ms) noexcept nogil:
     cdef Store* s = <Store*>self
-    cdef bint more = evict(s, now_ms)
+    cdef bint more = make_room(s, now_ms)
     store_atomic_write(s, now_ms, NULL)
     drop_outdated_changes(&s.head, &s.started)
     return collect_expired(s) or sweep_answers(s) or more

@@ -27,10 +27,11 @@ from tenure._store.expired_keys cimport expired_count
 from tenure._store.field_ends cimport field_ends_find, first_field_end, has_only_expired_fields
 from tenure._store.keyspace_events cimport NOTIFY_EXPIRED, NOTIFY_GENERIC, NOTIFY_HASH, event_flags_in, put_event
 from tenure._store.memory_settings cimport ALL_KEYS_LFU, SETTING_LIMIT, VOLATILE_LFU, eviction_of, memory_settings_in
-from tenure._store.node cimport OWN_DATABASE, Root
+from tenure._store.node cimport KEYSPACES, OWN_DATABASE, Root
 from tenure._store.read_log cimport read_log_follow, read_log_free, read_log_new
 from tenure._store.relocation cimport relocation_reset
 from tenure._store.space cimport fetch, space_at, space_free, space_new
+from tenure._store.state_size cimport head_bytes
 from tenure._store.tree cimport keys_equal
 from tenure._store.uses cimport uses_release, uses_track
 from tenure._store.versions cimport (
@@ -123,11 +124,20 @@ cdef uint64_t kept_states_limit(uint64_t max_bytes, uint64_t former_bytes) noexc
     return KEPT_STATES * min(max(max_bytes, former_bytes), UINT64_MAX // (KEPT_STATES + 1)) + KEPT_BYTES
 
 
+cdef bint will_have_room(const Store* s) noexcept nogil:
+    """Whether expired keys hold memory, or removed keys that no snapshot keeps. The next passes free both."""
+    cdef uint32_t keyspace
+    for keyspace in range(<uint32_t>KEYSPACES):
+        if expired_count(s.versions.base, &s.versions.head, keyspace, s.head.now_ms):
+            return True
+    return s.versions.seen.size == 0 and head_bytes(s.versions) <= store_limit(s)
+
+
 cdef bint store_is_full(const Store* s) noexcept nogil:
     cdef uint64_t in_use = s.space.in_use
     if in_use + s.space.unusable <= s.max_bytes or in_use <= store_limit(s):
         return False
-    return not s.can_evict or in_use > kept_states_limit(s.max_bytes, s.former_bytes)
+    return not (s.can_evict or will_have_room(s)) or in_use > kept_states_limit(s.max_bytes, s.former_bytes)
 
 
 cdef bint store_tidy(Store* s, uint32_t limit) noexcept nogil:

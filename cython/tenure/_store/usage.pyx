@@ -2,11 +2,12 @@
 
 from libc.stdint cimport int32_t, uint64_t
 
-from tenure._store.eviction cimport evictable_bytes, state_bytes
+from tenure._store.eviction cimport evictable_bytes
 from tenure._store.machine cimport KeyValueMachine
 from tenure._store.memory_settings cimport SETTING_LIMIT, Eviction, MemorySettings, eviction_of, memory_settings_in
 from tenure._store.node cimport Root
 from tenure._store.reading cimport View, is_ours
+from tenure._store.state_size cimport state_bytes
 from tenure._store.store cimport Store, kept_states_limit, reachable_limit
 from tenure._store.versions cimport versions_pin, versions_unpin
 

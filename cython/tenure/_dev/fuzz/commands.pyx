@@ -27,7 +27,7 @@ from tenure._redis.encodings.rdb cimport checksum
 from tenure._redis.execute cimport check_request, execute_atomic_write, execute_read
 from tenure._redis.scripting.lua_sandbox cimport close_spare_interpreters
 from tenure._store.changes cimport EFFECT_KINDS
-from tenure._store.eviction cimport evict
+from tenure._store.eviction cimport make_room
 from tenure._store.node cimport Key, Root
 from tenure._store.store cimport store_lead, store_new, store_release
 from tenure._store.versions cimport versions_pin, versions_unpin
@@ -189,7 +189,7 @@ cdef const char* execute(Run* run) noexcept nogil:
             versions_unpin(run.pair.leader.versions, slot)
         if not done:
             execute_atomic_write(&c, run.pair.leader, run.now_ms)
-            evict(run.pair.leader, run.now_ms)
+            make_room(run.pair.leader, run.now_ms)
         run.spent += SCRIPT_COST if c.command.group == GROUP_SCRIPTING else 0
     run.spent += REQUEST_COST + run.reply.size + state_bytes(run.pair.leader) // 8
     run.now_ms += 1

@@ -1,0 +1,74 @@
+"""The memory of expired keys serves the next write, however many of them wait for their removal."""
+
+from __future__ import annotations
+
+import pytest
+
+from tenure._redis.codec import ReplyError, encode
+from tenure._store import transaction
+from tenure._store.usage import evicted_keys_of
+
+from .test_eviction import FIT, LIMIT, PAGE, Cache
+
+SMALL = 14_000  # so many small keys fill most of the limit
+TTL_MS = 3_600_000
+
+
+def with_expired(kind, policy="noeviction", limit=LIMIT, count=SMALL):
+    cache = Cache(policy, limit=limit)
+    for first in range(0, count, 1000):
+        names = [b"old%d" % n for n in range(first, first + 1000)]
+        if kind == "fields":
+            cache.call("HSET", "hash", "stays", "")
+            pairs = [word for name in names[:600] for word in (name, b"v")]
+            assert cache.call("HSETEX", "hash", "PX", TTL_MS, "FIELDS", 600, *pairs) == 1
+        else:
+            request = transaction.encode(kind, 0, {}, [], dict.fromkeys(names, (b"v", TTL_MS)))
+            assert transaction.decode(cache.host.propose(request, cache.now_ms))[0] == transaction.DONE
+    assert cache.used > limit / 2
+    cache.now_ms += TTL_MS
+    return cache
+
+
+@pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru", "volatile-random"])
+@pytest.mark.parametrize("kind", [0, 3, "fields"], ids=["same database", "another database", "fields"])
+def test_no_write_is_refused_and_no_live_key_evicted(kind, policy):
+    cache, pages = with_expired(kind, policy), FIT * 9 // 10
+    assert cache.fill("page", pages, "EX", 3600) == 0
+    assert (cache.left("page"), evicted_keys_of(cache.machine)) == (pages, 0)
+
+
+def test_the_limit_holds_once_they_are_gone():
+    cache = with_expired(0)
+    assert cache.fill("page", 2 * FIT) > FIT * 9 // 10
+    assert cache.left("old") == 0
+
+
+def test_a_trickle_of_expiries_does_not_lift_the_limit():
+    cache = Cache()
+    for n in range(200):
+        cache.call("SET", f"brief{n}", "", "PX", TTL_MS + 10 * n)
+    cache.fill("page", 2 * FIT)
+    cache.now_ms += TTL_MS - 20 * FIT
+    assert cache.fill("more", 200) > 180
+
+
+def test_one_large_expired_value_serves_the_very_next_write():
+    cache = Cache()
+    cache.call("SET", "large", b"v" * 2 * LIMIT, "PX", 5)
+    assert isinstance(cache.call("SET", "key", PAGE), ReplyError)
+    assert cache.fill("page", 1) == 0
+
+
+def test_a_transaction_that_reaches_the_limit_on_its_way_is_accepted():
+    cache = with_expired(0)
+    request = transaction.encode(0, 0, {}, [], {b"page%d" % n: (PAGE, 0) for n in range(FIT // 2)})
+    assert transaction.decode(cache.host.propose(request, cache.now_ms))[0] == transaction.DONE
+
+
+def test_one_request_removes_a_bounded_number():
+    cache = with_expired(0, limit=8 * LIMIT, count=8 * SMALL)
+    cache.start_with("noeviction", limit=LIMIT)
+    assert cache.host.propose(encode([b"SET", b"key", b"v"]), cache.now_ms) == b"+OK\r\n"
+    cache.now_ms -= TTL_MS
+    assert 8 * SMALL - 2000 <= cache.machine.count() < 8 * SMALL
