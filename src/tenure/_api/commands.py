@@ -27,6 +27,7 @@ Milliseconds: TypeAlias = "int | timedelta"
 Pairs: TypeAlias = "Mapping[bytes, bytes] | Mapping[str, bytes] | Mapping[Key, bytes]"
 
 INT64_MAX = (1 << 63) - 1
+LONGEST_MS = 1 << 52  # of the TTL of a lock, or of a key in a transaction
 NO_TTL = 0  # in place of milliseconds
 REQUIRED: Any = object()  # the default of `pop` when the caller gives none
 
@@ -278,6 +279,13 @@ def duration_ms(field: str, given: Duration) -> int:
     if not 0 < given * 1000 < INT64_MAX // 2:
         raise InvalidArgument(f"{field}: expected more than 0 seconds and less than 2**62 ms, not {given}", field=field)
     return math.ceil(given * 1000)
+
+
+def bounded_ms(field: str, given_ms: int) -> int:
+    """Return a TTL for a lock or a transaction. The leader would refuse a longer one without naming the cause."""
+    if given_ms > LONGEST_MS:
+        raise InvalidArgument(f"{field}: expected at most 2**52 ms, not {given_ms / 1000:g} seconds", field=field)
+    return given_ms
 
 
 def ttl_ms(ex: Duration | None, px: Milliseconds | None) -> int:

@@ -21,7 +21,7 @@ from weakref import WeakValueDictionary
 from tenure._api import reads, spans
 from tenure._api.checked_state import CheckedState
 from tenure._api.codec import transaction
-from tenure._api.commands import REQUIRED, deadline_of, key_bytes, left_of, or_default, ttl_ms, value_bytes
+from tenure._api.commands import REQUIRED, bounded_ms, deadline_of, key_bytes, left_of, or_default, ttl_ms, value_bytes
 from tenure._api.groups import groups_of, tag_of
 from tenure._api.json_values import JsonTransaction
 from tenure._api.settings import own_writes
@@ -89,7 +89,7 @@ class Transaction(Snapshot):
             InvalidArgument: the value is not bytes, or the TTL is not valid.
             Closed: the transaction is not open.
         """
-        expires_in_ms = 0 if ex is None and px is None else ttl_ms(ex, px)
+        expires_in_ms = 0 if ex is None and px is None else bounded_ms("px" if ex is None else "ex", ttl_ms(ex, px))
         name = key_bytes(key)
         self._writable(name).put(name, value_bytes(value), expires_in_ms)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import math
+import heapq
 from bisect import bisect_left
 from collections import deque
 from functools import cached_property
@@ -52,7 +52,7 @@ class State:
         self._changes = 0  # of the current write
         self._written_ms = 0  # the time of the last write that changed something
         self._journal_bytes = 0
-        self._due_ms: float = math.inf  # no key expires earlier
+        self._expiries: list[tuple[int, int, bytes]] = []  # a heap of expiry, database and key; some are outdated
 
     def begin(self, now_ms: int) -> None:
         """Begin an atomic write."""
@@ -65,8 +65,11 @@ class State:
     def put(self, database: int, key: bytes, value: bytes, expiry_ms: int, *, replaces: bool = True) -> None:
         """Store a value. An append or a new TTL `replaces` nothing, so watchers may get only a later change."""
         self._record(database, key, value, replaces=replaces)
-        self._due_ms = min(self._due_ms, expiry_ms or math.inf)
         self.databases[database][key] = Item(value, expiry_ms, self.version)
+        if expiry_ms != NEVER:
+            heapq.heappush(self._expiries, (expiry_ms, database, key))
+            if len(self._expiries) > 2 * sum(map(len, self.databases)):  # each renewal leaves an outdated entry
+                self._expiries = sorted({one for one in self._expiries if self._is_current(*one)})
 
     def set_expiry(self, database: int, key: bytes, expiry_ms: int) -> None:
         """Change when an existing key expires."""
@@ -88,19 +91,15 @@ class State:
 
     def drop_expired(self) -> list[tuple[int, bytes, Item]]:
         """Delete the keys that have expired, and return them with their databases."""
-        if self.now_ms < self._due_ms:
-            return []
-        expiring = [
-            (database, item.expiry_ms, key, item)
-            for database, items in enumerate(self.databases)
-            for key, item in items.items()
-            if item.expiry_ms != NEVER
-        ]
-        expired = sorted(one for one in expiring if one[1] <= self.now_ms)
-        for database, _, key, _ in expired:
-            self.drop(database, key)
-        self._due_ms = min((one[1] for one in expiring if one[1] > self.now_ms), default=math.inf)
-        return [(database, key, item) for database, _, key, item in expired]
+        expired = set()
+        while self._expiries and self._expiries[0][0] <= self.now_ms:
+            expiry_ms, database, key = heapq.heappop(self._expiries)
+            if self._is_current(expiry_ms, database, key):
+                expired.add((database, expiry_ms, key))
+        return [(database, key, item) for database, _, key in sorted(expired) if (item := self.drop(database, key))]
+
+    def _is_current(self, expiry_ms: int, database: int, key: bytes) -> bool:
+        return (item := self.databases[database].get(key)) is not None and item.expiry_ms == expiry_ms
 
     def _count_change(self) -> None:
         if self._changes == 0:

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Self
 
 from tenure._api.codec import locks
-from tenure._api.commands import duration_ms
+from tenure._api.commands import bounded_ms, duration_ms
 from tenure._api.locks import Lock
 from tenure._api.locks.blocks import Block, Entry
 from tenure._api.locks.claims import Claim, Terms
@@ -117,7 +117,8 @@ class CacheLock:
         if isinstance(held := self._held(), Claim):
             asked = now_s()
             ttl_s = additional_time + (0 if replace_ttl else max(0.0, held.expires_at - asked))
-            self._send(locks.encode(locks.KEEP, self._name, held.holder, duration_ms("additional_time", ttl_s)))
+            ttl_ms = bounded_ms("additional_time", duration_ms("additional_time", ttl_s))
+            self._send(locks.encode(locks.KEEP, self._name, held.holder, ttl_ms))
             held.expires_at = asked + ttl_s
         return True
 

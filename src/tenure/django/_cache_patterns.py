@@ -7,6 +7,8 @@ import re
 __all__ = ["compile_pattern", "escape"]
 
 PART = re.compile(rb"\\(.)|(\*+)|(\?)|\[(\^?)((?:\\.|[^\]\\])+)\]|(.)", re.DOTALL)
+UP_TO_LAST_BRACKET = re.compile(rb"(?:(?:\\.|[^\]\\])*+\])*+", re.DOTALL)
+OPENING_BRACKET = re.compile(rb"(\\.)|\[", re.DOTALL)
 MEMBER = re.compile(rb"(.)-([^\\])|\\?(.)", re.DOTALL)
 
 
@@ -15,19 +17,26 @@ def escape(text: str) -> str:
     return re.sub(r"[*?\[\\]", r"\\\g<0>", text)
 
 
+def escape_unclosed(pattern: bytes) -> bytes:
+    """Escape each "[" that no "]" follows. Otherwise `PART` would search the whole rest for each of them."""
+    end = closed.end() if (closed := UP_TO_LAST_BRACKET.match(pattern)) else 0
+    return pattern[:end] + OPENING_BRACKET.sub(lambda found: found[1] or b"\\[", pattern[end:])
+
+
 def compile_pattern(pattern: bytes) -> tuple[bytes, re.Pattern[bytes]]:
     """Return the prefix of all keys that match, and an expression for `fullmatch`."""
-    prefix, is_literal, runs = b"", True, [b""]
-    for escaped, stars, any_byte, negation, members, plain in PART.findall(pattern):
+    prefix, is_literal, runs = bytearray(), True, [bytearray()]
+    for escaped, stars, any_byte, negation, members, plain in PART.findall(escape_unclosed(pattern)):
         is_literal = is_literal and bool(escaped or plain)
         if is_literal:
             prefix += escaped or plain
         if stars:
-            runs.append(b"")
+            runs.append(bytearray())
         elif members:
             bounds = (sorted((low or one, high or one)) for low, high, one in MEMBER.findall(members))
             runs[-1] += b"[%b%b]" % (negation, b"".join(b"-".join(map(re.escape, pair)) for pair in bounds))
         else:
             runs[-1] += b"." if any_byte else re.escape(escaped or plain)
     middle = b"".join(b"(?>.*?%b)" % run for run in runs[1:-1])  # atomic, so that many stars cannot take for ever
-    return prefix, re.compile(runs[0] + middle + (b".*" + runs[-1] if len(runs) > 1 else b""), re.DOTALL)
+    end = b".*" + runs[-1] if len(runs) > 1 else b""
+    return bytes(prefix), re.compile(bytes(runs[0] + middle + end), re.DOTALL)

@@ -411,9 +411,8 @@ class TenureCache(BaseCache):
         if seconds == 0:
             is_done = self._report(lambda: self._delete(*pairs))
         else:
-            is_done = self._report(
-                lambda: self._change(pairs, self._grow, self._data.set_many, pairs, (seconds or 0) * 1000)
-            )
+            ttl_ms = min((seconds or 0) * 1000, commands.LONGEST_MS)  # `set` accepts more
+            is_done = self._report(lambda: self._change(pairs, self._grow, self._data.set_many, pairs, ttl_ms))
         return list(data) if is_done is False else []
 
     def touch(self, key: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:

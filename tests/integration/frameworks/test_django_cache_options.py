@@ -242,12 +242,22 @@ def test_ttl_and_delete_pattern(store):
         (rb"a[^b*]", [b"a\n"]),
         (rb"?", [b"a", b"["]),
         (rb"[", [b"["]),
+        (rb"[a][b", []),
+        (rb"[\]", []),
     ],
 )
 def test_patterns(pattern, matches):
     prefix, expression = compile_pattern(pattern)
     keys = [b"a", b"a*", b"ab", b"abab", b"a\n", b"["]
     assert [key for key in keys if key.startswith(prefix) and expression.fullmatch(key)] == matches
+
+
+@pytest.mark.parametrize("piece", [b"[", b"[\\]", b"a"])
+def test_a_long_pattern_is_read_in_one_pass(piece):
+    """With a pass for each piece, this would take many minutes."""
+    prefix, expression = compile_pattern(piece * 200_000)
+    assert prefix == piece.replace(b"\\", b"") * 200_000
+    assert expression.fullmatch(prefix)
 
 
 @pytest.mark.parametrize("timeout", [None, 600])

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Literal, TypeAlias
 from tenure._api import problems
 from tenure._api.activity import activity_of, count
 from tenure._api.codec import locks
-from tenure._api.commands import duration_ms
+from tenure._api.commands import bounded_ms, duration_ms
 from tenure._api.holders import own_note
 from tenure._api.repetitions import as_repetition
 from tenure._process.clock import now_s
@@ -101,7 +101,7 @@ class Terms:
             raise InvalidArgument(f"name: a {kind}'s name has at most {limit} bytes", field="name")
         self.backend = backend
         self.name = name
-        self.ttl_ms = duration_ms("ttl", ttl)
+        self.ttl_ms = bounded_ms("ttl", duration_ms("ttl", ttl))
         self.certain_s = self.ttl_ms / 1000 * CERTAIN
         self.pause_s = self.certain_s / RENEWALS
         self.releases_on_death = release_on_death

@@ -23,6 +23,7 @@ from tenure._api.codec import SettingsCell, read_from
 from tenure._api.settings import own_writes
 from tenure._api.settings.catalog import keep_listed
 from tenure._api.settings.copies import own_copy
+from tenure._api.settings.expiries import Expiries
 from tenure._api.settings.fields import fields_of
 from tenure._api.settings.models import Builder, Unfit
 from tenure._api.settings.proxy import proxy_of
@@ -302,10 +303,14 @@ class LiveSettings(SettingsCell):
         follower.subscription = subscription = Subscription(self._backend, self.prefix, (version, WHOLE))
         try:
             subscription.catch_up()
+            expiries, changed = Expiries(self._backend), self._keys_of(self._state.stored)
             while subscription.error is None:
+                if await expiries.review(self._keys_of(self._state.stored), changed):
+                    await self._load()
                 if not subscription.has_news():
-                    await wait_for_news(subscription)
+                    await wait_for_news(subscription, min(ATTEMPT_S, expiries.left_s()))
                 changes = [subscription.queue.popleft() for _ in range(len(subscription.queue))]
+                changed = {change.key for change in changes}
                 needed = max((change.version for change in changes if self.follows(change.key)), default=0)
                 if needed > self._state.stored.version:
                     own = self._own_copy()
@@ -350,7 +355,7 @@ class LiveSettings(SettingsCell):
         """
         with contextlib.suppress(TenureError):
             if (view := self._backend.view()) is not None and view.is_evictable():
-                view.get_many([self.prefix + name.encode() for name in stored.values])
+                view.get_many(list(self._keys_of(stored)))
                 return True
         return False
 
@@ -361,6 +366,9 @@ class LiveSettings(SettingsCell):
 
     def _stored(self, pairs: Mapping[bytes, bytes], version: int) -> Stored:
         return Stored({self._field_of(key): value for key, value in pairs.items() if self.follows(key)}, version)
+
+    def _keys_of(self, stored: Stored) -> set[bytes]:
+        return {self.prefix + name.encode() for name in stored.values}
 
     def _field_of(self, key: bytes) -> str:
         return key[len(self.prefix) :].decode(errors="replace")
@@ -481,11 +489,11 @@ class LiveSettings(SettingsCell):
         return message
 
 
-async def wait_for_news(subscription: Subscription) -> None:
-    """Wait until a watched key has changed or the watch has ended, for at most `ATTEMPT_S` seconds.
+async def wait_for_news(subscription: Subscription, limit_s: float) -> None:
+    """Wait until a watched key has changed or the watch has ended, for at most `limit_s` seconds.
 
     This uses one timer, because the timeout of `wait_for_async` would wake the thread twice a second.
     """
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(ATTEMPT_S):
+        async with asyncio.timeout(limit_s):
             await subscription.notifier.wait_for_async(subscription.has_news)

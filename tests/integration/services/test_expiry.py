@@ -1,0 +1,90 @@
+"""What services see of expiries: behind a backlog, at `memory://`, and with absurd TTLs."""
+
+from dataclasses import dataclass
+
+import pytest
+import redis
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
+
+import tenure
+from tenure._api.settings import live
+from tenure._memory.state import State
+from tenure.errors import InvalidArgument
+
+
+@dataclass(frozen=True)
+class Site:
+    maintenance: bool = False
+
+
+@pytest.mark.parametrize("is_set_first", [True, False])
+def test_settings_drop_an_expired_flag_whose_removal_is_not_reported(store, monkeypatch, is_set_first):
+    """A real backlog would make the test depend on the machine's speed, so the report is dropped instead."""
+
+    class WithoutRemovals(live.Subscription):
+        def has_news(self):
+            while self.queue and self.queue[0].value is None:
+                self.queue.popleft()
+            return super().has_news()
+
+    monkeypatch.setattr(live, "Subscription", WithoutRemovals)
+    if is_set_first:
+        store.set("site/maintenance", b"true", ex=3600)
+    site = store.settings("site/", Site)
+    if not is_set_first:
+        store.set("site/maintenance", b"true", ex=3600)
+    wait_until(lambda: site.maintenance)
+    store.expire("site/maintenance", ex=0.3)
+    wait_until(lambda: not site.maintenance)
+
+
+def test_a_watch_of_redis_notices_a_swap_of_keys_that_were_written_together(tmp_path):
+    with tenure.open(tmp_path, redis="127.0.0.1:0", config=STABLE) as store:
+        url = f"redis://{store.engine.redis_address}"
+        with redis.from_url(url, socket_timeout=HANG_S) as client, client.pipeline() as watcher:
+            client.eval("redis.call('SET', 'k', 0) redis.call('SELECT', 1) redis.call('SET', 'k', 1)", 0)
+            watcher.watch("k")
+            client.swapdb(0, 1)
+            watcher.multi()
+            with pytest.raises(redis.WatchError):
+                watcher.set("k", 2).execute()
+
+
+def test_in_memory_an_expiry_looks_only_at_the_keys_that_are_due():
+    class Unlisted(dict):
+        def __iter__(self):
+            pytest.fail("all keys were scanned")
+
+        items = values = keys = __iter__
+
+    state = State()
+    state.databases[0] = Unlisted()
+    for n in range(1, 101):
+        state.put(0, b"%d" % n, b"", n)
+    for later_ms in range(1000, 3000):
+        state.set_expiry(0, b"2", later_ms)
+    state.drop(0, b"3")
+    state.begin(4)
+    assert [key for _, key, _ in state.drop_expired()] == [b"1", b"4"]
+    assert len(state._expiries) <= 200
+
+
+def set_in_a_transaction(store, ttl):
+    with store.transaction() as transaction:
+        transaction.set("key", b"", ex=ttl)
+
+
+@pytest.mark.parametrize(
+    ("name", "call"),
+    [
+        ("ex", set_in_a_transaction),
+        ("ttl", lambda store, ttl: store.lock("job", ttl=ttl)),
+        ("ttl", lambda store, ttl: store.semaphore("jobs", 2, ttl=ttl)),
+        ("ttl", lambda store, ttl: store.every(3600, name="job", ttl=ttl)(print)),
+    ],
+    ids=["transaction", "lock", "semaphore", "schedule"],
+)
+def test_an_absurd_ttl_is_refused_by_name(tmp_path, name, call):
+    with tenure.open(tmp_path, config=STABLE) as store, pytest.raises(InvalidArgument, match=f"^{name}: .*5e.12 sec"):
+        call(store, 5e12)
