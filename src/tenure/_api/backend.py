@@ -12,6 +12,7 @@ backend's default. Any thread may call anything.
 from __future__ import annotations
 
 import asyncio
+import logging
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
@@ -36,6 +37,8 @@ __all__ = [
     "Traits",
     "backend_of",
 ]
+
+logger = logging.getLogger("tenure.locks")
 
 ANY_OUTCOME = "it may take effect now, later or never"  # ends the message of an `OutcomeUnknown`
 DIAGNOSIS_S = 0.1  # the longest that an error waits for its diagnosis
@@ -82,6 +85,7 @@ class Backend(ABC):
     traits = Traits()
     lease_source: tuple[Any, Any] = (None, None)
     prefix_leases: CopyCell | None = None
+    _has_warned_of_death = False
 
     @property
     def monitor(self) -> Monitor[Any]:
@@ -138,10 +142,15 @@ class Backend(ABC):
     def release_on_death(self, request: bytes, *, is_wanted: bool) -> None:
         """Register a lock's release `request`, to be sent if this process dies. Unregister it unless `is_wanted`.
 
-        This never waits. It does nothing unless another process can detect the death, as with `shared=True`, where one
+        This never waits. It only warns unless another process can detect the death, as with `shared=True`, where one
         process serves the store to the others.
         """
-        return
+        self._warn_of_death("only the holder of a directory that is opened with shared=True learns of a death")
+
+    def _warn_of_death(self, obstacle: str) -> None:
+        if not self._has_warned_of_death:
+            self._has_warned_of_death = True
+            logger.warning("release_on_death has no effect, so a dead process's lock stays for its ttl: %s", obstacle)
 
     @abstractmethod
     def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:

@@ -88,7 +88,7 @@ MOVED: dict[str, str | tuple[str, ...]] = RECORDED | {
     "tenure.coordinator.sharing.descriptors": "tenure._shared.descriptors",
     "tenure.coordinator.sharing.directory": "tenure._shared.directory",
     "tenure.coordinator.sharing.holder": "tenure._shared.holder",
-    "tenure.coordinator.sharing.keeping": "tenure._shared.keeper",
+    "tenure.coordinator.sharing.keeping": ("tenure._shared.keeper", "tenure._shared.keeper_start"),
     "tenure.coordinator.sharing.link": "tenure._shared.link",
     "tenure.coordinator.sharing.mapped_backend": "tenure._shared.mapped_backend",
     "tenure.coordinator.sharing.messages": "tenure._shared.messages",

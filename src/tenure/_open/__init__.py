@@ -133,7 +133,7 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
     path, arguments = member_of(location, arguments)
     try:
         if not shared:
-            return open_member(path, arguments)
+            return open_unshared(path, arguments)
         from tenure._shared.store import SharedStore
 
         return SharedStore(path, arguments, keeper=keeper)
@@ -191,6 +191,17 @@ def refuse_member_arguments(given: MemberArguments, *, but: tuple[str, ...]) -> 
                 "describes a member, but a store at a URL has none in this process: "
                 "move it to a settings file or a variable, so that the program runs with every kind of value",
             )
+
+
+def open_unshared(directory: str | os.PathLike[str], given: MemberArguments) -> Store:
+    """A keeper begins to end only after its server has gone, so whoever has waited for that server still finds it."""
+    try:
+        return open_member(directory, given)
+    except DirectoryLocked:
+        from tenure._shared.ending_keeper import await_ending_keeper
+
+        await_ending_keeper(directory)
+    return open_member(directory, given)
 
 
 def open_member(

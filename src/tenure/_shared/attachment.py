@@ -19,6 +19,7 @@ from tenure._shared import deaths
 from tenure._shared.channels import NOT_SENT, AsyncChannel, Channel, CommonChannel
 from tenure._shared.descriptors import hang_up, private, private_pair
 from tenure._shared.messages import receive, send_descriptors
+from tenure._shared.release_sender import ReleaseSender
 from tenure._store.attached import Incompatible, Reader
 from tenure._store.copy_reads import CopyCell
 from tenure._version import __version__
@@ -61,7 +62,7 @@ class Attachment:
         self.mapped = self._reader is not None
         self._cells: WeakSet[ReaderCell | CopyCell] = WeakSet()
         self.connection = connection
-        self.releases = deaths.ReleaseSender(connection) if handshake.get(deaths.FEATURE) else None
+        self.releases = ReleaseSender(connection) if handshake.get(deaths.FEATURE) else None
         self._channel_listener = private(lambda: socket.socket(fileno=os.dup(descriptors[0].fileno())))
         self._channel_listener.setblocking(False)
         self._lock = new_mutex()

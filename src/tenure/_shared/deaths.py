@@ -10,29 +10,41 @@ from __future__ import annotations
 import contextlib
 import os
 import select
-import socket
 import threading
 from typing import TYPE_CHECKING
 
 from tenure._shared.descriptors import Descriptor, private
-from tenure._shared.messages import send
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    import socket
+    from collections.abc import Callable, Sequence
 
-__all__ = ["FEATURE", "DeathWatch", "ReleaseSender", "has_ended", "pidfd_of", "pidfd_of_parent"]
+__all__ = ["FEATURE", "DeathWatch", "has_ended", "pidfd_of", "pidfd_of_parent"]
 
 FEATURE = "releases_on_death"  # in the handshake; an older holder would take these messages for arguments (H58)
 EXIT_S = 1.0  # a dying process closes its connections shortly before its pidfd shows its end
+SYS_PIDFD_OPEN = 434
 
 
 def pidfd_of(pid: int) -> Descriptor | None:
-    """Return a pidfd; None if the process has gone, or the kernel, a sandbox or this Python has none."""
+    """Return a pidfd; None if the process has gone, or the kernel or a sandbox has none."""
     try:
-        return private(lambda: Descriptor(os.pidfd_open(pid)))
-    except (OSError, AttributeError):
+        return private(lambda: Descriptor(open_pidfd(pid)))
+    except (OSError, ImportError):
         return None
+
+
+def open_pidfd(pid: int) -> int:
+    """A Python that was built with old kernel headers, as conda's is, lacks `os.pidfd_open` on every kernel."""
+    if hasattr(os, "pidfd_open"):
+        return os.pidfd_open(pid)
+    import ctypes
+
+    number: int = ctypes.CDLL(None, use_errno=True).syscall(*map(ctypes.c_long, (SYS_PIDFD_OPEN, pid, 0)))
+    if number < 0:
+        raise OSError(ctypes.get_errno(), "pidfd_open has failed")
+    return number
 
 
 def pidfd_of_parent() -> Descriptor | None:
@@ -47,23 +59,6 @@ def has_ended(pidfd: Descriptor, wait_s: float | None = 0) -> bool:
     events = select.poll()
     events.register(pidfd.fileno(), select.POLLIN)
     return any(event & select.POLLIN for _, event in events.poll(None if wait_s is None else wait_s * 1000))
-
-
-class ReleaseSender:
-    """The attached process's side, for one holder. Any thread; it takes no lock and never waits."""
-
-    def __init__(self, connection: socket.socket) -> None:
-        self._connection = connection
-        self._has_sent_pidfd = False
-
-    def send(self, requests: Iterable[bytes], *, is_wanted: bool) -> None:
-        """Leave requests with the holder, or withdraw them."""
-        with contextlib.suppress(OSError):  # the holder has ended, or has been stopped for long
-            for request in requests:
-                pidfd = None if self._has_sent_pidfd else pidfd_of(os.getpid())
-                numbers = [] if pidfd is None else [pidfd.fileno()]
-                send(self._connection, (request, is_wanted), numbers, flags=socket.MSG_DONTWAIT)
-                self._has_sent_pidfd |= pidfd is not None
 
 
 class DeathWatch:

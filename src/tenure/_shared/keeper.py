@@ -1,9 +1,7 @@
 """The keeper: a process that only holds a member, so that the end of a worker pauses no other process.
 
 It ends with the last attached process. A keeper that knows its starter's server waits for further workers instead, as
-long as that server runs (rule 19). The process that starts the keeper has
-the claim on the directory. It sends the claim and the member's arguments to the keeper's standard input, a socket, and
-then attaches over that socket. So no password appears in a command line, and a keeper never waits for a first client.
+long as that server runs (rule 19). `keeper_start.py` starts it.
 """
 
 from __future__ import annotations
@@ -16,17 +14,15 @@ import queue
 import signal
 import socket
 import stat
-import subprocess
 import sys
 import threading
 import time
-from pathlib import Path
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
-from tenure._process.forks import is_uwsgi_master
-from tenure._shared.deaths import has_ended, pidfd_of_parent
-from tenure._shared.descriptors import between_forks, fill_standard_streams, private_pair
+from tenure._shared.deaths import has_ended
+from tenure._shared.descriptors import fill_standard_streams
 from tenure._shared.directory import SharedDirectory, have_all_returned
+from tenure._shared.ending_keeper import IS_ENDING
 from tenure._shared.holder import Holder
 from tenure._shared.messages import receive, send
 from tenure._shared.succession import Plan, this_build, this_service
@@ -35,77 +31,14 @@ if TYPE_CHECKING:
     from tenure._shared.descriptors import Descriptor
     from tenure._shared.succession import Build, Guest
 
-__all__ = ["main", "start_keeper"]
+__all__ = ["SIGNALS", "main"]
 
-SIGNALS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT}
+# A service manager sends these to all processes of a service. The keeper heeds only SIGTERM.
+SIGNALS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2}
 MAX_RECORDS = 1000  # of the log that wait for an attached process to read them
 MAX_RECORD_CHARACTERS = 6000  # so that a record leaves in one piece
 LAST_REQUESTS_S = 5.0  # after SIGTERM; a process that is still attached then has probably not got the signal
 NEXT_WORKER_S = 30.0  # for which it waits after the last process has left
-
-
-def start_keeper(directory: SharedDirectory, claim: Descriptor, plan: Plan, *, outlives: bool) -> socket.socket:
-    """Start a keeper and return a connection to it, which ends if it cannot open the member.
-
-    If it `outlives` its processes, this process's parent counts as their server.
-
-    Raises:
-        OSError: no keeper can be started.
-    """
-    python = interpreter()
-    ours, private_end = private_pair()
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)  # inherited, so that no signal kills it while it starts
-    try:
-        process = between_forks(spawn, python, directory.path, private_end)
-        if not is_uwsgi_master():  # which reaps its children itself
-            with contextlib.suppress(RuntimeError):  # this interpreter is exiting, so another process reaps it
-                threading.Thread(target=process.wait, name="tenure-keeper", daemon=True).start()
-        server = pidfd_of_parent() if outlives else None
-        send(ours, plan.plain(), [one.fileno() for one in (claim, server) if one is not None])
-    except BaseException:
-        ours.close()
-        private_end.close()
-        raise
-    finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-    return ours
-
-
-def spawn(python: str, path: Path, private_end: socket.socket) -> subprocess.Popen[bytes]:
-    """Start the keeper's process with this socket as its input, and close the socket.
-
-    No fork may come between: `Popen` waits until all copies of a pipe are closed, and a worker would keep its copy.
-    """
-    with private_end:  # gevent starts processes by a fork, which would close it
-        theirs = private_end.dup()
-    with theirs:
-        return subprocess.Popen(
-            [python, "-P", "-m", "tenure.keeper", path],
-            stdin=theirs.fileno(),
-            stdout=subprocess.DEVNULL,  # the reader of an inherited pipe would wait for the keeper's end
-            stderr=subprocess.DEVNULL,
-            cwd="/",
-            env=os.environ | {"PYTHONPATH": search_path(), "PYTHONWARNINGS": "ignore"},
-            start_new_session=True,
-        )
-
-
-def interpreter() -> str:
-    """Return the program that runs the keeper. Raises `OSError` if there is none."""
-    if not getattr(sys, "frozen", False):
-        if Path(sys.executable or "").name.startswith("python"):
-            return sys.executable
-        if "uwsgi" in sys.modules:  # it embeds an installed Python, and gives its own path as the executable
-            name = f"python{sys.version_info.major}.{sys.version_info.minor}{sys.abiflags}"
-            for prefix in (sys.exec_prefix, sys.base_exec_prefix):
-                if os.access(found := Path(prefix, "bin", name), os.X_OK):
-                    return str(found)
-    raise OSError(f"{sys.executable!r} is not a Python interpreter")
-
-
-def search_path() -> str:
-    """Where this process finds modules, so that the keeper runs the same tenure."""
-    return os.pathsep.join(map(os.path.abspath, sys.path))
 
 
 class Records(logging.Handler):
@@ -120,6 +53,16 @@ class Records(logging.Handler):
             self.waiting.put_nowait((record.name, record.levelno, self.format(record)[:MAX_RECORD_CHARACTERS]))
 
 
+def collect_records() -> Records:
+    """Replace what a start-up hook has configured. The workers have run that hook too, and do the logging."""
+    records = Records()
+    logging.basicConfig(level=logging.INFO, format="%(message)s", handlers=[records], force=True)
+    for name, one in logging.root.manager.loggerDict.items():
+        if name.partition(".")[0] == "tenure" and isinstance(one, logging.Logger):
+            one.handlers, one.propagate, one.disabled = [], True, False
+    return records
+
+
 class Keeper(Holder):
     """A holder that ends when no process needs it, or when another keeper would serve them better."""
 
@@ -131,8 +74,17 @@ class Keeper(Holder):
         self._awaits_starter = True
         self._service = this_service()
         self._terminated_at: float | None = None
+        self._witnesses: set[socket.socket] | None = None  # the processes that were attached when the member failed
         super().__init__(directory, claim, Plan.from_plain(plan))
         self.serve(starter)
+
+    def _introduction(self) -> dict[str, Any]:
+        return super()._introduction() | {"is_keeper": True}
+
+    def _answer(self, name: str, arguments: tuple[Any, ...], named: dict[str, Any]) -> object:
+        if name == IS_ENDING:  # the asker has seen that no process is attached
+            return self.closing or not self._may_stay()
+        return super()._answer(name, arguments, named)
 
     def _send_handshake(self, connection: socket.socket, guest: Guest) -> None:
         if self.closing:
@@ -162,7 +114,9 @@ class Keeper(Holder):
             super()._forget(connection)
 
     def _may_stay(self) -> bool:
-        return self._server is not None and self._terminated_at is None and not has_ended(self._server)
+        if self._server is None or self._terminated_at is not None or self.tenant.has_failed_for_good():
+            return False
+        return not has_ended(self._server)
 
     def _end(self) -> None:
         self.closing = True
@@ -183,9 +137,19 @@ class Keeper(Holder):
     def _is_of_another_service(self, guest: Guest) -> bool:
         return guest.service not in (None, self._service)
 
+    def _has_outlived_a_witness(self) -> bool:
+        """A failed member in a worker would end with that worker, so that a reload opens it again. So does this one."""
+        if not self.tenant.has_failed_for_good():
+            return False
+        if self._witnesses is None:
+            self._witnesses = set(self._guests)
+        return not self._witnesses or not self._witnesses <= self._guests.keys()
+
     def _reason_to_leave(self) -> str | None:
         if self._awaits_starter:
             return None
+        if self._has_outlived_a_witness():
+            return "it has failed, and a process that saw this has gone"
         candidates = self._candidates()
         if self._terminated_at is not None and (
             any(map(self._is_of_another_service, candidates))
@@ -250,8 +214,7 @@ def main() -> NoReturn:
         starter.setblocking(True)
         os.close(0)
         fill_standard_streams()
-        records = Records()
-        logging.basicConfig(level=logging.INFO, format="%(message)s", handlers=[records])
+        records = collect_records()
         Keeper(starter, SharedDirectory(sys.argv[1])).run(records)
     finally:  # after an error the starter opens the member itself, and reports what is wrong
         os._exit(0)

@@ -34,7 +34,7 @@ from tenure._shared.descriptors import hang_up
 from tenure._shared.directory import NO_GENERATION
 from tenure._shared.handshake import TurnedAway, is_keeper, pid_of, shake_hands
 from tenure._shared.holder import Holder
-from tenure._shared.keeper import start_keeper
+from tenure._shared.keeper_start import start_keeper
 from tenure._shared.messages import send
 from tenure._shared.succession import Guest, Plan, merged, this_build, this_service
 from tenure.engine._arguments import differences
@@ -148,6 +148,16 @@ class Link:
         if (attachment := self.attachment) is not None and attachment.releases is not None:
             attachment.releases.send([request], is_wanted=is_wanted)
 
+    def obstacle_to_release(self) -> str | None:
+        """Return why the holder would not release this process's locks after its death, if that is known."""
+        if (attachment := self.attachment) is None:
+            return None
+        if self._holder is not None:
+            return "this process holds the member itself; pass keeper=True to tenure.open"
+        if attachment.releases is None:
+            return "the store is in PostgreSQL, or an older release holds its member"
+        return "the kernel or a sandbox refuses pidfd_open" if attachment.releases.lacks_pidfd else None
+
     def _distinct_requests(self) -> list[Request]:
         """Of equal arguments, the first store's. So a store that is opened for each request causes no message."""
         distinct: list[Request] = []
@@ -205,6 +215,8 @@ class Link:
         self.attachment = None
         attachment.end()
         self._farewell = attachment.farewell
+        if not self._farewell and attachment.handshake.get("is_keeper"):
+            self._farewell = {"reason": f"its keeper, process {attachment.handshake['pid']}, has ended unexpectedly"}
         self._claims_from = time.monotonic() + (YIELD_S if self._farewell.get("yields") else 0)
 
     def _note(self, last_error: Exception) -> None:

@@ -13,7 +13,7 @@ from tenure._shared import deaths
 from tenure.engine._arguments import MemberArguments
 from tenure.engine._opening import open_engine
 from tenure.engine._runtime.passing_failures import Reopening, passing_failure
-from tenure.engine.protocol import Status
+from tenure.engine.protocol import State, Status
 from tenure.errors import DirectoryLocked, InvalidArgument, TenureError
 
 if TYPE_CHECKING:
@@ -72,6 +72,9 @@ class Tenant(Protocol):
 
     def failure(self) -> str | None:
         """Return the cause, if it has failed and should be opened again now."""
+
+    def has_failed_for_good(self) -> bool:
+        """Whether it has failed, and `failure` will never ask to open it again."""
 
     def expect_end(self) -> None:
         """Its service is being stopped, or may be. It goes on serving, but no other machine should wait for it."""
@@ -178,6 +181,10 @@ class MemberTenant:
         """See `Tenant`."""
         cause = passing_failure(self.engine)
         return cause if cause is not None and self._reopening.is_due(self.engine, cause) else None
+
+    def has_failed_for_good(self) -> bool:
+        """See `Tenant`."""
+        return self.engine.state is State.FAILED and passing_failure(self.engine) is None
 
     def expect_end(self) -> None:
         """Hand leadership over, and give the grant back."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import shutil
+import signal
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -17,6 +18,7 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.postgresql.sites import (
     ENDLESS_S,
+    SHORT_S,
     await_lease,
     await_timeout,
     connections,
@@ -24,6 +26,7 @@ from tests.integration.postgresql.sites import (
     statements,
     timed,
 )
+from tests.integration.sharing.workers import keepers
 
 import tenure
 from tenure.errors import Closed, InvalidArgument, LockHeld, Timeout, TooLarge
@@ -297,16 +300,38 @@ def test_an_instance_that_refuses_from_memory_learns_that_a_limit_was_reset(site
     wait_until(lambda: one.limit("login", 3, per=3600))
 
 
-@pytest.mark.parametrize("shared", [False, True])
-def test_tls_with_a_verified_name(own_site, tmp_path, monkeypatch, shared):
-    authority = Authority(tmp_path)
-    issued, server = authority.issue(), own_site.server
+def serve_tls(server, folder):
+    issued = Authority(folder).issue()
     for source, name in ((issued.certificate, "server.crt"), (issued.key, "server.key")):
         shutil.copy(source, server.data / name)
         os.chown(server.data / name, server.data.stat().st_uid, -1)
         (server.data / name).chmod(0o600)
     server.set("ssl", "on")
     wait_until(lambda: server.sql("SHOW ssl") == [("on",)])
+
+
+def test_a_keeper_checks_the_certificate_against_a_relative_pgsslrootcert(own_site, tmp_path, monkeypatch):
+    """With `sslmode=require`, libpq checks the certificate only if it finds that file."""
+    serve_tls(own_site.server, tmp_path)
+    (other := tmp_path / "other").mkdir()
+    Authority(other)
+    monkeypatch.setenv("PGSSLROOTCERT", "authority.crt")
+    url = own_site.server.url.replace("sslmode=disable", "sslmode=require")
+    monkeypatch.chdir(tmp_path)
+    trusting = own_site.open(url, shared=True, keeper=True)
+    try:
+        assert trusting.increment("count", timeout=HANG_S) == 1
+        monkeypatch.chdir(other)
+        with pytest.raises(tenure.TenureError, match="certificate verify failed"):
+            own_site.open(url, shared=True, keeper=True).increment("count", timeout=SHORT_S)
+    finally:
+        for keeper in keepers(trusting._backend._link.directory.path):
+            os.kill(keeper, signal.SIGTERM)  # or it would wait for further workers
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_tls_with_a_verified_name(own_site, tmp_path, monkeypatch, shared):
+    serve_tls(server := own_site.server, tmp_path)
     monkeypatch.chdir(tmp_path)
     url = server.url.replace("sslmode=disable", "sslmode=verify-full&sslrootcert=authority.crt")
     store, large = own_site.open(url, shared=shared), os.urandom(5 << 20)

@@ -14,7 +14,7 @@ from tests.integration.sharing.workers import OPEN
 
 import tenure
 from tenure._api.codec import locks
-from tenure._shared import deaths
+from tenure._shared import deaths, release_sender
 from tenure.errors import InvalidArgument, LockHeld
 
 TERMS = "ttl=3600, release_on_death=True"
@@ -156,16 +156,53 @@ def test_the_last_process_of_a_keeper_gives_back_before_the_keeper_ends(holder, 
         await_release(store)
 
 
-def test_h58_a_holder_that_does_not_offer_it_gets_no_such_message(holder, directory, monkeypatch):
+def test_h58_a_holder_that_does_not_offer_it_gets_no_such_message(holder, directory, monkeypatch, caplog):
     monkeypatch.setattr(deaths, "FEATURE", "a feature that this holder lacks")
-    monkeypatch.setattr(deaths, "send", lambda *_, **__: pytest.fail("a message was sent"))
+    monkeypatch.setattr(release_sender, "send", lambda *_, **__: pytest.fail("a message was sent"))
     with tenure.open(directory, shared=True) as store, store.lock("job", release_on_death=True):
         assert is_held(store)
+    assert "release_on_death has no effect" in caplog.text
 
 
-def test_other_kinds_of_store_accept_the_option(directory):
-    with tenure.open(directory) as store:
+@pytest.mark.parametrize("shared", [False, True])
+def test_the_members_own_process_accepts_the_option_and_warns_once(directory, caplog, shared):
+    with tenure.open(directory, shared=shared) as store:
         with store.lock("job", release_on_death=True), store.elected("role", release_on_death=True):
             assert is_held(store)
         with pytest.raises(InvalidArgument, match="release_on_death"):
             store.lock("job", release_on_death="no")
+    assert caplog.text.count("release_on_death has no effect") == 1
+
+
+def test_it_works_in_a_python_without_pidfd_open(store, victim):
+    victim.do(f"del os.pidfd_open; {TAKE}")
+    victim.kill()
+    await_release(store)
+
+
+@pytest.mark.parametrize("is_refused", [False, True])
+def test_an_attached_process_warns_only_if_it_gets_no_pidfd(store, monkeypatch, caplog, is_refused):
+    if is_refused:
+        monkeypatch.delattr(os, "pidfd_open", raising=False)
+        monkeypatch.setattr(deaths, "SYS_PIDFD_OPEN", 1 << 20)
+    with store.lock("job", release_on_death=True):
+        assert ("refuses pidfd_open" in caplog.text) == ("release_on_death" in caplog.text) == is_refused
+
+
+def test_a_thousand_locks_are_given_back_after_a_takeover(holder, worker, victim):
+    victim.do(f"""
+async def take():
+    global held
+    held = [store.aio.lock(f'job{{n}}', {TERMS}) for n in range(1000)]
+    await asyncio.gather(*(one.acquire() for one in held))
+    entered.set()
+    await asyncio.sleep(3600)
+entered = threading.Event()
+threading.Thread(target=asyncio.run, args=[take()], daemon=True).start()
+entered.wait()""")
+    holder.kill()
+    wait_until(lambda: victim.do("store.increment('n'); store.holder_pid") != holder.pid)
+    wait_until(lambda: victim.do("not store._backend.link().attachment.releases._unsent"))
+    (other := worker()).do(OPEN)
+    victim.kill()
+    wait_until(lambda: other.do("not any(store.lock(f'job{n}').owner() for n in range(1000))"))

@@ -22,7 +22,15 @@ __all__ = ["SECRETS", "CopyArguments", "RendezvousDirectory"]
 
 SECRETS = {"password": "postgresql_password", "sslpassword": "key_password"}  # messages hide what has such a name
 FILES = ("passfile", "sslcert", "sslcrl", "sslcrldir", "sslkey", "sslrootcert")
+FILE_VARIABLES = {"PGSERVICEFILE", "PGSYSCONFDIR", *(f"PG{name.upper()}" for name in FILES)}
 NO_FUNCTION = "a function cannot be passed to the process that holds the copy: give a URL, or open without shared=True"
+
+
+def absolute(path: str) -> str:
+    """Return a value of libpq's that names the same file in any working directory."""
+    if path in {"", "system"} or path.startswith("/"):
+        return path
+    return os.path.abspath(path)  # noqa: PTH100 - a renewal replaces links
 
 
 class CopyArguments(NamedTuple):
@@ -37,9 +45,7 @@ class CopyArguments(NamedTuple):
         if address.parameters is None:
             raise refuse("shared", NO_FUNCTION)
         parameters = dict(address.parameters)
-        for name in FILES:
-            if parameters.get(name, "") not in {"", "system"}:
-                parameters[name] = os.path.abspath(parameters[name])  # noqa: PTH100 - a renewal replaces links
+        parameters |= {name: absolute(parameters[name]) for name in FILES if name in parameters}
         if address.password_file is None and "service" not in parameters and "PGSERVICE" not in os.environ:
             parameters.setdefault("password", os.environ.get("PGPASSWORD", ""))  # the holder's own may be older
         secrets = {ours: parameters.pop(theirs, "") for theirs, ours in SECRETS.items()}
@@ -61,7 +67,11 @@ class CopyArguments(NamedTuple):
     def digest(self) -> str:
         """Processes share a copy if this is equal. It shows in the keeper's command line, so it covers no password."""
         given = self.plain()
-        variables = sorted(one for one in os.environ.items() if one[0].startswith("PG") and one[0] != "PGPASSWORD")
+        variables = sorted(
+            (name, absolute(value) if name in FILE_VARIABLES else value)
+            for name, value in os.environ.items()
+            if name.startswith("PG") and name != "PGPASSWORD"
+        )
         text = ascii((sorted(given["postgresql"].items()), variables, given["name"], given["read_mostly"]))
         # A holder of release 01a181e4 would ignore these two.
         text += "".join(ascii(given[name]) for name in ("postgresql_password_file", "create") if name in given)

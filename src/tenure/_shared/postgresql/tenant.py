@@ -99,6 +99,10 @@ class CopyTenant:
     def failure(self) -> None:
         """An instance heals by itself."""
 
+    def has_failed_for_good(self) -> bool:
+        """See `failure`."""
+        return False
+
     def expect_end(self) -> None:
         """An instance leads nothing."""
 

@@ -1,0 +1,48 @@
+"""Waits for a keeper that is about to end, so that a process which does not share can open its directory."""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING
+
+from tenure._shared.directory import SharedDirectory
+from tenure._shared.messages import receive, send
+from tenure.errors import StorageError
+
+if TYPE_CHECKING:
+    import os
+
+__all__ = ["IS_ENDING", "await_ending_keeper"]
+
+IS_ENDING = "is_ending"  # a query that only a keeper answers
+POLL_S = 0.01
+ANSWER_S = 5.0  # the keeper may be stopped
+LIMIT_S = 60.0
+
+
+def await_ending_keeper(path: str | os.PathLike[str]) -> None:
+    """Return once the directory's holder has gone, or is known to stay."""
+    deadline = time.monotonic() + LIMIT_S
+    try:
+        directory = SharedDirectory(path)
+        while time.monotonic() < deadline and may_be_ending(directory):
+            time.sleep(POLL_S)
+    except (OSError, StorageError):  # it belongs to another user, or does not answer
+        return
+
+
+def may_be_ending(directory: SharedDirectory) -> bool:
+    if directory.has_attached():
+        return False
+    if (connection := directory.connect()) is None:  # a holder has the claim until it has closed the member
+        claim = directory.claim()
+        if claim is not None:
+            claim.close()
+        return claim is None
+    with connection:
+        connection.settimeout(ANSWER_S)
+        try:
+            send(connection, (IS_ENDING, (), {}))
+            return receive(connection)[0] is True
+        except ConnectionError:
+            return True

@@ -1,0 +1,102 @@
+"""The keeper behaves as a worker that holds the member would, and its troubles show in the workers' log."""
+
+from __future__ import annotations
+
+import os
+import signal
+
+import pytest
+from tests.harness.ports import free_addresses
+from tests.harness.waiting import wait_until
+from tests.integration.sharing.test_keeper_first import OPEN, SERVER
+from tests.integration.sharing.workers import keepers
+
+import tenure
+from tenure.errors import DirectoryLocked
+
+LOG = """
+import logging
+records = []
+logging.root.addHandler(handler := logging.Handler())
+handler.emit = lambda record: records.append(record.getMessage())"""
+FAILED = "MemberFailed"
+
+
+def fail_the_member(one, directory):
+    directory.rename(moved := directory.with_name("moved"))
+    wait_until(lambda: str(one.do("store.increment('ignored')")).startswith(FAILED))
+    return moved
+
+
+def test_a_reload_opens_a_failed_member_again_while_another_process_stays(worker, directory):
+    old, staying = worker(SERVER), worker()
+    keeper = old.do(OPEN)
+    assert staying.do(f"{OPEN}; store.increment('n')") == 1
+    fail_the_member(old, directory).rename(directory)
+    new = worker(SERVER)
+    assert new.do(OPEN) == keeper
+    assert new.do("store.increment('n')").startswith(FAILED)
+    old.do("store.close()")
+    wait_until(lambda: new.do("store.get('n')") == staying.do("store.get('n')") == b"1")
+
+
+def test_a_failed_keeper_frees_its_ports_when_its_last_worker_closes(worker, directory):
+    one, (peers, redis, admin) = worker(SERVER), free_addresses(range(3)).values()
+    ports = {"cluster": "shop", "members": {1: peers}, "redis": redis, "admin": admin}
+    one.do(f"store = tenure.open(directory, shared=True, keeper=True, **{ports})")
+    fail_the_member(one, directory)
+    one.do("store.close()")
+    with tenure.open(directory, **ports) as store:
+        assert store.increment("n") == 1
+
+
+def test_an_unshared_open_waits_for_a_keeper_whose_server_has_ended(worker, directory, tmp_path):
+    (tmp_path / "sitecustomize.py").write_text(
+        "import time\nfrom tenure._shared.tenants import MemberTenant as T\nclose = T.close\n"
+        "T.close = lambda *given, **named: time.sleep(0.5) or close(*given, **named)\n"
+    )
+    one = worker(SERVER)
+    one.do(f"sys.path.insert(0, {str(tmp_path)!r}); {OPEN}; store['kept'] = b'1'; store.close()")
+    with pytest.raises(DirectoryLocked):
+        tenure.open(directory)
+    one.kill()
+    with tenure.open(directory) as store:
+        assert store["kept"] == b"1"
+
+
+def test_a_killed_keeper_is_logged_with_the_signal_and_also_without_its_starter(worker):
+    starter, other = worker(), worker()
+    first = starter.do(f"{LOG}\n{OPEN}")
+    os.kill(first, signal.SIGKILL)
+    wait_until(lambda: f"process {first}, was killed by SIGKILL" in str(starter.do("records")))
+    second = wait_until(lambda: (pid := starter.do("store.increment('n'); store.holder_pid")) != first and pid)
+    other.do(f"{LOG}\n{OPEN}")
+    starter.kill()
+    os.kill(second, signal.SIGKILL)
+    wait_until(lambda: f"process {second}, has ended unexpectedly" in str(other.do("records")))
+
+
+def test_the_signals_that_reopen_a_servers_logs_do_not_end_the_keeper(worker):
+    one = worker()
+    keeper = one.do(OPEN)
+    for number in (signal.SIGUSR1, signal.SIGUSR2):
+        os.kill(keeper, number)
+    assert one.do("store.increment('n'), store.holder_pid") == (1, keeper)
+
+
+@pytest.mark.parametrize(
+    "hook", ["logging.basicConfig()", "logging.getLogger('tenure').propagate = False"], ids=["root", "tenure"]
+)
+def test_records_arrive_although_a_start_up_hook_has_configured_logging(worker, directory, tmp_path, hook):
+    (tmp_path / "sitecustomize.py").write_text(f"import logging\n{hook}\n")
+    one = worker()
+    one.do(f"{LOG}\nsys.path.insert(0, {str(tmp_path)!r}); {OPEN}")
+    fail_the_member(one, directory)
+    wait_until(lambda: "directory_removed" in str(one.do("records")))
+
+
+def test_a_project_may_have_modules_with_the_names_of_standard_ones(worker, directory, tmp_path):
+    for name in ("queue", "select"):
+        (tmp_path / f"{name}.py").write_text("raise SystemExit('a module of the project')")
+    one = worker()
+    assert [one.do(f"import queue; sys.path.insert(0, {str(tmp_path)!r}); {OPEN}")] == keepers(directory)
