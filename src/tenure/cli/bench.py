@@ -10,6 +10,7 @@ import json
 import os
 import signal
 import sys
+import tempfile
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn, TypeVar
@@ -95,6 +96,9 @@ def bench(
         leave("tenure: the table needs the extra `cli`: pip install click rich", EXIT_MISSING_EXTRA)
     if plot_directory is not None:
         require_matplotlib()
+        prepare_folder("--plot", plot_directory)
+    if json_file is not None:
+        prepare_folder("--json", json_file.parent)
     from tenure._bench import etcd_comparison
     from tenure._bench import groups as many
     from tenure._bench import redis_types as types
@@ -139,7 +143,6 @@ def compare_leases(
     if json_file is not None:
         write_json(console, found.as_dict(), json_file)
     if plots is not None:
-        plots.mkdir(parents=True, exist_ok=True)
         pictures.write_delays(found, plots / "delays.png")
         pictures.write_timeline(found.timeline, plots / "timeline.png")
         console.print(f"[dim]pictures:[/] {plots / 'delays.png'}, {plots / 'timeline.png'}")
@@ -153,9 +156,17 @@ def compare_leases(
 
 
 def write_json(console: Console, findings: object, path: Path) -> None:
-    path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(json.dumps(findings, indent=2) + "\n")
     console.print(f"[dim]findings:[/] {path}")
+
+
+def prepare_folder(option: str, folder: Path) -> None:
+    """Refuse a folder for results before minutes are spent on them."""
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+        tempfile.TemporaryFile(dir=folder).close()
+    except OSError as error:
+        raise click.BadParameter(f"cannot write into {folder}: {error.strerror}", param_hint=option) from error
 
 
 def require_matplotlib() -> None:
@@ -241,7 +252,6 @@ def draw(console: Console, report: Report, into: Path, *, goals: bool) -> None:
     """The pictures."""
     from tenure._bench.picture import write_html, write_png
 
-    into.mkdir(parents=True, exist_ok=True)
     write_png(report.shapes, into / "latency.png")
     write_html(report.shapes, report.findings, into / "latency.html", goals=goals)
     console.print(f"[dim]pictures:[/] {into / 'latency.png'}, {into / 'latency.html'}")

@@ -195,3 +195,12 @@ def test_a_missing_extra_gets_a_sentence(tmp_path):
     assert done.returncode == 69
     assert "pip install matplotlib" in done.stderr
     assert "Traceback" not in done.stderr
+
+
+@pytest.mark.parametrize("option", ["--json", "--plot"])
+def test_a_folder_that_cannot_take_the_results_is_refused_before_the_run(tmp_path, option):
+    pytest.importorskip("matplotlib")
+    (tmp_path / "file").touch()
+    done = tenure("bench", "--leases", option, str(tmp_path / "file" / "below" / "found"))
+    assert (done.returncode, done.stdout) == (2, "")
+    assert f"{option}: cannot write into" in done.stderr
