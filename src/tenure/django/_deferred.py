@@ -114,11 +114,11 @@ class DeferredServices:
         self._backend.when_open(declare)
         return schedule
 
-    def settings(self, prefix: bytes, model: type, timeout: Any, *, strict: bool) -> Any:
+    def settings(self, prefix: bytes, model: type, timeout: Any, *, strict: bool, copy: bool) -> Any:
         def declare() -> object:
-            return self._real().settings(prefix, model, timeout, strict=strict)
+            return self._real().settings(prefix, model, timeout, strict=strict, copy=copy)
 
-        return DeferredFeed(model, declare, self._backend.when_open).proxy
+        return DeferredFeed(model, declare, self._backend.when_open, copy=copy).proxy
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._real(), name)

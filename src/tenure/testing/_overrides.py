@@ -15,6 +15,8 @@ from tenure.config import refuse
 from tenure.errors import Timeout
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from tenure.store import Store
 
 __all__ = ["SETTINGS_S", "override"]
@@ -22,7 +24,7 @@ __all__ = ["SETTINGS_S", "override"]
 SETTINGS_S = 30.0
 
 
-def override(store: Store, settings: object, values: Mapping[str, object]) -> None:
+def override(store: Store, settings: object, values: Mapping[str, object], before_writing: Callable[[], None]) -> None:
     """See `Sandbox.override`."""
     feed = Feed(settings)
     live = feed._live
@@ -36,6 +38,7 @@ def override(store: Store, settings: object, values: Mapping[str, object]) -> No
         except (TypeError, ValueError, RecursionError) as error:
             raise refuse(name, f"the value cannot be stored as JSON: {error}") from error
     former = dict(zip(pairs, store.get_many(list(pairs)), strict=True))
+    before_writing()
     write(store, feed, pairs)
     errors = feed.errors
     for name, value in values.items():

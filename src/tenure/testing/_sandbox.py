@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from tenure._api.locks.claims import Claim
+    from tenure._api.settings.live import LiveSettings, State
     from tenure._memory.backend import GroupBackend
     from tenure.config import Duration
     from tenure.store import Store
@@ -59,6 +60,7 @@ class Sandbox:
         self._backend = new_backend()
         self._scheduler = DrivenScheduler(self._backend)
         self._store = SandboxStore(self._backend, self._scheduler)
+        self._first_states: dict[LiveSettings, State] = {}
         self.store: Store = self._store
 
     @property
@@ -72,6 +74,7 @@ class Sandbox:
         self._scheduler.end_test()
         backend.outages = clock.shift_ms = 0
         forget_closures()
+        self._remember_settings()
         for claim in self._held_claims():
             claim.lose(None)
             renewals().forget(claim)
@@ -83,9 +86,16 @@ class Sandbox:
         keys = [key for key, _ in ReadView(reads.newest_state(backend, None)).items(b"", None)]
         if keys:  # not a flush, which would end the application's watches
             backend.send(commands.delete(keys), None)
-        for feed in self._store._background.feeds():
-            feed.wait(SETTINGS_S)
+        for feed, first in self._first_states.items():
+            # A field without a default has lost its key, and would keep the value that the last test gave it.
+            if feed.wait(SETTINGS_S) and feed.state.errors:
+                feed.fall_back_to(first, SETTINGS_S)
         self._scheduler.is_in_test = True
+
+    def _remember_settings(self) -> None:
+        """Remember what each settings object shows before its first override or reset."""
+        for feed in self._store._background.feeds():
+            self._first_states.setdefault(feed, feed.state)
 
     def _end_test(self) -> None:
         """Fixtures of several tests may be set up or torn down next, so the store must answer."""
@@ -102,7 +112,7 @@ class Sandbox:
         Raises:
             InvalidArgument: the model has no such field, or rejects the value. Nothing is changed then.
         """
-        override(self.store, settings, values)
+        override(self.store, settings, values, self._remember_settings)
 
     def advance(self, by: Duration) -> None:
         """Move the store's time forward. TTLs and limits follow, and each run that falls due is made, in order.

@@ -9,6 +9,7 @@ import time
 from dataclasses import asdict, dataclass, field, make_dataclass, replace
 from datetime import date
 from decimal import Decimal
+from types import SimpleNamespace
 from typing import Annotated, Literal
 
 import pydantic
@@ -460,15 +461,53 @@ class NestedValidated(pydantic.BaseModel, extra="allow"):
     recipients: list[str] = []
 
 
-@pytest.mark.parametrize(("kind", "warnings"), [(set, 1), (frozenset, 0)])
-def test_a_large_collection_that_each_read_copies_is_reported_once(connect, caplog, kind, warnings):
+@pytest.mark.parametrize(("kind", "copies", "warnings"), [(set, True, 1), (frozenset, True, 0), (set, False, 0)])
+def test_a_large_collection_that_each_read_copies_is_reported_once(connect, caplog, kind, copies, warnings):
     store = connect()
     store.json["app/ids"] = list(range(20_000))
-    settings = store.settings("app/", make_dataclass("Allowed", [("ids", kind[int])]))
+    settings = store.settings("app/", make_dataclass("Allowed", [("ids", kind[int])]), copy=copies)
     assert 5 in settings.ids
     store.json["app/ids"] = list(range(6, 20_000))
     wait_until(lambda: 5 not in settings.ids)
-    assert caplog.text.count("Allowed has 20") == caplog.text.count("which each read copies") == warnings
+    assert caplog.text.count("each read of Allowed.ids") == caplog.text.count("copy=False") == warnings
+
+
+@pytest.mark.parametrize(("times_us", "warnings"), [((20, 20, 20), 1), ((900, 19), 0)])
+def test_a_copy_is_reported_if_it_always_takes_20_microseconds(connect, caplog, monkeypatch, times_us, warnings):
+    instants_ns = iter([instant for time_us in times_us for instant in (0, 1000 * time_us)])
+    monkeypatch.setattr("tenure._api.settings.copies.time", SimpleNamespace(perf_counter_ns=instants_ns.__next__))
+    (store := connect()).json["app/seats"] = 1
+    settings = store.settings("app/", Plain)
+    assert settings.hosts == settings.hosts
+    assert caplog.text.count("each read of Plain.hosts") == warnings
+
+
+@pytest.mark.parametrize("model", [Plain, Validated])
+def test_without_copies_readers_share_a_value_that_follows_the_store(connect, model):
+    (store := connect()).json["app/seats"] = 1
+    copying, sharing = store.settings("app/", model), asyncio.run(store.aio.settings("app/", model, copy=False))
+    store.json["app/hosts"] = ["a"]
+    wait_until(lambda: sharing.hosts == copying.hosts == ["a"])
+    assert sharing.hosts is sharing.hosts is not copy.copy(sharing).hosts
+    assert copying.hosts is not copying.hosts
+
+
+@pytest.mark.parametrize("is_pydantic", [False, True])
+def test_text_is_decoded_by_its_byte_order_mark_or_reported(connect, is_pydantic):
+    model = pydantic.create_model("M", text=(str, "")) if is_pydantic else make_dataclass("M", [("text", str, "")])
+    store = connect()
+    store["app/logo"] = b"\x89PNG"  # no field reads it
+    feed = tenure.feed_of(settings := store.settings("app/", model))
+    for encoding in ("utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"):
+        for stored, expected in (("1.10", "1.10"), ('"Zürich"', "Zürich"), ("Grüße", "Grüße")):
+            store["app/text"] = f"\ufeff{stored}".encode(encoding)
+            assert feed.wait(HANG_S)
+            assert (settings.text, feed.errors) == (expected, {})
+    for stored in ("Köln".encode("latin-1"), '"Köln"'.encode("latin-1"), "Köln".encode("utf-16")[:-1]):
+        store["app/text"] = stored
+        assert feed.wait(HANG_S)
+        assert (settings.text, list(feed.errors)) == ("Grüße", ["text"])
+        assert "UTF-8" in feed.errors["text"]
 
 
 @pytest.mark.parametrize("model", [Nested, NestedValidated])

@@ -7,7 +7,7 @@ import enum
 import multiprocessing
 import threading
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, make_dataclass
 from datetime import timedelta
 
 import pytest
@@ -94,6 +94,23 @@ def test_override_takes_the_types_of_the_model_and_names_mistakes(sandbox, store
         sandbox.override(flags, betta=True)
     with pytest.raises(InvalidArgument, match="beta: expected true or false"):
         sandbox.override(flags, beta="yes")
+
+
+@pytest.mark.parametrize("strict", [False, True])
+@pytest.mark.parametrize("resets_first", [False, True])
+def test_an_override_ends_with_its_test_if_a_field_has_no_default(sandbox, store, strict, resets_first):
+    model = make_dataclass("Seeded", [("region", str), ("beta", bool, False)])
+    store["seeded/region"] = b"eu"
+    settings = store.settings("seeded/", model, strict=strict)
+    if resets_first:
+        sandbox.reset()
+    for region in ("us", "jp"):
+        sandbox.override(settings, region=region, beta=True)
+        assert settings == model(region, True)
+        sandbox.reset()
+        assert (settings, list(store.keys())) == (model("eu"), [])
+    sandbox.override(settings, beta=True, **({"region": "eu"} if strict else {}))
+    assert settings == model("eu", True)
 
 
 def test_override_finds_the_alias_of_a_pydantic_field(sandbox, store):

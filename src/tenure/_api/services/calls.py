@@ -75,7 +75,9 @@ class ServiceCalls:
         plan = Plan(every, name, tz, catch_up=catch_up, retry=retry, ttl=ttl, time_limit=time_limit)
         return lambda function: self._services().schedule(plan, function, on_loop=False, take_part=take_part)
 
-    def settings(self, prefix: Key, model: type[M], *, timeout: Duration | None = None, strict: bool = False) -> M:
+    def settings(
+        self, prefix: Key, model: type[M], *, timeout: Duration | None = None, strict: bool = False, copy: bool = True
+    ) -> M:
         """Return a read-only object whose fields follow the keys `prefix + field`.
 
         A value that does not fit is reported, and its field keeps its last valid value or its default. `copy.copy` of
@@ -88,13 +90,15 @@ class ServiceCalls:
                 store, which may be out of date, or from their defaults.
             strict: raise if, at this call, the group does not answer or a value does not fit. A bad value that is
                 written later keeps all fields from changing.
+            copy: whether each read of a list, set, dict or nested model returns a copy. With False, a read takes the
+                same time whatever the size, but all readers share the value and must not change it.
 
         Raises:
             InvalidArgument: a field has neither a default nor a valid value.
             Timeout: the group does not answer, and this process knows no value for a field without a default.
         """
         self._groups.check_settings(key_bytes(prefix))
-        settings: M = self._services().settings(key_bytes(prefix), model, timeout, strict=strict)
+        settings: M = self._services().settings(key_bytes(prefix), model, timeout, strict=strict, copy=copy)
         return settings
 
     def _services(self) -> Services:
@@ -149,11 +153,13 @@ class AsyncServiceCalls:
         *,
         timeout: Duration | None = None,  # noqa: ASYNC109
         strict: bool = False,
+        copy: bool = True,
     ) -> M:
         """Return a read-only object whose fields follow the keys `prefix + field`. Reading a field needs no `await`.
 
         See `KeyValue.settings`.
         """
         self._store._groups.check_settings(key_bytes(prefix))
-        settings: M = await self._store._services().settings_async(key_bytes(prefix), model, timeout, strict=strict)
+        services = self._store._services()
+        settings: M = await services.settings_async(key_bytes(prefix), model, timeout, strict=strict, copy=copy)
         return settings

@@ -62,7 +62,7 @@ class Services:
         self._store = store
         self._for_workers: dict[str, Any] = {}
         self._scheduler = PerProcess(self._new_scheduler)
-        self._feeds: dict[tuple[bytes, int, bool], LiveSettings] = {}
+        self._feeds: dict[tuple[bytes, int, bool, bool], LiveSettings] = {}
         self._outage_until = 0.0
         self.declared: dict[str, Schedule[Any, Any]] = {}
         self.limiter = PerProcess(self._new_limiter)
@@ -102,37 +102,45 @@ class Services:
         """Return the names of the schedules that were started in this process and not stopped."""
         return [] if (scheduler := self._scheduler.if_made()) is None else scheduler.started()
 
-    def settings(self, prefix: bytes, model: type, timeout: Duration | None, *, strict: bool) -> Any:
+    def settings(self, prefix: bytes, model: type, timeout: Duration | None, *, strict: bool, copy: bool) -> Any:
         """Return the settings object for a prefix and a model. Repeated calls share one object."""
-        name = (prefix, id(model), strict)  # a wrong argument may not be hashable; the feed keeps the model alive
+        name = (prefix, id(model), strict, copy)  # a wrong argument may not be hashable; the feed keeps the model alive
         if (feed := self._feeds.get(name)) is None:
-            feed, read = self._new_feed(prefix, model, timeout, strict=strict)
+            feed, read = self._new_feed(prefix, model, timeout, strict=strict, copy=copy)
             feed = self._add(name, feed, background().run(read))
         return feed.proxy
 
-    async def settings_async(self, prefix: bytes, model: type, timeout: Duration | None, *, strict: bool) -> Any:  # noqa: ASYNC109
+    async def settings_async(
+        self,
+        prefix: bytes,
+        model: type,
+        timeout: Duration | None,  # noqa: ASYNC109
+        *,
+        strict: bool,
+        copy: bool,
+    ) -> Any:
         """The asyncio form of `settings`."""
-        name = (prefix, id(model), strict)
+        name = (prefix, id(model), strict, copy)
         if (feed := self._feeds.get(name)) is None:
-            feed, read = self._new_feed(prefix, model, timeout, strict=strict)
+            feed, read = self._new_feed(prefix, model, timeout, strict=strict, copy=copy)
             feed = self._add(name, feed, await background().run_async(read))
         return feed.proxy
 
     def _new_feed(
-        self, prefix: bytes, model: type, timeout: Duration | None, *, strict: bool
+        self, prefix: bytes, model: type, timeout: Duration | None, *, strict: bool, copy: bool
     ) -> tuple[LiveSettings, Callable[[], Coroutine[Any, Any, Stored]]]:
         from tenure._api.settings.live import LiveSettings
 
         backend = self._groups.only("settings")
         backend.attach()
-        feed = LiveSettings(backend, prefix, model, serve_workers, strict=strict)
+        feed = LiveSettings(backend, prefix, model, serve_workers, strict=strict, copy=copy)
         if timeout is not None:
             return feed, partial(feed.read_first, as_seconds("timeout", timeout), is_final=True)
         if strict:
             return feed, partial(feed.read_first, None, is_final=True)
         return feed, partial(feed.read_first, NEXT_START_S if now_s() < self._outage_until else START_S, is_final=False)
 
-    def _add(self, name: tuple[bytes, int, bool], feed: LiveSettings, stored: Stored) -> LiveSettings:
+    def _add(self, name: tuple[bytes, int, bool, bool], feed: LiveSettings, stored: Stored) -> LiveSettings:
         self._outage_until = 0.0 if stored.outage is None else now_s() + START_S
         feed.begin(stored)
         own_writes.add(feed)  # first, so that an interrupted caller leaves no feed without it

@@ -4,6 +4,9 @@ An instance is examined once. Each later copy then visits only what is mutable, 
 Containers, dataclasses and pydantic models are copied. Other objects, such as a lock that a model has made, are shared.
 
 A *copier* is a function that copies one particular value. An immutable value needs none.
+
+A copy cannot be put off until a reader changes the value. That needs a view or a subclass, and neither is a full
+substitute: serializers test for the exact type, and C code such as `heapq` changes a list without calling its methods.
 """
 
 from __future__ import annotations
@@ -11,17 +14,20 @@ from __future__ import annotations
 import collections
 import copy
 import dataclasses
+import time
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-__all__ = ["Copiers", "copied_items", "copiers_of", "own_copy"]
+__all__ = ["Copiers", "copiers_of", "is_slow", "own_copy"]
 
 Copier: TypeAlias = "Callable[[Any], Any]"
 Copiers: TypeAlias = "dict[int, tuple[object, Copier | None]]"  # by id: a value, and None if it needs no copy
 
 MAX_DEPTH = 100  # each level of a copy takes frames of its reader's stack
+SLOW_NS = 20_000
+TRIES = 3
 PYDANTIC_SLOTS = ("__pydantic_extra__", "__pydantic_private__")
 
 
@@ -34,10 +40,14 @@ def copiers_of(instance: object) -> Copiers:
     return search.found
 
 
-def copied_items(copiers: Copiers) -> int:
-    """Return the total number of items in the mutable containers of `copiers`, as a measure of the copying cost."""
-    containers = (set, dict, list, collections.deque)
-    return sum(len(value) for value, copier in copiers.values() if copier and isinstance(value, containers))
+def is_slow(copier: Copier, value: object) -> bool:
+    """Whether a copy takes `SLOW_NS` or more in each of several tries. A single one may have been interrupted."""
+    for _ in range(TRIES):
+        began_ns = time.perf_counter_ns()
+        copier(value)
+        if time.perf_counter_ns() - began_ns < SLOW_NS:
+            return False
+    return True
 
 
 def own_copy(instance: Any) -> Any:

@@ -27,7 +27,12 @@ class DeferredFeed:
     """A substitute for a `LiveSettings` that opens the store on first use, and then delegates. Any thread."""
 
     def __init__(
-        self, model: type, declare: Callable[[], object], when_open: Callable[[Callable[[], object]], None]
+        self,
+        model: type,
+        declare: Callable[[], object],
+        when_open: Callable[[Callable[[], object]], None],
+        *,
+        copy: bool,
     ) -> None:
         """Create the settings object for `model` without opening the store.
 
@@ -38,7 +43,7 @@ class DeferredFeed:
         self._when_open = when_open
         self._live: LiveSettings | None = None
         self._unread = unread_instance(model, self._feed)
-        self.proxy = proxy_of(self, model)
+        self.proxy = proxy_of(self, model, copies=copy)
 
     def _feed(self) -> LiveSettings:
         if self._live is None:

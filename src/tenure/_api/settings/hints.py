@@ -7,7 +7,7 @@ from decimal import Decimal
 from types import UnionType
 from typing import Annotated, Any, Union, get_args, get_origin, get_type_hints
 
-__all__ = ["Number", "has_secret", "key_of", "pydantic_fields_of", "with_decimals"]
+__all__ = ["Number", "has_secret", "key_of", "may_read", "pydantic_fields_of", "with_decimals"]
 
 SECRETS = frozenset({"Secret", "SecretStr", "SecretBytes"})
 
@@ -36,6 +36,18 @@ def keys_of(name: str, field: Any) -> list[str]:
 def key_of(name: str, field: Any) -> str:
     """Return the name under which pydantic looks for a field first."""
     return keys_of(name, field)[0]
+
+
+def may_read(model: Any, key: str) -> bool:
+    """Whether a key concerns a pydantic model: a field has this name or alias, or other keys are not ignored."""
+    config = getattr(model, "model_config", None) or getattr(model, "__pydantic_config__", {})
+    if config.get("extra") in ("allow", "forbid"):
+        return True
+    for name, field in pydantic_fields_of(model).items():
+        aliases = getattr(field.validation_alias, "choices", [field.validation_alias])
+        if key in (name, *(getattr(one, "path", [one])[0] for one in aliases)):
+            return True
+    return False
 
 
 def hints_by_key(model: Any) -> dict[str, Any]:

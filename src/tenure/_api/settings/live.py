@@ -53,7 +53,7 @@ if TYPE_CHECKING:
     from tenure._api.backend import Backend
     from tenure._api.settings.catalog import Field
 
-__all__ = ["LiveSettings", "Stored"]
+__all__ = ["LiveSettings", "State", "Stored"]
 
 logger = logging.getLogger("tenure.settings")
 
@@ -111,7 +111,14 @@ class LiveSettings(SettingsCell):
     """
 
     def __init__(
-        self, backend: Backend, prefix: bytes, model: type, serve_workers: Callable[[], object], *, strict: bool
+        self,
+        backend: Backend,
+        prefix: bytes,
+        model: type,
+        serve_workers: Callable[[], object],
+        *,
+        strict: bool,
+        copy: bool,
     ) -> None:
         self._backend = backend
         self.prefix = prefix
@@ -128,7 +135,7 @@ class LiveSettings(SettingsCell):
         self._serve_workers = serve_workers
         self.current: Any = None
         self.here = NOWHERE
-        self.proxy = proxy_of(self, model)
+        self.proxy = proxy_of(self, model, copies=copy)
         read_from(self.proxy, self)
 
     # ------------------------------------------------------------------------------------------------------- for users
@@ -268,6 +275,17 @@ class LiveSettings(SettingsCell):
         except (TenureError, RuntimeError):
             return False
 
+    # --------------------------------------------------------------------------------------------------- for a sandbox
+
+    @property
+    def state(self) -> State:
+        """The newest instance, with the values that it was built from."""
+        return self._state
+
+    def fall_back_to(self, earlier: State, limit_s: float) -> None:
+        """Give the fields without a valid stored value their values of `earlier`, in place of their last ones."""
+        background().run(lambda: self._publish(self._state.stored, fallback=earlier), limit_s)
+
     # ------------------------------------------------------------------------------------------- the background thread
 
     def _spawn(self) -> None:
@@ -373,20 +391,21 @@ class LiveSettings(SettingsCell):
     def _field_of(self, key: bytes) -> str:
         return key[len(self.prefix) :].decode(errors="replace")
 
-    async def _publish(self, stored: Stored, *, is_restored: bool = False) -> None:
+    async def _publish(self, stored: Stored, *, is_restored: bool = False, fallback: State | None = None) -> None:
         """Build an instance from `stored`, make it current, report its errors, and start the callbacks.
 
         Reads may end out of order, so an earlier version is ignored unless the store `is_restored` from a backup.
+        Invalid values are replaced by those of `fallback`, or else by the last valid ones.
         """
         follower = self._follower.get()
         async with follower.building:
             before = self._state
             if stored.version < before.stored.version and not is_restored:
                 return
-            if stored.values == before.stored.values:
+            if stored.values == before.stored.values and fallback is None:
                 self._state = before._replace(stored=stored)
                 return
-            self._state = state = await background().aside(self._next_state, stored, before)
+            self._state = state = await background().aside(self._next_state, stored, fallback or before)
             self.current = state.instance
         self._report_errors(before.errors, state, before.stored.values)
         if not self._callbacks:

@@ -1,11 +1,13 @@
 """Builds a dataclass or a pydantic model from the keys below a prefix, one key for each field.
 
 A value is JSON. Where that does not suit the field, it is taken as plain text, so that operators need not quote
-strings. Error messages name keys and never values, which may be secrets.
+strings. Text is UTF-8, unless a byte order mark says otherwise. Error messages name keys and never values, which may be
+secrets.
 """
 
 from __future__ import annotations
 
+import codecs
 import contextlib
 import dataclasses
 import json
@@ -15,7 +17,7 @@ from functools import partial
 from types import NoneType, UnionType
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, Union, get_args, get_origin, get_type_hints
 
-from tenure._api.settings.hints import Number, key_of, pydantic_fields_of, with_decimals
+from tenure._api.settings.hints import Number, key_of, may_read, pydantic_fields_of, with_decimals
 from tenure._process.signals import is_from_signal_handler
 from tenure.errors import InvalidArgument
 
@@ -27,6 +29,13 @@ __all__ = ["Builder", "Unfit"]
 Converter: TypeAlias = "Callable[[Any], Any]"  # from parsed JSON to a field's type; raises ValueError
 
 COLLECTIONS = {list: list, set: set, frozenset: frozenset, tuple: tuple, abc.Sequence: tuple}
+ENCODINGS = {  # UTF-32 comes first, since one of its marks begins like one of UTF-16
+    codecs.BOM_UTF32_LE: "utf-32",
+    codecs.BOM_UTF32_BE: "utf-32",
+    codecs.BOM_UTF16_LE: "utf-16",
+    codecs.BOM_UTF16_BE: "utf-16",
+}
+NOT_TEXT = "expected text in UTF-8, or in UTF-16 or UTF-32 with a byte order mark"
 
 
 class Unfit(ValueError):
@@ -99,7 +108,7 @@ class Builder:
 
 
 def parsed(value: bytes, number: type[float] = float) -> Any:
-    """Parse a stored value as JSON, or return it as text if it is not JSON."""
+    """Parse a stored value as JSON, or return it as text if it is not JSON. Raises `ValueError` if it is neither."""
     try:
         return json.loads(value, parse_float=number)
     except (ValueError, RecursionError):
@@ -107,7 +116,10 @@ def parsed(value: bytes, number: type[float] = float) -> Any:
 
 
 def as_text(value: bytes) -> str:
-    return value.decode("utf-8-sig", "replace")
+    try:
+        return value.decode(next((name for mark, name in ENCODINGS.items() if value.startswith(mark)), "utf-8-sig"))
+    except UnicodeDecodeError:
+        raise ValueError(NOT_TEXT) from None
 
 
 def build_pydantic(model: type, validate_json: Callable[[str], Any], values: Mapping[str, bytes]) -> Any:
@@ -117,7 +129,13 @@ def build_pydantic(model: type, validate_json: Callable[[str], Any], values: Map
     """
     from pydantic import ValidationError
 
-    fields = with_decimals(model, {name: parsed_for_pydantic(value) for name, value in values.items()})
+    found = {}
+    for name, value in values.items():
+        with contextlib.suppress(ValueError):
+            found[name] = parsed_for_pydantic(value)
+    if not_text := [name for name in values if name not in found and may_read(model, name)]:
+        raise Unfit(dict.fromkeys(not_text, NOT_TEXT))
+    fields = with_decimals(model, found)
     first: dict[str, str] = {}
     while True:
         try:
@@ -128,7 +146,11 @@ def build_pydantic(model: type, validate_json: Callable[[str], Any], values: Map
             str(one["loc"][0]): ": ".join([*map(str, one["loc"][1:]), one["msg"]]) for one in problems if one["loc"]
         }
         first = wrong | first
-        as_texts = {name: as_text(values[name]) for name in wrong if not isinstance(fields.get(name, ""), str)}
+        as_texts = {}
+        for name in wrong:
+            if not isinstance(fields.get(name, ""), str):
+                with contextlib.suppress(ValueError):  # Python's parser also reads JSON in UTF-16 without a mark
+                    as_texts[name] = as_text(values[name])
         if not as_texts:
             raise Unfit(
                 {name: first[name] for name in wrong}, "; ".join(one["msg"] for one in problems if not one["loc"])
@@ -159,7 +181,7 @@ def from_stored(convert: Converter, value: bytes) -> Any:
         return convert(parsed(value))
     except ValueError:
         with contextlib.suppress(ValueError):
-            return convert(value.decode("utf-8-sig"))
+            return convert(as_text(value))
         raise
 
 

@@ -5,8 +5,8 @@ or before the store is open, the first use *resumes* that source, which then loa
 *use* is reading an attribute of the model or all its values, copying, or comparing. Nothing else counts, because gevent
 and debuggers look at every object of the heap, at moments when no thread may be started and no socket touched.
 
-Each reader gets its own copy of a mutable value, such as a list. The compiled `SettingsReads` answers the usual
-read of a scalar, and calls the functions here for all others.
+Each reader gets its own copy of a mutable value, such as a list, unless the program has passed `copy=False`. The
+compiled `SettingsReads` answers the usual read of a scalar, and calls the functions here for all others.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, Protocol
 
 from tenure._api import problems
 from tenure._api.codec import SettingsReads
-from tenure._api.settings.copies import copied_items, copiers_of
+from tenure._api.settings.copies import copiers_of, is_slow
 
 if TYPE_CHECKING:
     from tenure._api.settings.copies import Copiers
@@ -28,9 +28,9 @@ __all__ = ["proxy_of", "source_of"]
 
 logger = logging.getLogger("tenure.settings")
 
-MANY_ITEMS = 10_000  # copying so many costs about as much as a small request
 SLOW_COPIES = (
-    "%s has %d items in lists, sets or dicts, which each read copies: declare large ones as frozenset or tuple"
+    "each read of %s.%s copies its value, which takes 20 microseconds or more: pass copy=False to `store.settings` if "
+    "no reader changes it, or declare it as a frozenset or tuple"
 )
 SCALARS = frozenset({bool, int, float, str, type(None)})
 # With these, `vars`, `pickle`, `copy.deepcopy` and pydantic read all values.
@@ -54,7 +54,7 @@ class Source(Protocol):
     def resume(self) -> None: ...
 
 
-def proxy_of(source: Source, model: type) -> Any:
+def proxy_of(source: Source, model: type, *, copies: bool) -> Any:
     """Return a read-only settings object that passes attribute reads on to `source.current`.
 
     `source` is kept in a closure, so that no attribute of the proxy collides with a field.
@@ -62,18 +62,22 @@ def proxy_of(source: Source, model: type) -> Any:
     fields = getattr(model, "__dataclass_fields__", None) or getattr(model, "model_fields", ())
     names = {name for name in (*dir(model), *fields) if not name.startswith("__")}.union(WHOLE)
     shallow = SHALLOW if hasattr(model, "model_copy") else ()
-    examined: tuple[object, Copiers] = (None, {})
-    has_warned = False
+    examined: tuple[object, Copiers, set[str]] = (None, {}, set())  # with the names that need no more timing
+    slow: set[str] = set()
 
-    def for_reader(instance: object, value: Any) -> Any:
-        nonlocal examined, has_warned
+    def for_reader(instance: object, value: Any, name: str | None = None) -> Any:
+        nonlocal examined
         if (known := examined)[0] is not instance:
-            examined = known = (instance, copiers_of(instance))
-            if not has_warned and (items := copied_items(known[1])) > MANY_ITEMS:
-                has_warned = True
-                problems.log(logger, logging.WARNING, SLOW_COPIES, model.__name__, items)
+            examined = known = (instance, copiers_of(instance), {*WHOLE, *slow})
         _, copier = known[1].get(id(value), (None, None))
-        return value if copier is None else copier(value)
+        if copier is None:
+            return value
+        if name is not None and name not in known[2]:
+            known[2].add(name)
+            if is_slow(copier, value):
+                slow.add(name)
+                problems.log(logger, logging.WARNING, SLOW_COPIES, model.__name__, name)
+        return copier(value)
 
     def current() -> Any:
         if not source.here[0]:
@@ -81,7 +85,9 @@ def proxy_of(source: Source, model: type) -> Any:
         return source.current
 
     def attribute_for_reader(instance: object, name: str, value: Any) -> Any:
-        return getattr(for_reader(instance, instance), name) if name in shallow else for_reader(instance, value)
+        if name in shallow:
+            return getattr(for_reader(instance, instance), name)
+        return for_reader(instance, value, name) if copies else value
 
     def read(_: object, name: str) -> Any:
         if not source.here[0] and (name in names or name in (getattr(source.current, "model_extra", None) or ())):
