@@ -21,7 +21,7 @@ def test_publishing_without_the_claim_is_found(tmp_path, monkeypatch):
     monkeypatch.setattr(cached_load, "PAUSE_S", 0.005)
     store = Sandbox().store
     with contextlib.ExitStack() as stack:
-        for name in "abcdef":
+        for name in "abc":
             stack.enter_context(cached_load.running(store, tmp_path, name))
         complaints = wait_until(lambda: cached_load.check_cached(tmp_path, Counter()))
     assert "older than the invalidation" in complaints[0]

@@ -1,6 +1,7 @@
 """The campaigns' load on `store.cached`, and its checker. All processes call and invalidate the same few keys.
 
-A result is the instant at which its computation began. The processes share one monotonic clock.
+A result is the instant at which its computation began. The processes share one monotonic clock. Former releases run
+this load too.
 """
 
 from __future__ import annotations
@@ -18,6 +19,8 @@ import tenure
 
 KEYS = 3
 INVALIDATIONS = 0.2  # of the steps
+WHOLE_INVALIDATIONS = 0.1  # of those
+THREADS = 2  # the waiters of a process share their polls
 PAUSE_S = 0.05
 
 
@@ -40,7 +43,11 @@ class Caller:
         note = {"key": key, "call_ns": time.monotonic_ns()}
         if self.chance.random() < INVALIDATIONS:
             with contextlib.suppress(tenure.TenureError):
-                self.function.invalidate(key)
+                if self.chance.random() < WHOLE_INVALIDATIONS and hasattr(self.function, "invalidate_all"):
+                    note["all"] = True
+                    self.function.invalidate_all()
+                else:
+                    self.function.invalidate(key)
                 note["invalidated_ns"] = time.monotonic_ns()
         else:
             try:
@@ -56,20 +63,22 @@ class Caller:
 
 @contextlib.contextmanager
 def running(store, folder, name):
-    """Run a caller in a thread during the block."""
+    """Run a caller in several threads during the block."""
     caller, over = Caller(store, folder, name), threading.Event()
 
     def repeat():
         while not over.is_set():
             caller.step()
 
-    thread = threading.Thread(target=repeat)
-    thread.start()
+    threads = [threading.Thread(target=repeat) for _ in range(THREADS)]
+    for thread in threads:
+        thread.start()
     try:
         yield
     finally:
         over.set()
-        thread.join()
+        for thread in threads:
+            thread.join()
 
 
 def check_cached(folder, counts, restores=()):
@@ -81,8 +90,9 @@ def check_cached(folder, counts, restores=()):
         if "invalidated_ns" in note and not any(
             note["call_ns"] < ended_ns and note["invalidated_ns"] > began_ns for began_ns, ended_ns in restores
         ):
-            invalidations[note["key"]].append((note["invalidated_ns"], note["call_ns"]))
-            counts["invalidations"] += 1
+            for key in range(KEYS) if "all" in note else [note["key"]]:
+                invalidations[key].append((note["invalidated_ns"], note["call_ns"]))
+            counts["invalidations of all results" if "all" in note else "invalidations"] += 1
     for key, spans in invalidations.items():
         spans.sort()
         latest_begin = list(itertools.accumulate((call_ns for _, call_ns in spans), max))

@@ -6,12 +6,15 @@ import argparse
 import sys
 from pathlib import Path
 
+from tests.faults.previous import full_name, previous_packages
 from tests.harness.campaign import Report, main, parser_for
 from tests.soak.hosts.campaign import FaultsOfHosts
 
 
 def run(folder: Path, options: argparse.Namespace) -> Report:
-    campaign = FaultsOfHosts(folder, options.seed, reads=options.reads, lifetime_s=int(options.seconds) + 600)
+    former = previous_packages(full_name(options.beside)) if options.beside else None
+    lifetime_s = int(options.seconds) + 600
+    campaign = FaultsOfHosts(folder, options.seed, reads=options.reads, lifetime_s=lifetime_s, former=former)
     return campaign.run(rounds=options.rounds, operations=options.operations, limit_s=options.seconds)
 
 
@@ -21,4 +24,5 @@ if __name__ == "__main__":
     parser.add_argument("--rounds", type=int, default=4, help="each fault comes at least this often")
     parser.add_argument("--seconds", type=float, default=900.0, help="after which it ends in any case")
     parser.add_argument("--reads", choices=["lease", "everywhere"], default="lease", help="the members' setting")
+    parser.add_argument("--beside", metavar="COMMIT", help="a release with `cached`, which two further workers run")
     sys.exit(main(parser, run))

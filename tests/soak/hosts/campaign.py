@@ -19,6 +19,7 @@ from tests.faults.checks import wrong_with
 from tests.harness.campaign import Campaign
 from tests.harness.ports import free_ports
 from tests.harness.process_cluster import LIFETIME_S
+from tests.harness.processes import PACKAGES
 from tests.harness.resp_proxy import RespProxy
 from tests.harness.waiting import HANG_S, wait_until
 from tests.soak import cached_load
@@ -38,14 +39,19 @@ if TYPE_CHECKING:
 KEPT_SHARE = 0.15
 HEAL_S = 2 * HANG_S
 ANSWERS_BETWEEN_FAULTS = 200
-CONNECTED = "connected"
 
 
 class FaultsOfHosts(Campaign):
-    """`reads` is the members' setting. All processes end themselves after `lifetime_s`."""
+    """`reads` is the members' setting. All processes end themselves after `lifetime_s`.
 
-    def __init__(self, folder: Path, seed: int, *, reads: str = "lease", lifetime_s: int = LIFETIME_S) -> None:
+    With `former`, the folder from which another release is imported, further connected workers run that release.
+    """
+
+    def __init__(
+        self, folder: Path, seed: int, *, reads: str = "lease", lifetime_s: int = LIFETIME_S, former: Path | None = None
+    ) -> None:
         super().__init__(folder, seed)
+        self.packages = {"connected": PACKAGES} | ({"former": former} if former else {})
         self.common = {"seed": seed, "lifetime_s": lifetime_s, "reads": reads}
 
     def start(self) -> None:
@@ -64,9 +70,12 @@ class FaultsOfHosts(Campaign):
         for machine in self.machines:
             machine.start()
         relays = [relay.address for relay in self.relays]
-        self.connected = stack.enter_context(
-            launch(folder, role="connected", name=CONNECTED, relays=relays, **self.common)
-        )
+        self.connected = {
+            name: stack.enter_context(
+                launch(folder, packages, role="connected", name=name, relays=relays, **self.common)
+            )
+            for name, packages in self.packages.items()
+        }
         self.in_background(self.deliver_late_copies)
 
     def deliver_late_copies(self) -> None:
@@ -140,7 +149,8 @@ class FaultsOfHosts(Campaign):
         return sum(path.read_bytes().count(b'"ok"') for path in self.folder.glob("workers-*.jsonl"))
 
     def finish(self) -> None:
-        finish(self.folder, CONNECTED, self.connected)
+        for name, service in self.connected.items():
+            finish(self.folder, name, service)
         with contextlib.ExitStack() as stack:
             stores = [stack.enter_context(tenure.open(one.directory, shared=True)) for one in self.machines]
             for machine in self.machines:
@@ -155,6 +165,8 @@ class FaultsOfHosts(Campaign):
             {"ok": "answered", "fail": "refused"}.get(one.status, "unknown") for one in history
         )
         self.report.operations["holdings of locks"] = len(holdings)
+        for path in self.folder.glob("cached-former.*.jsonl"):
+            self.report.operations["cached results in the former release"] += path.read_text().count("computed_ns")
         logs = "".join(path.read_text() for path in self.folder.glob("*.log"))
         yield from cached_load.check_cached(self.folder, self.report.operations)
         yield wrong_with(history)

@@ -31,13 +31,18 @@ runpy.run_module("tests.soak.hosts.service", run_name="__main__")
 """
 
 
-def launch(folder: Path, **given: Any) -> Process:
-    """Start a process of `service.py`."""
+def launch(folder: Path, packages: Path = PACKAGES, **given: Any) -> Process:
+    """Start a process of `service.py`, which imports tenure from `packages`."""
     return Process(
-        [sys.executable, "-c", WITHOUT_FORK_HOOKS, json.dumps(given | {"folder": str(folder)})],
+        [
+            sys.executable,
+            "-c",
+            WITHOUT_FORK_HOOKS,
+            json.dumps(given | {"folder": str(folder), "packages": str(packages)}),
+        ],
         log=folder / f"{given['name']}.log",
         cwd=ROOT,
-        env=os.environ | {"PYTHONPATH": f"{PACKAGES}:{ROOT}"},
+        env=os.environ | {"PYTHONPATH": f"{packages}:{ROOT}"},
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
     )

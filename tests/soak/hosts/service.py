@@ -148,6 +148,7 @@ def open_shared(given: dict[str, Any]) -> Any:
 
 def main(given: dict[str, Any]) -> int:
     die_with_the_parent(given["lifetime_s"])
+    assert Path(tenure.__file__).resolve().is_relative_to(Path(given["packages"]).resolve()), "it runs another build"
     if given["role"] == "connected":
         with tenure.connect(given["relays"], timeout=60) as remote:
             remote.increment("began")  # so that there is a session and a connection that the children must not share

@@ -1,0 +1,27 @@
+"""Cached functions beside callers of release 39ca597c, the first that has them."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+
+import pytest
+from tests.faults.conftest import LONG
+from tests.faults.previous import full_name, previous_packages
+from tests.soak.hosts.campaign import FaultsOfHosts
+
+pytestmark = [
+    pytest.mark.skipif(
+        not (LONG or "TENURE_FAULTS_PREVIOUS" in os.environ), reason="compiles another commit: make mixed"
+    ),
+    pytest.mark.timeout(1800),
+]
+
+
+def test_invalidations_keep_their_guarantee_for_callers_of_both_releases(tmp_path, seed, long):
+    if subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode != 0:
+        pytest.skip("mounting small disks needs root")
+    campaign = FaultsOfHosts(tmp_path, seed, former=previous_packages(full_name("39ca597c")), lifetime_s=1800)
+    print(report := campaign.run(rounds=4 if long else 1))
+    assert not report.wrong, "\n\n".join(report.wrong)
+    assert report.operations["cached results in the former release"]
