@@ -33,6 +33,7 @@ class Dispatcher(Protocol):
     fence: ClosableFence | None
     how: Mapping[str, Any]
     _how_once: Mapping[str, Any]
+    _repeats: bool
 
     def check(self) -> None: ...
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None: ...
@@ -40,6 +41,7 @@ class Dispatcher(Protocol):
     def linearizable_read(self, timeout: float | None = None) -> int: ...
     def dispatch(self, command: bytes, *, timeout: float | None = None) -> ProposalResult: ...
     def dispatch_once(self, request: bytes, *, timeout: float | None = None) -> ProposalResult: ...
+    def _propose(self, command: bytes, timeout_s: float | None, how: Mapping[str, Any]) -> ProposalResult: ...
     def _propose_async(
         self, command: bytes, timeout_s: float | None, how: Mapping[str, Any]
     ) -> Awaitable[ProposalResult]: ...
@@ -83,6 +85,9 @@ class MemberBackend(Backend):
         # Without calls for asyncio, an engine still serves the background thread: helper threads wait for it.
         engine = coordinator.engine
         self._lacks_aio = not isinstance(engine, GroupEngine) and getattr(engine, "aio", None) is None
+        # A query may be sent again, so it follows a new leader, even if its answer is lost or later commands go ahead.
+        repeats = coordinator._repeats and isinstance(engine, GroupEngine)
+        self._how_to_query = {"repeatable": True} if repeats else coordinator.how
         self.lease_source = (coordinator.fence, machine)
 
     def check(self) -> None:
@@ -119,8 +124,10 @@ class MemberBackend(Backend):
 
     def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
         """See `Backend`."""
+        coordinator = self._coordinator
+        coordinator.check()
         with as_a_read():
-            return outcome(self._coordinator.dispatch(encode(command), timeout=timeout_s).value or b"")
+            return outcome(coordinator._propose(encode(command), timeout_s, self._how_to_query).value or b"")
 
     async def query_async(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
         """See `Backend`."""
@@ -128,7 +135,7 @@ class MemberBackend(Backend):
             return await background().aside(self.query, command, timeout_s)
         coordinator = self._coordinator
         with as_a_read():
-            result = await coordinator._propose_async(encode(command), timeout_s, coordinator.how)
+            result = await coordinator._propose_async(encode(command), timeout_s, self._how_to_query)
         return outcome(result.value or b"")
 
     def fence(self, deadline: float | None) -> View:
