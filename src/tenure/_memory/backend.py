@@ -1,4 +1,4 @@
-"""The backends of a `Group` in this process. A request that waits for a lock stays queued, and its caller polls."""
+"""The backends of a `Group` in this process. A request that waits for a lock stays queued until it is answered."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import hashlib
 import math
-import time
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic
 
@@ -30,7 +29,8 @@ if TYPE_CHECKING:
 
 __all__ = ["GroupBackend", "MemoryBackend", "PlainBackend", "PlainGroup"]
 
-POLL_S = 0.002
+POLL_S = 0.002  # between two looks for expiries and timeouts, by all waiting callers together
+MAX_POLL_S = 1.0  # for one of them
 EXPIRIES_S = 0.1  # between two looks for expired keys, while a watcher waits
 OUTAGE = "the group is unavailable, as this test has asked"
 
@@ -73,7 +73,7 @@ class GroupBackend(Backend, Generic[M]):
             self.check()
             if clock.now_s() > deadline:
                 raise Timeout("the request has waited for too long")
-            yield POLL_S
+            yield min(POLL_S * len(group.notifiers), MAX_POLL_S, deadline - clock.now_s())
             group.catch_up()
 
     def send(self, request: bytes, timeout_s: float | None) -> bytes:
@@ -81,7 +81,7 @@ class GroupBackend(Backend, Generic[M]):
         group = self._reached()
         with group.asking(request) as ticket:
             for pause_s in self._pauses(group, ticket, timeout_s):
-                time.sleep(pause_s)
+                group.notifiers[ticket].wait_for(lambda: ticket in group.answers, pause_s)
             return group.answers[ticket]
 
     async def send_async(self, request: bytes, timeout_s: float | None) -> bytes:
@@ -90,7 +90,7 @@ class GroupBackend(Backend, Generic[M]):
         group = self._reached()
         with group.asking(request) as ticket:
             for pause_s in self._pauses(group, ticket, timeout_s):
-                await asyncio.sleep(pause_s)
+                await group.notifiers[ticket].wait_for_async(lambda: ticket in group.answers, pause_s)
             return group.answers[ticket]
 
     def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
 from tenure._process.signals import under_lock
+from tenure._process.waiting import Notifier
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -40,11 +41,12 @@ M = TypeVar("M", bound=Machine)
 
 
 class Group(Generic[M]):
-    """Any thread."""
+    """Any thread. `notifiers` has one for each pending request, which reports its answer."""
 
     def __init__(self, machine: M) -> None:
         self.machine = machine
         self.answers: dict[int, bytes] = {}
+        self.notifiers: dict[int, Notifier] = {}
         self._lock = threading.RLock()
         self._tickets = itertools.count(1)
 
@@ -71,11 +73,13 @@ class Group(Generic[M]):
         """Yield the ticket under which `answers` has the answer, now or later."""
         ticket = next(self._tickets)
         try:
+            self.notifiers[ticket] = Notifier()
             under_lock(self._lock, self._offer, ticket, request)
             yield ticket
         finally:
             under_lock(self._lock, self.machine.forget, ticket)
             self.answers.pop(ticket, None)
+            self.notifiers.pop(ticket, None)
 
     def _offer(self, ticket: int, request: bytes) -> None:
         self._catch_up(now_ms := self.machine.now_ms())
@@ -84,4 +88,8 @@ class Group(Generic[M]):
         self._catch_up(now_ms)
 
     def _catch_up(self, now_ms: int) -> None:
-        self.answers.update(self.machine.catch_up(now_ms))
+        answers = self.machine.catch_up(now_ms)
+        self.answers.update(answers)
+        for ticket in answers:
+            if (notifier := self.notifiers.get(ticket)) is not None:
+                notifier.notify()

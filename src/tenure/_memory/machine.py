@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import math
 import time
 
-from tenure._api.codec_python import LOCK, REDIS, TRANSACTION
+from tenure._api.codec_python import LOCK, REDIS, TRANSACTION, locks
 from tenure._memory.commands import run_command
-from tenure._memory.locks import Grant, LockRequest, dismiss_process, evaluate_lock
+from tenure._memory.locks import ALL_BITS, Grant, LockRequest, dismiss_process, evaluate_lock
 from tenure._memory.state import LOCKS, State
 from tenure._memory.transactions import commit
 from tenure._memory.wire import Reader
@@ -23,6 +24,7 @@ class PlainMachine:
     def __init__(self) -> None:
         self.state = State()
         self._waiting: dict[int, LockRequest] = {}  # by ticket, in order of arrival
+        self._due_ms = math.inf  # before then, no waiting request can have an answer
         self._ahead_ms = time.time() * 1000 - now_s() * 1000
 
     def now_ms(self) -> int:
@@ -42,6 +44,9 @@ class PlainMachine:
         asked = LockRequest.read(fields, now_ms)
         if (answer := evaluate_lock(self.state, asked, self._waiting.values())) is None:
             self._waiting[ticket] = asked
+            self._due_ms = min(self._due_ms, asked.until_ms)
+        elif asked.kind != locks.KEEP:
+            self._due_ms = now_ms
         return answer
 
     def catch_up(self, now_ms: int) -> dict[int, bytes]:
@@ -50,12 +55,24 @@ class PlainMachine:
         for database, name, item in self.state.drop_expired():
             if database == LOCKS:
                 dismiss_process(name, Grant.decode(item.value), self._waiting.values())
-        answers = {}
+                self._due_ms = now_ms
+        return self._answer_waiting(now_ms) if now_ms >= self._due_ms else {}
+
+    def _answer_waiting(self, now_ms: int) -> dict[int, bytes]:
+        answers: dict[int, bytes] = {}
+        holders: dict[bytes, tuple[int, ...]] = {}  # of the locks that are known to be held
         for ticket, asked in list(self._waiting.items()):
+            is_behind = (held_by := holders.get(asked.name)) is not None and asked.holder not in held_by
+            if is_behind and now_ms < asked.until_ms and not asked.is_dismissed:
+                continue
             self.state.begin(now_ms)
             if (answer := evaluate_lock(self.state, asked, ())) is not None:
                 answers[ticket] = answer
                 self.forget(ticket)
+            else:
+                holder = Grant.decode(self.state.databases[LOCKS][asked.name].value).holder
+                holders[asked.name] = (holder, holder ^ ALL_BITS)  # the second is a revoked holder's
+        self._due_ms = min((one.until_ms for one in self._waiting.values()), default=math.inf)
         return answers
 
     def forget(self, ticket: int) -> None:
