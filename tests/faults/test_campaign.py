@@ -14,6 +14,7 @@ from tests.soak.hosts.campaign import FaultsOfHosts
 from tests.soak.queues.campaign import Queues
 from tests.soak.queues.libraries import WORKERS, lacking
 from tests.soak.resets.campaign import BrokenConnections
+from tests.soak.semaphores.campaign import Semaphores
 from tests.soak.site.campaign import Site
 
 pytestmark = pytest.mark.timeout(900)  # a campaign waits for many events, one after the other
@@ -33,6 +34,13 @@ def test_everything_is_explained(tmp_path: Path, seed: int, long: bool, reads: s
 def test_no_job_is_lost_and_no_write_reordered_by_a_reset(tmp_path: Path, seed: int, long: bool) -> None:
     """Fails when a command overtakes a lost one, or a repetition takes effect twice or for a client that has left."""
     report = BrokenConnections(tmp_path, seed).run(rounds=10 if long else 1)
+    print(report)
+    assert not report.wrong, "\n\n".join(report.wrong)
+
+
+def test_no_crowded_semaphore_has_a_holder_too_many(tmp_path: Path, seed: int, long: bool) -> None:
+    """Also fails when a process gets no more permits, or `NotLeader` reaches a caller."""
+    report = Semaphores(tmp_path, seed, lifetime_s=1800).run(rounds=20 if long else 1)
     print(report)
     assert not report.wrong, "\n\n".join(report.wrong)
 

@@ -27,7 +27,7 @@ def forget_a_holder(monkeypatch):
 
 
 def revoke_with(monkeypatch, kind):
-    def request_for(name, token):
+    def request_for(name, token, force):
         found = (one.request(kind) for one in dict(renewals().claims) if one.token == token)
         return next(found, locks.encode(locks.KEEP, name, 0))
 

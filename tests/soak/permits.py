@@ -6,16 +6,17 @@ between its first note and its last.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
 import random
 import time
 from collections import defaultdict
 
-from tenure.errors import TenureError
+from tenure.errors import NotLeader, TenureError
 
 TTL_S = 1.5
-SIZES = {"semaphore": 2, "lock": 1}
+SIZES = {"semaphore": 2, "lock": 1, "crowded semaphore": 5}
 PAUSE_S = 0.2
 
 
@@ -52,6 +53,33 @@ def use_permits(store, folder, name, is_over, revoked_share=0.15):
             time.sleep(PAUSE_S)
 
 
+async def use_in_bursts(store, folder, name, is_over):
+    """Gather tasks at a semaphore again and again. Some give up soon, and some are cancelled."""
+    chance, kind = random.Random(name), "crowded semaphore"
+
+    async def hold(diary, timeout_s, cancel_s):
+        try:
+            async with asyncio.timeout(cancel_s):
+                async with store.aio.semaphore("crowded", SIZES[kind], ttl=TTL_S, timeout=timeout_s) as held:
+                    for _ in range(2):
+                        at_ns = time.monotonic_ns()
+                        if not held.lost.is_set():
+                            diary.write(json.dumps(["held", kind, held.token, at_ns, name]).encode() + b"\n")
+                        await asyncio.sleep(0.01)
+        except NotLeader:
+            raise
+        except (TenureError, TimeoutError):
+            pass
+
+    with (folder / f"{name}.permits").open("ab", buffering=0) as diary:
+        while not is_over():
+            limits = [
+                chance.choice([(0, 5), (0.05, 5), (3, 0.05), (3, 5), (3, 5)]) for _ in range(chance.randint(1, 40))
+            ]
+            await asyncio.gather(*(hold(diary, *one) for one in limits))
+            await asyncio.sleep(chance.uniform(0, PAUSE_S))
+
+
 def check_permits(folder, counts, restores=()):
     """Return what is wrong, and add to `counts`. A restore in the intervals `restores` may undo a revocation."""
     instants, revoked = defaultdict(list), {}
@@ -61,16 +89,19 @@ def check_permits(folder, counts, restores=()):
                 instants[kind, token, name].append(at_ns)
             else:
                 revoked[token] = min(at_ns, revoked.get(token, at_ns))
-    counts["permits"] = sum(kind == "semaphore" for kind, _, _ in instants)
+    counts["permits"] = sum(kind != "lock" for kind, _, _ in instants)
     counts["revocations"] = len(revoked)
     complaints = ["two holders had the same token"] * (len({token for _, token, _ in instants}) < len(instants))
-    inside = {kind: set() for kind in SIZES}
+    inside, highest = {kind: set() for kind in SIZES}, 0
     ends = ((at_ns, is_end, one) for one, at in instants.items() for is_end, at_ns in enumerate((min(at), max(at))))
     for at_ns, is_end, (kind, token, name) in sorted(ends):
         if not is_end:
             inside[kind].add((token, name))
             if len(inside[kind]) > SIZES[kind]:
                 complaints.append(f"the {kind} had a holder too many at {at_ns}: {sorted(inside[kind])}")
+            if kind == "lock" and not restores:
+                complaints += [f"the lock's token fell from {highest} to {token}"] * (token < highest)
+                highest = max(highest, token)
             continue
         inside[kind].remove((token, name))
         since_ns = revoked.get(token, at_ns)

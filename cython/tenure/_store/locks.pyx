@@ -4,6 +4,9 @@ LOCK_REVOKE has a token in place of the holder. If the lock has that token, its 
 its note gets the last line "revoked". The expiry stays. No release then renews it, since the holder does not match. A take
 of that holder is dismissed, and its release still frees the lock. The answer is the token, or 0 if the lock has another one.
 It is a padded 0 while the group's level admits releases that do not know these rules.
+
+LOCK_FREE has the same form and answer, and deletes the lock if it has that token. Every release applies that effect, so the
+level does not matter. Leaders up to release 39ca597c take the request for malformed.
 """
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
@@ -28,6 +31,7 @@ cdef enum:
     MAX_NOTE = 1024
     ANSWER_KEY_BYTES = 12
     LOCK_REVOKE = 4             # follows the kinds of LockRequest
+    LOCK_FREE = 5
     NOTE_OFFSET = 24
     REVOKED_BYTES = 8
 
@@ -151,18 +155,20 @@ cdef bint mark_revoked(Store* s, Key key, const Item* item, Held held) noexcept 
     return not value.failed and put_string(&s.head, OWN_DATABASE, key, end_of(item), Key(value.data, <uint32_t>value.size))
 
 
-cdef int revoke(Store* s, Key key, uint64_t token, Vec[char]* answer) noexcept nogil:
+cdef int revoke(Store* s, Key key, uint64_t token, bint frees, Vec[char]* answer) noexcept nogil:
     cdef const Item* item
     cdef Held held
     cdef bint fits
-    if s.head.kinds < EFFECT_LOSE_MORE:         # no release up to 01a181e4 knows this kind
+    if s.head.kinds < EFFECT_LOSE_MORE and not frees:       # no release up to 01a181e4 knows this kind
         put_answer(answer, 0, True)
         return EVALUATION_DONE
     item = store_key(s, OWN_DATABASE, key, &fits)
     memset(&held, 0, sizeof(held))
     if item != NULL:
         memcpy(&held, value_bytes(s.versions.base, item).bytes, sizeof(held))
-        if held.token == token and not is_revoked(value_bytes(s.versions.base, item)):
+        if held.token == token and frees:
+            fits = drop_key(&s.head, OWN_DATABASE, key)
+        elif held.token == token and not is_revoked(value_bytes(s.versions.base, item)):
             fits = mark_revoked(s, key, item, held)
     put_answer(answer, token if held.token == token else 0, False)
     return EVALUATION_DONE if fits else EVALUATION_NO_MEMORY
@@ -193,7 +199,7 @@ cdef int evaluate_lock(
     if not r.bad and r.at != r.end:
         note = take_bytes(&r)
         r.bad = take_number(&r) != 0 or r.bad or note.size > MAX_NOTE
-    if r.bad or r.at != r.end or not LOCK_TAKE <= kind <= LOCK_REVOKE or key.size > MAX_NAME or ttl_ms > LONGEST_MS:
+    if r.bad or r.at != r.end or not LOCK_TAKE <= kind <= LOCK_FREE or key.size > MAX_NAME or ttl_ms > LONGEST_MS:
         return EVALUATION_MALFORMED
     if not answer.reserve(NUMBER_BYTES):
         return EVALUATION_NO_MEMORY
@@ -205,8 +211,8 @@ cdef int evaluate_lock(
     is_repetition = kind == LOCK_TAKE and padded
     is_withdrawal = kind == LOCK_GIVE_BACK and (padded or timeout_ms != 0)
     store_atomic_write(s, wall_ms, &before if is_repetition else NULL)
-    if kind == LOCK_REVOKE:
-        return revoke(s, key, holder, answer)
+    if kind >= LOCK_REVOKE:
+        return revoke(s, key, holder, kind == LOCK_FREE, answer)
     was_revoked = was_revoked_from(s, key, holder)
     if (kind == LOCK_TAKE or is_withdrawal) and find_answer(s, holder, &token, &is_dismissed):
         if was_revoked:
@@ -249,6 +255,7 @@ TAKE = LOCK_TAKE
 KEEP = LOCK_KEEP
 GIVE_BACK = LOCK_GIVE_BACK
 REVOKE = LOCK_REVOKE
+FREE = LOCK_FREE
 FOR_EVER_MS = <uint64_t>LONGEST_MS
 
 

@@ -353,6 +353,7 @@ locks = SimpleNamespace(
     KEEP=2,
     GIVE_BACK=3,
     REVOKE=4,
+    FREE=5,
     FOR_EVER_MS=1 << 52,
     encode=encode_lock,
     decode=decode_number,

@@ -165,6 +165,6 @@ def operation_of(request: bytes) -> str:
     arguments, and the name's length.
     """
     if request[0] != REDIS:
-        return {0: "commit", locks.REVOKE: "revoke"}.get(locks.kind_of(request), "release")
+        return {0: "commit", locks.REVOKE: "revoke", locks.FREE: "revoke"}.get(locks.kind_of(request), "release")
     _, size_at = decode_varint(request, 3)
     return request[size_at + 1 : size_at + 1 + request[size_at]].decode()

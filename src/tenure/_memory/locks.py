@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from tenure._memory.state import State
 
-__all__ = ["Grant", "LockRequest", "dismiss_process", "evaluate_lock"]
+__all__ = ["ALL_BITS", "Grant", "LockRequest", "dismiss_process", "evaluate_lock"]
 
 NOT_HELD = pack(0)
 REVOKED = b"\nrevoked"  # ends the note of a revoked lock
@@ -68,8 +68,8 @@ def evaluate_lock(state: State, request: LockRequest, waiting: Iterable[LockRequ
     name, expiry_ms = request.name, state.now_ms + request.ttl_ms
     item = state.databases[LOCKS].get(name)
     grant = None if item is None else Grant.decode(item.value)
-    if request.kind == locks.REVOKE:
-        return revoke(state, name, request.holder)
+    if request.kind in {locks.REVOKE, locks.FREE}:
+        return revoke(state, name, request.holder, frees=request.kind == locks.FREE)
     was_revoked = grant is not None and grant.was_revoked_from(request.holder)
     if request.is_dismissed or (was_revoked and request.kind == locks.TAKE):
         return DISMISSED if request.note.endswith(ASKS_AGAIN) else NOT_HELD
@@ -89,12 +89,14 @@ def evaluate_lock(state: State, request: LockRequest, waiting: Iterable[LockRequ
     return None if request.kind == locks.TAKE and state.now_ms < request.until_ms else NOT_HELD
 
 
-def revoke(state: State, name: bytes, token: int) -> bytes:
-    """The lock keeps its expiry. Its holder no longer matches, so nothing renews it."""
+def revoke(state: State, name: bytes, token: int, *, frees: bool) -> bytes:
+    """Unless it `frees` the lock, the lock keeps its expiry. Its holder no longer matches, so nothing renews it."""
     item = state.databases[LOCKS].get(name)
     if item is None or (grant := Grant.decode(item.value)).token != token:
         return NOT_HELD
-    if not grant.note.endswith(REVOKED):
+    if frees:
+        state.drop(LOCKS, name)
+    elif not grant.note.endswith(REVOKED):
         granted_ms = grant.granted_ms if grant.note else state.now_ms  # only a lock with a note shows that time
         note = grant.note.removesuffix(ASKS_AGAIN) + REVOKED
         state.put(LOCKS, name, pack(token, grant.holder ^ ALL_BITS, granted_ms, note), item.expiry_ms)

@@ -138,7 +138,7 @@ class Draft:
             answer = answer_of(*driver.evaluate(ticket, lock.adjusted(self._grace_ms, waited_ms), now_ms))
         if answer is None:
             self.waiting[post.id] = lock.topic
-        elif lock.kind in {locks.TAKE, locks.GIVE_BACK}:
+        elif lock.kind in {locks.TAKE, locks.GIVE_BACK, locks.FREE}:
             self.topics.add(lock.topic)
             if answer.value not in {b"", NO_TOKEN}:
                 self.heeded.add(lock.topic)

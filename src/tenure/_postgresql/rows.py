@@ -37,6 +37,7 @@ FORMAT = 1
 RELEASE = 3  # the version of the requests; raise it for a request that an earlier release would refuse or misread
 OPTIONAL = 128
 REVOCATION = b"\4\4"  # the first bytes of a request that revokes a lock
+FORCED_REVOCATION = b"\4\5"
 RAISE = b"\xffraise"  # begins a post that asks for a version above a reading of the clock: ms u64
 
 HEAD = struct.Struct("!Bqqq")
@@ -268,7 +269,7 @@ def chained(previous: bytes, body: bytes) -> bytes:
 
 def release_of(request: bytes) -> int:
     """Return the lowest format level (`RELEASE`) that understands a request. Older processes skip its post."""
-    if request.startswith(RAISE):
+    if request.startswith((RAISE, FORCED_REVOCATION)):
         return 3
     return 2 if b"TENURE.EVICTABLE" in request[:64] or request.startswith(REVOCATION) else 1
 

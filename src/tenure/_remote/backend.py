@@ -63,7 +63,8 @@ IS_WINDOWS = sys.platform == "win32"  # Windows' default event loop cannot watch
 READS, WRITES, LARGE, RENEWALS = Mode(), Mode(), Mode(), Mode(gathers=True)
 WAITS = Mode(1000, is_tagged=True)  # a member allows 1,024 for each connection
 OLD_WAITS = Mode(1, blocks=True)
-LOCK_KINDS = {locks.TAKE: Kind.TAKE, locks.KEEP: Kind.KEEP, locks.REVOKE: Kind.KEEP, locks.GIVE_BACK: Kind.GIVE_BACK}
+LOCK_KINDS = {locks.TAKE: Kind.TAKE, locks.GIVE_BACK: Kind.GIVE_BACK}
+LOCK_KINDS |= dict.fromkeys((locks.KEEP, locks.REVOKE, locks.FREE), Kind.KEEP)
 
 # In a thread that works for a task: tests whether the task was cancelled. Only releases of locks are sent then.
 has_gone: contextvars.ContextVar[Callable[[], bool]] = contextvars.ContextVar("tenure.has_gone", default=bool)

@@ -4,6 +4,7 @@ TAKE: Final[int]
 KEEP: Final[int]
 GIVE_BACK: Final[int]
 REVOKE: Final[int]
+FREE: Final[int]
 FOR_EVER_MS: Final[int]
 
 def encode(kind: int, name: bytes, holder: int, ttl_ms: int = 0, timeout_ms: int = 0, note: bytes = b"") -> bytes: ...

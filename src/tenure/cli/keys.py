@@ -192,8 +192,13 @@ def locks(store: KeyValue, timeout: float, as_json: bool) -> None:
 @click.command("revoke")
 @click.argument("name")
 @click.argument("token", type=click.IntRange(1))
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Free it at once. Only for a holder that is known to be dead: a live one would run beside the next holder.",
+)
 @with_store
-def revoke(store: KeyValue, timeout: float, name: str, token: int) -> None:
+def revoke(store: KeyValue, timeout: float, name: str, token: int, force: bool) -> None:
     """Revoke the lock, role or permit NAME from the holder with TOKEN, as `tenure locks` lists them.
 
     It passes on when its TTL ends. The holder's code may go on running. The exit code is 1 if there is no such holder.
@@ -205,8 +210,9 @@ def revoke(store: KeyValue, timeout: float, name: str, token: int) -> None:
         for held in held_locks(backend, timeout):
             kind, given = described(held.name)
             is_meant = is_listed(held.name) and (given, held.token) == (os.fsencode(name), token)
-            if is_meant and revocation.revoke(backend, held.name, token, timeout):
-                click.echo(f"Token {token} of the {kind} {name!r} is revoked. It expires in about {held.left_s:.0f} s.")
+            if is_meant and revocation.revoke(backend, held.name, token, timeout, force=force):
+                effect = "It is free now" if force else f"It expires in about {held.left_s:.0f} s"
+                click.echo(f"Token {token} of the {kind} {name!r} is revoked. {effect}.")
                 return
     leave(f"tenure: no holder of {name!r} has the token {token}: `tenure locks` lists them", EXIT_REFUSED)
 

@@ -4,24 +4,30 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
+import itertools
 import json
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from click.testing import CliRunner
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.network import Network
 from tests.harness.product_timeouts import long_grace_for_locks  # noqa: F401 - a fixture
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure._api.codec import locks
 from tenure._api.holders import holders_command
-from tenure._api.locks import admission, revocation
+from tenure._api.locks import admission, entering, lines, revocation
 from tenure._api.locks.claims import DISMISSED, SEMAPHORE
 from tenure._api.repetitions import as_repetition
 from tenure._dev.redis_driver import RedisDriver
+from tenure._process.background import background
 from tenure.cli.app import app
-from tenure.errors import Closed, InvalidArgument, LockHeld, Refused
+from tenure.errors import Closed, InvalidArgument, LockHeld, Refused, Timeout
 from tenure.testing import Sandbox
 
 LONG_S = 10 * HANG_S
@@ -34,7 +40,8 @@ def sandbox():
 
 @pytest.fixture
 def patient_queue(monkeypatch):
-    monkeypatch.setattr(admission, "QUEUE_TTL_S", LONG_S)
+    monkeypatch.setattr(lines, "QUEUE_TTL_S", LONG_S)
+    monkeypatch.setattr(lines, "TRYING_S", LONG_S)
 
 
 def has_waiters(semaphore):
@@ -59,6 +66,7 @@ def test_threads_of_three_members_fill_it_and_never_exceed_it(cluster):
     assert (max(sizes), len(set(tokens)), semaphores[0].owners()) == (3, 27, [])
 
 
+@pytest.mark.usefixtures("patient_queue")
 def test_of_simultaneous_callers_that_do_not_wait_exactly_its_size_enter(sandbox):
     async def main():
         semaphore = sandbox.store.aio.semaphore("burst", 3, ttl=LONG_S, timeout=0)
@@ -91,6 +99,164 @@ def test_waiters_enter_in_order_and_larger_sizes_do_not_overtake(sandbox):
             large.acquire(timeout=0)
         assert order == []
     assert order == [0, 1, 2, 3]
+
+
+def record_calls(monkeypatch, backend):
+    """Return a list that gets the kind of each asyncio request: a kind of lock request, or "query"."""
+    calls, send, query = [], backend.send_async, backend.query_async
+    monkeypatch.setattr(backend, "send_async", lambda one, *rest: calls.append(locks.kind_of(one)) or send(one, *rest))
+    monkeypatch.setattr(backend, "query_async", lambda *arguments: calls.append("query") or query(*arguments))
+    return calls
+
+
+@pytest.mark.usefixtures("patient_queue")
+def test_waiters_of_two_processes_enter_in_order_of_arrival(cluster):
+    stores, order = [cluster.leader, cluster.followers[0]], []
+
+    async def work(number):
+        async with stores[number // 5 % 2].aio.semaphore("alternating", 1, ttl=LONG_S):
+            order.append(number)
+
+    def has_queued(count):
+        lines_of = [lines.line_of(store.semaphore("alternating", 1)._terms) for store in stores]
+        parties = [party for line in lines_of for party in set(line._queued)]
+        if sum(len(party.waiters) for party in parties) != count:
+            return False
+        return has_waiters(gate) and stores[0].engine._core.gauges()["waiting"] == len(parties) - 1
+
+    async def main():
+        tasks = []
+        async with stores[0].aio.semaphore("alternating", 1, ttl=LONG_S):
+            for first in range(0, 20, 5):
+                tasks += [asyncio.create_task(work(first + number)) for number in range(5)]
+                await asyncio.to_thread(wait_until, functools.partial(has_queued, len(tasks)))
+        await asyncio.gather(*tasks)
+
+    gate = stores[0].semaphore("alternating", 1)
+    asyncio.run(main())
+    assert order == list(range(20))
+
+
+@pytest.mark.usefixtures("patient_queue")
+def test_vacancies_are_filled_together_and_waiters_take_no_permit(sandbox, monkeypatch):
+    semaphore = sandbox.store.semaphore("together", 20, ttl=LONG_S)
+    held, waiting = [semaphore.acquire() for _ in range(20)], sandbox.store.aio.semaphore("together", 20, ttl=LONG_S)
+    line = lines.line_of(semaphore._terms)
+    calls = record_calls(monkeypatch, sandbox.store._backend)
+
+    async def main():
+        with stopped_background():  # so that all arrive together
+            tasks = [asyncio.create_task(waiting.acquire()) for _ in range(50)]
+            await asyncio.sleep(0)
+        await asyncio.to_thread(wait_until, lambda: len(line._in_queue) == 50 and has_waiters(semaphore))
+        assert calls.count(locks.TAKE) == 1  # for the queue
+        with stopped_background():
+            for permit in held:
+                permit.release()
+        await asyncio.gather(*tasks[:20])
+        runs = [len(list(run)) for kind, run in itertools.groupby(calls) if kind == locks.TAKE]
+        assert (runs, any(task.done() for task in tasks[20:])) == ([1, 20], False)
+        for task in tasks:
+            await (await task).release()
+
+    asyncio.run(main())
+
+
+@contextlib.contextmanager
+def stopped_background():
+    stands, goes_on = threading.Event(), threading.Event()
+    background().post(lambda: stands.set() or goes_on.wait(HANG_S))
+    try:
+        assert stands.wait(HANG_S)
+        yield
+    finally:
+        goes_on.set()
+
+
+def test_waiters_whose_loop_hangs_are_passed_over_and_enter_later(sandbox, monkeypatch):
+    monkeypatch.setattr(lines, "QUEUE_TTL_S", 0.2)
+    semaphore = sandbox.store.semaphore("hanging", 1, ttl=LONG_S)
+
+    async def work():
+        async with sandbox.store.aio.semaphore("hanging", 1, ttl=LONG_S) as permit:
+            return permit.token
+
+    async def main():
+        first = semaphore.acquire()
+        tasks = [asyncio.create_task(work()) for _ in range(20)]
+        await asyncio.to_thread(wait_until, lambda: len(lines.line_of(semaphore._terms)._in_queue) == len(tasks))
+        first.release()
+        with ThreadPoolExecutor(1) as pool:
+            other = pool.submit(semaphore.acquire, timeout=HANG_S).result()  # blocks the loop
+        other.release()
+        assert sum(one.outcome is not None for one in lines.line_of(semaphore._terms).waiting_tasks) == 1
+        assert min(await asyncio.gather(*tasks)) > other.token
+
+    asyncio.run(main())
+
+
+def test_the_tasks_of_a_loop_that_is_always_slow_enter_too(sandbox, monkeypatch):
+    monkeypatch.setattr(lines, "QUEUE_TTL_S", 0.02)
+    monkeypatch.setattr(entering, "MAX_TRYING", 0)
+
+    async def main():
+        task = asyncio.create_task(sandbox.store.aio.semaphore("slow", 1, ttl=LONG_S, timeout=HANG_S).acquire())
+        while not task.done():
+            time.sleep(0.1)  # noqa: ASYNC251
+            await asyncio.sleep(0)
+        await task.result().release()
+
+    asyncio.run(main())
+
+
+def test_an_outage_ends_every_wait_with_an_error_of_its_own(sandbox, monkeypatch):
+    monkeypatch.setattr(lines, "QUEUE_TTL_S", 0.2)  # in the outage, a party cannot release the queue
+    semaphore = sandbox.store.aio.semaphore("outage", 1, ttl=LONG_S, timeout=HANG_S)
+
+    async def main():
+        async with semaphore:
+            tasks = [asyncio.create_task(semaphore.acquire()) for _ in range(20)]
+            await asyncio.to_thread(wait_until, lambda: has_waiters(semaphore))
+            with sandbox.unavailable():
+                return await asyncio.gather(*tasks, return_exceptions=True)
+
+    errors = asyncio.run(main())
+    assert ({type(one) for one in errors}, len(set(map(id, errors)))) == ({Timeout}, 20)
+
+
+def test_a_release_wakes_the_next_waiter_for_a_lock_in_memory(monkeypatch):
+    monkeypatch.setattr("tenure._memory.backend.POLL_S", LONG_S)
+    monkeypatch.setattr("tenure._memory.backend.MAX_POLL_S", LONG_S)
+    monkeypatch.setattr("tenure._process.waiting.STEP_S", LONG_S)
+    store, order = Sandbox().store.aio, []
+
+    async def work(number):
+        async with store.lock("woken", ttl=LONG_S):
+            order.append(number)
+
+    async def main():
+        await asyncio.gather(*map(work, range(100)))
+
+    asyncio.run(main())
+    assert order == list(range(100))
+
+
+def test_a_query_follows_the_next_leader():
+    """The old leader gets the query after its term has ended, when later commands may have gone ahead."""
+
+    async def main():
+        network.cut((3, 1))
+        listing = asyncio.create_task(cluster.stores[3].aio.semaphore("moved", 1).owners())
+        await asyncio.to_thread(wait_until, lambda: cluster.engines[3]._core.gauges()["forwarded"] > forwarded)
+        cluster.engines[1].transfer_leadership(2)
+        cluster.stores[3].set("later", b"")
+        network.heal()
+        assert await listing == []
+
+    with Network() as network, LocalCluster(3, network=network) as cluster:
+        cluster.stores[3].set("earlier", b"")
+        forwarded = cluster.engines[3]._core.gauges()["forwarded"]
+        asyncio.run(main())
 
 
 def test_a_later_holder_of_a_larger_size_counts():
@@ -202,10 +368,13 @@ def test_revoking_waits_for_the_level(sandbox):
         assert (lock.lost.is_set(), lock.owner().token) == (False, lock.token)
 
 
-def test_a_leader_that_knows_no_revocations_is_named_as_the_cause(addresses, monkeypatch):
-    monkeypatch.setattr(revocation, "request_for", lambda name, token: locks.encode(locks.REVOKE, name, token) + b"?")
-    with tenure.connect(addresses, timeout=HANG_S) as store, pytest.raises(Refused, match=r"^the leader does not know"):
-        store.lock("early").revoke(1)
+@pytest.mark.parametrize(("force", "remedy"), [(False, "upgrade_trial_s"), (True, "revoke without force")])
+def test_a_leader_that_knows_no_revocations_is_named_as_the_cause(addresses, monkeypatch, force, remedy):
+    request_for = revocation.request_for
+    monkeypatch.setattr(revocation, "request_for", lambda *arguments: request_for(*arguments) + b"?")
+    refusal = pytest.raises(Refused, match=f"^the leader does not know.*{remedy}")
+    with tenure.connect(addresses, timeout=HANG_S) as store, refusal:
+        store.lock("early").revoke(1, force=force)
 
 
 def test_a_revoked_holder_is_told_before_the_next_one_enters(cluster):
@@ -214,6 +383,47 @@ def test_a_revoked_holder_is_told_before_the_next_one_enters(cluster):
         with cluster.followers[1].lock("hung", timeout=HANG_S) as successor:
             assert hung.lost.is_set()
             assert successor.token > hung.token
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_waiter_that_shares_the_hung_holders_object_lets_others_enter(sandbox, is_async):
+    store = sandbox.store
+    shared, other = (store.aio if is_async else store).lock("shared", ttl=LONG_S), store.lock("shared", timeout=HANG_S)
+
+    def finish(call):
+        return asyncio.run(call()) if is_async else call()
+
+    hung_token = finish(shared.acquire).token
+    with ThreadPoolExecutor(1) as pool:
+        waiter = pool.submit(finish, shared.acquire)
+        try:
+            wait_until(lambda: store._backend.group().machine._waiting)
+            assert other.revoke(hung_token)
+            sandbox.advance(LONG_S + 1)
+            with other:
+                assert (shared.token, shared.lost.is_set(), waiter.done()) == (hung_token, True, False)
+        finally:
+            finish(shared.release)
+        assert waiter.result(HANG_S).token > other.token
+    assert not shared.lost.is_set()
+    finish(shared.release)
+
+
+def test_force_frees_a_permit(sandbox):
+    semaphore = sandbox.store.semaphore("forced", 3, ttl=LONG_S)
+    with semaphore as first, semaphore as second, semaphore as third:
+        assert semaphore.revoke(first.token, force=True)
+        assert asyncio.run(sandbox.store.aio.semaphore("forced", 3).revoke(third.token, force=True))
+        assert [one.token for one in semaphore.owners()] == [second.token]
+
+
+def test_force_reports_a_holder_whose_first_answer_was_lost(sandbox, monkeypatch):
+    backend, send = sandbox.store._backend, sandbox.store._backend.send
+    with sandbox.store.lock("twice", ttl=LONG_S) as lock:
+        monkeypatch.setattr(backend, "send", lambda *arguments: send(*arguments) and send(*arguments))
+        assert (lock.revoke(lock.token, force=True), lock.owner()) == (True, None)
+        with pytest.raises(InvalidArgument, match="force"):
+            lock.revoke(lock.token, force="no")
 
 
 def test_the_sandbox_tells_a_revoked_holder_when_time_passes(sandbox):
@@ -234,6 +444,9 @@ def test_the_shell_revokes_locks_roles_and_permits(cluster, addresses):
             assert f"of the {row['kind']} 'x' is revoked" in run("revoke", "x", str(row["token"])).output
         rows = map(json.loads, run("locks", "--json").output.splitlines())
         assert {one["kind"]: one["is_revoked"] for one in rows} == {"lock": True, "role": True, "semaphore": True}
+        for row in map(json.loads, run("locks", "--json").output.splitlines()):
+            assert "It is free now" in run("revoke", "--force", "x", str(row["token"])).output
+        assert run("locks", "--json").output == ""
 
 
 def test_a_listing_omits_a_permit_only_once_the_log_has_expired_it():

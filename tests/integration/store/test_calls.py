@@ -13,6 +13,7 @@ import inspect
 import math
 import queue
 import re
+from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from pathlib import Path
 
@@ -328,6 +329,23 @@ def test_revoke(store, plain, take):
         renewals().look_soon()
         assert held.lost.wait(HANG_S)
     assert not operator.revoke(held.token)
+
+
+def test_revoke_by_force(store, plain):
+    def guard(of, **options):
+        return of.lock("dead", ttl=10 * HANG_S, **options)
+
+    with guard(plain) as dead, ThreadPoolExecutor(1) as pool:
+        assert not guard(store).revoke(dead.token + 1000, force=True)
+        with pytest.raises(tenure.errors.LockHeld), guard(store, timeout=0):
+            pass
+        waiting = pool.submit(guard(plain, timeout=HANG_S).acquire)
+        assert [guard(store).revoke(dead.token, force=True) for _ in range(2)] == [True, False]
+        successor = waiting.result()
+    assert successor.token > dead.token
+    with pytest.raises(tenure.errors.LockHeld), guard(store, timeout=0):  # the former holder has released nothing
+        pass
+    successor.release()
 
 
 @pytest.mark.parametrize("exact", [None, False, True])

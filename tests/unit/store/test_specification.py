@@ -94,7 +94,9 @@ class Requests(random.Random):
         if self.random() < 0.15:
             item = state.databases[LOCKS].get(name)
             token = 0 if item is None else Grant.decode(item.value).token
-            return locks.encode(locks.REVOKE, name, token + (self.random() < 0.2))
+            return locks.encode(
+                self.choice([locks.REVOKE, locks.REVOKE, locks.FREE]), name, token + (self.random() < 0.2)
+            )
         waits = (kind, name) == (locks.TAKE, b"a")
         wait_ms = self.choice([0, 10, 200, locks.FOR_EVER_MS]) if waits else 0
         note = self.choice([b"", b"1@old", b"2@host\n", b"3@host\n"]) if kind == locks.TAKE else b""

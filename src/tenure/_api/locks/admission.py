@@ -1,14 +1,13 @@
-"""`Admission`: how one caller gets a permit of a semaphore. Semaphores are built from plain locks alone.
+"""`Attempt`: how callers take permits of a semaphore. Semaphores are built from plain locks alone.
 
 A *permit* is a lock with a name of its own: the semaphore's name, a zero byte, the caller's size and a random number.
 The caller takes it first, and then lists the permits. The *size* is the number of permits that the caller allows. The
 caller enters if fewer permits than that are ahead of its own. Of any callers that are inside together, the last to take
 its permit has seen all the others. Safety rests on that alone. A listing omits a permit only once the log has decided
-its expiry, so the callers' TTLs and delays do not matter.
+its expiry, so the callers' TTLs and delays do not matter. Callers that take their permits together share the listing.
 
-The *queue* is one more lock, whose name ends with the zero byte. A caller that finds the semaphore full, or the queue
-taken, waits for that lock. Only its holder polls for a vacancy, so waiters enter in order of arrival. The holder renews
-the queue itself: a waiter that hangs must not keep the others out.
+The *queue* is one more lock, whose name ends with the zero byte. Callers that find the semaphore full, or the queue
+taken, wait for that lock; see `lines`.
 
 A *claim* is the object for one attempt to hold a lock. A lock's *token* is higher than those of locks that were granted
 earlier. A *listing* is the result of a query for a semaphore's locks. The steps are generators that yield their calls,
@@ -17,7 +16,7 @@ so they are written once for threads and for asyncio.
 
 from __future__ import annotations
 
-import contextlib
+import asyncio
 import math
 import secrets
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
@@ -25,28 +24,21 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
 from tenure._api.codec import locks
 from tenure._api.holders import held_from, holders_command
 from tenure._api.locks import claims
-from tenure._api.locks.blocks import Block, Caller, Entry
 from tenure._api.locks.claims import Claim, Terms
 from tenure._api.locks.faces import give_back, give_back_async
 from tenure._api.locks.renewals import renewals
-from tenure._api.locks.waits import Wait
 from tenure._process.clock import now_s
-from tenure.errors import InvalidArgument, LockHeld, OutcomeUnknown, TenureError, Timeout
+from tenure.errors import LockHeld, Timeout
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Generator
+    from collections.abc import Awaitable, Callable, Generator, Sequence
 
     from tenure._api.holders import Held
+    from tenure._api.locks.waiters import Waiter
 
-__all__ = ["Admission", "Listing", "listing_command", "listing_from"]
+__all__ = ["Attempt", "Listing", "discard", "listing_command", "listing_from"]
 
 T = TypeVar("T")
-
-QUEUE_TTL_S = 3.0  # at most; for this long, a first waiter that has died delays the others
-FIRST_POLL_S, MAX_POLL_S, POLL_GROWTH = 0.002, 0.05, 1.5
-BLOCKS_ITS_HOLDERS = (
-    "waiting for this semaphore would block the thread that the callers ahead need: use `async with aio.semaphore(...)`"
-)
 
 # A call in its blocking and its asyncio form, and its arguments.
 Step: TypeAlias = "tuple[Callable[..., Any], Callable[..., Awaitable[Any]], tuple[Any, ...]]"
@@ -91,153 +83,116 @@ def count_ahead(permits: list[Held], token: int, size: int) -> int:
     return len(permits) - 1 - (len(later) if all(size_of(one) <= size for one in later) else 0)
 
 
-class Admission:
-    """One caller's attempt to get a permit, for a single call of `run` or `run_async`.
+class Attempt:
+    """One attempt to take a permit for each of `waiters`, which have the same size. It never waits for a vacancy.
 
-    `terms`, the validated arguments, has the name of the queue lock and the TTL of the permit.
+    Give one of its steps to `run` or `run_async`. If they raise, no permit stays held.
+
+    Attributes:
+        permits: the claims that are not released yet. After the steps, those of the waiters that may enter.
     """
 
-    def __init__(self, terms: Terms, size: int, entry: Entry, deadline: float) -> None:
-        self._terms, self._size, self._entry, self._deadline = terms, size, entry, deadline
-        self._backend = terms.backend
-        self._claims: list[Claim] = []  # those that are not released yet
+    def __init__(self, waiters: Sequence[Waiter], on_release: Callable[[Claim], object]) -> None:
+        """Any thread calls `on_release`, once a permit has been released or left to expire."""
+        self._waiters, self._on_release = waiters, on_release
+        self._terms = min((one.terms for one in waiters), key=lambda terms: terms.ttl_ms)
+        self._size, self._deadline = waiters[0].size, max(one.deadline for one in waiters)
+        self._backend = self._terms.backend
+        self.permits: dict[Waiter, Claim] = {}
 
-    def run(self) -> Claim:
-        """Wait for a permit and return its claim. Raises `LockHeld` at the deadline."""
-        steps = self._steps(blocks=True)
+    def run(self, steps: Steps[Listing]) -> Listing:
+        """Make the calls of `steps`, and return their latest listing."""
         try:
-            with Wait(self._terms):
-                step = advance(steps.send, None)
-                while not isinstance(step, Claim):
-                    try:
-                        result = step[0](*step[2])
-                    except TenureError as error:
-                        step = advance(steps.throw, error)
-                    else:
-                        step = advance(steps.send, result)
-                return step
+            step = advance(steps, None)
+            while not isinstance(step, Listing):
+                step = advance(steps, step[0](*step[2]))
+            return step
         except BaseException as error:
             self._fail(error)
             raise
 
-    async def run_async(self) -> Claim:
+    async def run_async(self, steps: Steps[Listing]) -> Listing:
         """The asyncio form of `run`."""
-        steps = self._steps(blocks=False)
         try:
-            with Wait(self._terms):
-                step = advance(steps.send, None)
-                while not isinstance(step, Claim):
-                    try:
-                        result = await step[1](*step[2])
-                    except TenureError as error:
-                        step = advance(steps.throw, error)
-                    else:
-                        step = advance(steps.send, result)
-                return step
+            step = advance(steps, None)
+            while not isinstance(step, Listing):
+                step = advance(steps, await step[1](*step[2]))
+            return step
         except BaseException as error:
             self._fail(error)
             raise
 
     def _fail(self, error: BaseException) -> None:
-        for claim in self._claims:
-            claim.until = 0.0  # no block has run, so there is no loss to report
-            renewals().abandon(claim)
-        self._entry.exit = None
-        if isinstance(error, LockHeld) and any(claim.is_unwanted for claim in self._claims):
+        for permit in self.permits.values():
+            discard(permit)
+        if isinstance(error, LockHeld) and any(one.is_unwanted for one in self.permits.values()):
             raise renewals().refusal() from None
 
-    def _steps(self, *, blocks: bool) -> Steps[Claim]:
-        self._backend.attach()
-        seen = yield from self._list()
-        permit = None if seen.has_waiters else (yield from self._try(seen))
-        while permit is None:
-            if now_s() >= self._deadline:
-                raise self._terms.held()
-            if blocks:
-                self._check_thread()
-            entry = Entry()
-            entry.exit = self._entry.exit
-            ttl_s = min(self._terms.ttl_ms / 1000, QUEUE_TTL_S)
-            turn = yield from self._take(Terms(self._backend, self._terms.name, ttl_s, release_on_death=True), entry)
-            turn.until = 0.0  # so the background thread does not renew it
-            permit = yield from self._wait_as_first(turn)
-            yield from self._give_back(turn)
-        return permit
+    def look(self) -> Steps[Listing]:
+        """List the semaphore, and take nothing."""
+        limit_s = max(0.0, self._deadline - now_s()) + claims.GRACE_S
+        reply = yield self._backend.query, self._backend.query_async, (listing_command(self._terms), limit_s)
+        return listing_from(self._terms, reply)
 
-    def _check_thread(self) -> None:
-        """Raise if waiting would deadlock, because it blocks asyncio tasks of this thread that must finish first.
+    def take_if_vacant(self) -> Steps[Listing]:
+        """Like `take`, but only if a first listing shows a vacancy and an empty queue."""
+        seen = yield from self.look()
+        return seen if seen.has_waiters or len(seen.permits) >= self._size else (yield from self.take())
 
-        Those are tasks that hold all permits, or that wait ahead in the queue.
-        """
-        caller, terms = Caller(), self._terms
-        stopped = [
-            one.terms.name
-            for one in dict(renewals().claims)
-            if one.terms.backend is terms.backend and one.terms.family == terms.family and not one.is_over()
-            if not caller.is_like(one.block.caller) and one.block.needs_thread_of(caller)
+    def take(self) -> Steps[Listing]:
+        """Take the permits, list the semaphore, and release those permits that have too many ahead of them."""
+        began = now_s()
+        permits = list(map(self._new_permit, self._waiters))
+        yield together([(one.take, one.take_async, (self._deadline,)) for one in permits])
+        was_quick = now_s() < began + self._terms.certain_s  # otherwise a member of 01a181e4 may have omitted one
+        for permit in permits:
+            renewals().keep(permit)
+        seen = yield from self._look_promptly()
+        listed = {one.token for one in seen.permits}
+        confirmed = [
+            one
+            for one in permits
+            if one.token in listed
+            if len(listed) <= self._size
+            or (was_quick and count_ahead(seen.permits, one.token, self._size) < self._size)
         ]
-        if terms.name in stopped or len(stopped) >= self._size:
-            raise (InvalidArgument if self._deadline == math.inf else LockHeld)(BLOCKS_ITS_HOLDERS)
+        if confirmed and self._backend.traits.may_lose_renewals:
+            confirmed = yield from self._take_again(confirmed)
+        if any(one.is_unwanted for one in permits):
+            raise renewals().refusal()
+        admitted = {one for one in confirmed if not one.is_lost()}
+        if surplus := [one for one in permits if one not in admitted]:
+            for permit in surplus:
+                permit.until = 0.0
+                permit.block.entries.clear()
+            yield together([(give_back, give_back_async, (one,)) for one in surplus])
+            self.permits = {waiter: one for waiter, one in self.permits.items() if one in admitted}
+        return seen
 
-    def _wait_as_first(self, turn: Claim) -> Steps[Claim | None]:
-        """Poll for a permit while holding the queue lock `turn`. Returns None at the deadline, or if `turn` is lost."""
-        pause_s, notifier = FIRST_POLL_S, turn.terms.notifier
-        while (permit := (yield from self._try((yield from self._list())))) is None and now_s() < self._deadline:
-            if now_s() >= turn.renew_at:
-                turn.renew_at = now_s() + turn.terms.pause_s
-                renewal = (turn.request(locks.KEEP), claims.GRACE_S)
-                with contextlib.suppress(Timeout, OutcomeUnknown):  # the next listing waits for the group
-                    if not locks.decode((yield self._backend.send, self._backend.send_async, renewal)):
-                        break
-            sleep_s = min(pause_s, turn.terms.pause_s, self._deadline - now_s())
-            if (yield notifier.wait_for, notifier.wait_for_async, (lambda: turn.is_unwanted, sleep_s)):
-                raise renewals().refusal()
-            pause_s = min(pause_s * POLL_GROWTH, MAX_POLL_S)
-        return permit
-
-    def _try(self, seen: Listing) -> Steps[Claim | None]:
-        """Take a permit if the listing `seen` has a vacancy, and list again to confirm the vacancy.
-
-        Returns the permit's claim, or None if the semaphore is full.
-        """
-        if len(seen.permits) >= self._size:
-            return None
-        shared, began = self._terms, now_s()
+    def _new_permit(self, waiter: Waiter) -> Claim:
+        shared = waiter.terms
         name = b"%b%d:%016x" % (shared.name, self._size, secrets.randbits(64))
         terms = Terms(self._backend, name, shared.ttl_ms / 1000, release_on_death=shared.releases_on_death)
-        permit = yield from self._take(terms, self._entry)
-        was_quick = now_s() < began + terms.certain_s  # otherwise a member of 01a181e4 may have omitted it
-        renewals().keep(permit)
-        permits = (yield from self._list_promptly()).permits
-        ahead = count_ahead(permits, permit.token, self._size) if was_quick else len(permits) - 1
-        may_enter = ahead < self._size and any(one.token == permit.token for one in permits)
-        if may_enter and self._backend.traits.may_lose_renewals:
-            may_enter = yield from self._take_again(permit)
-        if permit.is_unwanted:
-            raise renewals().refusal()
-        if may_enter and not permit.is_lost():
-            return permit
-        yield from self._give_back(permit)
-        return None
+        self.permits[waiter] = permit = Claim(terms, waiter.block.copy_for(waiter.entry))
+        permit.on_forgotten = self._on_release
+        renewals().add(permit)
+        return permit
 
-    def _take_again(self, permit: Claim) -> Steps[bool]:
-        """Request `permit` a second time, as a guard against a failover. Returns whether it still has its token.
+    def _take_again(self, permits: list[Claim]) -> Steps[list[Claim]]:
+        """Request `permits` a second time, as a guard against a failover. Returns those that still have their tokens.
 
         This is for stores in which a failover may lose renewals of locks, such as PostgreSQL. After a failover, a
         listing may omit holders that are still running. The store then grants no lock for `failover_pause_s`, so that
         those holders stop. The second request waits out that pause, or fails at the deadline.
         """
-        left_s = max(0.0, self._deadline - now_s())
-        request = permit.request(locks.TAKE, math.ceil(min(left_s * 1000, locks.FOR_EVER_MS)))
-        answer = yield self._backend.send, self._backend.send_async, (request, left_s + claims.GRACE_S)
-        return locks.decode(answer) == permit.token
+        backend, left_s = self._backend, max(0.0, self._deadline - now_s())
+        requests = (one.request(locks.TAKE, math.ceil(min(left_s * 1000, locks.FOR_EVER_MS))) for one in permits)
+        answers = yield together(
+            [(backend.send, backend.send_async, (one, left_s + claims.GRACE_S)) for one in requests]
+        )
+        return [one for one, answer in zip(permits, answers, strict=True) if locks.decode(answer) == one.token]
 
-    def _list(self) -> Steps[Listing]:
-        limit_s = max(0.0, self._deadline - now_s()) + claims.GRACE_S
-        reply = yield self._backend.query, self._backend.query_async, (listing_command(self._terms), limit_s)
-        return listing_from(self._terms, reply)
-
-    def _list_promptly(self) -> Steps[Listing]:
+    def _look_promptly(self) -> Steps[Listing]:
         """List the semaphore, repeating until an answer is fast enough to trust. Raises `Timeout` if none is.
 
         A server of the older release 01a181e4 decides by its own clock which permits have expired. If it stalls just
@@ -247,30 +202,41 @@ class Admission:
         margin_s = self._terms.ttl_ms / 1000 - self._terms.certain_s
         ends_at = max(self._deadline, now_s()) + claims.GRACE_S
         while (asked := now_s()) < ends_at:
-            seen = yield from self._list()
+            seen = yield from self.look()
             if now_s() < asked + margin_s:
                 return seen
         raise Timeout(f"the group answers too slowly for the `ttl` of {self._terms}: try again, or pass a longer one")
 
-    def _take(self, terms: Terms, entry: Entry) -> Steps[Claim]:
-        self._claims.append(claim := Claim(terms, Block(entry, reenters=False)))
-        renewals().add(claim)
-        yield claim.take, claim.take_async, (self._deadline,)
-        return claim
 
-    def _give_back(self, claim: Claim) -> Steps[None]:
-        claim.until = 0.0
-        claim.block.entries.clear()
-        yield give_back, give_back_async, (claim,)
-        self._claims.remove(claim)
+def discard(claim: Claim) -> None:
+    """Have the background thread release a claim under which no block has run, so that no loss is reported."""
+    claim.until = 0.0
+    renewals().abandon(claim)
 
 
-def advance(resume: Callable[[Any], Step], outcome: object) -> Step | Claim:
-    """Resume the steps with `outcome`. Returns the next step, or the permit's claim once the steps have ended."""
+def together(steps: list[Step]) -> Step:
+    """Combine calls into one step, which returns the list of their results. With asyncio they run concurrently."""
+    return call_each, call_each_async, (steps,)
+
+
+def call_each(steps: list[Step]) -> list[Any]:
+    return [call(*arguments) for call, _, arguments in steps]
+
+
+async def call_each_async(steps: list[Step]) -> list[Any]:
+    if len(steps) == 1:  # it needs no task
+        return [await steps[0][1](*steps[0][2])]
+    results = await asyncio.gather(*(call(*arguments) for _, call, arguments in steps), return_exceptions=True)
+    for result in results:
+        if isinstance(result, BaseException):
+            raise result
+    return results
+
+
+def advance(steps: Steps[Listing], result: object) -> Step | Listing:
+    """Resume the steps with a call's `result`. Returns the next step, or the listing once the steps have ended."""
     try:
-        return resume(outcome)
+        return steps.send(result)
     except StopIteration as end:
-        claim: Claim = end.value
-        return claim
-    finally:
-        del outcome  # an error would refer to itself through this frame
+        seen: Listing = end.value
+        return seen

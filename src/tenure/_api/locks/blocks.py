@@ -109,6 +109,12 @@ class Block:
         self._is_alive = life_of_caller() if entry.exit is None and self.caller.task is None else None
         entry.block = self
 
+    def copy_for(self, entry: Entry) -> Block:
+        """Return a block of the same caller with only `entry`, for another claim. It never re-enters. Any thread."""
+        block = Block.__new__(Block)
+        block.caller, block.entries, block._token, block._is_alive = self.caller, {entry: None}, None, self._is_alive
+        return block
+
     def is_open(self) -> bool:
         """Whether any entry is still open, so that code is inside the lock."""
         return any(map(Entry.is_open, dict(self.entries)))

@@ -29,7 +29,7 @@ from tenure.config import refuse
 from tenure.errors import Closed, InvalidArgument, LockHeld, OutcomeUnknown, Refused, TenureError, Timeout
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
+    from collections.abc import Callable, Generator
 
     from tenure._api.backend import Backend
     from tenure._api.locks.blocks import Block
@@ -140,6 +140,7 @@ class Claim:
         is_unwanted: whether the store is closing.
         was_warned: whether a warning was logged that the holder waits for its own lock.
         successor: the next claim of the same lock object, under the key None, so that `setdefault` sets it atomically.
+        on_forgotten: any thread calls it with the claim, once the lock has been released or left to expire.
     """
 
     def __init__(self, terms: Terms, block: Block) -> None:
@@ -154,6 +155,7 @@ class Claim:
         self.is_unwanted = False
         self.was_warned = False
         self.successor: dict[None, Claim] = {}
+        self.on_forgotten: Callable[[Claim], object] | None = None
         self._asked_on = self._until_on = math.inf  # by the wall clock, where that counts
         self._lost = False
         self._unreported = {None: True}

@@ -54,7 +54,8 @@ class LockObject(Generic[L]):
     """The base of `Lock` and `AsyncLock`. Any thread may use it, and a caller may be interrupted anywhere.
 
     The claims of one object form a chain. A claim that the group has granted is appended, by one atomic `setdefault`,
-    once the previous claim is over. So the object admits one block at a time, even after a lock was lost.
+    if the previous claim is over. So the object admits one block at a time, even after a lock was lost. While such a
+    block still runs, a waiter releases its grant, so that other clients can enter, and asks again after the block.
     """
 
     _new_loss: Callable[[Terms, Claim | None], L]
@@ -148,6 +149,15 @@ class LockObject(Generic[L]):
         elif blocks and block.needs_thread_of(caller):
             raise InvalidArgument(BLOCKS_ITS_HOLDER) if deadline == math.inf else LockHeld(BLOCKS_ITS_HOLDER)
 
+    def _keep(self, claim: Claim) -> bool:
+        """Begin the block of a granted claim. False: the previous block still runs, so release the grant."""
+        renewals().keep(claim)
+        if self._admit(claim):
+            return True
+        claim.until = 0.0
+        claim.block.entries.clear()
+        return False
+
     def _admit(self, claim: Claim) -> bool:
         """Make a granted claim the current one, unless the previous block still runs. Returns whether it is current."""
         last = self._latest()
@@ -162,11 +172,12 @@ class LockObject(Generic[L]):
             self._losses = {} if early is None else {claim: early}
         return True
 
-    def _fail(self, claim: Claim, error: BaseException) -> None:
-        entries = dict(claim.block.entries)
+    def _is_vacant(self) -> bool:
+        return (last := self._latest()) is None or last.is_over()
+
+    def _fail(self, claim: Claim, entry: Entry, error: BaseException) -> None:
         renewals().abandon(claim)
-        for entry in entries:
-            entry.exit = None
+        entry.exit = None
         if claim.is_unwanted and isinstance(error, LockHeld):  # closing has taken it out of the queue
             raise renewals().refusal() from None
 
@@ -219,7 +230,7 @@ class Lock(LockObject[Loss]):
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
         return owner_from(spans.query(self._terms.backend, self._question(), limit_s))
 
-    def revoke(self, token: int, *, timeout: Duration | None = None) -> bool:
+    def revoke(self, token: int, *, force: bool = False, timeout: Duration | None = None) -> bool:
         """Revoke the lock from the holder with this token, in any process: the group refuses its further renewals.
 
         The lock passes on when its TTL ends, or when that holder releases it. The holder's `lost` is set before that,
@@ -227,18 +238,20 @@ class Lock(LockObject[Loss]):
 
         Args:
             token: the holder's token, as `owner` returns it.
+            force: free the lock at once. Use it only for a holder that is known to be dead: a live one learns of it at
+                its next renewal, and runs beside its successor until then.
             timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
 
         Returns:
-            Whether that holder has the lock. If not, nothing was changed.
+            Whether that holder had the lock. If not, nothing was changed.
 
         Raises:
-            Refused: the store is still compatible with older releases that cannot revoke, as just after an upgrade.
+            Refused: the leader or the store's level is still that of an older release, as just after an upgrade.
             Timeout: the request was not accepted in time, and has no effect.
             OutcomeUnknown: no answer came, so the holder may or may not be revoked.
         """
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
-        return revoke(self._terms.backend, self._terms.name, token, limit_s)
+        return revoke(self._terms.backend, self._terms.name, token, limit_s, force=force)
 
     def acquire(self, *, timeout: Duration | None = None) -> Self:
         """Take the lock, and hold it until `release`. Unlike `with`, it never re-enters.
@@ -300,13 +313,14 @@ class Lock(LockObject[Loss]):
             keeper.add(claim)
             with Wait(self._terms):
                 claim.take(deadline)
-            keeper.keep(claim)
-            if not self._admit(claim) and not self._terms.notifier.wait_for(
-                lambda: self._admit(claim), deadline - now_s()
-            ):
-                raise self._terms.held()
+                while not self._keep(claim):
+                    give_back(claim)
+                    if not self._terms.notifier.wait_for(self._is_vacant, deadline - now_s()):
+                        raise self._terms.held()
+                    keeper.add(claim := Claim(self._terms, Block(entry, reenters=reenters)))
+                    claim.take(deadline)
         except BaseException as error:
-            self._fail(claim, error)
+            self._fail(claim, entry, error)
             raise
 
     def _leave(self, entry: Entry | None, *exc_info: Any) -> None:
@@ -339,13 +353,13 @@ class AsyncLock(LockObject[AsyncLoss]):
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
         return owner_from(await spans.query_async(self._terms.backend, self._question(), limit_s))
 
-    async def revoke(self, token: int, *, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
+    async def revoke(self, token: int, *, force: bool = False, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
         """Revoke the lock from the holder with this token, in any process: the group refuses its further renewals.
 
         See `Lock.revoke`.
         """
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
-        return await revoke_async(self._terms.backend, self._terms.name, token, limit_s)
+        return await revoke_async(self._terms.backend, self._terms.name, token, limit_s, force=force)
 
     async def acquire(self, *, timeout: Duration | None = None) -> Self:  # noqa: ASYNC109
         """Take the lock, and hold it until `release`. Unlike `with`, it never re-enters. See `Lock.acquire`."""
@@ -386,11 +400,14 @@ class AsyncLock(LockObject[AsyncLoss]):
             keeper.add(claim)
             with Wait(self._terms):
                 await claim.take_async(deadline)
-            keeper.keep(claim)
-            if not await self._terms.notifier.wait_for_async(lambda: self._admit(claim), deadline - now_s()):
-                raise self._terms.held()
+                while not self._keep(claim):
+                    await give_back_async(claim)
+                    if not await self._terms.notifier.wait_for_async(self._is_vacant, deadline - now_s()):
+                        raise self._terms.held()
+                    keeper.add(claim := Claim(self._terms, Block(entry, reenters=reenters)))
+                    await claim.take_async(deadline)
         except BaseException as error:
-            self._fail(claim, error)
+            self._fail(claim, entry, error)
             raise
 
     def _leave(self, entry: Entry | None, kind: object = None, *exc_info: Any) -> Awaitable[None]:

@@ -121,6 +121,8 @@ class Renewals:
             claim.release_on_death(is_wanted=False)
         self.claims.pop(claim, None)
         self._forgotten.notify()
+        if claim.on_forgotten is not None:
+            claim.on_forgotten(claim)
 
     def look_soon(self, _: object = None) -> None:
         """Wake the task for a look at all claims. The unused argument lets weak references use this as a callback."""

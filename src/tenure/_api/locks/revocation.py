@@ -1,6 +1,6 @@
 """Revokes a lock or a semaphore's permit: the Raft group then refuses renewals by the holder with a given token.
 
-The token is the holder's fencing token. `_store/locks.pyx` has the store's rules.
+By force, it frees the lock at once. The token is the holder's fencing token. `_store/locks.pyx` has the store's rules.
 """
 
 from __future__ import annotations
@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING
 
 from tenure._api import spans
 from tenure._api.codec import locks
+from tenure._api.commands import deadline_of, left_of
+from tenure._api.holders import holders_command, owner_from
 from tenure._api.locks.claims import DISMISSED, refuses_notes
 from tenure.config import refuse
 from tenure.errors import InvalidArgument, Refused, TenureError
@@ -19,54 +21,66 @@ if TYPE_CHECKING:
 
     from tenure._api.backend import Backend
 
-__all__ = ["MAX_TOKEN", "check_token", "revoke", "revoke_async"]
+__all__ = ["MAX_TOKEN", "check_arguments", "revoke", "revoke_async"]
 
 MAX_TOKEN = (1 << 63) - 1
 TOO_EARLY = (
     "the store's level still admits releases that know no revocations: upgrade all members and wait for "
     "`upgrade_trial_s`. In PostgreSQL, upgrade all instances and run `tenure postgresql upgrade`"
 )
+NO_FORCE = "it runs a release that cannot free a lock by force: upgrade all members, or revoke without force"
 
 
-def check_token(token: object) -> None:
-    """Raise `InvalidArgument` unless `token` is an integer in the range of fencing tokens."""
+def check_arguments(token: object, force: object) -> None:
+    """Raise `InvalidArgument` unless `token` is an integer in the range of fencing tokens, and `force` a boolean."""
     if isinstance(token, bool) or not isinstance(token, int) or not 0 <= token <= MAX_TOKEN:
         raise refuse("token", f"expected a holder's token, not {token!r}")
+    if not isinstance(force, bool):
+        raise refuse("force", f"expected True or False, not {force!r}")
 
 
-def revoke(backend: Backend, name: bytes, token: int, timeout_s: float | None) -> bool:
-    """Have the group refuse further renewals by the holder with `token`. Returns whether that holder has the lock."""
-    request = request_for(name, token)
-    with explaining_refusals():
-        answer = spans.send(backend, request, timeout_s)
-    return is_revoked(answer)
+def revoke(backend: Backend, name: bytes, token: int, timeout_s: float | None, *, force: bool = False) -> bool:
+    """Have the group refuse further renewals by the holder with `token`, or with `force` free the lock at once.
+
+    Returns whether that holder had the lock. With `force` it asks first, since a request that is sent again after a
+    lost answer finds the lock free.
+    """
+    check_arguments(token, force)
+    deadline = deadline_of(timeout_s)
+    with explaining_refusals(force):
+        owner = owner_from(spans.query(backend, holders_command(name, name + b"\0"), timeout_s)) if force else None
+        answer = spans.send(backend, request_for(name, token, force), left_of(deadline))
+    return is_revoked(answer) or (owner is not None and owner.token == token)
 
 
-async def revoke_async(backend: Backend, name: bytes, token: int, timeout_s: float | None) -> bool:
+async def revoke_async(
+    backend: Backend, name: bytes, token: int, timeout_s: float | None, *, force: bool = False
+) -> bool:
     """The asyncio form of `revoke`."""
-    request = request_for(name, token)
-    with explaining_refusals():
-        answer = await spans.send_async(backend, request, timeout_s)
-    return is_revoked(answer)
+    check_arguments(token, force)
+    deadline, question = deadline_of(timeout_s), holders_command(name, name + b"\0")
+    with explaining_refusals(force):
+        owner = owner_from(await spans.query_async(backend, question, timeout_s)) if force else None
+        answer = await spans.send_async(backend, request_for(name, token, force), left_of(deadline))
+    return is_revoked(answer) or (owner is not None and owner.token == token)
 
 
-def request_for(name: bytes, token: int) -> bytes:
-    check_token(token)
-    return locks.encode(locks.REVOKE, name, token)
+def request_for(name: bytes, token: int, force: bool) -> bytes:
+    return locks.encode(locks.FREE if force else locks.REVOKE, name, token)
 
 
 @contextmanager
-def explaining_refusals() -> Iterator[None]:
+def explaining_refusals(force: bool) -> Iterator[None]:
     """Turn an older leader's error into a `Refused` that advises an upgrade.
 
-    A leader of an earlier release regards a revocation as a malformed request.
+    A leader of an earlier release regards the request as malformed.
     """
     try:
         yield
     except TenureError as error:
         if refuses_notes(error):
             cause = "the leader does not know the request" if isinstance(error, InvalidArgument) else error
-            raise Refused(f"{cause}. Probably {TOO_EARLY}") from error
+            raise Refused(f"{cause}. Probably {NO_FORCE if force else TOO_EARLY}") from error
         raise
 
 

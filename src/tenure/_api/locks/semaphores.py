@@ -1,6 +1,6 @@
 """`Semaphore` and `AsyncSemaphore`: the semaphore objects that users enter.
 
-Each *entry* (one `with` or `acquire`) gets its own *permit*, which is a lock; `Admission` acquires it from the Raft
+Each *entry* (one `with` or `acquire`) gets its own *permit*, which is a lock; `Entering` acquires it from the Raft
 group. A *claim* is the object for one attempt to hold such a lock, and its *block* is the code that runs under the
 permit.
 """
@@ -16,12 +16,13 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 from tenure._api import spans
 from tenure._api.commands import deadline_of, left_of
 from tenure._api.holders import owner_of
-from tenure._api.locks.admission import Admission, listing_command, listing_from
+from tenure._api.locks.admission import listing_command, listing_from
 from tenure._api.locks.blocks import Caller, Entry, ExitOfBlock
 from tenure._api.locks.claims import SEMAPHORE, AsyncLoss, Loss, Terms
+from tenure._api.locks.entering import Entering
 from tenure._api.locks.faces import check_decorated, give_back, give_back_async
 from tenure._api.locks.renewals import renewals
-from tenure._api.locks.revocation import check_token, revoke, revoke_async
+from tenure._api.locks.revocation import check_arguments, revoke, revoke_async
 from tenure._docstrings import complete_docstrings
 from tenure._process.clock import now_s
 from tenure.config import as_seconds, refuse
@@ -66,10 +67,10 @@ class SemaphoreObject:
         entry.exit = weakref.ref(leave, renewals().look_soon)
         self._expected[frame] = entry
 
-    def _admission(self, frame: object, timeout: Duration | None) -> Admission:
+    def _entering(self, frame: object, timeout: Duration | None) -> Entering:
         entry = self._expected.pop(id(frame), None)
         deadline = now_s() + (self._timeout_s if timeout is None else as_seconds("timeout", timeout))
-        return Admission(self._terms, self._size, entry if entry is not None and entry.is_open() else Entry(), deadline)
+        return Entering(self._terms, self._size, entry if entry is not None and entry.is_open() else Entry(), deadline)
 
     def _note(self, claim: Claim) -> Claim:
         for block in dict(self._held):
@@ -185,7 +186,7 @@ class Semaphore(SemaphoreObject):
         """
         return list(map(owner_of, self._permits(deadline_of(timeout))))
 
-    def revoke(self, token: int, *, timeout: Duration | None = None) -> bool:
+    def revoke(self, token: int, *, force: bool = False, timeout: Duration | None = None) -> bool:
         """Refuse all further renewals of the permit with this token, in whichever process it is.
 
         The permit becomes free when its TTL ends, or when its holder releases it. The holder's `lost` is set before
@@ -193,20 +194,22 @@ class Semaphore(SemaphoreObject):
 
         Args:
             token: the permit's token, as `owners` returns it.
+            force: free the permit at once. Use it only for a holder that is known to be dead: a live one learns of it
+                at its next renewal, and runs beside its successor until then.
             timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
 
         Returns:
-            Whether a permit with that token is held. If not, nothing was changed.
+            Whether a permit with that token was held. If not, nothing was changed.
 
         Raises:
-            Refused: the store is still compatible with older releases that cannot revoke, as just after an upgrade.
+            Refused: the leader or the store's level is still that of an older release, as just after an upgrade.
             Timeout: the request was not accepted in time, and has no effect.
             OutcomeUnknown: no answer came, so the permit may or may not be revoked.
         """
-        check_token(token)
+        check_arguments(token, force)
         deadline = deadline_of(timeout)
         names = [one.name for one in self._permits(deadline) if one.token == token]
-        return bool(names) and revoke(self._terms.backend, names[0], token, left_of(deadline))
+        return bool(names) and revoke(self._terms.backend, names[0], token, left_of(deadline), force=force)
 
     def _permits(self, deadline: float | None) -> list[Held]:
         terms = self._terms
@@ -222,7 +225,7 @@ class Semaphore(SemaphoreObject):
             LockHeld: the semaphore is still full, or earlier callers still wait. It is a subclass of `Timeout`.
             Timeout, OutcomeUnknown: the group has not answered in time. No permit is held.
         """
-        return Permit(self, self._admission(None, timeout).run())
+        return Permit(self, self._entering(None, timeout).run())
 
     def release(self) -> None:
         """Release the latest permit that this thread has acquired through this object, or else the oldest one.
@@ -246,7 +249,7 @@ class Semaphore(SemaphoreObject):
         return limited
 
     def __enter__(self) -> Permit:
-        return Permit(self, self._admission(sys._getframe().f_back, None).run())
+        return Permit(self, self._entering(sys._getframe().f_back, None).run())
 
     def __exit__(self, *exc_info: Any) -> None:
         self._leave(None)
@@ -272,15 +275,15 @@ class AsyncSemaphore(SemaphoreObject):
         """
         return list(map(owner_of, await self._permits(deadline_of(timeout))))
 
-    async def revoke(self, token: int, *, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
+    async def revoke(self, token: int, *, force: bool = False, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
         """Refuse all further renewals of the permit with this token, in whichever process it is.
 
         See `Semaphore.revoke`.
         """
-        check_token(token)
+        check_arguments(token, force)
         deadline = deadline_of(timeout)
         names = [one.name for one in await self._permits(deadline) if one.token == token]
-        return bool(names) and await revoke_async(self._terms.backend, names[0], token, left_of(deadline))
+        return bool(names) and await revoke_async(self._terms.backend, names[0], token, left_of(deadline), force=force)
 
     async def _permits(self, deadline: float | None) -> list[Held]:
         reply = await spans.query_async(self._terms.backend, listing_command(self._terms), left_of(deadline))
@@ -288,7 +291,7 @@ class AsyncSemaphore(SemaphoreObject):
 
     async def acquire(self, *, timeout: Duration | None = None) -> AsyncPermit:  # noqa: ASYNC109
         """Take a permit and return it. It is held until its `release`. See `Semaphore.acquire`."""
-        return AsyncPermit(self, await self._admission(None, timeout).run_async())
+        return AsyncPermit(self, await self._entering(None, timeout).run_async())
 
     async def release(self) -> None:
         """Release the latest permit that this task has acquired through this object, or else the oldest one.
@@ -309,7 +312,7 @@ class AsyncSemaphore(SemaphoreObject):
         return limited
 
     async def __aenter__(self) -> AsyncPermit:
-        return AsyncPermit(self, await self._admission(sys._getframe().f_back, None).run_async())
+        return AsyncPermit(self, await self._entering(sys._getframe().f_back, None).run_async())
 
     async def __aexit__(self, *exc_info: Any) -> None:
         await self._leave(None, *exc_info)

@@ -1,0 +1,138 @@
+"""`Entering`: what a semaphore's caller does in its own thread or task, until it has a permit.
+
+The first few callers of a process make one attempt by themselves, so a semaphore with vacancies costs no change of
+thread. All others, and those that fail, wait in the process's *line*; see `lines`.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING
+
+from tenure._api.locks.admission import Attempt, discard
+from tenure._api.locks.lines import line_of
+from tenure._api.locks.renewals import renewals
+from tenure._api.locks.waiters import Waiter
+from tenure._api.locks.waits import Wait
+from tenure._process.background import background
+from tenure._process.clock import now_s
+from tenure.errors import Closed, InvalidArgument, LockHeld
+
+if TYPE_CHECKING:
+    from tenure._api.locks.blocks import Entry
+    from tenure._api.locks.claims import Claim, Terms
+
+__all__ = ["Entering"]
+
+MAX_TRYING = 8  # each of them lists the permits of the others
+BLOCKS_ITS_HOLDERS = (
+    "waiting for this semaphore would block the thread that the callers ahead need: use `async with aio.semaphore(...)`"
+)
+
+
+class Entering:
+    """One caller's way into a semaphore, for a single call of `run` or `run_async`.
+
+    `terms`, the validated arguments, has the name of the semaphore's queue lock and the TTL of the permit.
+    """
+
+    def __init__(self, terms: Terms, size: int, entry: Entry, deadline: float) -> None:
+        self._terms, self._size, self._entry, self._deadline = terms, size, entry, deadline
+        self._begin(restarts=0)
+
+    def _begin(self, restarts: int) -> None:
+        self._line = line_of(self._terms)
+        self._waiter = Waiter(self._terms, self._size, self._entry, self._deadline, restarts)
+        self._attempt = Attempt([self._waiter], self._line.note_release)
+
+    def run(self) -> Claim:
+        """Wait for a permit and return its claim. Raises `LockHeld` at the deadline."""
+        try:
+            with Wait(self._terms):
+                self._terms.backend.attach()
+                permit = None
+                if self._may_try() or self._stops_tasks():
+                    self._attempt.run(self._attempt.take_if_vacant())
+                    if (permit := self._own_permit()) is None and self._stops_tasks():
+                        raise (InvalidArgument if self._deadline == math.inf else LockHeld)(BLOCKS_ITS_HOLDERS)
+                while permit is None:
+                    self._line.join(self._waiter)
+                    background().wait_for(self._waiter.notifier, self._waiter.is_answered)
+                    permit = self._collect()
+                return self._succeed(permit)
+        except BaseException:
+            self._fail()
+            raise
+
+    async def run_async(self) -> Claim:
+        """The asyncio form of `run`."""
+        try:
+            with Wait(self._terms):
+                self._terms.backend.attach()
+                permit = None
+                if self._may_try():
+                    await self._attempt.run_async(self._attempt.take_if_vacant())
+                    permit = self._own_permit()
+                while permit is None:
+                    self._line.join(self._waiter)
+                    await background().wait_for_async(self._waiter.notifier, self._waiter.is_answered)
+                    permit = self._collect()
+                return self._succeed(permit)
+        except BaseException:
+            self._fail()
+            raise
+
+    def _may_try(self) -> bool:
+        line = self._line
+        if line.waiting or len(line.trying) >= min(self._size, MAX_TRYING):
+            return False
+        line.trying[self._waiter] = None
+        return True
+
+    def _stops_tasks(self) -> bool:
+        """Whether waiting would block asyncio tasks of this thread that hold all permits, or that wait ahead."""
+        caller, terms = self._waiter.block.caller, self._terms
+        permits = [
+            one.block
+            for one in dict(renewals().claims)
+            if one.block.caller.thread == caller.thread and one.terms.backend is terms.backend
+            if one.terms.family == terms.family and one.terms.name != terms.name and not one.is_over()
+        ]
+        stopped = sum(not caller.is_like(block.caller) and block.needs_thread_of(caller) for block in permits)
+        return stopped >= self._size or any(one.block.needs_thread_of(caller) for one in dict(self._line.waiting_tasks))
+
+    def _own_permit(self) -> Claim | None:
+        """Return the permit of the caller's own attempt. Raises `LockHeld` if there is none and no time to wait."""
+        permit = self._attempt.permits.get(self._waiter)
+        if permit is None and now_s() >= self._deadline:
+            raise self._terms.held()
+        return permit
+
+    def _collect(self) -> Claim | None:
+        """Return the permit that the line has taken, or raise its error. None: the caller has hung; it begins again."""
+        outcome = self._waiter.collect()
+        if isinstance(outcome, Exception):
+            self._waiter.outcome = None  # the error would refer to itself through its traceback
+            refusal = renewals().refusal()
+            try:
+                raise refusal if isinstance(outcome, Closed) and isinstance(refusal, SystemExit) else outcome
+            finally:
+                del outcome, refusal
+        if outcome is not None and outcome.is_unwanted:
+            raise renewals().refusal()
+        if outcome is not None and not outcome.is_lost():
+            return outcome
+        self._line.withdraw(self._waiter)
+        self._begin(self._waiter.restarts + 1)
+        return None
+
+    def _succeed(self, permit: Claim) -> Claim:
+        self._entry.block = permit.block
+        self._line.forget(self._waiter)
+        return permit
+
+    def _fail(self) -> None:
+        for permit in self._attempt.permits.values():
+            discard(permit)
+        self._line.withdraw(self._waiter)
+        self._entry.exit = None
