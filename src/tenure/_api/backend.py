@@ -139,13 +139,14 @@ class Backend(ABC):
     async def send_async(self, request: bytes, timeout_s: float | None) -> bytes:
         """The asyncio form of `send`."""
 
-    def release_on_death(self, request: bytes, *, is_wanted: bool) -> None:
+    def release_on_death(self, request: bytes, *, is_wanted: bool, warns: bool = True) -> None:
         """Register a lock's release `request`, to be sent if this process dies. Unregister it unless `is_wanted`.
 
-        This never waits. It only warns unless another process can detect the death, as with `shared=True`, where one
-        process serves the store to the others.
+        This never waits. It has no effect unless another process can detect the death, as with `shared=True`, where one
+        process serves the store to the others. With `warns`, a warning says so.
         """
-        self._warn_of_death("only the holder of a directory that is opened with shared=True learns of a death")
+        if warns:
+            self._warn_of_death("only the holder of a directory that is opened with shared=True learns of a death")
 
     def _warn_of_death(self, obstacle: str) -> None:
         if not self._has_warned_of_death:

@@ -58,7 +58,7 @@ class GroupBackend(Backend, Generic[M]):
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """It stays open: an application's shutdown closes the store that the next test needs."""
 
-    def release_on_death(self, request: bytes, *, is_wanted: bool) -> None:
+    def release_on_death(self, request: bytes, *, is_wanted: bool, warns: bool = True) -> None:
         """The locks end with this process anyway."""
 
     def _reached(self) -> Group[M]:

@@ -74,6 +74,15 @@ class Calls:
         assert lock.owner().pid == os.getpid()
         lock.release()
 
+    def semaphore(self, nested):
+        """The second entry waits in the process's line."""
+        from tenure._api.locks import entering
+
+        for most in (1, 0):
+            entering.MAX_TRYING = most
+            with self.store.semaphore(self.name() if nested else "one", 1, ttl=600, timeout=HANG_S) as permit:
+                assert permit.token
+
     def watch(self, nested):
         with self.store.watch(key := self.name() + "/") as changes:
             self.store.set(key, b"3", ex=600)

@@ -66,6 +66,24 @@ async def semaphores(store, count):
     await pass_through(lambda: store.semaphore("crowded", 10, ttl=LONG_S), count)
 
 
+async def cached_functions(store, count):
+    arrived, computed = [], []
+
+    @store.cached(name=f"wanted by {count}", ttl=LONG_S, timeout=HANG_S)
+    async def slow():
+        computed.append(True)
+        while len(arrived) < count:  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        await store.set("barrier", b"")
+        return "result"
+
+    async def caller():
+        arrived.append(True)
+        return await slow()
+
+    assert (set(await asyncio.gather(*(caller() for _ in range(count)))), len(computed)) == ({"result"}, 1)
+
+
 async def limits(store, count, exact=False):
     calls = (store.limit(f"{count} callers", count // 2, per=LONG_S, exact=exact) for _ in range(count))
     assert 0 < sum(map(bool, await asyncio.gather(*calls))) < count
@@ -84,7 +102,7 @@ async def watches(store, count):
         assert [change.key.decode() for change in await changes] == keys
 
 
-@pytest.mark.parametrize("crowd", [locks, elections, semaphores, limits, exact_limits, watches])
+@pytest.mark.parametrize("crowd", [locks, elections, semaphores, cached_functions, limits, exact_limits, watches])
 def test_requests_and_bytes_grow_linearly(connect, monkeypatch, crowd):
     monkeypatch.setattr(lines, "QUEUE_TTL_S", LONG_S)
     store, costs = connect(), []

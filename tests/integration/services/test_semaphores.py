@@ -49,7 +49,7 @@ def has_waiters(semaphore):
     return admission.listing_from(terms, terms.backend.query(admission.listing_command(terms), None)).has_waiters
 
 
-def test_threads_of_three_members_fill_it_and_never_exceed_it(cluster):
+def test_threads_of_three_members_fill_it_and_never_exceed_it(cluster, caplog):
     stores, inside, tokens, sizes = list(cluster.stores.values()), set(), [], []
     semaphores, full = [one.semaphore("crowd", 3, ttl=LONG_S) for one in stores], threading.Barrier(3)
 
@@ -64,6 +64,7 @@ def test_threads_of_three_members_fill_it_and_never_exceed_it(cluster):
     with ThreadPoolExecutor(9) as pool:
         list(pool.map(work, range(27)))
     assert (max(sizes), len(set(tokens)), semaphores[0].owners()) == (3, 27, [])
+    assert "release_on_death" not in caplog.text
 
 
 @pytest.mark.usefixtures("patient_queue")

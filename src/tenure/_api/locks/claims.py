@@ -177,7 +177,8 @@ class Claim:
         Does nothing unless the lock was made with `release_on_death`.
         """
         if self.terms.releases_on_death:
-            self.terms.backend.release_on_death(self.request(locks.GIVE_BACK), is_wanted=is_wanted)
+            warns = is_listed(self.terms.name)  # no user has asked for it on a semaphore's queue
+            self.terms.backend.release_on_death(self.request(locks.GIVE_BACK), is_wanted=is_wanted, warns=warns)
 
     # ---------------------------------------------------------------------------------------------------------- taking
 
