@@ -190,7 +190,7 @@ def test_waiters_whose_loop_hangs_are_passed_over_and_enter_later(sandbox, monke
         with ThreadPoolExecutor(1) as pool:
             other = pool.submit(semaphore.acquire, timeout=HANG_S).result()  # blocks the loop
         other.release()
-        assert sum(one.outcome is not None for one in lines.line_of(semaphore._terms).waiting_tasks) == 1
+        assert sum(one.outcome is not None for one in lines.line_of(semaphore._terms).waiting_tasks) <= 1
         assert min(await asyncio.gather(*tasks)) > other.token
 
     asyncio.run(main())

@@ -105,7 +105,6 @@ class Line:
         if waiter.block.caller.task is not None:
             self.waiting_tasks[waiter] = None
         background().post(self._arrive, waiter)
-        self._end_trying(waiter)
 
     def forget(self, waiter: Waiter) -> None:
         """Record that a caller returns."""
@@ -135,6 +134,7 @@ class Line:
     def _arrive(self, waiter: Waiter) -> None:
         self._arrived.waiters[waiter] = None
         self._party_of[waiter] = self._arrived
+        self._end_trying(waiter)
         if waiter.deadline != math.inf:
             self._check_at(waiter.deadline, waiter)
         if not self._is_receiving:
@@ -161,10 +161,9 @@ class Line:
         self._queued.discard(party)
 
     async def _gather(self) -> Party:
-        if self.trying:  # these callers came first, and join if they fail
-            if not await self._notifier.wait_for_async(lambda: not self.trying, TRYING_S):
-                self.trying.clear()
-            await asyncio.sleep(0)
+        """Return the arrivals as a party. Callers that still try by themselves came first, and join it if they fail."""
+        if not await self._notifier.wait_for_async(lambda: not self.trying, TRYING_S):
+            self.trying.clear()
         if self._queued:
             await asyncio.sleep(self._gathers_until - now_s())
         party, self._arrived = self._arrived, Party()
