@@ -2,8 +2,8 @@
 
 The *model* is the user's dataclass or pydantic model. The proxy gets its instances from a `Source`. In a forked child,
 or before the store is open, the first use *resumes* that source, which then loads the values and keeps them current. A
-*use* is reading an attribute of the model or all its values, copying, or comparing. Nothing else counts, because gevent
-and debuggers look at every object of the heap, at moments when no thread may be started and no socket touched.
+*use* is reading an attribute of the model or all its values, copying, comparing or printing. Nothing else counts, since
+gevent and debuggers look at every object of the heap, at moments when no thread may be started and no socket touched.
 
 Each reader gets its own copy of a mutable value, such as a list, unless the program has passed `copy=False`. The
 compiled `SettingsReads` answers the usual read of a scalar, and calls the functions here for all others.
@@ -35,6 +35,7 @@ SLOW_COPIES = (
 SCALARS = frozenset({bool, int, float, str, type(None)})
 # With these, `vars`, `pickle`, `copy.deepcopy` and pydantic read all values.
 WHOLE = ("__dict__", "__getstate__", "__reduce__", "__reduce_ex__", "__deepcopy__", "__pydantic_extra__")
+COMPARED = ("__pydantic_fields_set__", "__pydantic_private__")  # by pydantic's `==`, before the values
 SHALLOW = ("model_copy", "copy")  # pydantic's methods whose result shares the lists of its instance
 
 
@@ -60,7 +61,7 @@ def proxy_of(source: Source, model: type, *, copies: bool) -> Any:
     `source` is kept in a closure, so that no attribute of the proxy collides with a field.
     """
     fields = getattr(model, "__dataclass_fields__", None) or getattr(model, "model_fields", ())
-    names = {name for name in (*dir(model), *fields) if not name.startswith("__")}.union(WHOLE)
+    names = {name for name in (*dir(model), *fields) if not name.startswith("__")}.union(WHOLE, COMPARED)
     shallow = SHALLOW if hasattr(model, "model_copy") else ()
     examined: tuple[object, Copiers, set[str]] = (None, {}, set())  # with the names that need no more timing
     slow: set[str] = set()
@@ -111,6 +112,9 @@ def proxy_of(source: Source, model: type, *, copies: bool) -> Any:
 
         def __eq__(self, other: object) -> bool:
             return other is self or (isinstance(other, model) and bool(current() == other))
+
+        def __str__(self) -> str:
+            return repr(current())
 
         def __repr__(self) -> str:
             return repr(source.current)
