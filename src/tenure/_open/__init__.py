@@ -128,15 +128,16 @@ def open(  # noqa: A001 - as in shelve, dbm and gzip
         settings |= {"create": create, "poll_interval": poll_interval}
         return open_postgresql_url(location, arguments, settings, shared=shared, keeper=keeper)
     require_compiled_core()
+    from tenure._configuration.empty_members import start_guarded
     from tenure._configuration.members import member_of
 
     path, arguments = member_of(location, arguments)
     try:
         if not shared:
-            return open_unshared(path, arguments)
+            return start_guarded(path, arguments, partial(open_unshared, path, arguments))
         from tenure._shared.store import SharedStore
 
-        return SharedStore(path, arguments, keeper=keeper)
+        return start_guarded(path, arguments, partial(SharedStore, path, arguments, keeper=keeper))
     except DirectoryLocked as error:  # engines and commands cannot share, so only this call gives the advice
         error.args = (f"{error}. To share a store, pass shared=True to every tenure.open", *error.args[1:])
         raise

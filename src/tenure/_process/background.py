@@ -31,7 +31,8 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess, this_process
 from tenure._process.greenlets import start_like_the_host, unpatched
-from tenure._process.hosts import block_uwsgi_signals, may_keep_threads, stack_of, unblock_signals
+from tenure._process.hosts import block_uwsgi_signals, may_keep_threads, unblock_signals
+from tenure._process.stacks import stack_of
 from tenure._process.waiting import Notifier, new_lock, thread_id
 
 if TYPE_CHECKING:

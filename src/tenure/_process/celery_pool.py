@@ -9,7 +9,7 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 from tenure._process import ending
-from tenure._process.stacks import calls_in, module_of, running_frames
+from tenure._process.stacks import is_called_by, module_of, running_frames
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -58,10 +58,10 @@ def leaves_runs_to_children() -> bool:
     if WORKER not in sys.modules and COMMAND not in sys.modules:
         return False
     frames = running_frames()
-    if "_bootstrap" in calls_in("billiard.process", frames):
+    if is_called_by(frames, "billiard.process._bootstrap"):
         return False
     if (worker := started_worker(frames)) is None:
-        return bool(calls_in(WORKER, frames) or (calls_in(COMMAND, frames) and "worker" in sys.argv))
+        return is_called_by(frames, WORKER) or (is_called_by(frames, COMMAND) and "worker" in sys.argv)
     is_prefork = any(kind.__module__ == PREFORK for kind in getattr(worker.pool_cls, "__mro__", ()))
     forks = is_prefork and getattr(worker, "pool_start_method", "fork") == "fork"
     return forks and getattr(worker, "min_concurrency", 1) != 0  # `--autoscale=N,0` has no child while it is idle

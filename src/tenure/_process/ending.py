@@ -6,6 +6,10 @@ before its members and connections close. While a thread lives that is no daemon
 
 A pool's thread may be idle, may work for a run, or may have the program's main loop. Only shutting the pools tells
 which. So work under way finishes first, and new work is taken again if Python still waits for the pools after that.
+
+uvicorn skips all those hooks: after its shutdown it restores the default action of SIGTERM, and raises the signal
+again. Restoring frees uvicorn's own handler. A finaliser notices that instant, and installs a handler that takes
+the steps and then lets the signal end the process. Until then no handler of ours exists, and uvicorn is not changed.
 """
 
 from __future__ import annotations
@@ -14,17 +18,23 @@ import atexit
 import contextlib
 import logging
 import math
+import os
+import signal
 import sys
 import threading
+import weakref
 from typing import TYPE_CHECKING
 
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
+from tenure._process.servers import KNOWN
+from tenure._process.stacks import is_called_by, stack_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from types import FrameType
 
-__all__ = ["finish", "finishing_work", "giving_back", "pausing_work", "prepare", "take"]
+__all__ = ["closing", "finish", "finishing_work", "giving_back", "pausing_work", "prepare", "take", "watch_sigterm"]
 
 with contextlib.suppress(RuntimeError):  # the main thread has ended already
     import concurrent.futures.thread  # noqa: F401 - the later hook runs first, and this adds that of the pools
@@ -37,6 +47,7 @@ IDLE_POOLS_S = 0.5  # in which Python joins the threads of idle pools
 pausing_work: list[Callable[[], object]] = []
 finishing_work: list[Callable[[], object]] = []
 giving_back: list[Callable[[], object]] = []
+closing: list[Callable[[], object]] = []  # the exit hooks that close members; the latest runs first, as in `atexit`
 
 
 class Ending:
@@ -113,4 +124,37 @@ def finish() -> None:
     take(giving_back)
 
 
-prepare = PerProcess(Ending).get  # call it before the process takes work or a lock
+endings = PerProcess(Ending)
+watched_handlers = PerProcess(list[object])  # the finaliser of SIGTERM's handler, while that lives
+
+
+def prepare() -> Ending:
+    """Install the exit hooks. Call it before the process takes work or a lock."""
+    watch_sigterm()
+    return endings.get()
+
+
+def watch_sigterm() -> None:
+    """Notice when the present handler of SIGTERM is dropped. Any thread; call it again, as a server may start later."""
+    if not (watched := watched_handlers.get()) and callable(handler := signal.getsignal(signal.SIGTERM)):
+        with contextlib.suppress(TypeError):  # it allows no weak reference
+            watched.append(watch := weakref.finalize(handler, after_handler, watched))
+            watch.atexit = False
+
+
+def after_handler(watched: list[object]) -> None:
+    watched.clear()
+    is_fatal = signal.getsignal(signal.SIGTERM) == signal.SIG_DFL and os.getpid() != 1  # the kernel spares PID 1
+    if is_fatal and is_called_by(stack_of(sys._getframe()), *KNOWN.raising):
+        signal.signal(signal.SIGTERM, end_by_sigterm)
+
+
+def end_by_sigterm(number: int, frame: FrameType | None) -> None:
+    try:
+        signal.signal(number, lambda *_: None)  # systemd and the server's parent may each send one
+        if is_called_by(stack_of(frame), *KNOWN.raising):  # else the server has stopped for another reason
+            finish()
+            take(closing[::-1])
+    finally:
+        signal.signal(number, signal.SIG_DFL)
+        signal.raise_signal(number)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import linecache
 import os
 import signal
 import sys
@@ -11,7 +12,8 @@ from typing import TYPE_CHECKING
 from tenure._process import celery_pool
 from tenure._process.forks import in_uwsgi_workers, is_uwsgi_master
 from tenure._process.greenlets import gevent_monkey
-from tenure._process.stacks import calls_in, module_of, running_frames, stack_of
+from tenure._process.servers import KNOWN
+from tenure._process.stacks import is_called_by, main_stack, module_of, running_frames, stack_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -24,16 +26,16 @@ __all__ = [
     "is_booting",
     "is_main_process",
     "is_server_worker",
+    "is_supervisor",
     "loading_module",
     "may_keep_threads",
-    "stack_of",
     "starves_greenlets",
     "still_runs",
     "unblock_signals",
+    "workers_repeat_this",
 ]
 
 ARBITER = "gunicorn.arbiter"
-UVICORN_WORKER = "uvicorn._subprocess"
 
 for_workers: list[Callable[[], object]] = []
 this_worker: list[object] = []  # gunicorn's object for this process, if it was forked after our import
@@ -76,7 +78,8 @@ def is_main_process() -> bool:
         return True
     if ARBITER not in sys.modules or this_worker:
         return False
-    if os.getpid() not in main_pids and (calls := calls_in(ARBITER, running_frames())) and "spawn_worker" not in calls:
+    frames = [] if os.getpid() in main_pids else running_frames()
+    if is_called_by(frames, ARBITER) and not is_called_by(frames, f"{ARBITER}.spawn_worker"):
         main_pids.add(os.getpid())  # it stays that, also while it spawns a worker
     return os.getpid() in main_pids
 
@@ -91,9 +94,20 @@ def is_server_worker() -> bool:
     """Whether gunicorn or uvicorn has started this process as one of its workers. Importing them is not enough."""
     if ARBITER in sys.modules and os.environ.get("SERVER_SOFTWARE", "").startswith("gunicorn"):  # set by the arbiter
         return not is_main_process()
-    if UVICORN_WORKER not in sys.modules:
-        return False
-    return bool(calls_in(UVICORN_WORKER, running_frames()))
+    return any(name in sys.modules for name in KNOWN.keeping) and is_called_by(running_frames(), *KNOWN.keeping)
+
+
+def is_supervisor() -> bool:
+    """Whether this process only waits for workers that import the application anew. A reload does not renew it."""
+    return is_called_by(frames := main_stack(), *KNOWN.supervising) and not is_called_by(frames, *KNOWN.serving)
+
+
+def workers_repeat_this() -> bool:
+    """Whether a supervisor's workers would make the current call too. They skip `if __name__ == "__main__":`."""
+    frames = stack_of(sys._getframe())
+    scripts = [one for one in frames if module_of(one) == "__main__" and "__main__" not in one.f_code.co_filename]
+    is_unindented = any(linecache.getline(one.f_code.co_filename, one.f_lineno)[:1].strip() for one in scripts)
+    return is_unindented or is_called_by(frames, *KNOWN.launching, *KNOWN.supervising)
 
 
 def in_workers(start: Callable[[], object]) -> None:

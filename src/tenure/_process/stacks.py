@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import threading
 import traceback
 from typing import TYPE_CHECKING
 
@@ -11,7 +12,7 @@ from tenure._process.greenlets import application_hub, gevent_monkey
 if TYPE_CHECKING:
     from types import FrameType
 
-__all__ = ["calls_in", "module_of", "running_frames", "stack_of"]
+__all__ = ["is_called_by", "main_stack", "module_of", "running_frames", "stack_of"]
 
 
 def stack_of(top: FrameType | None) -> list[FrameType]:
@@ -24,14 +25,20 @@ def module_of(frame: FrameType) -> str:
     return str(frame.f_globals.get("__name__"))
 
 
+def main_stack() -> list[FrameType]:
+    """Return the frames of the main thread."""
+    return stack_of(sys._current_frames().get(threading.main_thread().ident or 0))
+
+
+def is_called_by(frames: list[FrameType], *names: str) -> bool:
+    """Whether one of `frames` runs one of these packages, modules or functions."""
+    prefixes = tuple(f"{name}." for name in names)
+    return any(f"{module_of(frame)}.{frame.f_code.co_name}.".startswith(prefixes) for frame in frames)
+
+
 def running_frames() -> list[FrameType]:
     """Return the frames of all OS threads, and under gevent those of the main greenlet, which may be suspended."""
     tops: list[FrameType | None] = [*sys._current_frames().values()]
     if gevent_monkey() is not None and (hub := application_hub()) is not None:
         tops.append(hub.parent.gr_frame)
     return [frame for top in tops for frame in stack_of(top)]
-
-
-def calls_in(module: str, frames: list[FrameType]) -> set[str]:
-    """Return the names of the module's functions among `frames`."""
-    return {frame.f_code.co_name for frame in frames if module_of(frame) == module}

@@ -381,6 +381,7 @@ class Links:
         keeper: bool | None,
     ) -> Link:
         """Return the link of a directory, for one more store. `keeper` is that of `tenure.open`."""
+        ending.watch_sigterm()
         with self.lock:
             link = self._links.get(directory.identity)
             if link is None or link.closed:
@@ -418,6 +419,7 @@ class Links:
 links = PerProcess(Links)
 # Registered now, so that a forked child closes its stores after the exit handlers that it inherits.
 atexit.register(lambda: links.get().close_all())
+ending.closing.append(lambda: links.get().close_all())
 
 
 def links_of_process() -> Links:

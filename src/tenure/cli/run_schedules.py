@@ -10,6 +10,7 @@ from pathlib import Path
 import click
 
 from tenure._api.services import dedicated
+from tenure._configuration.empty_members import START_HELP, Guard, guards
 from tenure.cli.admin_options import EXIT_REFUSED, leave
 from tenure.errors import TenureError
 
@@ -19,11 +20,15 @@ __all__ = ["run_schedules"]
 @click.command("run-schedules")
 @click.argument("modules", metavar="MODULE...", nargs=-1, required=True)
 @click.option("--name", "names", metavar="NAME", multiple=True, help=dedicated.NAME_HELP)
-def run_schedules(modules: tuple[str, ...], names: tuple[str, ...]) -> None:
+@click.option("--start-member", is_flag=True, help=START_HELP)
+def run_schedules(modules: tuple[str, ...], names: tuple[str, ...], start_member: bool) -> None:
     """Run the schedules that modules declare, such as shop.jobs, also with TENURE_SCHEDULES=off.
 
     After SIGTERM or Ctrl-C it waits for the runs under way.
     """
+    guard = Guard(click.echo)
+    if not start_member:
+        guards.append(guard)
 
     def declare() -> None:
         sys.path.insert(0, str(Path.cwd()))
@@ -34,7 +39,7 @@ def run_schedules(modules: tuple[str, ...], names: tuple[str, ...]) -> None:
     try:
         dedicated.run_schedules(declare, names, click.echo)
     except TenureError as error:
-        leave(f"tenure: {error}", EXIT_REFUSED)
+        leave(f"tenure: {guard.refusal or error}", EXIT_REFUSED)
 
 
 def load(module: str) -> None:

@@ -8,7 +8,8 @@ import sys
 from typing import TYPE_CHECKING
 
 from tenure._api.schedules.participation import switch
-from tenure._process.hosts import stack_of
+from tenure._process.servers import KNOWN
+from tenure._process.stacks import is_called_by, stack_of
 from tenure.django._commands import is_short_command
 
 if TYPE_CHECKING:
@@ -16,12 +17,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Role", "role_of_process"]
 
-SERVERS = (
-    *("django.core.wsgi", "django.core.asgi"),
-    *("gunicorn", "uvicorn", "daphne", "granian", "hypercorn", "waitress"),  # for a module that calls `setup` itself
-    *("celery.bin.worker", "celery.apps.worker"),
-)
-EMBEDDING = ("uwsgi", "mod_wsgi")
 TEST_RUNNERS = (
     *("_pytest", "django.test.runner", "doctest", "behave.runner", "nose", "nose2", "twisted.trial"),
     *("unittest.case", "unittest.loader", "unittest.main", "unittest.suite"),  # `unittest.mock` also serves scripts
@@ -42,7 +37,7 @@ def role_of_process() -> Role:
     """It must be called while Django is set up."""
     frames = stack_of(sys._getframe())
     command = command_line(frames)
-    if command[:1] == ["test"] or is_called_by(frames, TEST_RUNNERS):
+    if command[:1] == ["test"] or is_called_by(frames, *TEST_RUNNERS):
         return Role.TESTS
     if command and command[0].startswith("runserver"):
         is_reloader = "--noreload" not in command and not {"RUN_MAIN", "WERKZEUG_RUN_MAIN"} & os.environ.keys()
@@ -51,9 +46,9 @@ def role_of_process() -> Role:
         return Role.SERVER
     if command:
         return Role.SERVER if command[0] in WORKER_COMMANDS else Role.COMMAND
-    is_celery_worker = is_called_by(frames, ("celery",)) and "worker" in sys.argv
-    is_server = is_called_by(frames, SERVERS) or is_celery_worker or any(name in sys.modules for name in EMBEDDING)
-    return Role.SERVER if is_server else Role.UNKNOWN
+    is_celery_worker = is_called_by(frames, "celery") and "worker" in sys.argv
+    is_embedded = any(name in sys.modules for name in KNOWN.embedding)
+    return Role.SERVER if is_called_by(frames, *KNOWN.loading) or is_celery_worker or is_embedded else Role.UNKNOWN
 
 
 def command_line(frames: list[FrameType]) -> list[str]:
@@ -62,8 +57,3 @@ def command_line(frames: list[FrameType]) -> list[str]:
         if frame.f_globals.get("__name__") == "django.core.management" and frame.f_code.co_name == "execute":
             return list(frame.f_locals["self"].argv[1:]) or ["help"]
     return []
-
-
-def is_called_by(frames: list[FrameType], packages: tuple[str, ...]) -> bool:
-    prefixes = tuple(f"{name}." for name in packages)
-    return any(f"{frame.f_globals.get('__name__')}.".startswith(prefixes) for frame in frames)

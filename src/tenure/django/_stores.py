@@ -16,13 +16,14 @@ from django.views.decorators.debug import sensitive_variables
 import tenure
 from tenure._api import stand_in
 from tenure._api.routed import RoutedKeyValue
+from tenure._configuration.empty_members import empty_member, group_member
 from tenure._configuration.values import ADDRESS, AnchoredPath, anchors_variable, holds_data
 from tenure._process.forks import PerProcess
-from tenure._process.hosts import stack_of
+from tenure._process.stacks import is_called_by, main_stack, stack_of
 from tenure.config import refuse
-from tenure.django._commands import group_member, may_be_service, refuse_empty_member
+from tenure.django._commands import may_be_service
 from tenure.django._deferred import DeferredStore
-from tenure.django._roles import TEST_RUNNERS, Role, command_line, is_called_by
+from tenure.django._roles import TEST_RUNNERS, Role, command_line
 from tenure.errors import TenureError
 from tenure.testing._isolation import isolate
 
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
     from types import FrameType
 
     from tenure._configuration.values import Value
-    from tenure.django._commands import GroupMember
+    from tenure.engine._arguments import MemberArguments
     from tenure.store import Store
 
 __all__ = [
@@ -47,7 +48,7 @@ __all__ = [
 
 logger = logging.getLogger("tenure.engine")
 
-COMMANDS = ("django.core.management",)
+COMMANDS = "django.core.management"
 TEST_MODULES = ("unittest", "doctest", "pytest", "django.test")
 
 
@@ -129,8 +130,8 @@ def store_of(value: Value | None) -> Store:
 def open_store(value: Value | None, arguments: dict[str, Any]) -> Store:
     if not stand_in.is_installed():
         refuse_address(value)
-        if is_command():
-            refuse_empty_member(value, arguments)
+        if is_command() and (member := group_member(value, arguments)) and (empty := empty_member(*member)):
+            raise empty.refusal("If the command is the machine's service, set TENURE_SCHEDULES=on")
     store = tenure.open(value, **arguments)
     if isinstance(store, RoutedKeyValue):
         store._groups.refuse_integration("Django")
@@ -139,7 +140,7 @@ def open_store(value: Value | None, arguments: dict[str, Any]) -> Store:
 
 def callers() -> list[FrameType]:
     """The frames of this thread, and those of the main thread, which may have started it."""
-    return stack_of(sys._getframe()) + stack_of(sys._current_frames().get(threading.main_thread().ident or 0))
+    return stack_of(sys._getframe()) + main_stack()
 
 
 def is_command() -> bool:
@@ -152,11 +153,11 @@ def may_wait() -> bool:
         return may_run_tests()
     if process.deferred is not None or not may_be_service(command_line(callers())):
         return True
-    if (member := project_member()) is not None and not member.has_data():
+    if (member := project_member()) and (empty := empty_member(*member)):
         logger.warning(
             "%s has no data, so this command starts member %d only when it serves a request. If it is the machine's "
             "service, set TENURE_SCHEDULES=on",
-            *member,
+            *empty,
         )
         return True
     return member is None
@@ -165,10 +166,10 @@ def may_wait() -> bool:
 def is_shell_without_data() -> bool:
     """An operator's shell has the server's variables, also in a container without the volume."""
     is_shell = "".join(command_line(callers())[:1]).startswith("shell")
-    return is_shell and (member := project_member()) is not None and not member.has_data()
+    return is_shell and (member := project_member()) is not None and empty_member(*member) is not None
 
 
-def project_member() -> GroupMember | None:
+def project_member() -> tuple[str, MemberArguments] | None:
     try:
         return group_member(project_value(), options())
     except (TenureError, ImportError):  # the checks and the first use report it
@@ -177,7 +178,7 @@ def project_member() -> GroupMember | None:
 
 def is_testing() -> bool:
     """A script or a command may start a test runner after it has set Django up."""
-    return process.role in (Role.COMMAND, Role.UNKNOWN) and is_called_by(callers(), TEST_RUNNERS)
+    return process.role in (Role.COMMAND, Role.UNKNOWN) and is_called_by(callers(), *TEST_RUNNERS)
 
 
 def may_run_tests() -> bool:

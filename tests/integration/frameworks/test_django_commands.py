@@ -126,6 +126,29 @@ def test_what_was_declared_works_after_the_first_use(project, processes):
     processes.run(shell(USES), project, {})
 
 
+FIRST_USES = """
+import pydantic
+from urls import Flags, store
+
+class Model(pydantic.BaseModel):
+    banner: str = ""
+
+flags = store.settings("flags/", {model}, timeout=60)
+stored = {model}(banner="stored")
+assert {check}
+"""
+
+
+@pytest.mark.parametrize(
+    ("model", "check"),
+    [("Flags", "'stored' in f'{flags}'"), ("Flags", "stored == flags"), ("Model", "stored == flags")],
+)
+def test_printing_and_comparing_use_the_stored_settings(model, check, project, processes):
+    with tenure.open(project / "data") as store:
+        store.json["flags/banner"] = "stored"
+    processes.run(shell(FIRST_USES.format(model=model, check=check)), project, {})
+
+
 EACH_FIRST_USE = """
 import asyncio
 from django.core.cache import cache

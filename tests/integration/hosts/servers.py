@@ -111,9 +111,12 @@ class WebServer(Server):
 
 class UwsgiServer(WebServer):
     def stop(self):
+        self.await_idle_workers()
+        super().stop()
+
+    def await_idle_workers(self):
         """uWSGI skips Python's exit hooks in a worker that is still closing its last request."""
         wait_until(self._is_idle, "all workers are idle")
-        super().stop()
 
     def _is_idle(self):
         with (

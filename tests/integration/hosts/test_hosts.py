@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from functools import partial
+from itertools import product
 
 import pytest
 from tests.harness.postgresql_server import new_store
@@ -41,8 +42,14 @@ STORES = {
 }
 
 
+# In CI, `test_stop_and_reload.py` takes these servers and their keeper through a reload and a stop.
+FOR_RELEASES = {("gunicorn-sync", "shared"), *product(["uvicorn", "granian"], ["shared", "shared-postgresql"])}
 CASES = [
-    pytest.param(name, kind, marks=[pytest.mark.speed] if host.may_skip_exit_hooks else [])
+    pytest.param(
+        name,
+        kind,
+        marks=[pytest.mark.speed] * host.may_skip_exit_hooks + [pytest.mark.release] * ((name, kind) in FOR_RELEASES),
+    )
     for name, host in HOSTS.items()
     for kind in STORES
 ]

@@ -1,13 +1,20 @@
 """`tenure run-schedules`: a process that makes runs and nothing else, and waits for them at its end."""
 
+import contextlib
 import signal
 import subprocess
+from dataclasses import replace
 
 import pytest
+from tests.harness.ports import free_port
 from tests.harness.processes import TENURE, Process
 from tests.harness.product_timeouts import LENGTHEN
+from tests.harness.timing import FAILOVER
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import environment
+from tests.integration.frameworks.instances import Processes, three_members
+
+import tenure
 
 MODULE = """
 import os, time, tenure
@@ -80,3 +87,96 @@ def test_it_refuses_to_idle(start, arguments, code, text):
     with start(*arguments, QUIET="") as command:
         assert text in command.communicate(timeout=HANG_S)[0]
         assert command.returncode == code
+
+
+OF_A_MEMBER = """
+import os, tenure, tenure._configuration.empty_members as guard, tenure.engine._probe as probe
+guard.SERVER_S, probe.ANSWERS_S = float(os.environ.get("SERVER_S", 0)), float(os.environ["ANSWERS_S"])
+store = tenure.open(shared=True)
+store.every(0.1, name="tick")(lambda: None)
+"""
+COMMAND = "python -m tenure run-schedules jobs"
+
+
+class Group(contextlib.ExitStack):
+    """Three members in this process, and commands that have the variables of one of them but an empty directory."""
+
+    def __init__(self, folder):
+        super().__init__()
+        (folder / "jobs.py").write_text(OF_A_MEMBER)
+        self.folder, self.variables = folder, three_members("empty-1", "empty-2", "empty-3")
+        self.processes = self.enter_context(Processes(folder))
+
+    def open(self, id, directory=None):
+        given = self.variables[0]
+        members = {int(one[0]): one[2:] for one in given["TENURE_MEMBERS"].split(",")}
+        config = replace(FAILOVER, secret=given["TENURE_SECRET"])
+        path = self.folder / (directory or f"real-{id}")
+        return self.enter_context(
+            tenure.open(path, shared=bool(directory), cluster="shop", member_id=id, members=members, config=config)
+        )
+
+    def found(self):
+        stores = [self.open(id) for id in (1, 2, 3)]
+        for store in stores:
+            store.increment("orders")
+        return stores
+
+    def command(self, id=1, options="", **variables):
+        variables = self.variables[id - 1] | {"ANSWERS_S": str(HANG_S)} | variables
+        return self.processes.start(f"{COMMAND} {options}", self.folder, variables)
+
+
+@pytest.fixture
+def group(tmp_path):
+    with Group(tmp_path) as group:
+        yield group
+
+
+def prints(command, text):
+    wait_until(lambda: text in command.log.read_text(), f"the command prints {text!r}")
+
+
+def test_it_takes_the_place_of_a_member_only_when_told_to(group):
+    real, second, _ = group.found()
+    real.close()
+    command = group.command()
+    assert command.wait(HANG_S) == 1
+    assert "--start-member" in command.log.read_text()
+    assert not (group.folder / "empty-1").exists()
+    assert second.engine.configuration().voters == (1, 2, 3)
+    group.command(options="--start-member")
+    wait_until(lambda: second.engine.configuration().voters == (2, 3, 4), "the member is replaced")
+
+
+def test_it_waits_for_a_server_that_replaces_a_lost_disk(group):
+    group.found()[0].close()
+    command = group.command(SERVER_S=str(HANG_S))
+    prints(command, "for the server to start its member")
+    group.open(1, "empty-1")
+    prints(command, "Running the schedules")
+
+
+@pytest.mark.parametrize("servers", [0, 2])
+def test_it_helps_to_found_a_group_and_starts_again_from_its_data(group, servers):
+    for id in (2, 3)[:servers]:
+        group.open(id)
+    commands = [group.command(id, ANSWERS_S=str(HANG_S if servers else 0)) for id in range(1, 4 - servers)]
+    prints(commands[0], "Running the schedules")
+    wait_until(lambda: not (group.folder / "empty-1" / "tentative").exists(), "the group is founded")
+    assert commands[0].stop() == 0
+    prints(group.command(), "Running the schedules")
+
+
+def test_it_withdraws_if_the_group_was_only_down(group):
+    for store in group.found():
+        store.close(graceful=False)
+    command = group.command(ANSWERS_S="0", TENURE_LISTEN=f"127.0.0.1:{free_port()}")
+    prints(command, "Running the schedules")
+    second = group.open(2)
+    assert command.wait(HANG_S) == 1
+    assert "--start-member" in command.log.read_text()
+    group.open(3)
+    assert group.command().wait(HANG_S) == 1  # what it has left in the directory is no data
+    assert group.open(1).increment("orders") == 4
+    assert second.engine.configuration().voters == (1, 2, 3)

@@ -142,6 +142,8 @@ class Renewals:
             if claim.until and claim.block.is_open():
                 claim.lose(None)
         running = {one for one in claims if one.until and one.block.runs_beside(caller)}
+        if backends is None:  # uvicorn ends the process inside its event loop, whose other tasks never continue
+            running = {one for one in running if one.block.caller.thread != caller.thread}
         awaited = [one for one in running if not one.block.needs_thread_of(caller) or caller.thread != Caller().thread]
         self._forgotten.wait_for(lambda: not any(one.block.is_open() for one in awaited), limit_s)
         staying = {one for one in running if one.block.is_open()}
@@ -182,6 +184,7 @@ class Renewals:
         while True:
             self._looks_at = math.inf  # a claim that is granted during the look wakes the task again
             was_used, self._was_used = self._was_used, False
+            ending.watch_sigterm()
             looks_at = self._look()
             if looks_at == math.inf and not was_used:
                 return

@@ -38,7 +38,7 @@ from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
 from tenure._process.greenlets import gevent_monkey
-from tenure._process.hosts import is_main_process, still_runs
+from tenure._process.hosts import is_main_process, is_supervisor, still_runs, workers_repeat_this
 from tenure._process.waiting import Flag, Notifier
 from tenure.errors import Closed, LockHeld, TenureError
 
@@ -97,6 +97,7 @@ class Runner:
         self._declared_at = now_s()
         self.settled_at = first_declaration() + SETTLING_S if settled_at is None else settled_at
         self._is_for_celery_children = loop is None and not celery_pool.has_started()
+        self._is_for_spawned_workers = workers_repeat_this()
         self._reports = Reports(backend, plan)
         self._probe: asyncio.Task[None] | None = None
         self._admitted_at = math.inf  # since when the runner may start runs
@@ -217,6 +218,8 @@ class Runner:
         """Return the seconds for which to leave the runs to other processes, or 0 if this process can start one now."""
         if is_main_process():  # the program has started gunicorn after its declarations
             return MAX_SLEEP_S
+        if self._is_for_spawned_workers and is_supervisor():
+            return RETRY_S  # it may still turn out to serve by itself
         if ending.prepare().is_pausing() or (self._loop is not None and not self._loop.is_running()):
             return RETRY_S
         if self._is_for_celery_children and celery_pool.leaves_runs_to_children():

@@ -13,6 +13,7 @@ import os
 import time
 from typing import TYPE_CHECKING
 
+from tenure._process import ending
 from tenure._process.mutex import new_mutex
 from tenure.engine._runtime.leadership_watch import LeadershipWatch
 from tenure.engine._runtime.memory_limit import MemoryMonitor
@@ -266,6 +267,7 @@ class EventPump(Leadership):
                     logger.exception("an event could not be handled")
             self._memory_monitor.check()
             self._check()
+            ending.watch_sigterm()
             if not self._lifecycle.closing.is_set():
                 self._explain(self._seen[2] != 0)
             if last_round:

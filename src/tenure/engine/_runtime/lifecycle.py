@@ -104,6 +104,7 @@ class Lifecycle:
         self.stopped = False  # the host's threads are gone; the pumps end when they see it
         with open_ones_lock.get():
             open_ones.get().add(self)
+        ending.watch_sigterm()
         warn_in_uwsgi_master()
 
     @property
@@ -301,3 +302,4 @@ def warn_in_uwsgi_master() -> None:
 
 
 atexit.register(close_what_is_open)
+ending.closing.append(close_what_is_open)

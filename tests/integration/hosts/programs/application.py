@@ -140,18 +140,11 @@ def wsgi(environ, start_response):
 application = wsgi  # the name that mod_wsgi looks for
 
 
-async def lifespan(receive, send):
-    """uvicorn ends a worker by a signal, without Python's exit hooks. So the manual says to close the store here."""
-    await receive()
-    async with store:
-        await send({"type": "lifespan.startup.complete"})
-        await receive()
-    await send({"type": "lifespan.shutdown.complete"})
-
-
 async def asgi(scope, receive, send):
     if scope["type"] == "lifespan":
-        await lifespan(receive, send)
+        for stage in ("startup", "shutdown"):
+            await receive()
+            await send({"type": f"lifespan.{stage}.complete"})
         return
     call, *arguments = json.loads(dict(scope["headers"])[b"call"])
     if call == "visit":

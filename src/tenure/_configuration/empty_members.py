@@ -1,0 +1,149 @@
+"""The guard that keeps commands from starting a member of a larger group without its data.
+
+A command often gets a server's variables, but not its volume. The leader would take its empty directory for a lost
+disk, replace the member, and then refuse the one that has the data.
+
+`tenure run-schedules` may be a founder, though. It starts its member if no other member reports a group. Those may
+only be down, so the start is *tentative*: a file marks the directory as still empty, and the member is closed if it
+meets an existing group. The mark goes once the group is founded, or once a server opens the directory.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+
+from tenure._configuration import doubts
+from tenure._configuration.values import Directory, SettingsFile, holds_data, location_of
+from tenure._installation import require_compiled_core
+from tenure.config import refuse
+from tenure.engine._arguments import MemberArguments, fields_of
+from tenure.errors import Closed, InvalidArgument, Timeout
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from tenure._configuration.values import Value
+    from tenure.engine._probe import Probe
+    from tenure.store import Store
+
+__all__ = ["START_HELP", "EmptyMember", "Guard", "empty_member", "group_member", "guards", "start_guarded"]
+
+S = TypeVar("S", bound="Store")
+
+START_HELP = "Start this machine's member from an empty directory although its group exists, as after a lost disk."
+SERVER_S = 60.0  # for a server that is started at the same time to open the directory
+POLL_S = 0.05
+TENTATIVE = "tentative"
+TOO_LATE = {"lost_disk", "copied", "outside", "removed"}  # the notices of an empty member that meets its group
+
+
+class EmptyMember(NamedTuple):
+    """This machine's member of a group of several, whose directory had no data."""
+
+    directory: str
+    id: int
+
+    def has_data(self) -> bool:
+        """Whether it has been started in its directory by now, and not only tentatively."""
+        return holds_data(self.directory) and not Path(self.directory, TENTATIVE).exists()
+
+    def await_server(self, echo: Callable[[str], object]) -> bool:
+        """Wait for a server to start the member. Returns whether one has."""
+        echo(f"Waiting up to {SERVER_S:.0f} s for the server to start its member in {self.directory}.")
+        deadline = time.monotonic() + SERVER_S
+        while not self.has_data() and time.monotonic() < deadline:
+            time.sleep(POLL_S)
+        return self.has_data()
+
+    def refusal(self, remedy: str) -> InvalidArgument:
+        """The error of a command that does not start it. `remedy` says how to start it nevertheless."""
+        return refuse(
+            "directory",
+            f"{self.directory} has no data of member {self.id}, and a command does not start a member without its "
+            "data, since the group would replace the real one. Run the command with the server's volume, after the "
+            "server's first start, or set TENURE_URL to the members' Redis addresses, tenure://HOST:PORT. "
+            f"{remedy}",
+        )
+
+
+def group_member(value: Value | None, options: Mapping[str, Any]) -> tuple[str, MemberArguments] | None:
+    """Return the directory and arguments of the member that `tenure.open` would start, if its group has several."""
+    with doubts.collected():  # `tenure.open` logs them
+        if not isinstance(location := location_of(value), Directory | SettingsFile):
+            return None
+        require_compiled_core()
+        from tenure._configuration.members import member_of
+
+        directory, arguments = member_of(location, MemberArguments(**fields_of(MemberArguments, options)))
+    return (directory, arguments) if len(arguments.members or ()) > 1 else None
+
+
+def empty_member(directory: str, arguments: MemberArguments) -> EmptyMember | None:
+    """Return the member if its group has several, and it has no data."""
+    member = EmptyMember(directory, arguments.member_id or 1)
+    return member if len(arguments.members or ()) > 1 and not member.has_data() else None
+
+
+class Guard:
+    """Decides on each empty member that the modules of `tenure run-schedules` open.
+
+    Attributes:
+        refusal: why it has closed a store.
+    """
+
+    remedy = "If the member has lost its disk, or is new, pass --start-member"
+
+    def __init__(self, echo: Callable[[str], object]) -> None:
+        self._echo = echo
+        self.refusal: InvalidArgument | None = None
+
+    def start(self, member: EmptyMember, arguments: MemberArguments, start: Callable[[], S]) -> S:
+        """Return the result of `start`, once a server has started the member or if it may be a founder."""
+        from tenure.engine._probe import Probe
+
+        with contextlib.ExitStack() as stack:
+            probe = stack.enter_context(Probe(arguments, member.directory))
+            if probe.await_answers():
+                probe.close()
+                if not member.await_server(self._echo):
+                    raise member.refusal(self.remedy)
+            if member.has_data():
+                return start()
+            store = start()
+            Path(member.directory, TENTATIVE).touch()
+            threading.Thread(target=self._watch, args=(member, store, probe), name="tenure-guard", daemon=True).start()
+            stack.pop_all()
+        return store
+
+    def _watch(self, member: EmptyMember, store: Store, probe: Probe) -> None:
+        mark = Path(member.directory, TENTATIVE)
+        with probe, contextlib.suppress(Closed):
+            while mark.exists():
+                sees_group = probe.sees_group()  # first: a founder has a term before its group exists
+                with contextlib.suppress(Timeout):  # another process is taking the member over
+                    status = store.engine.status()
+                    if (sees_group and not status.term) or TOO_LATE.intersection(one.code for one in status.notices):
+                        self.refusal = member.refusal(self.remedy)
+                        store.close(graceful=False)
+                        return
+                    if status.commit_index > 0 and status.leader:
+                        mark.unlink(missing_ok=True)
+                time.sleep(POLL_S)
+
+
+guards: list[Guard] = []  # that of this process, if it is such a command
+
+
+def start_guarded(directory: str, arguments: MemberArguments, start: Callable[[], S]) -> S:
+    """Return the store that `start` opens, unless this process is a command that must not start its member."""
+    if (member := empty_member(directory, arguments)) is None:
+        return start()
+    if guards:
+        return guards[0].start(member, arguments, start)
+    with contextlib.suppress(OSError):
+        Path(directory, TENTATIVE).unlink()
+    return start()

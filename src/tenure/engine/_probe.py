@@ -1,0 +1,81 @@
+"""`Probe`: asks the members in a member's arguments whether they have founded their group.
+
+The member itself must not ask: the leader would replace a voter that appears without its data. So a temporary host
+dials them under an id that no group has. They refuse it, and each refusal says whether its sender has a group.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import logging
+import tempfile
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from tenure._store.machine import KeyValueMachine
+from tenure.config import checked_config
+from tenure.engine._directory.cluster_name import UNNAMED
+from tenure.engine.native import NativeEngine
+
+if TYPE_CHECKING:
+    from tenure.engine._arguments import MemberArguments
+
+__all__ = ["Probe"]
+
+logger = logging.getLogger("tenure.engine")
+
+STRANGER = 999_999_999
+ANSWERS_S = 3.0
+POLL_S = 0.05
+
+
+class Probe(contextlib.ExitStack):
+    """It keeps dialling until it is closed."""
+
+    def __init__(self, given: MemberArguments, spare: str) -> None:
+        """Its files go to the directory `spare` if no other is writable, as in a read-only container."""
+        super().__init__()
+        members = dict(given.members or {})
+        self._others = members.keys() - {given.member_id or 1}
+        with contextlib.ExitStack() as stack:
+            logger.addFilter(is_of_a_member)
+            self._stranger = NativeEngine(
+                KeyValueMachine(),
+                directory=stack.enter_context(temporary_directory(spare)),
+                cluster_id=UNNAMED if given.cluster is None else given.cluster,
+                member_id=STRANGER,
+                members=members | {STRANGER: "127.0.0.1:0"},
+                bootstrap=list(members),
+                config=dataclasses.replace(checked_config(given.config), tells_address=False),
+            )
+            stack.callback(self._stranger.close, graceful=False)
+            self.push(stack.pop_all())
+
+    def sees_group(self) -> bool:
+        """Whether a member has just answered that it belongs to a founded group."""
+        return any(one.code == "outside" for one in self._stranger.status().notices)
+
+    def await_answers(self) -> bool:
+        """Wait briefly for the answers of all other members. Returns whether one of them has a group."""
+        deadline = time.monotonic() + ANSWERS_S
+        while not self.sees_group() and time.monotonic() < deadline:
+            refusals = [one for one in self._stranger.status().notices if one.code == "refused"]
+            if self._others <= {id for one in refusals for id in one.members}:
+                break
+            time.sleep(POLL_S)
+        return self.sees_group()
+
+
+def temporary_directory(spare: str) -> tempfile.TemporaryDirectory[str]:
+    try:
+        return tempfile.TemporaryDirectory(prefix="tenure-probe-")
+    except OSError:
+        Path(spare).mkdir(0o700, parents=True, exist_ok=True)
+        return tempfile.TemporaryDirectory(prefix="probe-", dir=spare)
+
+
+def is_of_a_member(record: logging.LogRecord) -> bool:
+    """The stranger's records would advise the operator to add it to the group."""
+    return str(STRANGER) not in record.getMessage()
