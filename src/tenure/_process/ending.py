@@ -10,6 +10,7 @@ which. So work under way finishes first, and new work is taken again if Python s
 uvicorn skips all those hooks: after its shutdown it restores the default action of SIGTERM, and raises the signal
 again. Restoring frees uvicorn's own handler. A finaliser notices that instant, and installs a handler that takes
 the steps and then lets the signal end the process. Until then no handler of ours exists, and uvicorn is not changed.
+An application that keeps a reference to uvicorn's handler prevents that, and must close its store itself.
 """
 
 from __future__ import annotations

@@ -104,7 +104,7 @@ def is_supervisor() -> bool:
 
 def workers_repeat_this() -> bool:
     """Whether a supervisor's workers would make the current call too. They skip `if __name__ == "__main__":`."""
-    frames = stack_of(sys._getframe())
+    frames = stack_of(sys._getframe(1))  # its own frame would form a cycle, and keep the callers' variables
     scripts = [one for one in frames if module_of(one) == "__main__" and "__main__" not in one.f_code.co_filename]
     is_unindented = any(linecache.getline(one.f_code.co_filename, one.f_lineno)[:1].strip() for one in scripts)
     return is_unindented or is_called_by(frames, *KNOWN.launching, *KNOWN.supervising)
@@ -149,7 +149,7 @@ def loading_module() -> FrameType | None:
 
     `__spec__._initializing` would not do: uWSGI and mod_wsgi load the application without it.
     """
-    for frame in reversed(stack_of(sys._getframe())):
+    for frame in reversed(stack_of(sys._getframe(1))):
         name = frame.f_globals.get("__name__", "")
         is_module = frame.f_code.co_name == "<module>" and name not in {"__main__", "__mp_main__"}
         if is_module and getattr(sys.modules.get(name), "__dict__", None) is frame.f_globals:

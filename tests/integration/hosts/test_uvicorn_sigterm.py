@@ -1,4 +1,4 @@
-"""The exit that precedes uvicorn's last SIGTERM, in programs that start uvicorn themselves and have handlers too."""
+"""The exit that precedes uvicorn's last SIGTERM, in programs that open their store and then start uvicorn."""
 
 import signal
 
@@ -27,9 +27,6 @@ def export(run):
 
 async def app(scope, receive, send):
     await receive()
-    if sys.argv[2] == "chained":
-        former = signal.getsignal(signal.SIGTERM)
-        signal.signal(signal.SIGTERM, lambda *arguments: former(*arguments))
     export.start()
     await send(dict(type="lifespan.startup.complete"))
     await receive()
@@ -46,7 +43,7 @@ print("the store is still open", store.increment("afterwards"))
 @pytest.mark.parametrize(
     ("handler", "status", "output"),
     [
-        ("chained", -signal.SIGTERM, ["begun", "finished 1"]),
+        ("default", -signal.SIGTERM, ["begun", "finished 1"]),
         ("own", 0, ["begun", "own handler", "the store is still open 1", "finished 1"]),
     ],
 )
