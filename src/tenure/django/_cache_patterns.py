@@ -37,6 +37,6 @@ def compile_pattern(pattern: bytes) -> tuple[bytes, re.Pattern[bytes]]:
             runs[-1] += b"[%b%b]" % (negation, b"".join(b"-".join(map(re.escape, pair)) for pair in bounds))
         else:
             runs[-1] += b"." if any_byte else re.escape(escaped or plain)
-    middle = b"".join(b"(?>.*?%b)" % bytes(run) for run in runs[1:-1])  # atomic, so that many stars cannot take for ever
+    middle = b"".join(b"(?>.*?%b)" % bytes(run) for run in runs[1:-1])  # atomic, or many stars would take for ever
     end = b".*" + runs[-1] if len(runs) > 1 else b""
     return bytes(prefix), re.compile(bytes(runs[0] + middle + end), re.DOTALL)
