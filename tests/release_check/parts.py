@@ -57,7 +57,7 @@ def mixed() -> list[Step]:
     converted = (*PYTEST, "tests/faults/test_first_version.py")
     beside = (*PYTEST, "tests/faults/test_mixed_versions.py")
     also = dict.fromkeys(later[later.index("01a181e4") :], ("tests/faults/test_mixed_postgresql.py",))
-    also["39ca597c"] += ("tests/faults/test_mixed_semaphores.py",)
+    also["39ca597c"] += ("tests/faults/test_mixed_semaphores.py", "tests/faults/test_mixed_cached.py")
     return [
         Step(f"upgrade from {first}", converted, variables={"TENURE_FAULTS_ROUNDS": "2"}),
         *(
