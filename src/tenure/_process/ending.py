@@ -10,11 +10,12 @@ which. So work under way finishes first, and new work is taken again if Python s
 uvicorn skips all those hooks: after its shutdown it restores the default action of SIGTERM, and raises the signal
 again. Restoring frees uvicorn's own handler. A finaliser notices that instant, and installs a handler that takes
 the steps and then lets the signal end the process. Until then no handler of ours exists, and uvicorn is not changed.
-An application that keeps a reference to uvicorn's handler prevents that, and must close its store itself.
+Every handler is watched, but a module-level function that wraps uvicorn's is never freed. So wrapping gets a warning.
 """
 
 from __future__ import annotations
 
+import _signal  # type: ignore[import-not-found]
 import atexit
 import contextlib
 import logging
@@ -29,7 +30,7 @@ from typing import TYPE_CHECKING
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
 from tenure._process.servers import KNOWN
-from tenure._process.stacks import is_called_by, stack_of
+from tenure._process.stacks import is_called_by, main_stack, stack_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -42,6 +43,7 @@ with contextlib.suppress(RuntimeError):  # the main thread has ended already
 
 logger = logging.getLogger("tenure.background")
 
+IS_FREE_THREADED = "t" in getattr(sys, "abiflags", "")
 IDLE_POOLS_S = 0.5  # in which Python joins the threads of idle pools
 
 # Modules add their steps when they are imported. A step may be called repeatedly, and in a child that has not used it.
@@ -126,7 +128,8 @@ def finish() -> None:
 
 
 endings = PerProcess(Ending)
-watched_handlers = PerProcess(list[object])  # the finaliser of SIGTERM's handler, while that lives
+watched_handlers = PerProcess(set[int])  # the ids of SIGTERM's handlers, while those live
+has_told = PerProcess(list[bool])  # not empty once a warning would be repeated, or come too late
 
 
 def prepare() -> Ending:
@@ -137,17 +140,36 @@ def prepare() -> Ending:
 
 def watch_sigterm() -> None:
     """Notice when the present handler of SIGTERM is dropped. Any thread; call it again, as a server may start later."""
-    if not (watched := watched_handlers.get()) and callable(handler := signal.getsignal(signal.SIGTERM)):
+    watched = watched_handlers.get()
+    if watched and IS_FREE_THREADED and threading.get_ident() != threading.main_thread().ident:
+        return  # without the GIL, `getsignal` can crash while the main thread frees the handler
+    [key] = map(id, map(_signal.getsignal, [signal.SIGTERM]))  # in one instruction: a reference would delay the drop
+    if key not in watched and callable(handler := signal.getsignal(signal.SIGTERM)):
+        watched.add(id(handler))
+        told = has_told.get()
         with contextlib.suppress(TypeError):  # it allows no weak reference
-            watched.append(watch := weakref.finalize(handler, after_handler, watched))
-            watch.atexit = False
+            weakref.finalize(handler, after_handler, id(handler), watched, told).atexit = False
+        if not told and replaces_uvicorns(handler):
+            told.append(True)
+            logger.warning(
+                "the application has replaced uvicorn's handler of SIGTERM, so a stop may cut scheduled runs off and "
+                "leave locks taken: close the store at the end of the application's lifespan"
+            )
 
 
-def after_handler(watched: list[object]) -> None:
-    watched.clear()
-    is_fatal = signal.getsignal(signal.SIGTERM) == signal.SIG_DFL and os.getpid() != 1  # the kernel spares PID 1
-    if is_fatal and is_called_by(stack_of(sys._getframe()), *KNOWN.raising):
-        signal.signal(signal.SIGTERM, end_by_sigterm)
+def replaces_uvicorns(handler: object) -> bool:
+    server = getattr(sys.modules.get("uvicorn.server"), "Server", object)
+    if not hasattr(server, "capture_signals") or isinstance(getattr(handler, "__self__", None), server):
+        return False  # before 0.29, uvicorn raises no signal
+    return os.getpid() != 1 and is_called_by(main_stack(), "uvicorn.server")
+
+
+def after_handler(key: int, watched: set[int], told: list[bool]) -> None:
+    watched.discard(key)
+    if is_called_by(stack_of(sys._getframe()), *KNOWN.raising):
+        told.append(True)
+        if signal.getsignal(signal.SIGTERM) == signal.SIG_DFL and os.getpid() != 1:  # the kernel spares PID 1
+            signal.signal(signal.SIGTERM, end_by_sigterm)
 
 
 def end_by_sigterm(number: int, frame: FrameType | None) -> None:

@@ -106,8 +106,9 @@ def workers_repeat_this() -> bool:
     """Whether a supervisor's workers would make the current call too. They skip `if __name__ == "__main__":`."""
     frames = stack_of(sys._getframe(1))  # its own frame would form a cycle, and keep the callers' variables
     scripts = [one for one in frames if module_of(one) == "__main__" and "__main__" not in one.f_code.co_filename]
-    is_unindented = any(linecache.getline(one.f_code.co_filename, one.f_lineno)[:1].strip() for one in scripts)
-    return is_unindented or is_called_by(frames, *KNOWN.launching, *KNOWN.supervising)
+    lines = (linecache.getline(one.f_code.co_filename, one.f_lineno) for one in scripts)
+    is_unguarded = any(line[:1].strip() and not line.startswith(("if ", "else:")) for line in lines)
+    return is_unguarded or is_called_by(frames, *KNOWN.launching, *KNOWN.supervising)
 
 
 def in_workers(start: Callable[[], object]) -> None:

@@ -25,8 +25,13 @@ def export(run):
     time.sleep(0.1)
     print("finished", store.increment("exports"))
 
+kept = []
+
 async def app(scope, receive, send):
     await receive()
+    if sys.argv[2] == "wrapping":
+        kept.append(signal.signal(signal.SIGTERM, lambda *given: kept[0](*given)))
+        store.lock("job").acquire()  # without the GIL, only the main thread notices a second handler
     export.start()
     await send(dict(type="lifespan.startup.complete"))
     await receive()
@@ -44,15 +49,17 @@ print("the store is still open", store.increment("afterwards"))
     ("handler", "status", "output"),
     [
         ("default", -signal.SIGTERM, ["begun", "finished 1"]),
+        ("wrapping", -signal.SIGTERM, ["begun", "finished 1"]),
         ("own", 0, ["begun", "own handler", "the store is still open 1", "finished 1"]),
     ],
 )
-def test_the_run_finishes_and_the_program_ends_as_without_tenure(tmp_path, handler, status, output):
+def test_the_run_finishes_or_tenure_warns_and_the_status_stays(tmp_path, handler, status, output):
     pytest.importorskip("uvicorn")
     (tmp_path / "shop.py").write_text(PROGRAM)
     with Processes(tmp_path) as processes:
-        server = processes.start(f"python shop.py {free_port()} {handler} >output", tmp_path, {})
+        server = processes.start(f"python shop.py {free_port()} {handler} >output 2>errors", tmp_path, {})
         wait_until(lambda: "begun" in (tmp_path / "output").read_text(), ignoring=FileNotFoundError)
         server.terminate()
         assert server.wait(HANG_S) == status
     assert (tmp_path / "output").read_text().splitlines() == output
+    assert (tmp_path / "errors").read_text().count("replaced uvicorn's handler") == (handler == "wrapping")
