@@ -126,7 +126,9 @@ class Guard:
                 sees_group = probe.sees_group()  # first: a founder has a term before its group exists
                 with contextlib.suppress(Timeout):  # another process is taking the member over
                     status = store.engine.status()
-                    if (sees_group and not status.term) or TOO_LATE.intersection(one.code for one in status.notices):
+                    is_replacing = status.member_id != member.id  # a quick leader leaves no notice to see
+                    is_late = is_replacing or (sees_group and not status.term)
+                    if is_late or TOO_LATE.intersection(one.code for one in status.notices):
                         self.refusal = member.refusal(self.remedy)
                         store.close(graceful=False)
                         return

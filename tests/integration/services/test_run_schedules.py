@@ -15,6 +15,7 @@ from tests.integration.cli.processes import environment
 from tests.integration.frameworks.instances import Processes, three_members
 
 import tenure
+from tenure._configuration.empty_members import EmptyMember, Guard
 
 MODULE = """
 import os, time, tenure
@@ -155,6 +156,18 @@ def test_it_waits_for_a_server_that_replaces_a_lost_disk(group):
     prints(command, "for the server to start its member")
     group.open(1, "empty-1")
     prints(command, "Running the schedules")
+
+
+def test_the_guard_withdraws_a_member_that_got_a_new_id_between_two_looks(group):
+    group.found()[0].close()
+    store = group.open(1, "empty-1")
+    wait_until(lambda: store.engine.status().commit_index > 0 and not store.engine.status().notices)
+    (mark := group.folder / "empty-1" / "tentative").touch()
+    probe = contextlib.ExitStack()
+    probe.sees_group = lambda: True
+    (guard := Guard(print))._watch(EmptyMember(str(mark.parent), 1), store, probe)
+    assert "--start-member" in str(guard.refusal)
+    assert mark.exists()
 
 
 @pytest.mark.parametrize("servers", [0, 2])
