@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 from tenure._store.machine import KeyValueMachine
 from tenure.config import checked_config
 from tenure.engine._directory.cluster_name import UNNAMED
+from tenure.engine._membership.status import STRANGER
 from tenure.engine.native import NativeEngine
 
 if TYPE_CHECKING:
@@ -26,7 +27,6 @@ __all__ = ["Probe"]
 
 logger = logging.getLogger("tenure.engine")
 
-STRANGER = 999_999_999
 ANSWERS_S = 3.0
 POLL_S = 0.05
 

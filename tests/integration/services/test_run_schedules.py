@@ -16,6 +16,7 @@ from tests.integration.frameworks.instances import Processes, three_members
 
 import tenure
 from tenure._configuration.empty_members import EmptyMember, Guard
+from tenure.engine._membership.status import STRANGER, Handshake, Other, Report, Situation, notices_of
 
 MODULE = """
 import os, time, tenure
@@ -179,6 +180,12 @@ def test_it_helps_to_found_a_group_and_starts_again_from_its_data(group, servers
     wait_until(lambda: not (group.folder / "empty-1" / "tentative").exists(), "the group is founded")
     assert commands[0].stop() == 0
     prints(group.command(), "Running the schedules")
+
+
+@pytest.mark.parametrize(("id", "codes"), [(STRANGER, []), (7, ["refuses"])])
+def test_no_member_is_advised_to_add_the_probe(id, codes):
+    refused = Other(1, 0, Handshake.MEMBER, 0, False, 0, False, False, 0, False)
+    assert [one.code for one in notices_of(Report(Situation.BELONGS, (), {id: refused}), 2, None)] == codes
 
 
 def test_it_withdraws_if_the_group_was_only_down(group):

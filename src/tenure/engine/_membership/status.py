@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 __all__ = [
     "CALLS",
     "COMMANDS",
+    "STRANGER",
     "MembershipStatus",
     "Other",
     "Refusal",
@@ -166,6 +167,9 @@ def read_report(data: bytes) -> Report:
 # ----------------------------------------------------------------------------------------------------------- sentences
 
 
+STRANGER = 999_999_999  # the id of a `Probe`, which expects its refusal; nobody should be advised to add it
+
+
 def named(ids: tuple[int, ...]) -> str:
     """The members as a text: "member 2", or "members 2 and 3"."""
     texts = [str(id) for id in ids]
@@ -185,6 +189,8 @@ def notices_of(
         message = sentence.format(missing=named(about), add=remedies.add.format(**facts), **facts)
         found.append(Notice(report.situation.name.lower(), about, message))
     for id, other in sorted(report.others.items()):
+        if id == STRANGER and other.refused_here == Handshake.MEMBER:
+            continue
         for code, sentence in objections(other, report.situation):
             who = f"member {id}" if id else "an unidentified host"
             add = remedies.add.format(own=id, address="HOST:PORT")
