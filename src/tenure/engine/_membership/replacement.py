@@ -120,7 +120,8 @@ class Replacer:
         )
 
     def _leads(self) -> bool:
-        return self._core.gauges()["leader"] == self._core.member_id
+        gauges = self._core.gauges()
+        return gauges["leader"] == self._core.member_id and not gauges["failed"]
 
     def _is_exhausted(self) -> bool:
         begun = self._begun_s
