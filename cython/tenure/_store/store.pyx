@@ -25,14 +25,15 @@ from tenure._store.effects cimport (
 from tenure._store.elements cimport TYPE_HASH, elements_count, value_bytes
 from tenure._store.expired_keys cimport expired_count
 from tenure._store.field_ends cimport field_ends_find, first_field_end, has_only_expired_fields
+from tenure._store.item_sums cimport weight
 from tenure._store.keyspace_events cimport NOTIFY_EXPIRED, NOTIFY_GENERIC, NOTIFY_HASH, event_flags_in, put_event
 from tenure._store.memory_settings cimport ALL_KEYS_LFU, SETTING_LIMIT, VOLATILE_LFU, eviction_of, memory_settings_in
-from tenure._store.node cimport KEYSPACES, OWN_DATABASE, Root
+from tenure._store.node cimport DATABASES, KEYSPACES, OWN_DATABASE, Root
 from tenure._store.read_log cimport read_log_follow, read_log_free, read_log_new
 from tenure._store.relocation cimport relocation_reset
 from tenure._store.space cimport fetch, space_at, space_free, space_new
 from tenure._store.state_size cimport head_bytes
-from tenure._store.tree cimport keys_equal
+from tenure._store.tree cimport keys_equal, tree_select
 from tenure._store.uses cimport uses_release, uses_track
 from tenure._store.versions cimport (
     versions_commit, versions_forget, versions_free, versions_new, versions_return, versions_save, versions_seal, versions_tidy,
@@ -61,6 +62,9 @@ cdef enum:
     # `kept_states_limit` is this many times the limit, and these bytes.
     KEPT_STATES = 3
     KEPT_BYTES = 128 << 20
+    SHORT_BACKLOG = 800         # expired keys that one request removes
+    EXPIRED_SAMPLES = 16
+    NODE_BYTES_PER_KEY = 32     # about, in both trees
 
 
 cdef Store* store_new(uint64_t limit_bytes) noexcept nogil:
@@ -124,13 +128,32 @@ cdef uint64_t kept_states_limit(uint64_t max_bytes, uint64_t former_bytes) noexc
     return KEPT_STATES * min(max(max_bytes, former_bytes), UINT64_MAX // (KEPT_STATES + 1)) + KEPT_BYTES
 
 
+cdef uint64_t estimate_expired_bytes(const Store* s, uint32_t database, uint64_t count) noexcept nogil:
+    """The memory of a database's `count` expired keys, judged by evenly spaced samples."""
+    cdef const char* base = s.versions.base
+    cdef uint64_t bytes = 0, samples = min(count, <uint64_t>EXPIRED_SAMPLES), i
+    for i in range(samples):
+        bytes += weight(base, tree_select(base, s.versions.head.databases[database].ends, i * count // samples))
+    return count * (bytes // samples + NODE_BYTES_PER_KEY) if samples else 0
+
+
 cdef bint will_have_room(const Store* s) noexcept nogil:
-    """Whether expired keys hold memory, or removed keys that no snapshot keeps. The next passes free both."""
+    """Whether expired keys hold the excess memory, or removed keys that no snapshot keeps. The next passes free both.
+
+    Very large writes outrun the removal of small keys. So a long backlog excuses only as much as it holds.
+    """
+    cdef uint64_t count, expired = 0, bytes = 0
     cdef uint32_t keyspace
     for keyspace in range(<uint32_t>KEYSPACES):
-        if expired_count(s.versions.base, &s.versions.head, keyspace, s.head.now_ms):
+        count = expired_count(s.versions.base, &s.versions.head, keyspace, s.head.now_ms)
+        if keyspace < DATABASES:
+            expired += count
+            bytes += estimate_expired_bytes(s, keyspace, count)
+        elif count:             # hashes with expired fields, whose memory is unknown
             return True
-    return s.versions.seen.size == 0 and head_bytes(s.versions) <= store_limit(s)
+    if 0 < expired <= SHORT_BACKLOG:
+        return True
+    return (expired != 0 or s.versions.seen.size == 0) and head_bytes(s.versions) <= store_limit(s) + bytes
 
 
 cdef bint store_is_full(const Store* s) noexcept nogil:

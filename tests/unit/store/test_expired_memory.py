@@ -44,6 +44,14 @@ def test_the_limit_holds_once_they_are_gone():
     assert cache.left("old") == 0
 
 
+def test_writes_that_outrun_the_removal_get_only_the_memory_of_the_expired_keys():
+    cache = with_expired(0, limit=4 * LIMIT, count=4 * SMALL)
+    replies = [cache.call("SETRANGE", f"large{n}", LIMIT // 2, "v") for n in range(20)]
+    accepted = [not isinstance(reply, ReplyError) for reply in replies]
+    assert all(accepted[:7])
+    assert sum(accepted) <= 10  # eight fit
+
+
 def test_a_trickle_of_expiries_does_not_lift_the_limit():
     cache = Cache()
     for n in range(200):
