@@ -148,6 +148,18 @@ def test_closures_with_equal_values_share_their_results(store, first, equal, oth
     assert in_cell(store, equal)() != result
 
 
+def test_an_application_may_be_built_again_with_another_store(store):
+    for own in (store, Sandbox().store):
+        fetch = in_cell(own, own)
+        assert fetch() == fetch() == in_cell(own, own.aio)()
+    assert in_cell(own, store)() != fetch() != in_cell(own, None)()
+
+
+def test_a_closure_may_capture_what_cannot_be_examined(store):
+    fetch = in_cell(store, weakref.proxy(Tenant()))
+    assert fetch() == fetch()
+
+
 def test_closures_with_a_name_share_their_results(store):
     assert in_cell(store, 1, "shared")() == in_cell(store, 2, "shared")()
 
@@ -279,6 +291,7 @@ def test_a_cached_method_still_looks_like_a_method(shop):
     assert inspect.iscoroutinefunction(shop.stock)
     assert (str(inspect.signature(shop.total)), shop.total.__doc__) == ("(currency='EUR')", "The sum.")
     assert {shop.total} == {shop.total} == {weakref.WeakMethod(shop.total)()}
+    assert weakref.ref(method := shop.total)() is method
     assert pickle.loads(pickle.dumps(shop.total))() == shop.total()
     assert pickle.loads(pickle.dumps(shop.rate)) is shop.rate
     with mock.patch.object(type(shop), "total", autospec=True, return_value="mocked"):

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._api.caching.keys import form_of
 from tenure._api.caching.outages import logger
+from tenure._process.signals import is_from_signal_handler
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -25,12 +26,15 @@ NOT_CACHED = (
     "%s is not cached, since it has captured other values than the first closure of this name, whose results it would "
     "get: pass these values as arguments, or give each closure its own `name`"
 )
+OWN_STORE = object()  # stands for the store of the results, which has the same data for all closures that share them
 
 
 def digest_of(value: object) -> bytes | None:
     try:
         return hashlib.sha256(form_of(value).encode()).digest()
-    except (TypeError, RuntimeError, AttributeError):  # also if it contains itself, or changes, or is incomplete
+    except Exception as error:  # looking at a proxy or a lazy attribute may raise anything
+        if is_from_signal_handler(error):
+            raise
         return None
 
 
@@ -94,8 +98,8 @@ def forget_closures() -> None:
 class Closure:
     """Decides whether a function without a `name` of its own may use the entries of its default name."""
 
-    def __init__(self, function: Callable[..., object], name: str, database: int) -> None:
-        self._function, self._name, self._database = function, name, database
+    def __init__(self, function: Callable[..., object], name: str, store: Any, database: int) -> None:
+        self._function, self._name, self._store, self._database = function, name, store, database
         self._owns_name: bool | None = None
 
     def owns_name(self) -> bool:
@@ -110,6 +114,9 @@ class Closure:
     def _is_like_first(self) -> bool:
         if not (values := list(captured_by(self._function, set()))):
             return True
+        store = self._store
+        aio = store._find_aio and store._find_aio()
+        values = [OWN_STORE if one is store or (one is aio and aio is not None) else one for one in values]
         scope = (self._name, self._database)
         first = firsts.get(scope) or firsts.setdefault(scope, [Captured(value) for value in values])
         return len(first) == len(values) and all(map(Captured.matches, first, values))

@@ -84,7 +84,8 @@ class Decorator:
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise refuse("function", "is a generator, which has no result to store: return a list")
         keys = Keys(function, self._name, self._serializer)
-        may_cache = Closure(function, keys.name, self._database).owns_name if self._name is None else lambda: True
+        closure = Closure(function, keys.name, self._store, self._database)
+        may_cache = closure.owns_name if self._name is None else lambda: True
         is_async = inspect.iscoroutinefunction(function)
         call = (self._wrap_async if is_async else self._wrap)(function, keys, may_cache)
         invalidation = Invalidation(self._store, keys, self._database, self._timeout_s)

@@ -57,7 +57,7 @@ class Method:
 class BoundMethod:
     """Stands for the method that Python would bind."""
 
-    __slots__ = ("_method",)
+    __slots__ = ("__weakref__", "_method")
 
     def __init__(self, call: Any, instance: object) -> None:
         self._method = MethodType(call, instance)
