@@ -11,8 +11,8 @@ from tenure._store.store cimport Store
 
 # One step, in the current atomic write. True: another step would remove more.
 cdef bint collect_expired(Store* store) noexcept nogil
-# Steps until the head takes at most `goal_bytes`: a few, and more after a write of `written` bytes. True: that was not enough, and
-# further steps would remove more.
+# Steps until the head takes at most `goal_bytes`: a few, and more after a write of `written` bytes. True: that was not enough,
+# and further steps would remove more.
 cdef bint collect_for_room(Store* store, uint64_t goal_bytes, uint64_t written) noexcept nogil
 # One step for the fields of one hash.
 cdef void collect_fields_of(Store* store, uint32_t database, Key key) noexcept nogil

@@ -72,7 +72,8 @@ cdef uint64_t fields_that_fit(const Store* s, Key key, Walk* w, uint64_t limit, 
 
 
 cdef Result remove_fields(
-        Store* s, uint32_t database, const Item* ends, uint64_t limit, uint64_t max_entry_bytes, uint64_t* steps) noexcept nogil:
+        Store* s, uint32_t database, const Item* ends, uint64_t limit, uint64_t max_entry_bytes,
+        uint64_t* steps) noexcept nogil:
     cdef const char* base = s.versions.base
     cdef Key key = item_key(ends, BY_KEY)
     cdef uint64_t count = expired_fields_count(base, ends, s.head.now_ms)

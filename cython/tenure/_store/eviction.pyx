@@ -237,7 +237,7 @@ cdef bint make_room(Store* s, int64_t now_ms) noexcept nogil:
     cdef bint goes_on
     cdef uint64_t max_entry_bytes, written = s.entry.size - min(s.write_begins_at, s.entry.size)
     if not s.can_evict and s.eviction.databases:        # a new leader may have loaded far more than its limit
-        store_word(&s.former_bytes, max(s.former_bytes, head_bytes(s.versions)), RELAXED)       # relaxed: others read a statistic
+        store_word(&s.former_bytes, max(s.former_bytes, head_bytes(s.versions)), RELAXED)    # relaxed: others read a statistic
     s.can_evict = s.eviction.databases != 0
     if not is_above_limit(s):
         return False
