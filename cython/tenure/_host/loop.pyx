@@ -27,6 +27,7 @@ from tenure._core.evaluation cimport Builds
 from tenure._core.posix cimport epoll_event, epoll_wait
 from tenure._core.queue cimport queue_drained, queue_size
 from tenure._core.wakeup cimport loop_wakeup_arm, loop_wakeup_disarm
+from tenure._host.apply cimport member_process, member_send_early
 from tenure._host.divergence cimport divergence_tick
 from tenure._host.evaluator cimport (
     evaluator_busy, evaluator_due_ns, evaluator_end, evaluator_gathers_until_ns, evaluator_step, evaluator_tick,
@@ -38,8 +39,8 @@ from tenure._host.front_end cimport FIRST_FRONT_TAG, FrontCalls
 from tenure._host.host_state cimport Host, own_member, replica_of
 from tenure._host.log_writer cimport WriteJob, writer_take_done
 from tenure._host.member cimport (
-    OUTCOME_CLOSED, OUTCOME_UNKNOWN, Member, member_due_ns, member_fail, member_members_changed, member_process,
-    member_rest_ticks, member_send_early, member_status_changed, member_tick, member_watch_lease, member_written,
+    OUTCOME_CLOSED, OUTCOME_UNKNOWN, Member, member_due_ns, member_fail, member_members_changed, member_rest_ticks,
+    member_status_changed, member_tick, member_watch_lease, member_written,
 )
 from tenure._host.peer_requests cimport peer_requests_due_ns, peer_requests_tick
 from tenure._host.peers.group_sync cimport group_sync_tick

@@ -51,12 +51,14 @@ cdef int32_t member_rest_ticks(const Member* m) noexcept nogil
 # The instant of CLOCK_MONOTONIC at which a tick is wanted whatever is counted; INT64_MAX: none.
 cdef int64_t member_due_ns(const Member* m, int64_t stall_limit_ns) noexcept nogil
 cdef void member_written(Member* m, WriteJob* job, int64_t now_ns) noexcept nogil
-# The Python thread applied everything up to `index`; one result an entry, in order. Takes the values over.
-cdef void member_applied(Member* m, uint64_t index, Applied* results, size_t count, int64_t now_ns) noexcept nogil
-# Handles every Ready and applies until `deadline_ns` (CLOCK_MONOTONIC); True when something is left to do.
-cdef bint member_process(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept nogil
-# Hands the waiting messages to the transport, unless there are entries to write or apply. Returns whether it did.
-# `member_process` must follow.
-cdef bint member_send_early(Member* m, int64_t now_ns) noexcept nogil
 cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil
 cdef void member_release(Member* m) noexcept nogil
+
+# ---- for the apply loop
+
+# Sends and writes what Raft's next Ready asks for, and queues its committed entries. False: the member has failed.
+cdef bint take_ready(Member* m, int64_t now_ns) noexcept nogil
+# Answers the confirmed reads whose index is applied.
+cdef void answer_reads(Member* m) noexcept nogil
+cdef void publish_freshness(Member* m, int64_t fresh_ns) noexcept nogil
+cdef void publish_gauges(Member* m) noexcept nogil

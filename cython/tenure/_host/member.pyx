@@ -1,14 +1,11 @@
-"""A member: it drives the pure state machine, hands its output on, applies what is committed, and answers its callers.
+"""A member: it feeds Raft's pure state machine, and hands each Ready on to the network, the disk and `apply.pyx`.
 
 Every Ready goes the same way. Messages leave at once. What must be durable becomes a job of the log writer; the
 acknowledgements of that Ready, and of every Ready after it, wait in `outgoing` until the jobs before them are done:
 
     outgoing is ordered by Ready number; its front is released while it is not waiting for a job of its own
 
-A committed entry is applied, then the applied index is published with release order, then the caller is answered. So a
-client that sees an answer reads a state at least as new. The entry applied at a proposal's index decides its outcome:
-with the proposal's term it took effect, with another it never will. Nor will a proposal after the first entry of a later
-term. Proposals that are open when the member stops get an unknown outcome.
+Proposals that are open when the member stops get an unknown outcome.
 """
 
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int32_t, int64_t, uint16_t, uint64_t
@@ -18,8 +15,7 @@ from libcpp.atomic cimport memory_order_release
 
 from tenure._core.applied_index cimport applied_fail, applied_load, applied_publish, applied_release
 from tenure._core.blob cimport Blob, blob_copy, blob_release
-from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_monotonic_ns, clock_now_ns
-from tenure._core.evaluation cimport MAX_TOGETHER, Committed
+from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
 from tenure._core.lease cimport lease_close, lease_invalidate, lease_release
 from tenure._core.queue cimport PUSHED, queue_push
 from tenure._core.wakeup cimport wakeup_notify
@@ -27,15 +23,14 @@ from tenure._host.disk_lag cimport disk_lag_successor
 from tenure._host.divergence cimport divergence_note
 from tenure._host.gauges cimport gauge_add, gauge_set
 from tenure._host.hung_apply cimport hung_apply_reconnected, hung_apply_tick
+from tenure._host.log_writer cimport WriteJob, write_job_free, writer_push
 from tenure._host.member_state cimport EVENT_HUNG_APPLY
-from tenure._host.timings cimport histogram_add, history_count_reads, history_watch_lease
-from tenure._host.log_writer cimport WriteJob, write_job_free, writer_has_capacity, writer_push
-from tenure._host.peers.roster cimport roster_encode, roster_learn
-from tenure._host.python_machine cimport python_caught_up, python_hand, python_install
+from tenure._host.peers.roster cimport roster_encode
+from tenure._host.python_machine cimport python_install
 from tenure._host.receipts cimport receipts_publish
-from tenure._host.skip_entries cimport DECISION_SKIP, skip_entries_note, skip_decision
-from tenure._host.skipped_commands cimport skipping_step
+from tenure._host.skip_entries cimport skip_entries_note
 from tenure._host.snapshots.transfer cimport transfer_adopt, transfer_release, transfer_rest
+from tenure._host.timings cimport histogram_add, history_count_reads, history_watch_lease
 from tenure._host.waiter cimport Caller, caller_answer
 from tenure._net.transport cimport transport_send
 from tenure._raft.conf_change cimport conf_change_decode
@@ -44,34 +39,18 @@ from tenure._raft.freshness cimport freshness_note
 from tenure._raft.holding cimport raft_want_grants
 from tenure._raft.lease_rule cimport lease_close_dependents
 from tenure._raft.raft cimport (
-    raft_appended,
-    raft_applied,
-    raft_apply_conf_change,
-    raft_fail,
-    raft_free,
-    raft_has_ready,
-    raft_last_index,
-    raft_propose,
-    raft_propose_conf_change,
-    raft_read_index,
-    raft_ready,
-    raft_rest_ticks,
-    raft_step,
-    raft_step_down,
-    raft_tick,
-    raft_transfer,
+    raft_appended, raft_fail, raft_free, raft_last_index, raft_propose, raft_propose_conf_change, raft_read_index,
+    raft_ready, raft_rest_ticks, raft_step, raft_step_down, raft_tick, raft_transfer,
 )
-from tenure._raft.state cimport Raft, grant_stands
+from tenure._raft.state cimport grant_stands
 from tenure._raft.types cimport (
-    ENTRY_CONF_CHANGE, ENTRY_CONF_CHANGE_V2, ENTRY_NORMAL, ERR_INVARIANT, ERR_MEMORY, ERR_OVERLOADED, ERR_STEPPED_DOWN,
-    ERR_TOO_LARGE, LEADER, MAX_MEMBERS, OK, ConfChange, Configuration, Entry, Message, Ready, Snapshot, entry_bytes,
-    is_change, messages_release, ready_release,
+    ENTRY_CONF_CHANGE, ENTRY_CONF_CHANGE_V2, ERR_INVARIANT, ERR_MEMORY, ERR_OVERLOADED, ERR_STEPPED_DOWN, ERR_TOO_LARGE,
+    LEADER, MAX_MEMBERS, OK, ConfChange, Configuration, Entry, Message, Ready, Snapshot, entry_bytes, messages_release,
+    ready_release,
 )
 
 cdef enum:
-    MAX_WRITES_IN_FLIGHT = 1024     # Readys handed to the log writer and not yet durable
     MAX_PENDING_READS = 131072      # of all callers of this member
-    ENTRY_COSTS_BYTES = 256         # the memory overhead of an entry, in addition to its command
 
 
 # ------------------------------------------------------------------------------------------------------------ events
@@ -572,253 +551,7 @@ cdef bint take_ready(Member* m, int64_t now_ns) noexcept nogil:
     return True
 
 
-# ------------------------------------------------------------------------------------------------------------- apply
-
-cdef void lose_older(Member* m, const Entry* entry) noexcept nogil:
-    """The first entry of a term is committed. Terms never decrease along a log, so no older entry can follow it."""
-    cdef size_t i, kept = m.proposals_head
-    cdef PendingProposal pending
-    m.applied_term = entry.term
-    for i in range(m.proposals_head, m.proposals.size):
-        pending = m.proposals.data[i]
-        if pending.index > entry.index and pending.term < entry.term:
-            caller_answer(&pending.caller, OUTCOME_LOST, 0, entry.term, m.raft.lead, NULL)
-        else:
-            m.proposals.data[kept] = pending
-            kept += 1
-    m.proposals.size = kept
-
-
-cdef void settle(Member* m, const Entry* entry, int32_t code, Blob* value) noexcept nogil:
-    """`entry` was applied: the proposer at its index learns the outcome once `applied` is published."""
-    cdef PendingProposal* pending
-    cdef Answer answer
-    while m.proposals_head < m.proposals.size and m.proposals.data[m.proposals_head].index <= entry.index:
-        pending = &m.proposals.data[m.proposals_head]
-        m.proposals_head += 1
-        if pending.index == entry.index and pending.term == entry.term:
-            answer.caller = pending.caller
-            answer.began_ns = pending.began_ns
-            answer.index = entry.index
-            answer.term = entry.term
-            answer.code = code
-            answer.value = value
-            value = NULL
-            if not m.answers.push(answer):
-                caller_answer(&answer.caller, OUTCOME_UNKNOWN, 0, entry.term, 0, answer.value)
-        else:
-            caller_answer(&pending.caller, OUTCOME_LOST, 0, entry.term, m.raft.lead, NULL)
-    if entry.term != m.applied_term:
-        lose_older(m, entry)
-    blob_release(value)
-    if m.proposals_head == m.proposals.size:
-        m.proposals.clear()
-        m.proposals_head = 0
-    elif m.proposals_head > 4096 and m.proposals_head * 2 > m.proposals.size:
-        m.proposals.remove(0, m.proposals_head)
-        m.proposals_head = 0
-
-
-cdef void finish_apply(Member* m, uint64_t last, int64_t now_ns) noexcept nogil:
-    """Publish, then answer."""
-    cdef size_t i
-    applied_publish(m.applied, last)
-    raft_applied(m.raft, last, now_ns)
-    divergence_note(m)
-    publish_gauges(m)       # before waking any caller, so that the status is never older than an answer
-    cdef int64_t applied_ns = clock_now_ns() if m.answers.size else 0
-    for i in range(m.answers.size):
-        histogram_add(&m.history.write, applied_ns - m.answers.data[i].began_ns, 1)
-        caller_answer(
-            &m.answers.data[i].caller, m.answers.data[i].code, m.answers.data[i].index, m.answers.data[i].term,
-            m.raft.lead, m.answers.data[i].value)
-    m.answers.clear()
-    answer_reads(m)
-
-
-cdef void drop_applied(Member* m) noexcept nogil:
-    if m.apply_head == m.to_apply.size:
-        m.to_apply.clear()
-        m.apply_head = 0
-    elif m.apply_head > 4096 and m.apply_head * 2 > m.to_apply.size:
-        m.to_apply.remove(0, m.apply_head)
-        m.apply_head = 0
-
-
-cdef bint follow_change(Member* m, const Entry* entry, int64_t now_ns) noexcept nogil:
-    """A change of membership was committed. False when the member has failed because of it.
-
-    A change that is impossible changes nothing, on any member; its proposer learns only that its entry was applied.
-    """
-    if raft_apply_conf_change(m.raft, entry, now_ns) == OK and m.group == 0:
-        roster_learn(m.roster, entry)   # an invalid address only makes the member unreachable
-    return m.raft.failed == OK
-
-
-cdef inline bint is_command(const Entry* entry) noexcept nogil:
-    return entry.data != NULL and entry.kind == ENTRY_NORMAL
-
-
-cdef size_t apply_together(Member* m, int64_t deadline_ns) noexcept nogil:
-    """Offer the machine the next command and those that follow it directly. Returns how many it applied."""
-    cdef Committed entries[MAX_TOGETHER]
-    cdef const Entry* waiting = &m.to_apply.data[m.apply_head]
-    cdef size_t count = 0, most = min(m.to_apply.size - m.apply_head, <size_t>MAX_TOGETHER)
-    while count < most and is_command(&waiting[count]):
-        entries[count].index = waiting[count].index
-        entries[count].bytes = waiting[count].data.bytes()
-        entries[count].size = waiting[count].data.size
-        count += 1
-    return m.machine.evaluation.apply_together(m.machine.self, entries, count, deadline_ns)
-
-
-cdef bint apply_native(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept nogil:
-    """Apply until nothing is left or the pass has used its time. True when entries are left."""
-    cdef Entry* entry
-    cdef Blob* value
-    cdef uint64_t last = 0
-    cdef size_t count = 0
-    cdef size_t ahead = 0       # entries that the machine has applied, and that are still to be settled here
-    cdef bint failed = False, together = m.machine.evaluation != NULL
-    cdef int reason = ERR_MEMORY
-    while m.apply_head < m.to_apply.size:
-        entry = &m.to_apply.data[m.apply_head]
-        if together and ahead == 0 and is_command(entry) and m.apply_head + 1 < m.to_apply.size:
-            ahead = apply_together(m, deadline_ns)
-            together = ahead != 0
-        m.apply_head += 1
-        value = NULL
-        if is_change(entry):
-            if not follow_change(m, entry, now_ns):
-                m.apply_head -= 1
-                failed = True
-                break
-        elif is_command(entry):
-            if ahead:
-                ahead -= 1
-            elif not m.machine.apply(
-                m.machine.self, entry.index, entry.term, entry.data.bytes(), entry.data.size, &value
-            ):
-                blob_release(value)
-                m.apply_head -= 1  # counts as not applied
-                failed = True
-                if m.machine.evaluation != NULL and not m.machine.evaluation.understands(
-                        m.machine.self, entry.data.bytes(), entry.data.size):
-                    reason = OUTCOME_NEWER
-                break
-            m.snapshots.applied_bytes += entry.data.size
-        m.unapplied_bytes -= entry_bytes(entry)
-        m.snapshots.total_bytes += ENTRY_COSTS_BYTES + entry_bytes(entry)
-        settle(m, entry, OUTCOME_OK, value)
-        last = entry.index
-        blob_release(entry.data)
-        count += 1
-        # the coarse clock every time and the exact one occasionally: one command may outweigh thousands
-        if ahead == 0 and (clock_monotonic_coarse_ns() > deadline_ns or (
-                (together or (count & 63) == 0) and clock_monotonic_ns() > deadline_ns)):
-            break
-    if count:
-        gauge_add(&m.gauges.applied_entries, count)
-        drop_applied(m)
-        finish_apply(m, last, now_ns)
-    if failed:
-        member_fail(m, m.raft.failed if m.raft.failed != OK else reason, OUTCOME_UNKNOWN)
-        return False
-    return m.apply_head < m.to_apply.size
-
-
-cdef int32_t outcome_of(const Member* m, const Entry* entry, const Applied* result) noexcept nogil:
-    if entry.kind == ENTRY_NORMAL and m.python.marks.size and skip_decision(m, entry.index) == DECISION_SKIP:
-        return OUTCOME_SKIPPED
-    return result.code
-
-
-cdef void member_applied(Member* m, uint64_t index, Applied* results, size_t count, int64_t now_ns) noexcept nogil:
-    cdef Entry* entry
-    cdef Applied none
-    cdef Applied* result
-    cdef size_t used = 0, i
-    cdef uint64_t last = 0
-    memset(&none, 0, sizeof(none))
-    # After a rollback, the first results may belong to entries that were already answered.
-    if m.apply_head < m.to_apply.size and m.to_apply.data[m.apply_head].index + count > index + 1:
-        used = m.to_apply.data[m.apply_head].index + count - index - 1
-    while m.apply_head < m.to_apply.size and m.to_apply.data[m.apply_head].index <= index:
-        entry = &m.to_apply.data[m.apply_head]
-        m.apply_head += 1
-        m.unapplied_bytes -= entry_bytes(entry)
-        m.snapshots.applied_bytes += entry_bytes(entry)
-        m.snapshots.total_bytes += ENTRY_COSTS_BYTES + entry_bytes(entry)
-        if is_change(entry):
-            follow_change(m, entry, now_ns)
-        result = &results[used] if used < count else &none
-        settle(m, entry, outcome_of(m, entry, result), result.value)
-        result.value = NULL
-        used += 1
-        last = entry.index
-        blob_release(entry.data)
-    for i in range(count):
-        blob_release(results[i].value)
-    if last != 0:
-        gauge_add(&m.gauges.applied_entries, count)
-        drop_applied(m)
-    python_caught_up(m, index, now_ns)
-    if last != 0:
-        finish_apply(m, last, now_ns)
-    else:
-        answer_reads(m)
-
-
-cdef bint process_python(Member* m, int64_t now_ns) noexcept nogil:
-    cdef bint more = False
-    cdef int code = OK
-    if m.python.first_term == 0 and m.raft.lead != 0:
-        m.python.first_term = m.raft.term
-    if m.python.raised or m.python.marks.size:
-        code = skipping_step(m, now_ns, clock_monotonic_ns(), &more)
-    if code == OK:
-        code = python_hand(m)
-    if code != OK:
-        member_fail(m, code, OUTCOME_UNKNOWN)
-    return more
-
-
-cdef inline bint may_take_ready(const Member* m) noexcept nogil:
-    """If the disk is behind, entries accumulate and become one write when the next job is done."""
-    return m.raft.failed == OK and m.writes_in_flight < MAX_WRITES_IN_FLIGHT and writer_has_capacity(m.writer)
-
-
-cdef bint member_send_early(Member* m, int64_t now_ns) noexcept nogil:
-    cdef const Raft* r = m.raft
-    if r.told_role != r.role or r.told_lead != r.lead:
-        return False            # the event of such a change would be too far ahead of the gauges
-    return (
-        r.log.persisting >= raft_last_index(r) and r.log.applied >= r.log.committed and may_take_ready(m)
-        and take_ready(m, now_ns))
-
-
-cdef bint member_process(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept nogil:
-    cdef bint more = False
-    while may_take_ready(m) and raft_has_ready(m.raft):
-        if not take_ready(m, now_ns):
-            break
-        if not m.python.present and apply_native(m, now_ns, deadline_ns):
-            more = True
-            break
-    if m.raft.failed != OK:
-        member_fail(m, m.raft.failed, OUTCOME_UNKNOWN)
-        return False
-    if m.python.present:
-        more = process_python(m, now_ns)
-    elif m.apply_head < m.to_apply.size and not more:
-        more = apply_native(m, now_ns, deadline_ns)
-    if not m.stopped:
-        publish_freshness(m, m.raft.fresh_ns)
-    member_watch_lease(m, now_ns)
-    publish_gauges(m)
-    answer_reads(m)
-    return more
-
+# ----------------------------------------------------------------------------------------------------------- the end
 
 cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil:
     """Stop the member permanently: withdraw the lease first, then answer all callers."""

@@ -13,6 +13,7 @@ from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
 from tenure._core.lease cimport lease_release
 from tenure._core.queue cimport PUSHED, queue_pop_batch, queue_push
 from tenure._core.wakeup cimport loop_wakeup_notify
+from tenure._host.apply cimport member_applied
 from tenure._host.divergence cimport divergence_add
 from tenure._host.evaluator cimport evaluator_propose
 from tenure._host.forwarder cimport forwarder_submit
@@ -20,8 +21,8 @@ from tenure._host.gauges cimport gauge_set
 from tenure._host.host_state cimport MAX_GROUPS, Host, replica_of
 from tenure._host.hung_apply cimport is_known_to_hang
 from tenure._host.member cimport (
-    OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_OK, OUTCOME_UNKNOWN, Member, member_applied, member_change,
-    member_fail, member_members, member_propose, member_read,
+    OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_GIVEN_UP, OUTCOME_OK, OUTCOME_UNKNOWN, Member, member_change, member_fail,
+    member_members, member_propose, member_read,
 )
 from tenure._host.member_state cimport OUTCOME_HUNG_TARGET
 from tenure._host.peers.links cimport links_meet, links_peers

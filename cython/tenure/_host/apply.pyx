@@ -1,0 +1,309 @@
+"""The apply loop: it applies committed entries to the state machine, publishes the applied index, and answers the callers.
+
+Those three steps always come in this order, so a client that has its answer reads a state at least as new.
+
+The entry at a proposal's index decides its outcome. With the proposal's term, the proposal took effect; with another
+term it never will. Nor will a proposal behind the first entry of a later term.
+
+A compiled machine is applied here, on the host's loop thread. A machine in Python is applied by a thread of its own
+(`python_machine.pyx`), whose results come back through `member_applied`.
+"""
+
+from libc.stdint cimport int32_t, int64_t, uint64_t
+from libc.string cimport memset
+
+from tenure._core.applied_index cimport applied_publish
+from tenure._core.blob cimport Blob, blob_release
+from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_monotonic_ns, clock_now_ns
+from tenure._core.evaluation cimport MAX_TOGETHER, Committed
+from tenure._host.divergence cimport divergence_note
+from tenure._host.gauges cimport gauge_add
+from tenure._host.log_writer cimport writer_has_capacity
+from tenure._host.member cimport answer_reads, member_fail, member_watch_lease, publish_freshness, publish_gauges, take_ready
+from tenure._host.member_state cimport (
+    OUTCOME_LOST, OUTCOME_NEWER, OUTCOME_OK, OUTCOME_SKIPPED, OUTCOME_UNKNOWN, Answer, PendingProposal,
+)
+from tenure._host.peers.roster cimport roster_learn
+from tenure._host.python_machine cimport python_caught_up, python_hand
+from tenure._host.skip_entries cimport DECISION_SKIP, skip_decision
+from tenure._host.skipped_commands cimport skipping_step
+from tenure._host.timings cimport histogram_add
+from tenure._host.waiter cimport caller_answer
+from tenure._raft.raft cimport raft_applied, raft_apply_conf_change, raft_has_ready, raft_last_index
+from tenure._raft.state cimport Raft
+from tenure._raft.types cimport ENTRY_NORMAL, ERR_MEMORY, OK, Entry, entry_bytes, is_change
+
+cdef enum:
+    MAX_WRITES_IN_FLIGHT = 1024     # Readys handed to the log writer and not yet durable
+    ENTRY_COSTS_BYTES = 256         # the memory overhead of an entry, in addition to its command
+    ENTRIES_PER_CLOCK_READING = 64
+
+
+# ---------------------------------------------------------------------------------------------------------- outcomes
+
+cdef void fail_proposals_of_older_terms(Member* m, const Entry* entry) noexcept nogil:
+    """The first entry of a term is committed. Terms never decrease along a log, so no older entry can follow it."""
+    cdef size_t i, kept = m.proposals_head
+    cdef PendingProposal pending
+    m.applied_term = entry.term
+    for i in range(m.proposals_head, m.proposals.size):
+        pending = m.proposals.data[i]
+        if pending.index > entry.index and pending.term < entry.term:
+            caller_answer(&pending.caller, OUTCOME_LOST, 0, entry.term, m.raft.lead, NULL)
+        else:
+            m.proposals.data[kept] = pending
+            kept += 1
+    m.proposals.size = kept
+
+
+cdef void resolve_proposals(Member* m, const Entry* entry, int32_t code, Blob* value) noexcept nogil:
+    """Decide the proposals up to an applied entry. The answer to its own waits until the applied index is published."""
+    cdef PendingProposal* pending
+    cdef Answer answer
+    while m.proposals_head < m.proposals.size and m.proposals.data[m.proposals_head].index <= entry.index:
+        pending = &m.proposals.data[m.proposals_head]
+        m.proposals_head += 1
+        if pending.index == entry.index and pending.term == entry.term:
+            answer.caller = pending.caller
+            answer.began_ns = pending.began_ns
+            answer.index = entry.index
+            answer.term = entry.term
+            answer.code = code
+            answer.value = value
+            value = NULL
+            if not m.answers.push(answer):
+                caller_answer(&answer.caller, OUTCOME_UNKNOWN, 0, entry.term, 0, answer.value)
+        else:
+            caller_answer(&pending.caller, OUTCOME_LOST, 0, entry.term, m.raft.lead, NULL)
+    if entry.term != m.applied_term:
+        fail_proposals_of_older_terms(m, entry)
+    blob_release(value)
+    if m.proposals_head == m.proposals.size:
+        m.proposals.clear()
+        m.proposals_head = 0
+    elif m.proposals_head > 4096 and m.proposals_head * 2 > m.proposals.size:
+        m.proposals.remove(0, m.proposals_head)
+        m.proposals_head = 0
+
+
+cdef void publish_and_answer(Member* m, uint64_t last, int64_t now_ns) noexcept nogil:
+    cdef size_t i
+    applied_publish(m.applied, last)
+    raft_applied(m.raft, last, now_ns)
+    divergence_note(m)
+    publish_gauges(m)       # before waking any caller, so that the status is never older than an answer
+    cdef int64_t applied_ns = clock_now_ns() if m.answers.size else 0
+    for i in range(m.answers.size):
+        histogram_add(&m.history.write, applied_ns - m.answers.data[i].began_ns, 1)
+        caller_answer(
+            &m.answers.data[i].caller, m.answers.data[i].code, m.answers.data[i].index, m.answers.data[i].term,
+            m.raft.lead, m.answers.data[i].value)
+    m.answers.clear()
+    answer_reads(m)
+
+
+cdef void drop_applied(Member* m) noexcept nogil:
+    if m.apply_head == m.to_apply.size:
+        m.to_apply.clear()
+        m.apply_head = 0
+    elif m.apply_head > 4096 and m.apply_head * 2 > m.to_apply.size:
+        m.to_apply.remove(0, m.apply_head)
+        m.apply_head = 0
+
+
+cdef bint follow_change(Member* m, const Entry* entry, int64_t now_ns) noexcept nogil:
+    """A change of membership was committed. False when the member has failed because of it.
+
+    A change that is impossible changes nothing, on any member; its proposer learns only that its entry was applied.
+    """
+    if raft_apply_conf_change(m.raft, entry, now_ns) == OK and m.group == 0:
+        roster_learn(m.roster, entry)   # an invalid address only makes the member unreachable
+    return m.raft.failed == OK
+
+
+cdef inline void finish_entry(Member* m, int32_t code, Blob* value) noexcept nogil:
+    """The next entry was applied, with this result. Takes over `value`."""
+    cdef Entry* entry = &m.to_apply.data[m.apply_head]
+    m.apply_head += 1
+    m.unapplied_bytes -= entry_bytes(entry)
+    m.snapshots.total_bytes += ENTRY_COSTS_BYTES + entry_bytes(entry)
+    resolve_proposals(m, entry, code, value)
+    blob_release(entry.data)
+
+
+# ------------------------------------------------------------------------------------------------- a compiled machine
+
+cdef inline bint is_command(const Entry* entry) noexcept nogil:
+    return entry.data != NULL and entry.kind == ENTRY_NORMAL
+
+
+cdef size_t apply_batch(Member* m, int64_t deadline_ns) noexcept nogil:
+    """Offer the machine the next commands in one call. Returns how many it applied; 0: it wants them one by one."""
+    cdef Committed batch[MAX_TOGETHER]
+    cdef const Entry* waiting = &m.to_apply.data[m.apply_head]
+    cdef size_t count = 0, limit = min(m.to_apply.size - m.apply_head, <size_t>MAX_TOGETHER), i
+    while count < limit and is_command(&waiting[count]):
+        batch[count].index = waiting[count].index
+        batch[count].bytes = waiting[count].data.bytes()
+        batch[count].size = waiting[count].data.size
+        count += 1
+    count = m.machine.evaluation.apply_together(m.machine.self, batch, count, deadline_ns)
+    for i in range(count):
+        m.snapshots.applied_bytes += batch[i].size
+        finish_entry(m, OUTCOME_OK, NULL)
+    return count
+
+
+cdef inline int apply_entry(Member* m, int64_t now_ns) noexcept nogil:
+    """Apply the next entry. Returns OK, or why the member must stop; the entry then counts as not applied."""
+    cdef const Entry* entry = &m.to_apply.data[m.apply_head]
+    cdef Blob* value = NULL
+    if is_change(entry):
+        if not follow_change(m, entry, now_ns):
+            return m.raft.failed
+    elif is_command(entry):
+        if not m.machine.apply(m.machine.self, entry.index, entry.term, entry.data.bytes(), entry.data.size, &value):
+            blob_release(value)
+            return ERR_MEMORY if is_understood(m, entry) else <int>OUTCOME_NEWER
+        m.snapshots.applied_bytes += entry.data.size
+    finish_entry(m, OUTCOME_OK, value)
+    return OK
+
+
+cdef inline bint is_understood(const Member* m, const Entry* entry) noexcept nogil:
+    """False: a newer build has written this command."""
+    return m.machine.evaluation == NULL or m.machine.evaluation.understands(
+        m.machine.self, entry.data.bytes(), entry.data.size)
+
+
+cdef inline bint is_past_deadline(int64_t deadline_ns, bint exactly) noexcept nogil:
+    """The coarse clock is cheap enough to read after every entry, and one command may take as long as thousands."""
+    return clock_monotonic_coarse_ns() > deadline_ns or (exactly and clock_monotonic_ns() > deadline_ns)
+
+
+cdef inline bint may_begin_batch(const Member* m) noexcept nogil:
+    return m.apply_head + 1 < m.to_apply.size and is_command(&m.to_apply.data[m.apply_head])
+
+
+cdef bint apply_native(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept nogil:
+    """Apply committed entries until none is left or the pass has used its time. True: entries are left."""
+    cdef bint takes_batches = m.machine.evaluation != NULL
+    cdef size_t count = 0, batched
+    cdef int code = OK
+    while m.apply_head < m.to_apply.size:
+        batched = 0
+        if takes_batches and may_begin_batch(m):
+            batched = apply_batch(m, deadline_ns)
+            takes_batches = batched != 0
+        if batched == 0:
+            code = apply_entry(m, now_ns)
+            if code != OK:
+                break
+        count += batched or 1
+        if is_past_deadline(deadline_ns, takes_batches or count % ENTRIES_PER_CLOCK_READING == 0):
+            break
+    if count:
+        end_pass(m, count, now_ns)
+    if code != OK:
+        member_fail(m, m.raft.failed if m.raft.failed != OK else code, OUTCOME_UNKNOWN)
+    return code == OK and m.apply_head < m.to_apply.size
+
+
+cdef inline void end_pass(Member* m, size_t count, int64_t now_ns) noexcept nogil:
+    cdef uint64_t last = m.to_apply.data[m.apply_head - 1].index
+    gauge_add(&m.gauges.applied_entries, count)
+    drop_applied(m)
+    publish_and_answer(m, last, now_ns)
+
+
+# ------------------------------------------------------------------------------------------------ a machine in Python
+
+cdef int32_t outcome_of(const Member* m, const Entry* entry, const Applied* result) noexcept nogil:
+    if entry.kind == ENTRY_NORMAL and m.python.marks.size and skip_decision(m, entry.index) == DECISION_SKIP:
+        return OUTCOME_SKIPPED
+    return result.code
+
+
+cdef void member_applied(Member* m, uint64_t index, Applied* results, size_t count, int64_t now_ns) noexcept nogil:
+    cdef Entry* entry
+    cdef Applied none
+    cdef Applied* result
+    cdef size_t used = 0, i
+    cdef uint64_t last = 0
+    memset(&none, 0, sizeof(none))
+    # After a rollback, the first results may belong to entries that were already answered.
+    if m.apply_head < m.to_apply.size and m.to_apply.data[m.apply_head].index + count > index + 1:
+        used = m.to_apply.data[m.apply_head].index + count - index - 1
+    while m.apply_head < m.to_apply.size and m.to_apply.data[m.apply_head].index <= index:
+        entry = &m.to_apply.data[m.apply_head]
+        last = entry.index
+        m.snapshots.applied_bytes += entry_bytes(entry)
+        if is_change(entry):
+            follow_change(m, entry, now_ns)
+        result = &results[used] if used < count else &none
+        finish_entry(m, outcome_of(m, entry, result), result.value)
+        result.value = NULL
+        used += 1
+    for i in range(count):
+        blob_release(results[i].value)
+    if last != 0:
+        gauge_add(&m.gauges.applied_entries, count)
+        drop_applied(m)
+    python_caught_up(m, index, now_ns)
+    if last != 0:
+        publish_and_answer(m, last, now_ns)
+    else:
+        answer_reads(m)
+
+
+cdef bint process_python(Member* m, int64_t now_ns) noexcept nogil:
+    cdef bint more = False
+    cdef int code = OK
+    if m.python.first_term == 0 and m.raft.lead != 0:
+        m.python.first_term = m.raft.term
+    if m.python.raised or m.python.marks.size:
+        code = skipping_step(m, now_ns, clock_monotonic_ns(), &more)
+    if code == OK:
+        code = python_hand(m)
+    if code != OK:
+        member_fail(m, code, OUTCOME_UNKNOWN)
+    return more
+
+
+# ------------------------------------------------------------------------------------------------------------ a pass
+
+cdef inline bint may_take_ready(const Member* m) noexcept nogil:
+    """If the disk is behind, entries accumulate and become one write when the next job is done."""
+    return m.raft.failed == OK and m.writes_in_flight < MAX_WRITES_IN_FLIGHT and writer_has_capacity(m.writer)
+
+
+cdef bint member_send_early(Member* m, int64_t now_ns) noexcept nogil:
+    cdef const Raft* r = m.raft
+    if r.told_role != r.role or r.told_lead != r.lead:
+        return False            # the event of such a change would be too far ahead of the gauges
+    return (
+        r.log.persisting >= raft_last_index(r) and r.log.applied >= r.log.committed and may_take_ready(m)
+        and take_ready(m, now_ns))
+
+
+cdef bint member_process(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept nogil:
+    cdef bint more = False
+    while may_take_ready(m) and raft_has_ready(m.raft):
+        if not take_ready(m, now_ns):
+            break
+        if not m.python.present and apply_native(m, now_ns, deadline_ns):
+            more = True
+            break
+    if m.raft.failed != OK:
+        member_fail(m, m.raft.failed, OUTCOME_UNKNOWN)
+        return False
+    if m.python.present:
+        more = process_python(m, now_ns)
+    elif m.apply_head < m.to_apply.size and not more:
+        more = apply_native(m, now_ns, deadline_ns)
+    if not m.stopped:
+        publish_freshness(m, m.raft.fresh_ns)
+    member_watch_lease(m, now_ns)
+    publish_gauges(m)
+    answer_reads(m)
+    return more
