@@ -82,7 +82,7 @@ def requests_per_second(port: int, arguments: list[str], requests: float) -> flo
 
 def parse_cost() -> float:
     """Nanoseconds for one GET in a run of many, Python's share included."""
-    from tenure._net.resp import RequestParser
+    from tenure._dev.resp_driver import RequestParser
 
     data = b"*2\r\n$3\r\nGET\r\n$16\r\nkey:000000012345\r\n" * 1000
     parser = RequestParser()

@@ -20,7 +20,7 @@ from pathlib import Path
 
 from tenure._dev.endpoint import encode_message
 from tenure._dev.raft.node import MESSAGE_TYPES, Configuration, Entry, Message, Snapshot
-from tenure._net import frame, handshake
+from tenure._net import frame
 from tenure._redis.codec import decode, encode
 from tenure._store import deduplication, transaction
 from tenure._store.machine import KeyValueMachine
@@ -31,6 +31,10 @@ try:
     from tenure._store.store_driver import StoreDriver
 except ModuleNotFoundError:  # the build to be recorded is 01a181e4 or older
     from tenure._store.store_by_hand import StoreByHand as StoreDriver
+try:
+    from tenure._dev import handshake_driver as handshake
+except ImportError:  # up to release 39ca597c
+    from tenure._net import handshake
 
 CLUSTER = b"recorded-cluster"
 SETTINGS = {

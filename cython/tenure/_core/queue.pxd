@@ -47,7 +47,3 @@ cdef inline size_t queue_size(Queue* queue) noexcept nogil:
     return <size_t> min(max(<int64_t> (tail - head), 0), <int64_t> (queue.mask + 1))
 
 cdef size_t queue_capacity(Queue* queue) noexcept nogil
-
-
-cdef class PointerQueue:
-    cdef Queue* queue

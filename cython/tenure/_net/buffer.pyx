@@ -1,6 +1,5 @@
 """Grows and compacts a `Buffer`, and gives tests a Python view of one."""
 
-cimport cython
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, memmove
 
@@ -41,41 +40,3 @@ cdef void buffer_release(Buffer* buffer) noexcept nogil:
     free(buffer.data)
     buffer.data = NULL
     buffer.begin = buffer.end = buffer.capacity = 0
-
-
-@cython.final
-cdef class ByteBuffer:
-    """One buffer, for tests of it."""
-
-    cdef Buffer c
-    cdef readonly size_t limit
-
-    def __cinit__(self, size_t limit):
-        self.limit = limit
-
-    def __dealloc__(self):
-        buffer_release(&self.c)
-
-    def append(self, bytes data not None) -> bool:
-        """False when the bytes do not fit below the limit; then nothing has changed."""
-        cdef size_t count = <size_t>len(data)
-        cdef char* into = buffer_reserve(&self.c, count, self.limit)
-        if into == NULL:
-            return False
-        memcpy(into, <const char*>data, count)
-        buffer_commit(&self.c, count)
-        return True
-
-    def consume(self, size_t count) -> bytes:
-        """Take bytes from the front."""
-        if count > buffer_size(&self.c):
-            raise ValueError(f"only {buffer_size(&self.c)} bytes are there")
-        taken = buffer_front(&self.c)[:count]
-        buffer_consume(&self.c, count)
-        return taken
-
-    @property
-    def capacity(self) -> int: return self.c.capacity
-
-    def __len__(self) -> int:
-        return <Py_ssize_t>buffer_size(&self.c)

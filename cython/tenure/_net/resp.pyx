@@ -9,11 +9,9 @@ ends in one error text and parsing cannot continue, because the start of the nex
 The texts of the errors are those that clients know from Redis.
 """
 
-cimport cython
-from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport INT32_MAX, int32_t, int64_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
-from libc.string cimport memchr, memset, strlen
+from libc.string cimport memchr, strlen
 
 from tenure._core.vec cimport Vec
 
@@ -419,123 +417,3 @@ cdef bint emit_text(Vec[char]* out, const char* bytes, size_t size, int32_t prot
     out.put(b"txt:", 4)
     out.put(bytes, size)
     return end_line(out)
-
-
-# ------------------------------------------------------------------------------------------------------- Python edge
-
-class ProtocolError(Exception):
-    """Input that is not the Redis protocol; the text is what a client is told."""
-
-
-@cython.final
-cdef class RequestParser:
-    """The parser over a buffer of its own, for tests and tools. One thread at a time."""
-
-    cdef RespParser parser
-    cdef RespLimits limits
-    cdef Vec[char] input
-    cdef bint authenticated
-
-    def __cinit__(self, *, uint32_t arguments=1048576, uint32_t argument_bytes=536870912,
-                  uint64_t request_bytes=1073741824, bint authenticated=True):
-        memset(&self.parser, 0, sizeof(self.parser))
-        memset(&self.input, 0, sizeof(self.input))
-        resp_next(&self.parser)
-        self.limits.arguments = arguments
-        self.limits.argument_bytes = argument_bytes
-        self.limits.request_bytes = request_bytes
-        self.authenticated = authenticated
-
-    def __dealloc__(self):
-        resp_release(&self.parser)
-        self.input.release()
-
-    def feed(self, bytes data not None) -> list:
-        """The requests that `data` completes, each a list of its arguments; an empty request is an empty list.
-
-        Raises:
-            ProtocolError: the requests before the fault are its `requests`.
-        """
-        cdef RespState state = RESP_MORE
-        cdef size_t begin = 0, i
-        cdef list requests = []
-        if not emit_raw(&self.input, data, len(data)):
-            raise MemoryError("no memory for input")
-        while True:
-            state = resp_parse(
-                &self.parser, self.input.data + begin, self.input.size - begin, &self.limits, self.authenticated)
-            if state != RESP_REQUEST:
-                break
-            requests.append([
-                PyBytes_FromStringAndSize(
-                    self.input.data + begin + self.parser.arguments[i].offset, self.parser.arguments[i].size)
-                for i in range(self.parser.arguments.size)
-            ])
-            begin += self.parser.at
-            resp_next(&self.parser)
-        self.input.remove(0, begin)
-        if state == RESP_MEMORY:
-            raise MemoryError("no memory for a request")
-        if state == RESP_ERROR:
-            error = ProtocolError((<bytes>self.parser.error).decode("latin-1"))
-            error.requests = requests
-            raise error
-        return requests
-
-
-def encode_reply(value, int protocol=2) -> bytes:
-    """A reply as a client gets it, for tests: None, int, bytes (bulk), str (simple, or an error with a leading "-"),
-    list, dict, set."""
-    cdef Vec[char] out
-    memset(&out, 0, sizeof(out))
-    try:
-        append_reply(&out, value, protocol)
-        return out.data[:out.size]
-    finally:
-        out.release()
-
-
-cdef int append_reply(Vec[char]* out, object value, int protocol) except -1:
-    cdef bytes text
-    cdef bint enough
-    if value is None:
-        enough = emit_nil(out, protocol)
-    elif isinstance(value, int):
-        enough = emit_integer(out, value)
-    elif isinstance(value, bytes):
-        text = value
-        enough = emit_bulk(out, text, len(text))
-    elif isinstance(value, str):
-        text = value.encode()
-        if value.startswith("-"):
-            enough = emit_error(out, <const char*>text + 1, len(text) - 1)
-        else:
-            enough = emit_simple(out, text)
-    elif isinstance(value, dict):
-        enough = emit_map(out, len(value), protocol)
-        for key, item in value.items():
-            append_reply(out, key, protocol)
-            append_reply(out, item, protocol)
-    elif isinstance(value, (set, frozenset)):
-        enough = emit_set(out, len(value), protocol)
-        for item in value:
-            append_reply(out, item, protocol)
-    else:
-        enough = emit_array(out, len(value))
-        for item in value:
-            append_reply(out, item, protocol)
-    if not enough:
-        raise MemoryError("no memory for a reply")
-    return 0
-
-
-def parse_integer(bytes text not None) -> int | None:
-    """The number that `text` spells, as commands read one."""
-    cdef int64_t value = 0
-    return value if resp_integer(text, len(text), &value) else None
-
-
-def format_integer(int64_t value) -> bytes:
-    cdef char text[20]
-    cdef uint32_t size = resp_format(value, text)
-    return text[:size]

@@ -11,7 +11,7 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._net import frame
-from tenure._net.handshake import build_hello, parse_hello
+from tenure._dev.handshake_driver import build_hello, parse_hello
 from tenure.coordinator import KeyValueMachine
 from tenure.engine import NativeEngine
 from tenure.engine._directory.cluster_name import cluster_uuid

@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, precondition, rule
 
-from tenure._core.queue import PointerQueue
+from tenure._dev.queue_driver import PointerQueue
 
 
 @given(st.integers(1, 1000))

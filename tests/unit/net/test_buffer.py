@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tenure._net.buffer import ByteBuffer
+from tenure._dev.buffer_driver import ByteBuffer
 
 STEPS = st.lists(st.one_of(st.binary(min_size=1, max_size=3000), st.integers(0, 3000)), max_size=60)
 

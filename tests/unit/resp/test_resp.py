@@ -8,7 +8,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from tenure._net.resp import ProtocolError, RequestParser, encode_reply, format_integer, parse_integer
+from tenure._dev.resp_driver import ProtocolError, RequestParser, encode_reply, format_integer, parse_integer
 
 requests = st.lists(st.lists(st.binary(max_size=40), min_size=1, max_size=6), max_size=6)
 
