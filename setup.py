@@ -228,6 +228,14 @@ def generate_proof_sources() -> None:
             copy_source(source, PROOF_SOURCES / "tenure" / "_dev" / "forwarding" / source.name, FORWARDING_NAMES)
 
 
+def remove_orphans() -> None:
+    """Delete the modules that were built in place from sources that have moved. They would hide their successors."""
+    for built in PACKAGES.rglob("*.so"):
+        source = built.relative_to(PACKAGES).with_name(f"{built.name.partition('.')[0]}.pyx")
+        if not (SOURCES / source).exists() and not (PROOF_SOURCES / source).exists():
+            built.unlink()
+
+
 def extensions() -> list[Extension]:
     """One module for every `.pyx`, with the switches of the environment."""
     chosen = os.environ.get("TENURE_SANITIZE")
@@ -431,6 +439,8 @@ class BuildExt(build_ext):
     def run(self) -> None:
         require_linux()
         self.parallel = self.parallel or jobs()
+        if self.inplace:
+            remove_orphans()
         self.translate_all()
         self.finished, self.told_s = 0, time.monotonic()
         self.header_lock = threading.Lock()

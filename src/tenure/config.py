@@ -45,7 +45,7 @@ LIMITS = {
     "max_frame_bytes": MAX_FRAME_BYTES,
 }
 
-EvictionPolicy: TypeAlias = Literal[  # in the order of `Policy` in _store/memory_settings.pxd
+EvictionPolicy: TypeAlias = Literal[  # in the order of `Policy` in _store/state/memory_settings.pxd
     "noeviction",
     "allkeys-lru",
     "allkeys-lfu",

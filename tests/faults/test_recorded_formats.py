@@ -17,9 +17,9 @@ from tests.faults import damage, record_formats
 from tests.harness.waiting import HANG_S
 
 from tenure import errors
+from tenure._dev import handshake_driver as handshake
 from tenure._dev.endpoint import decode_message
 from tenure._dev.raft.node import MESSAGE_TYPES
-from tenure._dev import handshake_driver as handshake
 from tenure._net import frame
 from tenure._redis.codec import encode
 from tenure._storage.wal import crc32c

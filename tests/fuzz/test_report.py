@@ -127,7 +127,7 @@ def test_every_module_that_a_target_touches_is_instrumented():
         "tenure._dev.fuzz.targets",
         "tenure._net.resp",
         "tenure._storage.wal_recovery",
-        "tenure._store.store",
+        "tenure._store.state.store",
     } <= set(modules)
     assert not [name for name in modules if name.startswith(("tenure._dev.proof", "tenure._bench"))]
 

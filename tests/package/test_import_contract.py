@@ -4,7 +4,15 @@ from __future__ import annotations
 
 import pytest
 from tests.circles import python_imports
-from tests.harness.compiled_sources import FROM_IMPORT, PACKAGES, SOURCES, imported_names, module_name, original_of
+from tests.harness.compiled_sources import (
+    FROM_IMPORT,
+    PACKAGES,
+    SOURCES,
+    imported_names,
+    module_name,
+    named_in,
+    original_of,
+)
 
 # Each may use those after it. `_bench` and `_dev` measure and test the others, which do not know of them.
 COMPILED_ORDER = (
@@ -20,6 +28,8 @@ COMPILED_ORDER = (
     "_raft",
     "_core",
 )
+
+STORE_ORDER = ("reads", "", "views", "state", "tree")  # the same for the folders of `_store`; "" is its top
 
 SOURCE_FILES = sorted(path for path in SOURCES.rglob("*") if path.suffix in {".pyx", ".pxd", ".pxi"})
 
@@ -43,6 +53,22 @@ def violations(user: str, names) -> list[str]:
 def test_a_compiled_source_uses_only_what_stands_below_it():
     found = {str(path): violations(package_of(module_name(path)), imported_names(path)) for path in SOURCE_FILES}
     assert {path: names for path, names in found.items() if names} == {}
+
+
+def store_layer(name: str) -> int:
+    folder = name.split(".")[2]
+    return STORE_ORDER.index(folder if folder in STORE_ORDER else "")
+
+
+def test_no_import_points_up_among_the_folders_of_the_store():
+    arrows = {
+        (module_name(path), used)
+        for path in (SOURCES / "tenure" / "_store").rglob("*.[ph]*")
+        for used in (*imported_names(path), *map(module_name, named_in(path)))
+        if package_of(used) == "_store"
+    }
+    assert len(arrows) > 100
+    assert [(user, used) for user, used in arrows if store_layer(used) < store_layer(user)] == []
 
 
 def cimported_without_declarations(path) -> list[str]:

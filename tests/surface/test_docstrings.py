@@ -35,8 +35,8 @@ NOT_CALLS = {"tenure.django:store", "tenure._api.json_values:from_json"}  # the 
 INTERNAL = re.compile(r"Earlier(Calls|Machine)\.|(AsyncKeyValue|CacheLock|GroupEngine|Server|Store)\.__init__")
 STUBS = [
     "tenure._core.lease:Lease",
-    "tenure._store.json_reads:JsonReads",
-    "tenure._store.lease_reads:LeaseReads",
+    "tenure._store.reads.json_reads:JsonReads",
+    "tenure._store.reads.lease_reads:LeaseReads",
     "tenure._store.machine:KeyValueMachine",
 ]
 OPTIONAL = {"asgiref", "django", "prometheus_client"}
@@ -129,7 +129,9 @@ def test_stubs_repeat_the_compiled_docstrings(path):
 def test_a_client_without_compiled_code_has_the_same_docstrings():
     for name in ("get", "exists", "ttl"):
         assert inspect.getdoc(getattr(codec_python.LeaseReads, name)) == inspect.getdoc(getattr(tenure.Store, name))
-    assert inspect.getdoc(codec_python.JsonReads.get) == inspect.getdoc(load("tenure._store.json_reads:JsonReads").get)
+    assert inspect.getdoc(codec_python.JsonReads.get) == inspect.getdoc(
+        load("tenure._store.reads.json_reads:JsonReads").get
+    )
 
 
 def test_help_on_an_open_store_names_the_errors():

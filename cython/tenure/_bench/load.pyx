@@ -41,7 +41,7 @@ from tenure._host.waiter cimport (
 )
 from tenure._redis.request cimport request_new
 from tenure._store.machine cimport KeyValueMachine
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 import tenure._redis.commands.strings  # no-cython-lint: the command is in the table then
 

@@ -37,7 +37,7 @@ if not generation_open():
 @cython.final
 @cython.no_gc                   # the collector must not drop `keeps` under a reader; it has no references back
 cdef class ReadSource:
-    """The lease of a fence, or nothing. `tenure._store.native_reads` adds the keys of a store."""
+    """The lease of a fence, or nothing. `tenure._store.reads.native_reads` adds the keys of a store."""
 
     def __cinit__(self, Fence fence=None):
         cdef ReadTarget target

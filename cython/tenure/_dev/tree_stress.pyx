@@ -8,17 +8,17 @@ from libc.stdint cimport int32_t, int64_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy
 
 from tenure._core.clock cimport clock_monotonic_ns
-from tenure._store.block_queue cimport BlockQueue
-from tenure._store.node cimport (
+from tenure._store.tree.block_queue cimport BlockQueue
+from tenure._store.tree.node cimport (
     BY_ALL, BY_KEY, ENTRIES, FORM_PLAIN, FRONT_BYTES, SHORT, Item, Key, Node, Root, inner_heads, item_at, item_content,
     item_key, item_value, leaf_heads, node_at, node_children, node_counts, node_items, node_prefix,
 )
-from tenure._store.space cimport Space, space_free, space_new, space_take
-from tenure._store.tree cimport (
+from tenure._store.tree.space cimport Space, space_free, space_new, space_take
+from tenure._store.tree.tree cimport (
     Cursor, cursor_back, cursor_first, cursor_item, cursor_last, cursor_next, cursor_seek, cursor_select, key_compare,
     tree_count, tree_find, tree_put, tree_rank, tree_remove,
 )
-from tenure._store.versions cimport (
+from tenure._store.tree.versions cimport (
     Hold, Savepoint, Versions, hold_end, retire_item, retire_tree, versions_commit, versions_forget, versions_free,
     versions_hold, versions_new, versions_pin, versions_ready, versions_return, versions_save, versions_seal, versions_tidy,
     versions_unpin,

@@ -1,4 +1,4 @@
-"""`Exporter`: lets other processes of this machine read a member's store. The other side is `_store/attached.pyx`.
+"""`Exporter`: lets other processes of this machine read a member's store. The other side is `_store/views/attached.pyx`.
 
 It is a front end without sockets, so a member that is not shared pays nothing for it. On the loop's thread it copies the lease
 and the applied index into the store's memory, and tells the store what attached processes pin and hold. It never waits for one.
@@ -34,24 +34,26 @@ from tenure._host.front_end cimport FrontCalls, FrontEnd, HostContext
 from tenure._host.member cimport Member
 from tenure._raft.holding cimport raft_add_grant_word
 from tenure._raft.lease_rule cimport lease_add_dependent
-from tenure._store.journal cimport Journal, journal_bytes, journal_notify
 from tenure._store.machine cimport KeyValueMachine
-from tenure._store.mapping cimport (
+from tenure._store.state.read_log cimport ReadLog, read_log_add, read_log_drain, read_log_follow
+from tenure._store.state.store cimport Store, store_release, store_retain
+from tenure._store.tree.node cimport Root
+from tenure._store.tree.slab cimport SLAB_BYTES
+from tenure._store.tree.space cimport (
+    Space, space_allocated_bytes, space_at, space_disown, space_offset, space_ready, space_take,
+)
+from tenure._store.tree.versions cimport (
+    NO_VERSION, READERS, REVOKED, Hold, Versions, fence_all, hold_end, slots_oldest, versions_hold,
+)
+from tenure._store.views.journal cimport Journal, journal_bytes, journal_notify
+from tenure._store.views.mapping cimport (
     HOLD_CELLS, SlotPage, Words, alive_end, alive_guard, alive_unguard, clock_offset_ns, is_alive, round_wake, seal_size,
     slot_file_new, slot_page_map, slots_begin, words_begin,
 )
-from tenure._store.node cimport Root
-from tenure._store.prefix_filter cimport filter_wake
-from tenure._store.read_log cimport ReadLog, read_log_add, read_log_drain, read_log_follow
-from tenure._store.reading cimport View, is_ours, view_check
-from tenure._store.slab cimport SLAB_BYTES
-from tenure._store.space cimport Space, space_allocated_bytes, space_at, space_disown, space_offset, space_ready, space_take
-from tenure._store.store cimport Store, store_release, store_retain
-from tenure._store.versions cimport (
-    NO_VERSION, READERS, REVOKED, Hold, Versions, fence_all, hold_end, slots_oldest, versions_hold,
-)
+from tenure._store.views.prefix_filter cimport filter_wake
+from tenure._store.views.reading cimport View, is_ours, view_check
 
-from tenure._store.attached import LAYOUT
+from tenure._store.views.attached import LAYOUT
 from tenure.errors import Closed
 
 
@@ -59,7 +61,7 @@ cdef extern from "<sys/file.h>" nogil:
     const int F_DUPFD_CLOEXEC, LOCK_EX, LOCK_NB
     int flock(int fd, int operation) noexcept
 
-cdef extern from "tenure/_store/space.hpp" namespace "tenure" nogil:
+cdef extern from "tenure/_store/tree/space.hpp" namespace "tenure" nogil:
     void block_taken(void* block, size_t bytes) noexcept
 
 cdef enum:

@@ -1,6 +1,6 @@
 """Tells the other members which keys were read here, so that a leader does not evict what only its followers read.
 
-    frame      the group u32, then up to MAX_SHARED_READS records u64 (`_store/read_log.pxd`)
+    frame      the group u32, then up to MAX_SHARED_READS records u64 (`_store/state/read_log.pxd`)
 
 A lost frame is not sent again, and builds that do not know the kind ignore it. The loop's thread.
 """

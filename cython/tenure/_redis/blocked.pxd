@@ -7,8 +7,8 @@ Inside a transaction or a script it never blocks, and replies that there is noth
 from libc.stdint cimport int64_t, uint32_t
 
 from tenure._redis.call cimport Call, Command
-from tenure._store.elements cimport Type
-from tenure._store.node cimport Key
+from tenure._store.state.elements cimport Type
+from tenure._store.tree.node cimport Key
 
 # Whether this request may block.
 cdef bint asks_to_wait(const Command* command, const Key* arguments, uint32_t count) noexcept nogil

@@ -15,11 +15,11 @@ logs the time. A command that writes removes the expired items that it names, so
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._store.elements cimport Type
-from tenure._store.node cimport Item, Key, Root
-from tenure._store.read_log cimport ReadLog
-from tenure._store.store cimport Share, Store
-from tenure._store.versions cimport Savepoint
+from tenure._store.state.elements cimport Type
+from tenure._store.state.read_log cimport ReadLog
+from tenure._store.state.store cimport Share, Store
+from tenure._store.tree.node cimport Item, Key, Root
+from tenure._store.tree.versions cimport Savepoint
 
 cdef enum:
     MAX_REPLY = 256 << 20      # the limit of one reply; a command that exceeds it is `lost`

@@ -9,16 +9,16 @@ from tenure._net.resp cimport (
     emit_array, emit_bulk, emit_error, emit_integer, emit_map, emit_nil, emit_raw, emit_set, emit_simple, resp_format,
     resp_integer, resp_is,
 )
-from tenure._store.effects cimport WHOLE_WRITE, key_find, log_time
-from tenure._store.elements cimport (
+from tenure._store.state.effects cimport WHOLE_WRITE, key_find, log_time
+from tenure._store.state.elements cimport (
     TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STREAM, TYPE_STRING, value_bytes,
 )
-from tenure._store.expired_keys cimport is_expired
-from tenure._store.field_ends cimport has_only_expired_fields
-from tenure._store.keyspace_events cimport NOTIFY_MISS, event_flags_in, put_event
-from tenure._store.read_log cimport note_read, use_hash
-from tenure._store.store cimport store_key
-from tenure._store.uses cimport uses_look_up
+from tenure._store.state.expired_keys cimport is_expired
+from tenure._store.state.field_ends cimport has_only_expired_fields
+from tenure._store.state.keyspace_events cimport NOTIFY_MISS, event_flags_in, put_event
+from tenure._store.state.read_log cimport note_read, use_hash
+from tenure._store.state.store cimport store_key
+from tenure._store.state.uses cimport uses_look_up
 
 cdef extern from "<algorithm>" namespace "std" nogil:
     void rotate(char* begin, char* first, char* end) noexcept

@@ -10,7 +10,7 @@ from libc.stdlib cimport free, malloc
 from cpython.bytes cimport PyBytes_FromStringAndSize
 
 from tenure._redis.request cimport request_size, request_write
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 import tenure._redis.commands.every  # no-cython-lint: every command is in the table then
 

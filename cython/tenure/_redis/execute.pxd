@@ -4,8 +4,8 @@ from libc.stdint cimport int32_t, int64_t, uint32_t
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport Call, Command, Key
-from tenure._store.node cimport Root
-from tenure._store.store cimport Store
+from tenure._store.state.store cimport Store
+from tenure._store.tree.node cimport Root
 
 # Finds the command and checks how many arguments it has. Null: the reply says what is wrong.
 cdef const Command* check_request(const Key* arguments, uint32_t count, Vec[char]* reply) noexcept nogil

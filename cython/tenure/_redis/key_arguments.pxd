@@ -3,7 +3,7 @@
 from libc.stdint cimport uint32_t
 
 from tenure._redis.call cimport Command
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef struct KeyPositions:
     # `first`, `first + step`, ... below `end`, and one more.

@@ -1,4 +1,4 @@
-"""The keyspace events of Redis commands; see `_store/keyspace_events.pxd`.
+"""The keyspace events of Redis commands; see `_store/state/keyspace_events.pxd`.
 
 Most commands need no code for this: after a command, each key that it changed gets the event of the command's name. A command
 whose events depend on its arguments announces them itself. Where there is no room for an event, the call becomes `full`.
@@ -7,7 +7,7 @@ whose events depend on its arguments announces them itself. Where there is no ro
 from libc.stdint cimport uint32_t
 
 from tenure._redis.call cimport Call
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 # After a command: publishes its usual event for the changes that it has not announced.
 cdef void announce_command(Call* c) noexcept nogil

@@ -7,8 +7,8 @@ except `row_in`.
 from libc.stdint cimport int32_t, uint32_t
 
 from tenure._redis.call cimport Command
-from tenure._store.node cimport Key
-from tenure._store.store cimport Share
+from tenure._store.state.store cimport Share
+from tenure._store.tree.node cimport Key
 
 cdef enum:
     SLOTS = 16384

@@ -8,7 +8,7 @@ from tenure._redis.call cimport (
     GROUP_SERVER, is_word, parse_integer,
 )
 from tenure._redis.key_arguments cimport KeyPositions, keys_of
-from tenure._store.hash_slots cimport owner_of
+from tenure._store.reads.hash_slots cimport owner_of
 
 cdef const char* ONE_DATABASE = b"ERR a store with several groups has only database 0"
 cdef const char* NO_PUBLISH = b"ERR PUBLISH would miss the subscribers of other groups: use SPUBLISH and SSUBSCRIBE"

@@ -1,6 +1,6 @@
 """Patterns of names: `*`, `?`, `[a-z]`, `[^a-z]`, and `\\` before a character that means itself."""
 
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef bint pattern_fits(Key pattern, Key text) noexcept nogil
 # The prefix of every string that matches.

@@ -11,9 +11,9 @@ from tenure._core.vec cimport Vec
 from tenure._host.repetition cimport NUMBERED, ONCE, REPEATABLE
 from tenure._redis.call cimport FLAG_DEDUPLICATED, is_word, parse_float, parse_integer
 from tenure._redis.commands.own_clients cimport call_envelope
-from tenure._store.codec cimport Reader, number_bytes, put_bytes, reader_of, take_bytes, take_number
 from tenure._store.locks cimport lock_shortened
-from tenure._store.node cimport Key
+from tenure._store.tree.codec cimport Reader, number_bytes, put_bytes, reader_of, take_bytes, take_number
+from tenure._store.tree.node cimport Key
 
 cdef enum:
     TIMEOUT_BYTES = 32

@@ -1,7 +1,7 @@
 """Requests in Redis's language: commands on their way to the leader, and their outcome there.
 
     request        language u8 = 1, protocol u8, command
-    transaction    language u8 = 1, protocol u8 + 0x80, then numbers (_store/codec.pxd): how many watched keys, how many
+    transaction    language u8 = 1, protocol u8 + 0x80, then numbers (_store/tree/codec.pxd): how many watched keys, how many
     parts
                    watched    database, key, version: that of its last change; 0: there was none
                    part       0, a reply that is known already; or 1, command
@@ -16,7 +16,7 @@ from libc.stdint cimport int32_t, uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob
 from tenure._core.vec cimport Vec
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 # Null without memory.
 cdef Blob* request_new(int32_t protocol, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil

@@ -16,14 +16,14 @@ from tenure._redis.scripting.script_runs cimport busy_with
 from tenure._redis.users.users cimport (
     ALLOWED, REFUSAL_BYTES, REFUSED_COMMAND, Refusal, User, line_of, tell_refusal, user_may, user_read, user_release, users_in,
 )
-from tenure._store.codec cimport NUMBER_BYTES, Reader, number_bytes, put_bytes, put_number, take_bytes, take_number
-from tenure._store.collector cimport collect_fields_of
-from tenure._store.field_ends cimport expired_fields_count, field_ends_find
 from tenure._store.machine cimport LANGUAGE_REDIS, Language, add_language
-from tenure._store.node cimport OWN_DATABASE, Item, Key, Root
-from tenure._store.store cimport Store, store_key, store_undo, store_atomic_write
-from tenure._store.swaps cimport swap_version
-from tenure._store.versions cimport Savepoint
+from tenure._store.state.collector cimport collect_fields_of
+from tenure._store.state.field_ends cimport expired_fields_count, field_ends_find
+from tenure._store.state.store cimport Store, store_key, store_undo, store_atomic_write
+from tenure._store.state.swaps cimport swap_version
+from tenure._store.tree.codec cimport NUMBER_BYTES, Reader, number_bytes, put_bytes, put_number, take_bytes, take_number
+from tenure._store.tree.node cimport OWN_DATABASE, Item, Key, Root
+from tenure._store.tree.versions cimport Savepoint
 
 cdef enum:
     FEW_ARGUMENTS = 16          # this many fit without an allocation

@@ -39,7 +39,7 @@ from libc.stdint cimport uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob, blob_begin, blob_finish, blob_retain
 from tenure._core.vec cimport Vec
-from tenure._store.codec cimport Reader, put_number, reader_of, take_number
+from tenure._store.tree.codec cimport Reader, put_number, reader_of, take_number
 
 cdef enum:
     LINE_BITS = 16

@@ -7,19 +7,19 @@ from tenure._core.evaluation cimport (
     EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_PAUSED, EVALUATION_BLOCKED,
 )
 from tenure._core.vec cimport Vec
-from tenure._store.blocked_requests cimport blocked_forget, blocked_identify, blocked_signal
-from tenure._store.codec cimport Reader, take_number
-from tenure._store.effects cimport drop_element, end_of, key_find, put_element, set_end
-from tenure._store.elements cimport (
+from tenure._store.machine cimport LANGUAGE_DEDUPLICATED, Language, add_language, while_paused_in, evaluate_in, resume_in
+from tenure._store.state.blocked_requests cimport blocked_forget, blocked_identify, blocked_signal
+from tenure._store.state.effects cimport drop_element, end_of, key_find, put_element, set_end
+from tenure._store.state.elements cimport (
     TYPE_HASH, Element, Walk, element_find, walk_back, walk_element, walk_first, walk_last, walk_seek,
 )
-from tenure._store.machine cimport LANGUAGE_DEDUPLICATED, Language, add_language, while_paused_in, evaluate_in, resume_in
-from tenure._store.node cimport OWN_DATABASE, Item, Key
-from tenure._store.old_answers cimport drop_answers
-from tenure._store.store cimport Deduplication, Store, store_atomic_write, store_changed, store_undo
+from tenure._store.state.old_answers cimport drop_answers
+from tenure._store.state.store cimport Deduplication, Store, store_atomic_write, store_changed, store_undo
+from tenure._store.tree.codec cimport Reader, take_number
+from tenure._store.tree.node cimport OWN_DATABASE, Item, Key
 
 
-cdef extern from "tenure/_store/digest.hpp" namespace "tenure" nogil:
+cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
     uint64_t digest_bytes(const char* bytes, size_t size, uint64_t seed) noexcept
 
 

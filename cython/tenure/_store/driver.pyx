@@ -20,23 +20,23 @@ from tenure._core.evaluation cimport (
 )
 from tenure._core.state_machine cimport MACHINE_OK, StateMachine
 from tenure._core.vec cimport Vec
-from tenure._store.changes cimport (
+from tenure._store.freshness cimport MAX_PREFIXES, Freshness, Instant
+from tenure._store.machine cimport KeyValueMachine, journal_of
+from tenure._store.state.changes cimport (
     ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_FLUSH, EFFECT_KINDS, EFFECT_MESSAGE, EFFECT_MOVE,
     EFFECT_SWAP, EFFECT_TIME, Change, take_change,
 )
-from tenure._store.chunks cimport Chunks, Loading, chunks_of, loading_into
-from tenure._store.codec cimport Reader, reader_of
-from tenure._store.effects cimport effects_check, end_of, move_date
-from tenure._store.freshness cimport MAX_PREFIXES, Freshness, Instant
-from tenure._store.journal cimport journal_announce, journal_restart
-from tenure._store.level cimport level_set
-from tenure._store.machine cimport KeyValueMachine, journal_of
-from tenure._store.node cimport BY_KEY, Item, Key, field_ends_of, item_key
-from tenure._store.reading cimport View, is_ours, key_of
-from tenure._store.space cimport space_offset, space_ready, space_take
-from tenure._store.store cimport Store, store_atomic_write, store_entry_bytes, store_follow, store_lead, store_set_clock
-from tenure._store.tree cimport Cursor, cursor_item, cursor_next, cursor_seek
-from tenure._store.versions cimport versions_commit, versions_ready, versions_seal
+from tenure._store.state.chunks cimport Chunks, Loading, chunks_of, loading_into
+from tenure._store.state.effects cimport effects_check, end_of, move_date
+from tenure._store.state.level cimport level_set
+from tenure._store.state.store cimport Store, store_atomic_write, store_entry_bytes, store_follow, store_lead, store_set_clock
+from tenure._store.tree.codec cimport Reader, reader_of
+from tenure._store.tree.node cimport BY_KEY, Item, Key, field_ends_of, item_key
+from tenure._store.tree.space cimport space_offset, space_ready, space_take
+from tenure._store.tree.tree cimport Cursor, cursor_item, cursor_next, cursor_seek
+from tenure._store.tree.versions cimport versions_commit, versions_ready, versions_seal
+from tenure._store.views.journal cimport journal_announce, journal_restart
+from tenure._store.views.reading cimport View, is_ours, key_of
 
 cdef enum:
     CHUNK_BYTES = 1 << 20

@@ -32,8 +32,8 @@ from libc.stdint cimport uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob, blob_begin, blob_finish, blob_new
 from tenure._core.vec cimport Vec
-from tenure._store.codec cimport Reader, number_bytes, put_number, reader_of, take_bytes, take_number
 from tenure._store.deduplication cimport is_padded, pad
+from tenure._store.tree.codec cimport Reader, number_bytes, put_number, reader_of, take_bytes, take_number
 
 cdef enum:
     LOCK_NAME = 4               # the language (machine.pxd)

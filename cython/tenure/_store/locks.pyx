@@ -14,17 +14,19 @@ from libc.string cimport memcmp, memcpy, memset
 
 from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_BLOCKED
 from tenure._core.vec cimport Vec
-from tenure._store.blocked_requests cimport WITHDRAWN, Waiter, blocked_add, blocked_named, blocked_touch, blocked_withdraw
-from tenure._store.changes cimport EFFECT_LOSE_MORE
-from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
 from tenure._store.deduplication cimport SESSION_MS, is_padded
-from tenure._store.effects cimport drop_key, end_of, key_find, put_string, set_end
-from tenure._store.elements cimport value_bytes
 from tenure._store.machine cimport LANGUAGE_LOCK, Language, add_language
-from tenure._store.node cimport OWN_DATABASE, Item, Key
-from tenure._store.reading cimport key_of
-from tenure._store.store cimport Store, store_key, store_atomic_write, store_undo
-from tenure._store.versions cimport Savepoint
+from tenure._store.state.blocked_requests cimport (
+    WITHDRAWN, Waiter, blocked_add, blocked_named, blocked_touch, blocked_withdraw,
+)
+from tenure._store.state.changes cimport EFFECT_LOSE_MORE
+from tenure._store.state.effects cimport drop_key, end_of, key_find, put_string, set_end
+from tenure._store.state.elements cimport value_bytes
+from tenure._store.state.store cimport Store, store_key, store_atomic_write, store_undo
+from tenure._store.tree.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
+from tenure._store.tree.node cimport OWN_DATABASE, Item, Key
+from tenure._store.tree.versions cimport Savepoint
+from tenure._store.views.reading cimport key_of
 
 cdef enum:
     MAX_NAME = 1024

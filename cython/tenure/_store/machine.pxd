@@ -8,9 +8,9 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t, uint8_t
 
 from tenure._core.vec cimport Vec
 from tenure._store.first_release cimport EarlierMachine
-from tenure._store.journal cimport Journal
-from tenure._store.node cimport Root
-from tenure._store.store cimport Store
+from tenure._store.state.store cimport Store
+from tenure._store.tree.node cimport Root
+from tenure._store.views.journal cimport Journal
 
 cdef enum LanguageName:
     # The first byte of a request.

@@ -7,21 +7,21 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.evaluation cimport MAX_TOGETHER, Committed
-from tenure._store.chunks cimport Chunks, Loading, chunks_of, loading_into
-from tenure._store.dump cimport load_adopt
-from tenure._store.effects cimport (
+from tenure._store.machine cimport KeyValueMachine
+from tenure._store.state.chunks cimport Chunks, Loading, chunks_of, loading_into
+from tenure._store.state.dump cimport load_adopt
+from tenure._store.state.effects cimport (
     copy_key, drop_element, drop_key, effects_check, end_of, flush_database, move_date, move_key, put_element, put_message,
     put_string, set_end, splice_string, swap_databases,
 )
-from tenure._store.elements cimport TYPE_STRING, Element, Walk, value_bytes, walk_element, walk_first, walk_next
-from tenure._store.machine cimport KeyValueMachine
-from tenure._store.node cimport BY_KEY, DATABASES, Item, Key, Root, item_key
-from tenure._store.store cimport (
+from tenure._store.state.elements cimport TYPE_STRING, Element, Walk, value_bytes, walk_element, walk_first, walk_next
+from tenure._store.state.store cimport (
     Store, store_apply, store_apply_together, store_atomic_write, store_changed, store_digest, store_entry, store_follow,
     store_key, store_lead, store_logged, store_new, store_refused, store_release, store_retain, store_tidy, store_undo,
 )
-from tenure._store.tree cimport Cursor, cursor_first, cursor_item, cursor_next
-from tenure._store.versions cimport Savepoint, versions_pin, versions_unpin
+from tenure._store.tree.node cimport BY_KEY, DATABASES, Item, Key, Root, item_key
+from tenure._store.tree.tree cimport Cursor, cursor_first, cursor_item, cursor_next
+from tenure._store.tree.versions cimport Savepoint, versions_pin, versions_unpin
 
 from tenure._store.host_driver import HostDriver  # no-cython-lint: callers find it here
 

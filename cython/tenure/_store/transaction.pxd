@@ -19,8 +19,8 @@ range's count. That count is never too low, so it can only cause a needless conf
 
 from libc.stdint cimport uint32_t, uint64_t
 
-from tenure._store.codec cimport Reader
-from tenure._store.node cimport Root
+from tenure._store.tree.codec cimport Reader
+from tenure._store.tree.node cimport Root
 
 cdef enum TransactionAnswer:
     ANSWER_DONE = 0

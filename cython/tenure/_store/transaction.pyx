@@ -6,20 +6,20 @@ from libc.string cimport memset
 
 from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_TOO_LARGE
 from tenure._core.vec cimport Vec
-from tenure._store.codec cimport NUMBER_BYTES, Reader, number_bytes, put_bytes, put_number, take_bytes, take_number
-from tenure._store.effects cimport NEVER, drop_key, key_find, put_string
-from tenure._store.elements cimport value_bytes
-from tenure._store.expired_keys cimport expired_count, is_expired, live_between
-from tenure._store.keyspace_events cimport NOTIFY_STRING, put_change_events
 from tenure._store.machine cimport LANGUAGE_TRANSACTION, Language, add_language
-from tenure._store.node cimport BY_KEY, DATABASES, FORM_BLOB, Item, Key, item_bytes, item_key
-from tenure._store.reading cimport EXPIRY_PASSED, key_of, expiry_state_of
-from tenure._store.store cimport (
+from tenure._store.state.effects cimport NEVER, drop_key, key_find, put_string
+from tenure._store.state.elements cimport value_bytes
+from tenure._store.state.expired_keys cimport expired_count, is_expired, live_between
+from tenure._store.state.keyspace_events cimport NOTIFY_STRING, put_change_events
+from tenure._store.state.store cimport (
     Store, store_atomic_write, store_changed, store_confirm_expiries, store_is_full, store_key, store_undo,
 )
-from tenure._store.swaps cimport swap_version
-from tenure._store.tree cimport Cursor, cursor_item, cursor_next, cursor_seek, key_compare
-from tenure._store.versions cimport Savepoint
+from tenure._store.state.swaps cimport swap_version
+from tenure._store.tree.codec cimport NUMBER_BYTES, Reader, number_bytes, put_bytes, put_number, take_bytes, take_number
+from tenure._store.tree.node cimport BY_KEY, DATABASES, FORM_BLOB, Item, Key, item_bytes, item_key
+from tenure._store.tree.tree cimport Cursor, cursor_item, cursor_next, cursor_seek, key_compare
+from tenure._store.tree.versions cimport Savepoint
+from tenure._store.views.reading cimport EXPIRY_PASSED, key_of, expiry_state_of
 
 cdef enum:
     LONGEST_TTL_MS = 0x10000000000000

@@ -2,7 +2,7 @@
 
 from libc.stdint cimport uint64_t
 
-from tenure._store.store cimport Store
+from tenure._store.state.store cimport Store
 
 
 cdef uint64_t bytes_in_use(const Store* store) noexcept nogil

@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
     from tenure._api.changes import ChangePage, Position
-    from tenure._store.copy_reads import CopyCell
-    from tenure._store.reading import View
+    from tenure._store.reads.copy_reads import CopyCell
+    from tenure._store.views.reading import View
     from tenure.errors import TenureError
 
 __all__ = [

@@ -11,13 +11,14 @@ from tenure._installation import has_compiled_core
 
 if TYPE_CHECKING or has_compiled_core():
     from tenure._redis.codec import ReplyError, decode, encode
-    from tenure._store import deduplication, locks, transaction, watching
-    from tenure._store.held_state import Snapshot as pin  # noqa: N813 - it is only called
-    from tenure._store.json_reads import JsonReads
-    from tenure._store.lease_reads import LeaseReads
-    from tenure._store.limit_shortcut import LimitShortcut, Tally
-    from tenure._store.reading import UNDECIDED
-    from tenure._store.settings_reads import SettingsCell, SettingsReads, read_from
+    from tenure._store import deduplication, locks, transaction
+    from tenure._store.reads.json_reads import JsonReads
+    from tenure._store.reads.lease_reads import LeaseReads
+    from tenure._store.reads.limit_shortcut import LimitShortcut, Tally
+    from tenure._store.reads.settings_reads import SettingsCell, SettingsReads, read_from
+    from tenure._store.views import watching
+    from tenure._store.views.held_state import Snapshot as pin  # noqa: N813 - it is only called
+    from tenure._store.views.reading import UNDECIDED
 else:
     from tenure._api.codec_python import (
         UNDECIDED,

@@ -2,7 +2,8 @@
 
 Each name replaces the compiled one that `codec.py` imports, and tests compare the two. Such an installation runs no
 *member* (server of a Raft group). So it has no local copy of the store, and no *lease* that would allow reading one.
-The formats are described in `_store/codec.pxd`, `locks.pxd`, `deduplication.pxd`, `transaction.pxd` and `request.pxd`.
+The formats are described in `_store/tree/codec.pxd`, `locks.pxd`, `deduplication.pxd`, `transaction.pxd` and
+`request.pxd`.
 """
 
 from __future__ import annotations

@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
     from tenure._api.backend import Backend
-    from tenure._store.held_state import Snapshot
-    from tenure._store.reading import View
+    from tenure._store.views.held_state import Snapshot
+    from tenure._store.views.reading import View
 
 __all__ = ["DATABASES", "Database", "Writes"]
 

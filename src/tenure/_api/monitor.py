@@ -15,7 +15,7 @@ from tenure.errors import InvalidArgument
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from tenure._store.reading import View
+    from tenure._store.views.reading import View
 
 __all__ = ["Metric", "Monitor", "Overview"]
 

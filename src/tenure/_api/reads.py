@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from tenure._api.views import PinnedState
-    from tenure._store.reading import View
+    from tenure._store.views.reading import View
     from tenure.config import Duration
 
 __all__ = [

@@ -28,7 +28,7 @@ from tenure._wire.varints import decode_varint
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
 
-    from tenure._store.reading import View
+    from tenure._store.views.reading import View
 
 __all__ = ["NO_SPAN", "call", "fence", "fence_async", "query", "query_async", "send", "send_async", "tracer", "work"]
 

@@ -13,7 +13,7 @@ from tenure._api.codec import UNDECIDED
 
 if TYPE_CHECKING:
     from tenure._api.views import PinnedState
-    from tenure._store.reading import View
+    from tenure._store.views.reading import View
     from tenure.errors import TenureError
 
 __all__ = ["UnconfirmedState"]

@@ -16,7 +16,7 @@ from tenure._api.codec import pin, transaction
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tenure._store.reading import View
+    from tenure._store.views.reading import View
 
 __all__ = ["PinnedState", "ReadView", "WriteBuffer", "count_keys"]
 

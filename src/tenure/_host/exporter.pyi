@@ -1,8 +1,8 @@
 from typing import Self, final
 
 from tenure._host.front_end import FrontEnd
-from tenure._store.attached import LAYOUT as LAYOUT
 from tenure._store.machine import KeyValueMachine
+from tenure._store.views.attached import LAYOUT as LAYOUT
 
 @final
 class Exporter(FrontEnd):

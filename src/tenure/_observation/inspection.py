@@ -22,7 +22,7 @@ from tenure.errors import InvalidArgument
 if TYPE_CHECKING:
     from tenure._api.backend import Backend
     from tenure._api.holders import Held
-    from tenure._store.held_state import Snapshot
+    from tenure._store.views.held_state import Snapshot
 
 __all__ = ["OWN", "Inspection", "ReplicaInspection", "inspect", "names_with", "readable"]
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, cast
 from tenure._core.read_source import ReadHandle
 from tenure._process.forks import this_process
 from tenure._process.greenlets import starter
-from tenure._store.native_reads import point_at_member
+from tenure._store.reads.native_reads import point_at_member
 from tenure.engine._runtime.passing_failures import Reopening, passing_failure
 from tenure.engine.protocol import State
 from tenure.errors import TenureError

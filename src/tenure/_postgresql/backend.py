@@ -28,8 +28,8 @@ from tenure._process import ending
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
-from tenure._store.copy_reads import CopyCell
 from tenure._store.machine import KeyValueMachine
+from tenure._store.reads.copy_reads import CopyCell
 from tenure.config import check_seconds
 from tenure.errors import Closed, DiskFull, Refused, Unauthorized
 
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
     from tenure._api.monitor import Metric, Overview
     from tenure._postgresql.instance import Terms
-    from tenure._store.reading import View
+    from tenure._store.views.reading import View
 
 __all__ = ["InstanceBackend", "traits_of"]
 

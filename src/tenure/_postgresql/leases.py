@@ -16,8 +16,8 @@ from tenure._api.groups import OWN_RECORDS
 from tenure._core.clock import now_ns
 from tenure._postgresql.clock import DRIFT
 from tenure._postgresql.rows import Prefix, State
-from tenure._store.copy_reads import PREFIXES
 from tenure._store.driver import touched_by
+from tenure._store.reads.copy_reads import PREFIXES
 from tenure.config import refuse
 
 if TYPE_CHECKING:

@@ -18,7 +18,7 @@ from tenure.errors import Closed, TenureError
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from tenure._store.copy_reads import CopyCell
+    from tenure._store.reads.copy_reads import CopyCell
 
 __all__ = ["Refresher", "watched_age_s"]
 

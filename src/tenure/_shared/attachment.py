@@ -20,8 +20,8 @@ from tenure._shared.channels import NOT_SENT, AsyncChannel, Channel, CommonChann
 from tenure._shared.descriptors import hang_up, private, private_pair
 from tenure._shared.messages import receive, send_descriptors
 from tenure._shared.release_sender import ReleaseSender
-from tenure._store.attached import Incompatible, Reader
-from tenure._store.copy_reads import CopyCell
+from tenure._store.reads.copy_reads import CopyCell
+from tenure._store.views.attached import Incompatible, Reader
 from tenure._version import __version__
 from tenure.engine._runtime.outcome import Code
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from tenure._shared.channels import Reply
     from tenure._shared.descriptors import Descriptor
-    from tenure._store.lease_reads import ReaderCell
+    from tenure._store.reads.lease_reads import ReaderCell
 
 __all__ = ["Attachment"]
 

@@ -13,7 +13,7 @@ from tenure._api.views import count_keys
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._shared.socket_backend import SocketBackend, SocketMonitor
-from tenure._store.lease_reads import ReaderCell
+from tenure._store.reads.lease_reads import ReaderCell
 from tenure.errors import Closed
 
 if TYPE_CHECKING:
@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 
     from tenure._shared.directory import SharedDirectory
     from tenure._shared.socket_backend import Arguments
-    from tenure._store.attached import Reader
-    from tenure._store.copy_reads import CopyCell
+    from tenure._store.reads.copy_reads import CopyCell
+    from tenure._store.views.attached import Reader
 
 __all__ = ["MappedBackend", "MappedMonitor"]
 

@@ -10,7 +10,7 @@ from tenure._shared.descriptors import fill_standard_streams
 from tenure._shared.directory import SharedDirectory
 from tenure._shared.mapped_backend import MappedBackend
 from tenure._shared.tenants import ENGINE_CHANGES, ENGINE_QUERIES, ENGINE_VALUES
-from tenure._store.lease_reads import LeaseReads
+from tenure._store.reads.lease_reads import LeaseReads
 from tenure.engine._arguments import MemberArguments
 from tenure.engine.native import NativeEngine
 from tenure.store import Store

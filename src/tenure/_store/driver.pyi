@@ -1,7 +1,7 @@
 from typing import Self, final
 
-from tenure._store.chunks import Chunks, Loading
 from tenure._store.machine import KeyValueMachine
+from tenure._store.state.chunks import Chunks, Loading
 
 DONE: int
 BLOCKED: int

@@ -4,7 +4,7 @@ from typing import Literal, overload
 from typing_extensions import disjoint_base
 
 from tenure._core.state_machine import NativeMachine
-from tenure._store.reading import Answer
+from tenure._store.views.reading import Answer
 
 @disjoint_base
 class EarlierMachine(NativeMachine):

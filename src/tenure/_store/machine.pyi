@@ -1,8 +1,8 @@
 from typing import Literal, Self, final, overload
 
 from tenure._store.first_release import EarlierMachine
-from tenure._store.held_state import Snapshot
-from tenure._store.reading import Answer, View
+from tenure._store.views.held_state import Snapshot
+from tenure._store.views.reading import Answer, View
 
 @final
 class KeyValueMachine(EarlierMachine):
@@ -64,7 +64,7 @@ class KeyValueMachine(EarlierMachine):
     @property
     def view(self) -> View: ...
     def hold(self) -> Snapshot:
-        """Hold the newest committed state until the returned `tenure._store.held_state.Snapshot` is freed."""
+        """Hold the newest committed state until the returned `tenure._store.views.held_state.Snapshot` is freed."""
     def count(self, database: int = 0) -> int:
         """Return the number of keys in `database`, including expired ones that are not removed yet."""
     @property

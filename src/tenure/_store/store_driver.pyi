@@ -1,9 +1,9 @@
 from collections.abc import Iterable
 from typing import Any, final
 
-from tenure._store.chunks import Chunks
 from tenure._store.host_driver import HostDriver as HostDriver
 from tenure._store.machine import KeyValueMachine
+from tenure._store.state.chunks import Chunks
 
 class StoreFull(Exception): ...
 

@@ -1,6 +1,6 @@
 """Varints: unsigned integers with seven bits in each byte, lowest first. A set top bit means that a byte follows.
 
-`_store/codec.pxd` has the compiled counterpart.
+`_store/tree/codec.pxd` has the compiled counterpart.
 """
 
 from __future__ import annotations

@@ -33,7 +33,14 @@ PAGE_SIZE = 50
 READ_BYTES = 1024  # of each key, value and element
 SHOWN_CHARACTERS = 300  # of a value
 ASKING_S = 4.0  # less than the time that the server allows a request
-TYPES = {1: "string", 2: "list", 3: "set", 4: "sorted set", 5: "hash", 6: "stream"}  # `Type` of _store/elements.pxd
+TYPES = {
+    1: "string",
+    2: "list",
+    3: "set",
+    4: "sorted set",
+    5: "hash",
+    6: "stream",
+}  # `Type` of _store/state/elements.pxd
 FLAGS = {b"true": True, b"false": False}
 JSON_SPACE = b" \t\r\n"
 

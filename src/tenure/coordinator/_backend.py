@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from tenure._core.fence import ClosableFence
     from tenure._store.machine import KeyValueMachine
-    from tenure._store.reading import View
+    from tenure._store.views.reading import View
     from tenure.engine.protocol import Engine, ProposalResult
 
 __all__ = ["MemberBackend", "awaited"]

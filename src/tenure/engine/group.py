@@ -23,7 +23,7 @@ from tenure._core.fence import FencedRead
 from tenure._core.lease import Lease
 from tenure._core.read_source import ReadHandle
 from tenure._host.python.host_core import DELIVER, PROPOSE, READ, RELEASE_GRANT, SNAPSHOT, STEP_DOWN, TRANSFER
-from tenure._store.native_reads import member_source
+from tenure._store.reads.native_reads import member_source
 from tenure.engine._membership.changes import membership_of
 from tenure.engine._runtime.events import ROLES
 from tenure.engine._runtime.outcome import OK, Call, Code, failure_name, is_transient

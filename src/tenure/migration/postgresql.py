@@ -29,7 +29,7 @@ from tenure.migration.unfinished import is_unfinished
 if TYPE_CHECKING:
     from tenure._postgresql.address import Address
     from tenure._postgresql.instance import Terms
-    from tenure._store.chunks import Chunks
+    from tenure._store.state.chunks import Chunks
 
 __all__ = ["restore", "write_backup"]
 

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from tenure._store.held_state import Snapshot
 from tenure._store.machine import KeyValueMachine
+from tenure._store.views.held_state import Snapshot
 
 if TYPE_CHECKING:
-    from tenure._store.reading import View
+    from tenure._store.views.reading import View
 
 __all__: list[str] = []
 

@@ -15,7 +15,7 @@ from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 
 if TYPE_CHECKING:
-    from tenure._store.reading import View
+    from tenure._store.views.reading import View
 
 __all__ = ["CompiledBackend", "CompiledMachine"]
 

@@ -10,8 +10,8 @@ from tests.harness.ports import free_addresses
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
-from tenure._net import frame
 from tenure._dev.handshake_driver import build_hello, parse_hello
+from tenure._net import frame
 from tenure.coordinator import KeyValueMachine
 from tenure.engine import NativeEngine
 from tenure.engine._directory.cluster_name import cluster_uuid

@@ -17,8 +17,8 @@ from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._core.clock import now_ns
 from tenure._host.exporter import Exporter
-from tenure._store.attached import Reader
-from tenure._store.watching import Interest
+from tenure._store.views.attached import Reader
+from tenure._store.views.watching import Interest
 from tenure.errors import ForkedProcess
 
 ROOT = Path(__file__).parents[3]

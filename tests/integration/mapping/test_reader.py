@@ -10,9 +10,9 @@ from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._host.exporter import Exporter
 from tenure._redis.codec import encode
-from tenure._store.lease_reads import LeaseReads, ReaderCell
-from tenure._store.reading import UNDECIDED
-from tenure._store.watching import Interest, Watcher
+from tenure._store.reads.lease_reads import LeaseReads, ReaderCell
+from tenure._store.views.reading import UNDECIDED
+from tenure._store.views.watching import Interest, Watcher
 from tenure.errors import Closed, InvalidArgument
 
 from .actors import KEYS, attach, round_of

@@ -17,7 +17,7 @@ from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._core.clock import now_ns
 from tenure._redis.codec import encode
-from tenure._store.attached import Incompatible
+from tenure._store.views.attached import Incompatible
 
 from .actors import KEYS, Attached, Member, attach, exporting, open_reader, round_of
 

@@ -12,7 +12,7 @@ from tests.integration.postgresql.sites import ENDLESS_S, statements
 import tenure
 from tenure._api.caching import outages
 from tenure._postgresql import refresher
-from tenure._store.copy_reads import CopyCell
+from tenure._store.reads.copy_reads import CopyCell
 from tenure.errors import InvalidArgument, Timeout
 
 

@@ -13,8 +13,8 @@ from tenure._core import clock
 from tenure._core.applied_index import AppliedIndex, WaitResult
 from tenure._core.fence import Fence
 from tenure._core.lease import Lease
-from tenure._dev.queue_driver import PointerQueue
 from tenure._dev import core_stress
+from tenure._dev.queue_driver import PointerQueue
 
 SCALE = float(os.environ.get("TENURE_STRESS", "1"))
 

@@ -12,9 +12,9 @@ from collections.abc import Callable
 from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._dev.endpoint import Endpoint, encode_message
+from tenure._dev.handshake_driver import build_hello, parse_hello, parse_refused
 from tenure._dev.raft.node import Entry, Message
 from tenure._net.frame import TYPES, build, parse
-from tenure._dev.handshake_driver import build_hello, parse_hello, parse_refused
 
 CLUSTER = b"one test cluster"
 LARGE = 1 << 30

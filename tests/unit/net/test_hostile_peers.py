@@ -27,9 +27,9 @@ from tests.unit.net.network import (
 )
 
 from tenure._dev.endpoint import Endpoint, encode_message
+from tenure._dev.handshake_driver import build_hello, build_refused, parse_hello, parse_refused
 from tenure._dev.raft.node import Message
 from tenure._net.frame import TYPES, build
-from tenure._dev.handshake_driver import build_hello, build_refused, parse_hello, parse_refused
 
 DEADLINE_NS = 100_000_000
 

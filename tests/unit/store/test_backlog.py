@@ -13,7 +13,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tenure._bench.load import apply_all, evaluated
 from tenure._store.machine import KeyValueMachine
 from tenure._store.store_driver import StoreDriver
-from tenure._store.watching import Interest, Watcher, journal_version
+from tenure._store.views.watching import Interest, Watcher, journal_version
 
 from .model import HASH, Model
 

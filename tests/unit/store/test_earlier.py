@@ -7,8 +7,8 @@ from tests.harness.waiting import wait_until
 
 from tenure._api import commands
 from tenure._redis import codec  # noqa: F401 - teaches the store its language
-from tenure._store.reading import UNDECIDED
 from tenure._store.store_driver import HostDriver
+from tenure._store.views.reading import UNDECIDED
 from tenure.coordinator import KeyValueMachine
 
 LED, CONFIRMED, SETTLED = range(3)

@@ -9,15 +9,24 @@ from tests.harness.generated_cpp import function_body, generated_file, python_ca
 @pytest.mark.parametrize(
     ("module", "names"),
     [
-        ("_store.store", ["store_apply", "store_lead", "store_atomic_write", "store_undo", "store_key", "store_entry"]),
-        ("_store.effects", ["effects_apply", "put_string", "put_element", "drop_element", "put_item", "state_digest"]),
-        ("_store.tree", ["tree_find", "tree_put", "tree_remove", "tree_rank", "cursor_next"]),
-        ("_store.versions", ["versions_pin", "versions_unpin", "versions_commit", "versions_forget", "versions_tidy"]),
-        ("_store.native_reads", ["get", "copy_value", "is_recent", "member_is_alive"]),
-        ("_store.dump", ["dump_read", "load_feed", "load_adopt"]),
+        (
+            "_store.state.store",
+            ["store_apply", "store_lead", "store_atomic_write", "store_undo", "store_key", "store_entry"],
+        ),
+        (
+            "_store.state.effects",
+            ["effects_apply", "put_string", "put_element", "drop_element", "put_item", "state_digest"],
+        ),
+        ("_store.tree.tree", ["tree_find", "tree_put", "tree_remove", "tree_rank", "cursor_next"]),
+        (
+            "_store.tree.versions",
+            ["versions_pin", "versions_unpin", "versions_commit", "versions_forget", "versions_tidy"],
+        ),
+        ("_store.reads.native_reads", ["get", "copy_value", "is_recent", "member_is_alive"]),
+        ("_store.state.dump", ["dump_read", "load_feed", "load_adopt"]),
         ("_store.machine", ["evaluate_in", "machine_woken"]),
-        ("_store.collector", ["collect_expired", "collect_keyspace", "remove_fields"]),
-        ("_store.element_ranges", ["cut_range", "remove_members", "retire_element"]),
+        ("_store.state.collector", ["collect_expired", "collect_keyspace", "remove_fields"]),
+        ("_store.state.element_ranges", ["cut_range", "remove_members", "retire_element"]),
         ("_redis.execute", ["check_request", "execute_read", "execute_atomic_write"]),
     ],
 )

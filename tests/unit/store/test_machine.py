@@ -13,8 +13,8 @@ from tests.harness.waiting import wait_until
 
 from tenure._redis.codec import ReplyError, decode, encode
 from tenure._store.machine import KeyValueMachine
-from tenure._store.reading import UNDECIDED
 from tenure._store.store_driver import HostDriver
+from tenure._store.views.reading import UNDECIDED
 from tenure.errors import ForkedProcess, InvalidArgument
 
 

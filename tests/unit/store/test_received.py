@@ -13,9 +13,9 @@ from tenure._core.fence import ClosableFence, Fence
 from tenure._core.lease import Lease
 from tenure._redis.codec import encode
 from tenure._store.host_driver import HostDriver
-from tenure._store.lease_reads import LeaseReads
 from tenure._store.machine import KeyValueMachine
-from tenure._store.reading import UNDECIDED
+from tenure._store.reads.lease_reads import LeaseReads
+from tenure._store.views.reading import UNDECIDED
 
 KEYS = ("a", "b", "c", "list")
 

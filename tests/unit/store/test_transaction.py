@@ -7,10 +7,10 @@ import random
 import pytest
 
 from tenure._redis.codec import encode as command
-from tenure._store.held_state import Snapshot
 from tenure._store.machine import KeyValueMachine
 from tenure._store.store_driver import HostDriver, StoreDriver
 from tenure._store.transaction import CHANGED, DONE, FULL, decode, encode
+from tenure._store.views.held_state import Snapshot
 
 FIRST_MS = 1_700_000_000_000
 

@@ -10,7 +10,7 @@ import pytest
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
 from tenure._store.store_driver import HostDriver
-from tenure._store.watching import Forgotten, Interest, Watcher
+from tenure._store.views.watching import Forgotten, Interest, Watcher
 
 FIRST_MS = 1_700_000_000_000
 

@@ -38,9 +38,9 @@ from tenure._redis.commands.stream_reading cimport FixedIds, fix_stream_ids
 from tenure._redis.repetition cimport repetition_envelope, repetition_flags
 from tenure._redis.request cimport request_new
 from tenure._redis.table cimport command_of
-from tenure._store.node cimport Key
-from tenure._store.store cimport Store
-from tenure._store.versions cimport versions_pin, versions_unpin
+from tenure._store.state.store cimport Store
+from tenure._store.tree.node cimport Key
+from tenure._store.tree.versions cimport versions_pin, versions_unpin
 
 import tenure._redis.commands.every  # no-cython-lint: every command is in the table then
 

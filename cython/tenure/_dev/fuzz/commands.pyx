@@ -26,11 +26,11 @@ from tenure._redis.call cimport FLAG_MAY_READ, FLAG_READ, GROUP_SCRIPTING, MAX_R
 from tenure._redis.encodings.rdb cimport checksum
 from tenure._redis.execute cimport check_request, execute_atomic_write, execute_read
 from tenure._redis.scripting.lua_sandbox cimport close_spare_interpreters
-from tenure._store.changes cimport EFFECT_KINDS
-from tenure._store.eviction cimport make_room
-from tenure._store.node cimport Key, Root
-from tenure._store.store cimport store_lead, store_new, store_release
-from tenure._store.versions cimport versions_pin, versions_unpin
+from tenure._store.state.changes cimport EFFECT_KINDS
+from tenure._store.state.eviction cimport make_room
+from tenure._store.state.store cimport store_lead, store_new, store_release
+from tenure._store.tree.node cimport Key, Root
+from tenure._store.tree.versions cimport versions_pin, versions_unpin
 
 import tenure._redis.commands.every  # no-cython-lint: it fills the table of commands
 

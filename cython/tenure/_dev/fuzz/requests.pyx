@@ -16,7 +16,7 @@ from tenure._net.resp cimport (
     resp_format, resp_integer, resp_next, resp_parse, resp_release, resp_wanted,
 )
 from tenure._redis.call cimport encode_integer, parse_integer
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef enum:
     BYTE_BY_BYTE = 512          # longer input is not fed byte by byte

@@ -3,7 +3,7 @@
 from libc.string cimport memcmp, memcpy, memset
 
 from tenure._dev.fuzz.kit cimport next_random
-from tenure._store.codec cimport NUMBER_BYTES, put_number
+from tenure._store.tree.codec cimport NUMBER_BYTES, put_number
 
 cdef enum:
     LONG = 0xFA

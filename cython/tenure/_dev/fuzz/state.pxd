@@ -2,7 +2,7 @@
 
 from libc.stdint cimport int64_t, uint64_t
 
-from tenure._store.store cimport Store
+from tenure._store.state.store cimport Store
 
 cdef struct Pair:
     Store* leader

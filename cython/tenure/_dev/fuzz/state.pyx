@@ -18,22 +18,22 @@ from tenure._core.evaluation cimport Committed, Evaluation
 from tenure._core.vec cimport Vec
 from tenure._dev.fuzz.kit cimport Cursor, exact_copy, left, next_random, take8, take16
 from tenure._dev.fuzz.sizes cimport MAX_EXPANDED_BYTES, expand
-from tenure._store.changes cimport (
+from tenure._store.machine cimport KeyValueMachine
+from tenure._store.state.changes cimport (
     EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_ELEMENT, EFFECT_KINDS, EFFECT_SPLICE, Change, take_change,
 )
-from tenure._store.codec cimport Reader, reader_of
-from tenure._store.dump cimport (
+from tenure._store.state.dump cimport (
     DUMP_END, DUMP_MORE, DUMP_NO_MEMORY, Dump, Load, dump_free, dump_new, dump_read, load_adopt, load_end, load_feed, load_free,
     load_new,
 )
-from tenure._store.effects cimport effects_check, state_digest
-from tenure._store.machine cimport KeyValueMachine
-from tenure._store.node cimport KEYSPACES
-from tenure._store.store cimport (
+from tenure._store.state.effects cimport effects_check, state_digest
+from tenure._store.state.store cimport (
     APPLIED, APPLY_FULL, ApplyCode, Store, store_apply, store_apply_together, store_digest, store_entry, store_lead,
     store_logged, store_new, store_release,
 )
-from tenure._store.versions cimport versions_tidy
+from tenure._store.tree.codec cimport Reader, reader_of
+from tenure._store.tree.node cimport KEYSPACES
+from tenure._store.tree.versions cimport versions_tidy
 
 cdef enum:
     DIGEST_BYTES = 8            # at the end of a dump

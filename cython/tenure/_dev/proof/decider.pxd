@@ -11,8 +11,8 @@ from tenure._core.blob cimport Blob
 from tenure._dev.proof.raft.types cimport Entry, ReadState
 from tenure._dev.proof.world cimport Member, World
 from tenure._host.waiter cimport Caller
-from tenure._store.journal cimport Journal
-from tenure._store.store cimport Store
+from tenure._store.state.store cimport Store
+from tenure._store.views.journal cimport Journal
 
 # An empty store, for a process that starts. False without memory.
 cdef bint decider_begin(World* w, Member* m) noexcept nogil

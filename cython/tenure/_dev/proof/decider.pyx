@@ -31,12 +31,12 @@ from tenure._redis.call cimport Call
 from tenure._redis.execute cimport check_request, execute_read
 from tenure._redis.request cimport put_command_part, transaction_new
 from tenure._store.deduplication cimport dedup_new
-from tenure._store.journal cimport Journal, journal_release, journal_retain
 from tenure._store.machine cimport KeyValueMachine
-from tenure._store.node cimport Key, Root
-from tenure._store.store cimport Store
-from tenure._store.tree cimport tree_count
-from tenure._store.versions cimport versions_pin, versions_unpin
+from tenure._store.state.store cimport Store
+from tenure._store.tree.node cimport Key, Root
+from tenure._store.tree.tree cimport tree_count
+from tenure._store.tree.versions cimport versions_pin, versions_unpin
+from tenure._store.views.journal cimport Journal, journal_release, journal_retain
 
 import tenure._redis.commands.every  # no-cython-lint: the store knows them then
 

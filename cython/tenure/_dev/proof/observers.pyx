@@ -16,17 +16,17 @@ from tenure._dev.proof.world cimport (
     Watcher, count, random_below, random_next,
 )
 from tenure._host.waiter cimport CLAIM_TAKEN, Caller, Completion
-from tenure._store.codec cimport Reader, put_bytes, put_number, take_number
-from tenure._store.effects cimport key_find
-from tenure._store.elements cimport value_bytes
-from tenure._store.journal cimport JOURNAL_GONE, JOURNAL_READ, Journal, JournalCode, Record, journal_read
-from tenure._store.journal_summary cimport SUMMARY, atomic_write_bytes
 from tenure._store.locks cimport LOCK_GIVE_BACK, LOCK_TAKE
 from tenure._store.machine cimport LANGUAGE_LOCK, LANGUAGE_TRANSACTION
-from tenure._store.node cimport Item, Key, Root
-from tenure._store.store cimport Store
+from tenure._store.state.effects cimport key_find
+from tenure._store.state.elements cimport value_bytes
+from tenure._store.state.store cimport Store
 from tenure._store.transaction cimport ANSWER_DONE
-from tenure._store.versions cimport versions_pin, versions_unpin
+from tenure._store.tree.codec cimport Reader, put_bytes, put_number, take_number
+from tenure._store.tree.node cimport Item, Key, Root
+from tenure._store.tree.versions cimport versions_pin, versions_unpin
+from tenure._store.views.journal cimport JOURNAL_GONE, JOURNAL_READ, Journal, JournalCode, Record, journal_read
+from tenure._store.views.journal_summary cimport SUMMARY, atomic_write_bytes
 
 import tenure._store.locks  # no-cython-lint: the store knows them then
 import tenure._store.transaction  # no-cython-lint

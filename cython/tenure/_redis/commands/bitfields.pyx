@@ -10,10 +10,10 @@ from tenure._redis.call cimport (
 )
 from tenure._redis.commands.bits cimport bit_at
 from tenure._redis.table cimport declare
-from tenure._store.changes cimport MAX_VALUE
-from tenure._store.effects cimport splice_string
-from tenure._store.elements cimport TYPE_STRING
-from tenure._store.node cimport Item, Key
+from tenure._store.state.changes cimport MAX_VALUE
+from tenure._store.state.effects cimport splice_string
+from tenure._store.state.elements cimport TYPE_STRING
+from tenure._store.tree.node cimport Item, Key
 
 
 cdef extern from *:

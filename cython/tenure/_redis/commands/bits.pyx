@@ -9,10 +9,10 @@ from tenure._redis.call cimport (
     read_typed, reply_error, reply_integer, reply_syntax, string_of, take_integer,
 )
 from tenure._redis.table cimport declare
-from tenure._store.changes cimport MAX_VALUE
-from tenure._store.effects cimport NEVER, drop_key, may_have, put_string, splice_string
-from tenure._store.elements cimport TYPE_STRING
-from tenure._store.node cimport Item, Key
+from tenure._store.state.changes cimport MAX_VALUE
+from tenure._store.state.effects cimport NEVER, drop_key, may_have, put_string, splice_string
+from tenure._store.state.elements cimport TYPE_STRING
+from tenure._store.tree.node cimport Item, Key
 
 
 cdef extern from *:

@@ -10,8 +10,8 @@ from tenure._redis.call cimport (
     reply_syntax,
 )
 from tenure._redis.table cimport command_of, declare
-from tenure._store.elements cimport TYPE_LIST, TYPE_SORTED_SET, Type
-from tenure._store.node cimport Key
+from tenure._store.state.elements cimport TYPE_LIST, TYPE_SORTED_SET, Type
+from tenure._store.tree.node cimport Key
 
 cdef enum:
     ARRAY_OF_TWO_BYTES = 4      # "*2\r\n"

@@ -3,7 +3,7 @@
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._redis.call cimport Call
-from tenure._store.elements cimport Type
+from tenure._store.state.elements cimport Type
 
 # Whether a reply can have that many elements, if they are empty. False: the reply says that it cannot.
 cdef bint reply_can_hold(Call* c, uint64_t count) noexcept nogil

@@ -14,9 +14,9 @@ from tenure._redis.commands.live_fields cimport (
 )
 from tenure._redis.encodings.scored cimport member_of, reply_scored, score_of
 from tenure._redis.random cimport random_below, sample_ranks
-from tenure._store.effects cimport drop_element, key_find
-from tenure._store.elements cimport TYPE_SORTED_SET, Element
-from tenure._store.node cimport Item
+from tenure._store.state.effects cimport drop_element, key_find
+from tenure._store.state.elements cimport TYPE_SORTED_SET, Element
+from tenure._store.tree.node cimport Item
 
 cdef enum:
     EMPTY_ELEMENT_BYTES = 6     # "$0\r\n\r\n"

@@ -24,16 +24,16 @@ from tenure._redis.encodings.rdb_streams cimport stream_read, stream_write
 from tenure._redis.encodings.scored cimport member_of, put_scored, score_of
 from tenure._redis.encodings.stream_records cimport Stream, stream_open
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport NEVER, drop_key, put_element, put_string, set_end, set_field_end
-from tenure._store.elements cimport (
+from tenure._store.state.effects cimport NEVER, drop_key, put_element, put_string, set_end, set_field_end
+from tenure._store.state.elements cimport (
     TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STREAM, TYPE_STRING, Element, Walk, elements_count, value_bytes,
     walk_element, walk_first, walk_next, walk_select,
 )
-from tenure._store.eviction cimport take_reads
-from tenure._store.field_ends cimport end_of_member, field_end
-from tenure._store.node cimport Item, Key
-from tenure._store.read_log cimport use_hash
-from tenure._store.uses cimport MAX_FREQUENCY, uses_set
+from tenure._store.state.eviction cimport take_reads
+from tenure._store.state.field_ends cimport end_of_member, field_end
+from tenure._store.state.read_log cimport use_hash
+from tenure._store.state.uses cimport MAX_FREQUENCY, uses_set
+from tenure._store.tree.node cimport Item, Key
 
 cdef Key NOTHING
 NOTHING.bytes = b""

@@ -5,8 +5,8 @@ from libc.stdio cimport snprintf
 
 from tenure._redis.call cimport changed, is_word, reply_error, take_integer, time_of_date
 from tenure._redis.keyspace_events cimport announce
-from tenure._store.effects cimport drop_key, set_end
-from tenure._store.keyspace_events cimport NOTIFY_GENERIC
+from tenure._store.state.effects cimport drop_key, set_end
+from tenure._store.state.keyspace_events cimport NOTIFY_GENERIC
 
 
 cdef ExpiryWord expiry_word(Key word) noexcept nogil:

@@ -14,12 +14,12 @@ from tenure._redis.commands.expiry cimport (
 from tenure._redis.commands.live_fields cimport field_to_write, peek_field
 from tenure._redis.keyspace_events cimport announce, announce_changes
 from tenure._redis.table cimport declare
-from tenure._store.changes cimport EFFECT_FIELD_END
-from tenure._store.effects cimport NEVER, drop_element, key_find, put_element, set_field_end
-from tenure._store.elements cimport TYPE_HASH, Element
-from tenure._store.field_ends cimport field_end, field_ends_find
-from tenure._store.keyspace_events cimport NOTIFY_HASH
-from tenure._store.node cimport Item, Key
+from tenure._store.state.changes cimport EFFECT_FIELD_END
+from tenure._store.state.effects cimport NEVER, drop_element, key_find, put_element, set_field_end
+from tenure._store.state.elements cimport TYPE_HASH, Element
+from tenure._store.state.field_ends cimport field_end, field_ends_find
+from tenure._store.state.keyspace_events cimport NOTIFY_HASH
+from tenure._store.tree.node cimport Item, Key
 
 cdef enum:
     # The answers for one field.

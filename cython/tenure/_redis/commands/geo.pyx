@@ -18,8 +18,8 @@ from tenure._redis.encodings.geohash cimport (
 )
 from tenure._redis.encodings.scored cimport SCORE_BYTES, Scored, encode_order, member_of, score_of, score_order, store_scored
 from tenure._redis.table cimport declare
-from tenure._store.elements cimport TYPE_SORTED_SET, Element, Walk, element_find, walk_element, walk_next, walk_seek
-from tenure._store.node cimport Item, Key
+from tenure._store.state.elements cimport TYPE_SORTED_SET, Element, Walk, element_find, walk_element, walk_next, walk_seek
+from tenure._store.tree.node cimport Item, Key
 
 
 # ---------------------------------------------------------------------------------------------------------- arguments

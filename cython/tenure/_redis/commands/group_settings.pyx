@@ -9,14 +9,14 @@ from tenure._redis.call cimport (
     changed, is_word, parse_unsigned, reply_error, reply_ok, reply_syntax, take_integer,
 )
 from tenure._redis.table cimport declare
-from tenure._store.eviction cimport expect_eviction
-from tenure._store.keyspace_events cimport event_flags_read, event_flags_set
-from tenure._store.memory_settings cimport (
+from tenure._store.state.eviction cimport expect_eviction
+from tenure._store.state.keyspace_events cimport event_flags_read, event_flags_set
+from tenure._store.state.memory_settings cimport (
     MARK_BY_DEFAULT, MARK_EVICTABLE, MARK_PROTECTED, POLICIES, SETTING_DATABASES, SETTING_LIMIT, SETTING_POLICY, CacheMark,
     MemorySetting, change_memory_setting, mark_database, policy_name,
 )
-from tenure._store.node cimport OWN_DATABASE, Key
-from tenure._store.store cimport store_follow_settings
+from tenure._store.state.store cimport store_follow_settings
+from tenure._store.tree.node cimport OWN_DATABASE, Key
 
 cdef enum:
     UNITS = 8

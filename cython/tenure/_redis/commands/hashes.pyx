@@ -12,10 +12,10 @@ from tenure._redis.commands.collections cimport remove_elements, reply_elements_
 from tenure._redis.commands.live_fields cimport LiveFields, field_to_write, list_live_fields, live_fields_of, peek_field
 from tenure._redis.encodings.floats cimport FLOAT_BYTES, add_floats
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport NEVER, put_element, set_field_end
-from tenure._store.elements cimport TYPE_HASH, Element, Walk, walk_element, walk_first, walk_next
-from tenure._store.field_ends cimport field_ends_find
-from tenure._store.node cimport Item, Key
+from tenure._store.state.effects cimport NEVER, put_element, set_field_end
+from tenure._store.state.elements cimport TYPE_HASH, Element, Walk, walk_element, walk_first, walk_next
+from tenure._store.state.field_ends cimport field_ends_find
+from tenure._store.tree.node cimport Item, Key
 
 
 cdef inline Item* hash_of(Call* c, bint* refused) noexcept nogil:

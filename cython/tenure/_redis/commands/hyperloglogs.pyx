@@ -13,9 +13,9 @@ from tenure._redis.encodings.hyperloglog cimport (
     hyperloglog_merge, hyperloglog_write,
 )
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport NEVER, end_of, put_string, splice_string
-from tenure._store.elements cimport TYPE_STRING
-from tenure._store.node cimport Item, Key
+from tenure._store.state.effects cimport NEVER, end_of, put_string, splice_string
+from tenure._store.state.elements cimport TYPE_STRING
+from tenure._store.tree.node cimport Item, Key
 
 cdef enum:
     FEW = 16                    # registers

@@ -11,16 +11,16 @@ from tenure._redis.call cimport (
     take_integer,
 )
 from tenure._redis.table cimport declare, reply_help
-from tenure._store.elements cimport (
+from tenure._store.state.elements cimport (
     TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STRING, Element, Walk, elements_count, is_packed, value_bytes,
     walk_element, walk_first, walk_next,
 )
-from tenure._store.eviction cimport take_reads
-from tenure._store.field_ends cimport field_ends_find
-from tenure._store.node cimport BY_KEY, FORM_BLOB, Item, Key, item_bytes, item_key
-from tenure._store.read_log cimport use_hash
-from tenure._store.uses cimport uses_idle_ms
-from tenure._store.versions cimport blob_of_item
+from tenure._store.state.eviction cimport take_reads
+from tenure._store.state.field_ends cimport field_ends_find
+from tenure._store.state.read_log cimport use_hash
+from tenure._store.state.uses cimport uses_idle_ms
+from tenure._store.tree.node cimport BY_KEY, FORM_BLOB, Item, Key, item_bytes, item_key
+from tenure._store.tree.versions cimport blob_of_item
 
 cdef enum:
     # Redis's defaults

@@ -10,12 +10,14 @@ from tenure._redis.call cimport (
 from tenure._redis.commands.expiry cimport expire_at, reply_invalid_expire
 from tenure._redis.keyspace_events cimport announce
 from tenure._redis.table cimport declare
-from tenure._store.changes cimport ALL_DATABASES
-from tenure._store.effects cimport NEVER, Head, copy_key, drop_key, end_of, flush_database, move_key, set_end, swap_databases
-from tenure._store.expired_keys cimport live_between
-from tenure._store.keyspace_events cimport NOTIFY_GENERIC, NOTIFY_NEW
-from tenure._store.node cimport OWN_DATABASE, Item, Key
-from tenure._store.swaps cimport record_swap
+from tenure._store.state.changes cimport ALL_DATABASES
+from tenure._store.state.effects cimport (
+    NEVER, Head, copy_key, drop_key, end_of, flush_database, move_key, set_end, swap_databases,
+)
+from tenure._store.state.expired_keys cimport live_between
+from tenure._store.state.keyspace_events cimport NOTIFY_GENERIC, NOTIFY_NEW
+from tenure._store.state.swaps cimport record_swap
+from tenure._store.tree.node cimport OWN_DATABASE, Item, Key
 
 
 cdef void type_(Call* c) noexcept nogil:

@@ -2,7 +2,7 @@
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport Call
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 # Replaces the key with a list of these values, which may point into its old value. An empty list deletes it. Replies with
 # the count.

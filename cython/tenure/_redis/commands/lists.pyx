@@ -14,13 +14,15 @@ from tenure._redis.commands.collections cimport take_multi_pop
 from tenure._redis.encodings.positions cimport Position, position_between, position_copy, position_key, position_step
 from tenure._redis.keyspace_events cimport announce, announce_changes
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport MAX_BESIDES, WHOLE_WRITE, drop_element, drop_key, drop_range, end_of, put_element, set_end
-from tenure._store.elements cimport (
+from tenure._store.state.effects cimport (
+    MAX_BESIDES, WHOLE_WRITE, drop_element, drop_key, drop_range, end_of, put_element, set_end,
+)
+from tenure._store.state.elements cimport (
     TYPE_LIST, Element, Walk, elements_below, elements_count, walk_back, walk_element, walk_first, walk_last, walk_next,
     walk_select,
 )
-from tenure._store.keyspace_events cimport NOTIFY_GENERIC, NOTIFY_LIST
-from tenure._store.node cimport Item, Key
+from tenure._store.state.keyspace_events cimport NOTIFY_GENERIC, NOTIFY_LIST
+from tenure._store.tree.node cimport Item, Key
 
 cdef enum:
     RENUMBERED_BYTES = 224      # of a window's first position. The later ones are at most 16 bytes longer.

@@ -7,8 +7,8 @@ from libc.stdint cimport uint64_t
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport Call
-from tenure._store.elements cimport Element
-from tenure._store.node cimport Item, Key
+from tenure._store.state.elements cimport Element
+from tenure._store.tree.node cimport Item, Key
 
 cdef struct LiveFields:
     # Valid until the hash is changed. Of a collection of another type, all elements are live.

@@ -4,13 +4,13 @@ from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport memset
 
 from tenure._redis.call cimport changed, confirm_time, has_expired
-from tenure._store.elements cimport (
+from tenure._store.state.elements cimport (
     TYPE_HASH, Walk, element_find, elements_count, elements_tree, walk_element, walk_first, walk_next, walk_select,
 )
-from tenure._store.field_ends cimport expired_fields_count, field_end, field_ends_find
-from tenure._store.node cimport BY_KEY, FRONT_BYTES, field_ends_of, item_key
-from tenure._store.store cimport store_expire_field
-from tenure._store.tree cimport key_compare, tree_rank
+from tenure._store.state.field_ends cimport expired_fields_count, field_end, field_ends_find
+from tenure._store.state.store cimport store_expire_field
+from tenure._store.tree.node cimport BY_KEY, FRONT_BYTES, field_ends_of, item_key
+from tenure._store.tree.tree cimport key_compare, tree_rank
 
 cdef extern from "<algorithm>" namespace "std" nogil:
     void sort(Element* first, Element* last, bint (*is_before)(Element a, Element b) noexcept nogil) noexcept

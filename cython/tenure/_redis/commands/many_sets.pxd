@@ -6,7 +6,7 @@ are gathered and sorted instead. A set may be a sorted set, and null is an empty
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport Call
-from tenure._store.node cimport Item, Key
+from tenure._store.tree.node cimport Item, Key
 
 cdef enum:
     FEW_SETS = 8

@@ -4,10 +4,10 @@ from libc.stdint cimport uint64_t
 from libc.string cimport memset
 
 from tenure._redis.encodings.scored cimport member_of
-from tenure._store.elements cimport (
+from tenure._store.state.elements cimport (
     TYPE_SORTED_SET, Element, Walk, element_find, elements_count, walk_element, walk_first, walk_next,
 )
-from tenure._store.tree cimport key_compare, keys_equal
+from tenure._store.tree.tree cimport key_compare, keys_equal
 
 ctypedef bint (*Relation)(Key a, Key b) noexcept nogil
 

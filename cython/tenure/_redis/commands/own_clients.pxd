@@ -6,7 +6,7 @@ from tenure._core.blob cimport Blob
 from tenure._host.forwarder cimport Forwarder
 from tenure._host.repetition cimport Envelope
 from tenure._redis.call cimport Call
-from tenure._store.watching cimport KeyChange
+from tenure._store.views.watching cimport KeyChange
 
 cdef enum:
     PAGE_BYTES = 1 << 20

@@ -33,24 +33,24 @@ from tenure._redis.call cimport (
     reply_nil, take_integer,
 )
 from tenure._redis.table cimport command_of, declare
-from tenure._store.changes cimport EFFECT_DROP, EFFECT_STRING
-from tenure._store.codec cimport Reader, number_bytes, put_number, reader_of, take_bytes, take_number
 from tenure._store.deduplication cimport is_padded, offset_of_mark, padded_new, put_padded
-from tenure._store.effects cimport end_of, key_find
-from tenure._store.elements cimport TYPE_STRING, value_bytes
-from tenure._store.expired_keys cimport live_between
-from tenure._store.journal cimport JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, JournalCode
 from tenure._store.locks cimport LOCK_GIVE_BACK
 from tenure._store.machine cimport (
     LANGUAGE_LOCK, LANGUAGE_DEDUPLICATED, LANGUAGE_REDIS, LANGUAGE_TRANSACTION, evaluate_in, journal_of,
 )
-from tenure._store.node cimport BY_KEY, OWN_DATABASE, Item, Key, Root, item_key
-from tenure._store.read_log cimport note_read
-from tenure._store.space cimport space_at
-from tenure._store.store cimport store_confirm_expiries
+from tenure._store.state.changes cimport EFFECT_DROP, EFFECT_STRING
+from tenure._store.state.effects cimport end_of, key_find
+from tenure._store.state.elements cimport TYPE_STRING, value_bytes
+from tenure._store.state.expired_keys cimport live_between
+from tenure._store.state.read_log cimport note_read
+from tenure._store.state.store cimport store_confirm_expiries
 from tenure._store.transaction cimport count_unchanged
-from tenure._store.tree cimport Cursor, cursor_back, cursor_item, cursor_last, cursor_next, cursor_seek, key_compare
-from tenure._store.watching cimport KeyChange, Watch, watch_next, watch_release
+from tenure._store.tree.codec cimport Reader, number_bytes, put_number, reader_of, take_bytes, take_number
+from tenure._store.tree.node cimport BY_KEY, OWN_DATABASE, Item, Key, Root, item_key
+from tenure._store.tree.space cimport space_at
+from tenure._store.tree.tree cimport Cursor, cursor_back, cursor_item, cursor_last, cursor_next, cursor_seek, key_compare
+from tenure._store.views.journal cimport JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, JournalCode
+from tenure._store.views.watching cimport KeyChange, Watch, watch_next, watch_release
 
 import tenure._store.locks
 import tenure._store.deduplication  # a leader understands every request of these modules

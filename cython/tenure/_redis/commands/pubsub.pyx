@@ -5,8 +5,8 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._redis.call cimport FLAG_FAST, FLAG_PUBSUB, FLAG_WRITE, GROUP_PUBSUB, Call, changed, reply_integer
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport put_message
-from tenure._store.store cimport Listener
+from tenure._store.state.effects cimport put_message
+from tenure._store.state.store cimport Listener
 
 
 cdef void publish_to(Call* c, uint32_t kind) noexcept nogil:

@@ -18,15 +18,15 @@ from tenure._redis.encodings.scored cimport member_of, score_of
 from tenure._redis.patterns cimport pattern_fits, pattern_prefix, pattern_refusal
 from tenure._redis.random cimport random_below
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport NEVER, end_of
-from tenure._store.elements cimport (
+from tenure._store.state.effects cimport NEVER, end_of
+from tenure._store.state.elements cimport (
     TYPE_HASH, TYPE_SET, TYPE_SORTED_SET, Element, Type, Walk, elements_tree, front_bytes, value_bytes, walk_element,
     walk_first, walk_next,
 )
-from tenure._store.expired_keys cimport expired_count, is_expired
-from tenure._store.field_ends cimport field_end, field_ends_find
-from tenure._store.node cimport BY_ALL, BY_FRONT, BY_KEY, Item, Key, item_key
-from tenure._store.tree cimport Cursor, cursor_first, cursor_item, cursor_next, cursor_select, tree_count, tree_select
+from tenure._store.state.expired_keys cimport expired_count, is_expired
+from tenure._store.state.field_ends cimport field_end, field_ends_find
+from tenure._store.tree.node cimport BY_ALL, BY_FRONT, BY_KEY, Item, Key, item_key
+from tenure._store.tree.tree cimport Cursor, cursor_first, cursor_item, cursor_next, cursor_select, tree_count, tree_select
 
 cdef extern from "<cstdio>" namespace "std" nogil:
     int snprintf(char* into, size_t capacity, const char* format, ...) noexcept

@@ -23,9 +23,9 @@ from tenure._redis.scripting.lua_interpreter cimport SCRIPT_DECLARED, SHA_BYTES,
 from tenure._redis.scripting.lua_sandbox cimport add_script, find_script, find_text, give_interpreter
 from tenure._redis.scripting.script_runs cimport interpreter_for, kill_script, run_script, take_keys_count, take_shebang_word
 from tenure._redis.table cimport declare, reply_help
-from tenure._store.effects cimport drop_element, drop_key, key_find, put_element
-from tenure._store.elements cimport TYPE_HASH, Element, Walk, element_find, elements_count, walk_element, walk_select
-from tenure._store.node cimport OWN_DATABASE, Item, Key
+from tenure._store.state.effects cimport drop_element, drop_key, key_find, put_element
+from tenure._store.state.elements cimport TYPE_HASH, Element, Walk, element_find, elements_count, walk_element, walk_select
+from tenure._store.tree.node cimport OWN_DATABASE, Item, Key
 
 cdef enum:
     MAX_EVALUATED = 1000

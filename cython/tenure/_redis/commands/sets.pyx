@@ -17,11 +17,11 @@ from tenure._redis.commands.many_sets cimport (
 from tenure._redis.keyspace_events cimport announce_changes
 from tenure._redis.random cimport random_below, sample_ranks
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport drop_element, drop_key, put_element
-from tenure._store.elements cimport (
+from tenure._store.state.effects cimport drop_element, drop_key, put_element
+from tenure._store.state.elements cimport (
     TYPE_SET, Element, Walk, element_find, elements_count, walk_element, walk_first, walk_next, walk_select,
 )
-from tenure._store.node cimport Item, Key
+from tenure._store.tree.node cimport Item, Key
 
 cdef enum Combination:
     INTERSECTION = 0

@@ -15,11 +15,11 @@ from tenure._redis.encodings.scored cimport (
     Scored, member_of, reply_scored, reply_scored_header, score_of, sort_scored, store_scored,
 )
 from tenure._redis.table cimport declare
-from tenure._store.elements cimport (
+from tenure._store.state.elements cimport (
     TYPE_SET, TYPE_SORTED_SET, Element, Walk, element_find, elements_count, walk_element, walk_first, walk_next,
 )
-from tenure._store.node cimport Item, Key
-from tenure._store.tree cimport key_compare, keys_equal
+from tenure._store.tree.node cimport Item, Key
+from tenure._store.tree.tree cimport key_compare, keys_equal
 
 cdef enum:
     UNMERGED = 1 << 20          # members that a union may gather before it merges the equal ones

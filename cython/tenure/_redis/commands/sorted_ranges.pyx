@@ -13,13 +13,13 @@ from tenure._redis.encodings.scored cimport (
     store_scored,
 )
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport drop_range
-from tenure._store.elements cimport (
+from tenure._store.state.effects cimport drop_range
+from tenure._store.state.elements cimport (
     TYPE_SORTED_SET, Element, Walk, elements_below, elements_count, walk_back, walk_element, walk_first, walk_next,
     walk_select,
 )
-from tenure._store.node cimport Item, Key
-from tenure._store.tree cimport key_compare
+from tenure._store.tree.node cimport Item, Key
+from tenure._store.tree.tree cimport key_compare
 
 cdef extern from *:
     """

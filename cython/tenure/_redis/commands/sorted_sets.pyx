@@ -15,12 +15,12 @@ from tenure._redis.commands.collections cimport remove_elements, reply_elements_
 from tenure._redis.encodings.scored cimport Scored, member_of, put_scored, score_of
 from tenure._redis.keyspace_events cimport announce_changes
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport drop_range
-from tenure._store.elements cimport (
+from tenure._store.state.effects cimport drop_range
+from tenure._store.state.elements cimport (
     TYPE_SORTED_SET, Element, Walk, element_find, elements_below, elements_count, walk_back, walk_element, walk_next,
     walk_select,
 )
-from tenure._store.node cimport Item, Key
+from tenure._store.tree.node cimport Item, Key
 
 
 cdef inline Item* sorted_set_of(Call* c, bint* refused) noexcept nogil:

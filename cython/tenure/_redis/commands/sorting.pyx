@@ -17,14 +17,14 @@ from tenure._redis.commands.lists cimport store_list
 from tenure._redis.commands.live_fields cimport peek_field
 from tenure._redis.encodings.scored cimport member_of
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport end_of, key_find
-from tenure._store.elements cimport (
+from tenure._store.state.effects cimport end_of, key_find
+from tenure._store.state.elements cimport (
     TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STRING, Element, Walk, value_bytes, walk_element, walk_first,
     walk_next,
 )
-from tenure._store.field_ends cimport has_only_expired_fields
-from tenure._store.node cimport Item, Key
-from tenure._store.tree cimport key_compare
+from tenure._store.state.field_ends cimport has_only_expired_fields
+from tenure._store.tree.node cimport Item, Key
+from tenure._store.tree.tree cimport key_compare
 
 cdef struct Sorted:
     Key element

@@ -18,8 +18,8 @@ from tenure._redis.encodings.stream_records cimport (
     take_bound, take_id,
 )
 from tenure._redis.table cimport declare, reply_help
-from tenure._store.elements cimport Element, Walk, walk_element, walk_next, walk_select
-from tenure._store.node cimport Key
+from tenure._store.state.elements cimport Element, Walk, walk_element, walk_next, walk_select
+from tenure._store.tree.node cimport Key
 
 
 cdef void reply_named(Call* c, const char* format, Key one, Key other) noexcept nogil:

@@ -15,7 +15,7 @@ from tenure._redis.encodings.stream_records cimport (
     pending_find, record_at, record_find, records_count, records_seek, reply_entry, reply_id, stream_open,
 )
 from tenure._redis.table cimport declare, reply_help
-from tenure._store.elements cimport Element, Walk, elements_count, walk_next
+from tenure._store.state.elements cimport Element, Walk, elements_count, walk_next
 
 
 cdef bint open_stream(Call* c, Stream* s) noexcept nogil:

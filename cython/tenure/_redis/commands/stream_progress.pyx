@@ -2,7 +2,7 @@
 
 from tenure._redis.call cimport reply_integer, reply_nil
 from tenure._redis.encodings.stream_records cimport entries_count, entry_at_end, id_compare, id_in, id_is_zero
-from tenure._store.elements cimport Element
+from tenure._store.state.elements cimport Element
 
 
 cdef bint deleted_behind(const Stream* s, Id id) noexcept nogil:

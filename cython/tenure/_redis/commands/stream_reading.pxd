@@ -2,7 +2,7 @@
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport Call
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef struct FixedIds:
     Vec[Key] arguments          # empty: the call's own arguments need no change

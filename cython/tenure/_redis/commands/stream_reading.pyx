@@ -18,8 +18,8 @@ from tenure._redis.encodings.stream_records cimport (
     stream_read, take_id,
 )
 from tenure._redis.table cimport declare
-from tenure._store.elements cimport TYPE_STREAM, Element, Walk, walk_next
-from tenure._store.node cimport Key
+from tenure._store.state.elements cimport TYPE_STREAM, Element, Walk, walk_next
+from tenure._store.tree.node cimport Key
 
 cdef enum:
     ID_BYTES = 42               # two numbers, a hyphen and the zero of `snprintf`

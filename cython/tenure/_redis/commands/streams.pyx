@@ -16,8 +16,8 @@ from tenure._redis.encodings.stream_records cimport (
 )
 from tenure._redis.keyspace_events cimport announce_changes
 from tenure._redis.table cimport declare
-from tenure._store.elements cimport Element, Walk, walk_back, walk_next, walk_select
-from tenure._store.node cimport Key
+from tenure._store.state.elements cimport Element, Walk, walk_back, walk_next, walk_select
+from tenure._store.tree.node cimport Key
 
 cdef enum:
     TRIMMED_AT_ONCE = 10000     # the most entries that one trim with `~` removes

@@ -12,11 +12,11 @@ from tenure._redis.commands.expiry cimport EXPIRY_EX, EXPIRY_NONE, EXPIRY_PX, Ex
 from tenure._redis.encodings.floats cimport FLOAT_BYTES, add_floats
 from tenure._redis.keyspace_events cimport announce
 from tenure._redis.table cimport declare
-from tenure._store.effects cimport NEVER, drop_key, end_of, put_string, set_end, splice_string
-from tenure._store.elements cimport TYPE_STRING
-from tenure._store.keyspace_events cimport NOTIFY_GENERIC, NOTIFY_STRING
-from tenure._store.node cimport Item, Key
-from tenure._store.tree cimport keys_equal
+from tenure._store.state.effects cimport NEVER, drop_key, end_of, put_string, set_end, splice_string
+from tenure._store.state.elements cimport TYPE_STRING
+from tenure._store.state.keyspace_events cimport NOTIFY_GENERIC, NOTIFY_STRING
+from tenure._store.tree.node cimport Item, Key
+from tenure._store.tree.tree cimport keys_equal
 
 
 cdef bint get_typed(Call* c, Key key) noexcept nogil:

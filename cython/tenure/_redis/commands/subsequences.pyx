@@ -10,8 +10,8 @@ from tenure._redis.call cimport (
     reply_syntax, reply_text, string_of, take_integer,
 )
 from tenure._redis.table cimport declare
-from tenure._store.elements cimport TYPE_STRING
-from tenure._store.node cimport Item, Key
+from tenure._store.state.elements cimport TYPE_STRING
+from tenure._store.tree.node cimport Item, Key
 
 cdef enum:
     MAX_CELLS = 1 << 27        # of the table: 512 MiB

@@ -3,7 +3,7 @@
 from libc.stdint cimport uint32_t
 
 from tenure._redis.connections.types cimport Client, ClientSide
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef bint acl_whoami(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil
 cdef bint acl_users(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil

@@ -18,8 +18,8 @@ from tenure._redis.users.users cimport (
     ALLOWED, REFUSED_CHANNEL, REFUSED_COMMAND, Refusal, User, line_of, name_in, next_line, next_word, user_may, user_read,
     user_release, users_in,
 )
-from tenure._store.node cimport Root
-from tenure._store.versions cimport versions_pin, versions_unpin
+from tenure._store.tree.node cimport Root
+from tenure._store.tree.versions cimport versions_pin, versions_unpin
 
 cdef extern from "<sys/random.h>" nogil:
     ssize_t getrandom(void* into, size_t size, unsigned int flags) noexcept

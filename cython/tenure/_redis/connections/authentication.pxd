@@ -5,7 +5,7 @@ applies from the next pass, and the clients of a deleted user are closed.
 """
 
 from tenure._redis.connections.types cimport Client, ClientSide
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 # For a new or reset client: authenticates it as `default`, if that needs no password.
 cdef void greet(ClientSide* s, Client* c) noexcept nogil

@@ -10,8 +10,8 @@ from tenure._redis.connections.client_commands cimport end_client
 from tenure._redis.connections.replies cimport op_abandon
 from tenure._redis.connections.types cimport Front, Subscription
 from tenure._redis.users.users cimport User, line_of, user_has_password, user_may_hear, user_read, user_release, users_in
-from tenure._store.node cimport Root
-from tenure._store.versions cimport versions_pin, versions_unpin
+from tenure._store.tree.node cimport Root
+from tenure._store.tree.versions cimport versions_pin, versions_unpin
 
 cdef Key DEFAULT
 DEFAULT.bytes = b"default"

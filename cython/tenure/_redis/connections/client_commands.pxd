@@ -7,7 +7,7 @@ Only its own thread may touch a client, so a request about all clients, a *fan-o
 from libc.stdint cimport uint32_t
 
 from tenure._redis.connections.types cimport Client, ClientSide, Op
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef bint client(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil        # False without memory
 # False: refused, and the reply says so.

@@ -37,18 +37,18 @@ from tenure._redis.connections.dispatch cimport handle_request
 from tenure._redis.connections.monitors cimport stop_monitoring, tell_monitor
 from tenure._redis.connections.pauses cimport resume_clients
 from tenure._redis.connections.replies cimport op_new, op_refuse, ops_drain, ops_drainable, ops_forget
-from tenure._redis.connections.subscribers cimport listeners_free, listeners_new
-from tenure._redis.connections.wording cimport error
 from tenure._redis.connections.statistics cimport COUNT_NS, count_command, count_up, statistics_free, statistics_new
+from tenure._redis.connections.subscribers cimport listeners_free, listeners_new
 from tenure._redis.connections.subscriptions cimport tell_switch, unsubscribe_all
 from tenure._redis.connections.tagged cimport tagged_beat, tagged_drain, tagged_forget
 from tenure._redis.connections.tracking cimport stop_tracking, tracking_flush
 from tenure._redis.connections.types cimport (
     COMMANDS_PER_PASS, SLOT_BITS, Front, Op, OpKind, forget_parts, forget_watched, front_gauges_free, front_gauges_new,
 )
+from tenure._redis.connections.wording cimport error
 from tenure._redis.table cimport command_at, commands_count
-from tenure._store.node cimport Key
-from tenure._store.store cimport Store
+from tenure._store.state.store cimport Store
+from tenure._store.tree.node cimport Key
 
 cdef extern from "<netdb.h>" nogil:
     const int NI_NUMERICHOST

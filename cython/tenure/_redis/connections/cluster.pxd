@@ -11,7 +11,7 @@ from libc.stdint cimport uint32_t
 
 from tenure._redis.call cimport Command
 from tenure._redis.connections.types cimport Client, ClientSide
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef enum MapPart:
     MAP_STORE = 0               # the name of the whole store

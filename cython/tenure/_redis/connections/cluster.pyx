@@ -11,8 +11,8 @@ from tenure._redis.call cimport FLAG_READ
 from tenure._redis.connections.types cimport SESSION_EXEC, SESSION_WATCH, Transaction, forget_parts, forget_watched
 from tenure._redis.connections.wording cimport bulk_text, error, is_word, put_text, wrong_arity
 from tenure._redis.ownership cimport MANY_SLOTS, NO_SLOT, group_of_slot, refusal_with_groups, slot_of, slot_of_request
-from tenure._store.codec cimport Reader, reader_of, take_bytes
-from tenure._store.store cimport Share
+from tenure._store.state.store cimport Share
+from tenure._store.tree.codec cimport Reader, reader_of, take_bytes
 
 cdef const char* CROSS_SLOT = b"CROSSSLOT Keys in request don't hash to the same slot"
 cdef const char* FIXED_GROUPS = (

@@ -3,8 +3,8 @@
 from libc.stdint cimport int32_t, uint32_t
 
 from tenure._core.vec cimport Vec
-from tenure._store.node cimport Key
-from tenure._store.store cimport Share
+from tenure._store.state.store cimport Share
+from tenure._store.tree.node cimport Key
 
 # Appends the reply. False without memory.
 cdef bint command_about_commands(

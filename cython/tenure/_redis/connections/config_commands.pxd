@@ -3,7 +3,7 @@
 from libc.stdint cimport int64_t, uint32_t
 
 from tenure._redis.connections.types cimport Client, ClientSide, Front
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef enum:
     MAX_SETTING_WORDS = 9       # a command, and the four settings of the group with their values

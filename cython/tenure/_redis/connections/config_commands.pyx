@@ -10,9 +10,9 @@ from tenure._redis.connections.replies cimport begin_atomic_write
 from tenure._redis.connections.wording cimport bulk_text, error, is_word, text_key, unknown_subcommand, wrong_arity
 from tenure._redis.patterns cimport pattern_fits
 from tenure._redis.scripting.script_runs cimport busy_after_ms
-from tenure._store.keyspace_events cimport event_flags_letters
-from tenure._store.node cimport Root
-from tenure._store.versions cimport versions_pin, versions_unpin
+from tenure._store.state.keyspace_events cimport event_flags_letters
+from tenure._store.tree.node cimport Root
+from tenure._store.tree.versions cimport versions_pin, versions_unpin
 
 cdef enum:
     FIXED_SETTINGS = 12

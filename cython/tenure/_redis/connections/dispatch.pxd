@@ -7,7 +7,7 @@ A client's commands run in order, but its writes follow each other into the log 
 from libc.stdint cimport uint32_t
 
 from tenure._redis.connections.types cimport Client, ClientSide
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 # False: the request has to wait, and the caller offers it again later.
 cdef bint handle_request(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil

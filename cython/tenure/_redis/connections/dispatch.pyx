@@ -21,7 +21,6 @@ from tenure._redis.connections.reading cimport (
 )
 from tenure._redis.connections.replies cimport op_new, op_read, op_write, reply_in_turn
 from tenure._redis.connections.rights cimport is_forbidden
-from tenure._redis.connections.wording cimport error, is_word
 from tenure._redis.connections.sentinel cimport awaits_election
 from tenure._redis.connections.session cimport session_execute
 from tenure._redis.connections.statistics cimport (
@@ -37,11 +36,12 @@ from tenure._redis.connections.types cimport (
     SESSION_DISCARD, SESSION_EXEC, SESSION_HELLO, SESSION_MULTI, SESSION_PING, SESSION_POLL, SESSION_QUEUE, SESSION_QUIT,
     SESSION_RESET, SESSION_SENTINEL, SESSION_UNWATCH, SESSION_WATCH, TRACKING_CACHING, TRACKING_NOLOOP, Op,
 )
+from tenure._redis.connections.wording cimport error, is_word
 from tenure._redis.execute cimport check_request
 from tenure._redis.ownership cimport row_in
 from tenure._redis.table cimport arity_fits, command_of
-from tenure._store.node cimport Key
-from tenure._store.received cimport covers_key
+from tenure._store.tree.node cimport Key
+from tenure._store.views.received cimport covers_key
 
 cdef enum Admission:
     REQUEST_WAITS               # for its client's earlier commands, or for the end of a pause

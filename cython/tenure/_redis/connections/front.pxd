@@ -2,7 +2,7 @@
 
 from tenure._host.front_end cimport FrontCalls, HostContext
 from tenure._redis.connections.types cimport Front, FrontConfig
-from tenure._store.store cimport Store
+from tenure._store.state.store cimport Store
 
 # Listens; before the loop starts. Copies what the configuration points to. Null with an errno in `failure`. It starts
 # with one reference, and `front_free` releases one. After `front_close`, its gauges stay readable until the last is

@@ -31,11 +31,11 @@ from tenure._redis.connections.addresses cimport (
     is_connected,
 )
 from tenure._redis.connections.authentication cimport notice_users
+from tenure._redis.connections.client_directory cimport directory_free, directory_new
 from tenure._redis.connections.clients cimport (
     client_new, set_option, side_admit, side_close, side_flush, side_free, side_learn_addresses, side_new, side_on_event,
     side_serve, side_tick, side_wants_ticks, token_of, watch,
 )
-from tenure._redis.connections.client_directory cimport directory_free, directory_new
 from tenure._redis.connections.monitor_lines cimport monitors_free, monitors_new
 from tenure._redis.connections.ops cimport ops_end, ops_release, ops_submit, ops_tick, ops_waiting, ops_wake_polls
 from tenure._redis.connections.slow_commands cimport slow_commands_free, slow_commands_new
@@ -50,7 +50,7 @@ from tenure._redis.connections.types cimport (
     op_last_holder,
 )
 from tenure._redis.random cimport random_below
-from tenure._store.store cimport store_listen_no_more, store_release, store_retain, store_time_ms
+from tenure._store.state.store cimport store_listen_no_more, store_release, store_retain, store_time_ms
 
 cdef const char* USUAL_NAME = b"mymaster"               # the name that most examples for Sentinel clients use
 

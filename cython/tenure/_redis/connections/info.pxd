@@ -3,7 +3,7 @@
 from libc.stdint cimport int64_t, uint32_t
 
 from tenure._redis.connections.types cimport Client, ClientSide, Front
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef struct ShownMemory:
     # The memory settings in force, as Redis clients see them.

@@ -18,24 +18,24 @@ from tenure._raft.types cimport LEADER
 from tenure._redis.commands.pubsub cimport TO_CHANNEL, TO_PATTERN, TO_SHARD
 from tenure._redis.connections.addresses cimport MemberAddress, AddressTable, addresses_in, addresses_leader, addresses_of
 from tenure._redis.connections.operator_commands cimport resident_bytes
-from tenure._redis.connections.subscribers cimport subscribers_each, subscribers_trackers
-from tenure._redis.connections.wording cimport is_word, put_field, put_number, put_text
 from tenure._redis.connections.sentinel cimport role_of
 from tenure._redis.connections.statistics cimport (
     COMMAND_COUNTS, COUNT_CALLS, COUNT_FAILED, COUNT_NS, COUNT_REJECTED, statistics_each_error, statistics_free,
     statistics_new, statistics_reset, statistics_sum, statistics_sum_errors,
 )
+from tenure._redis.connections.subscribers cimport subscribers_each, subscribers_trackers
 from tenure._redis.connections.types cimport (
     OBSTACLE_BYTES, Front, FrontCounts, FrontOrders, Statistics, front_counts_add, front_counts_note, front_counts_since,
 )
+from tenure._redis.connections.wording cimport is_word, put_field, put_number, put_text
 from tenure._redis.table cimport command_at, commands_count
-from tenure._store.memory_settings cimport (
+from tenure._store.state.memory_settings cimport (
     SETTING_LIMIT, SETTING_POLICY, MemorySettings, listed_databases, memory_settings_in, policy_name,
 )
-from tenure._store.node cimport OWN_DATABASE, Root, field_ends_of
-from tenure._store.tree cimport tree_count
+from tenure._store.tree.node cimport OWN_DATABASE, Root, field_ends_of
+from tenure._store.tree.tree cimport tree_count
+from tenure._store.tree.versions cimport versions_pin, versions_unpin
 from tenure._store.usage cimport bytes_in_use
-from tenure._store.versions cimport versions_pin, versions_unpin
 
 cdef enum:
     SAMPLE_NS = 100000000       # the shortest time over which a rate is measured

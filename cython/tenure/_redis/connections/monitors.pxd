@@ -6,7 +6,7 @@ A client that cannot keep up is closed, as with Redis.
 from libc.stdint cimport uint32_t
 
 from tenure._redis.connections.types cimport Client, ClientSide
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef bint monitor(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil      # False without memory
 cdef void stop_monitoring(ClientSide* s, Client* c) noexcept nogil

@@ -4,7 +4,7 @@ from libc.stdint cimport int64_t, uint32_t
 
 from tenure._redis.call cimport Command
 from tenure._redis.connections.types cimport Client, ClientSide
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 # Runs a command that was declared as SESSION_OPERATION. False without memory.
 cdef bint operate(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil

@@ -4,7 +4,7 @@ from libc.stdint cimport uint32_t
 
 from tenure._redis.call cimport Command
 from tenure._redis.connections.types cimport Client, ClientSide
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef bint pause(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil      # False without memory
 cdef bint unpause(ClientSide* s, Client* c) noexcept nogil                                          # ...

@@ -10,11 +10,11 @@ from tenure._raft.types cimport ERR_MEMORY
 from tenure._redis.call cimport Call, reply_array_around, reply_error, reply_integer
 from tenure._redis.commands.own_clients cimport PAGE_BYTES, reply_change
 from tenure._redis.connections.types cimport OP_REFUSED, chain_add, count_abandoned
-from tenure._store.journal cimport JOURNAL_END, JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, JOURNAL_WORDS, JournalCode
 from tenure._store.machine cimport journal_of
-from tenure._store.node cimport Key
-from tenure._store.tree cimport key_compare
-from tenure._store.watching cimport WHOLE, KeyChange, Watch, watch_next, watch_release
+from tenure._store.tree.node cimport Key
+from tenure._store.tree.tree cimport key_compare
+from tenure._store.views.journal cimport JOURNAL_END, JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, JOURNAL_WORDS, JournalCode
+from tenure._store.views.watching cimport WHOLE, KeyChange, Watch, watch_next, watch_release
 
 cdef enum:
     MAX_TABLE = 1 << 17         # prefixes of all clients

@@ -8,7 +8,7 @@ from libc.stdint cimport uint32_t, uint64_t
 from tenure._core.blob cimport Blob
 from tenure._redis.call cimport Command
 from tenure._redis.connections.types cimport Client, ClientSide
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef enum Reading:
     READING_DONE = 0            # the reply is in the client's output

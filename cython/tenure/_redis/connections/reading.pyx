@@ -14,12 +14,12 @@ from tenure._redis.commands.stream_reading cimport FixedIds, fix_stream_ids
 from tenure._redis.connections.rights cimport request_of, user_of
 from tenure._redis.connections.wording cimport error
 from tenure._redis.execute cimport execute_read
-from tenure._store.effects cimport key_find
-from tenure._store.elements cimport TYPE_STRING, elements_count, is_packed, value_bytes
-from tenure._store.node cimport Item, Root
-from tenure._store.received cimport received_time_ms
-from tenure._store.space cimport space_at
-from tenure._store.versions cimport Versions, versions_pin, versions_unpin
+from tenure._store.state.effects cimport key_find
+from tenure._store.state.elements cimport TYPE_STRING, elements_count, is_packed, value_bytes
+from tenure._store.tree.node cimport Item, Root
+from tenure._store.tree.space cimport space_at
+from tenure._store.tree.versions cimport Versions, versions_pin, versions_unpin
+from tenure._store.views.received cimport received_time_ms
 
 
 cdef inline const Root* open_root(ClientSide* s, int32_t* slot) noexcept nogil:

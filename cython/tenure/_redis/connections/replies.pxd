@@ -6,7 +6,7 @@ from tenure._core.blob cimport Blob
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport Command
 from tenure._redis.connections.types cimport Client, ClientSide, Op, OpKind
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 # A pending command that is in no queue; null without memory.
 cdef Op* op_alone(ClientSide* s, Client* client, OpKind kind, const Command* command) noexcept nogil

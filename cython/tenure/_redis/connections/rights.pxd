@@ -6,7 +6,7 @@ from tenure._core.blob cimport Blob
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport Command
 from tenure._redis.connections.types cimport Client
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 # Whether the client lacks permission. Then `refusal` is the error reply, of at most 256 bytes.
 cdef bint is_forbidden(

@@ -3,7 +3,7 @@
 from libc.stdint cimport uint32_t
 
 from tenure._redis.connections.types cimport Client, ClientSide, Front
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 # `master` or `slave`. Any thread.
 cdef const char* role_of(const Front* f) noexcept nogil

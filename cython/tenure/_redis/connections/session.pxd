@@ -4,7 +4,7 @@ from libc.stdint cimport uint32_t
 
 from tenure._redis.call cimport Command
 from tenure._redis.connections.types cimport Client, ClientSide
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 # Appends the reply to the client's output; may set `closing`. False without memory.
 cdef bint session_execute(

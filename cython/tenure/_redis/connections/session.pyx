@@ -22,7 +22,6 @@ from tenure._redis.connections.config_commands cimport config
 from tenure._redis.connections.info cimport info, redis_mode, server_version
 from tenure._redis.connections.monitors cimport stop_monitoring
 from tenure._redis.connections.operator_commands cimport operate
-from tenure._redis.connections.wording cimport bulk_text, error, is_word, text_key, wrong_arity
 from tenure._redis.connections.sentinel cimport role, role_of, sentinel
 from tenure._redis.connections.subscriptions cimport pubsub, subscribe, unsubscribe, unsubscribe_all
 from tenure._redis.connections.tracking cimport stop_tracking
@@ -32,8 +31,9 @@ from tenure._redis.connections.types cimport (
     SESSION_PUNSUBSCRIBE, SESSION_QUIT, SESSION_RESET, SESSION_ROLE, SESSION_SELECT, SESSION_SENTINEL, SESSION_SSUBSCRIBE,
     SESSION_SUBSCRIBE, SESSION_SUNSUBSCRIBE, SESSION_UNSUBSCRIBE, SESSION_UNWATCH, SESSION_WATCH, forget_parts, forget_watched,
 )
+from tenure._redis.connections.wording cimport bulk_text, error, is_word, text_key, wrong_arity
 from tenure._redis.table cimport declare_session
-from tenure._store.node cimport OWN_DATABASE
+from tenure._store.tree.node cimport OWN_DATABASE
 
 
 # ------------------------------------------------------------------------------------------------- the client's identity

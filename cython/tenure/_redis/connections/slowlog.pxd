@@ -3,7 +3,7 @@
 from libc.stdint cimport int64_t, uint32_t
 
 from tenure._redis.connections.types cimport Client, ClientSide
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef enum:
     SLOW_NS = 10000000          # Redis's default; it is fixed here

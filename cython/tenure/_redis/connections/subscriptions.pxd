@@ -12,7 +12,7 @@ from libc.stdint cimport int32_t, uint32_t, uint64_t
 from tenure._core.vec cimport Vec
 from tenure._redis.connections.addresses cimport MemberAddress
 from tenure._redis.connections.types cimport Client, ClientSide, Front, Listeners, Subscribers
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 # ---- the thread of the client's side. False without memory.
 

@@ -13,13 +13,13 @@ from tenure._redis.connections.subscribers cimport (
     listeners_add, listeners_each, listeners_remove, subscribers_change, subscribers_each, subscribers_forget,
     subscribers_report, subscribers_set, subscribers_trackers,
 )
-from tenure._redis.connections.wording cimport bulk_text, error, is_word, keeps_up, pushed, unknown_subcommand, wrong_arity
 from tenure._redis.connections.tracking cimport invalidate_all_caches, invalidate_key, send_broadcasts, take_author_mark
 from tenure._redis.connections.types cimport MAX_UNREAD_BYTES, Subscription, remove_client
+from tenure._redis.connections.wording cimport bulk_text, error, is_word, keeps_up, pushed, unknown_subcommand, wrong_arity
 from tenure._redis.patterns cimport pattern_fits, pattern_refusal
-from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, reader_of, take_bytes, take_number
-from tenure._store.store cimport Listener, store_listen
-from tenure._store.tree cimport keys_equal
+from tenure._store.state.store cimport Listener, store_listen
+from tenure._store.tree.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, reader_of, take_bytes, take_number
+from tenure._store.tree.tree cimport keys_equal
 
 cdef enum:
     MAX_SUBSCRIPTIONS = 10000      # of one client

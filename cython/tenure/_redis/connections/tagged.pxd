@@ -16,7 +16,7 @@ from libc.stdint cimport uint32_t
 
 from tenure._redis.call cimport Command
 from tenure._redis.connections.types cimport Client, ClientSide
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 # Runs one of the three commands. This and the next return False without memory.
 cdef bint tagged_execute(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil

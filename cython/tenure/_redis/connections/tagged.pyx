@@ -16,8 +16,8 @@ from tenure._redis.connections.types cimport (
 )
 from tenure._redis.connections.wording cimport error, keeps_up, pushed, text_key
 from tenure._redis.table cimport command_of, declare_session
-from tenure._store.tree cimport key_compare
-from tenure._store.watching cimport WHOLE
+from tenure._store.tree.tree cimport key_compare
+from tenure._store.views.watching cimport WHOLE
 
 cdef enum:
     BEAT_NS = 500000000

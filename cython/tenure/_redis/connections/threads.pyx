@@ -38,19 +38,19 @@ from tenure._core.wakeup cimport (
     loop_wakeup_arm, loop_wakeup_close, loop_wakeup_disarm, loop_wakeup_drain, loop_wakeup_notify, loop_wakeup_open,
 )
 from tenure._net.socket cimport ENOMEM
+from tenure._redis.connections.authentication cimport notice_users
 from tenure._redis.connections.client_commands cimport visit_side
+from tenure._redis.connections.client_directory cimport directory_has_mail
 from tenure._redis.connections.clients cimport (
     client_drop, side_admit, side_close, side_flush, side_free, side_learn_addresses, side_new, side_on_event, side_serve,
     side_tick, side_wants_ticks, watch,
 )
-from tenure._redis.connections.authentication cimport notice_users
-from tenure._redis.connections.client_directory cimport directory_has_mail
 from tenure._redis.connections.ops cimport op_answered, op_begin, ops_end
 from tenure._redis.connections.subscriptions cimport hear
 from tenure._redis.connections.types cimport (
     Op, OpChain, chain_add, front_inbox_free, front_inbox_new, side_thread_free, side_thread_new,
 )
-from tenure._store.store cimport store_time_ms
+from tenure._store.state.store cimport store_time_ms
 
 cdef extern from "<unistd.h>" nogil:
     int usleep(unsigned int microseconds) noexcept

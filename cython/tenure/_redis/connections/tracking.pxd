@@ -21,7 +21,7 @@ from tenure._redis.call cimport FLAG_MAY_READ, FLAG_READ, Command
 from tenure._redis.connections.types cimport (
     TRACKING_CACHING, TRACKING_OPTIN, Client, ClientSide, Front, Op, Transaction,
 )
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 # ---- commands. False without memory.
 

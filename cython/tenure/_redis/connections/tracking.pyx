@@ -20,15 +20,15 @@ from tenure._redis.connections.subscribers cimport (
     listeners_add, listeners_clear, listeners_each, listeners_forget, listeners_has, listeners_leave,
     subscribers_trackers,
 )
-from tenure._redis.connections.wording cimport bulk_text, error, is_word, keeps_up, pushed, put_text, text_key
 from tenure._redis.connections.types cimport (
     MAX_UNREAD_BYTES, TRACKING_BCAST, TRACKING_BROKEN, TRACKING_NOLOOP, TRACKING_ON, TRACKING_OPTOUT, Tracking,
     remove_client,
 )
+from tenure._redis.connections.wording cimport bulk_text, error, is_word, keeps_up, pushed, put_text, text_key
 from tenure._redis.key_arguments cimport KeyPositions, keys_of
 from tenure._redis.request cimport put_command_part, transaction_new
-from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, reader_of, take_bytes
-from tenure._store.tree cimport key_compare, keys_equal
+from tenure._store.tree.codec cimport NUMBER_BYTES, Reader, put_bytes, reader_of, take_bytes
+from tenure._store.tree.tree cimport key_compare, keys_equal
 
 cdef enum:
     MAX_KEYS = 1000000         # registered for the clients of one thread; above it, all their caches are invalidated

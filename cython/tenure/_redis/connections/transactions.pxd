@@ -7,7 +7,7 @@ from libc.stdint cimport uint32_t
 
 from tenure._redis.call cimport Command
 from tenure._redis.connections.types cimport Client, ClientSide
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 # Whether a request is kept until EXEC instead of being executed.
 cdef bint is_collecting(const Client* c, const Command* command) noexcept nogil

@@ -19,7 +19,6 @@ from tenure._redis.connections.config_commands cimport MAX_SETTING_WORDS, group_
 from tenure._redis.connections.reading cimport value_bytes_of
 from tenure._redis.connections.replies cimport append_reply, op_new, op_write, reply_in_turn
 from tenure._redis.connections.rights cimport is_forbidden, put_part_of
-from tenure._redis.connections.wording cimport error, is_word, line_end, reply_end
 from tenure._redis.connections.session cimport session_execute
 from tenure._redis.connections.statistics cimport COUNT_CALLS, COUNT_FAILED, count_command, count_error
 from tenure._redis.connections.subscriptions cimport record_missed, replay_missed
@@ -29,11 +28,12 @@ from tenure._redis.connections.types cimport (
     SESSION_QUIT, SESSION_RESET, SESSION_SELECT, SESSION_UNWATCH, SESSION_WATCH, TRACKING_CACHING, TRACKING_NOLOOP, Op,
     Transaction, forget_parts, forget_watched,
 )
+from tenure._redis.connections.wording cimport error, is_word, line_end, reply_end
 from tenure._redis.ownership cimport row_in
 from tenure._redis.request cimport put_command_part, put_reply_part, transaction_new, watch_new
 from tenure._redis.users.users cimport REFUSAL_BYTES
-from tenure._store.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, reader_of, take_bytes, take_number
-from tenure._store.node cimport OWN_DATABASE
+from tenure._store.tree.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, reader_of, take_bytes, take_number
+from tenure._store.tree.node cimport OWN_DATABASE
 
 cdef enum:
     MAX_PARTS_BYTES = 64 << 20

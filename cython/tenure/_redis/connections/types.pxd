@@ -34,8 +34,8 @@ from tenure._net.transport cimport Transport
 from tenure._redis.call cimport Command
 from tenure._redis.connections.addresses cimport MemberAddress, AddressBook
 from tenure._redis.users.users cimport User
-from tenure._store.node cimport Key
-from tenure._store.store cimport Store
+from tenure._store.state.store cimport Store
+from tenure._store.tree.node cimport Key
 
 cdef enum:
     LISTENER_SLOT = 0xFFFFFF

@@ -4,7 +4,7 @@ from libc.stdint cimport int64_t
 
 from tenure._core.vec cimport Vec
 from tenure._redis.connections.types cimport MAX_UNREAD_BYTES, Client, ClientSide
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef bint error(Vec[char]* out, const char* text) noexcept nogil       # begins with its name: "ERR ..."
 cdef bint bulk_text(Vec[char]* out, const char* text) noexcept nogil

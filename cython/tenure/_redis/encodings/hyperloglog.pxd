@@ -15,7 +15,7 @@ because updating it would turn every read into a write.
 from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
 
 from tenure._core.vec cimport Vec
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef enum:
     REGISTERS = 16384

@@ -8,7 +8,7 @@
 from libc.stdint cimport int64_t, uint32_t
 
 from tenure._redis.encodings.rdb cimport Reading, Writing
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef struct ListpackItem:
     Key bytes                   # null: it is the number

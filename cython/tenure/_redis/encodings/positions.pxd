@@ -12,7 +12,7 @@ them a few bytes longer. Always inserting between the last two adds a bit each t
 
 from libc.stdint cimport int64_t, uint32_t
 
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef struct Position:
     char bytes[256]

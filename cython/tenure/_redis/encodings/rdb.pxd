@@ -9,7 +9,7 @@ A reader stops at the end of what it was given, whatever the bytes are, and says
 from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
 
 from tenure._core.vec cimport Vec
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef enum Value:
     # The type byte before a value.

@@ -5,8 +5,8 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, memset
 
 from tenure._redis.call cimport encode_integer
-from tenure._store.changes cimport MAX_VALUE
-from tenure._store.space cimport swapped64
+from tenure._store.state.changes cimport MAX_VALUE
+from tenure._store.tree.space cimport swapped64
 
 cdef Key NOTHING
 NOTHING.bytes = b""

@@ -18,10 +18,10 @@ from tenure._redis.encodings.stream_records cimport (
     consumer_key, consumer_put, entries_count, entry_at_end, entry_put, group_key, group_put, head_put, id_compare, id_in,
     id_of, kind_key, name_in, pending_put, record_at, records_count, records_seek,
 )
-from tenure._store.codec cimport Reader, take_bytes, take_number
-from tenure._store.elements cimport Element, Walk, walk_next
-from tenure._store.node cimport Key
-from tenure._store.space cimport swapped64
+from tenure._store.state.elements cimport Element, Walk, walk_next
+from tenure._store.tree.codec cimport Reader, take_bytes, take_number
+from tenure._store.tree.node cimport Key
+from tenure._store.tree.space cimport swapped64
 
 cdef enum:
     NODE_ENTRIES = 100

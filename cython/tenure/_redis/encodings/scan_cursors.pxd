@@ -12,8 +12,8 @@ returns things twice, as Redis allows, and leaves nothing out.
 
 from libc.stdint cimport uint32_t, uint64_t
 
-from tenure._store.node cimport Key
-from tenure._store.tree cimport Cursor
+from tenure._store.tree.node cimport Key
+from tenure._store.tree.tree cimport Cursor
 
 cdef uint64_t scan_cursor(const char* base, uint32_t root, Key key) noexcept nogil
 # Seeks to the cursor's key, but not before `begin`. Cursor 0, or one that cannot be found, seeks to the first key from

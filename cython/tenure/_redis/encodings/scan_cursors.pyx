@@ -1,7 +1,7 @@
 """Issues scan cursors, remembers recent ones, and finds the key of a cursor that is not remembered."""
 
-from tenure._store.node cimport item_key
-from tenure._store.tree cimport (
+from tenure._store.tree.node cimport item_key
+from tenure._store.tree.tree cimport (
     cursor_back, cursor_item, cursor_next, cursor_seek, cursor_select, key_compare, tree_count, tree_rank,
 )
 
@@ -13,7 +13,7 @@ cdef extern from "tenure/_redis/encodings/scan_cursors.hpp" namespace "tenure" n
     void cursors_forget() noexcept
 
 
-cdef extern from "tenure/_store/digest.hpp" namespace "tenure" nogil:
+cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
     uint64_t digest_bytes(const char* bytes, size_t size, uint64_t seed) noexcept
 
 

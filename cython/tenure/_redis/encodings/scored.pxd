@@ -9,8 +9,8 @@ from libc.stdint cimport uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport Call
-from tenure._store.elements cimport Element
-from tenure._store.node cimport Item, Key
+from tenure._store.state.elements cimport Element
+from tenure._store.tree.node cimport Item, Key
 
 cdef enum:
     SCORE_BYTES = 8

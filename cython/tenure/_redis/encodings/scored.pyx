@@ -4,10 +4,10 @@ from libc.stdint cimport int64_t
 from libc.string cimport memcpy, memset
 
 from tenure._redis.call cimport changed, reply_array, reply_bulk, reply_float, reply_integer
-from tenure._store.effects cimport drop_key, put_element
-from tenure._store.elements cimport TYPE_SORTED_SET
-from tenure._store.space cimport swapped64
-from tenure._store.tree cimport key_compare
+from tenure._store.state.effects cimport drop_key, put_element
+from tenure._store.state.elements cimport TYPE_SORTED_SET
+from tenure._store.tree.space cimport swapped64
+from tenure._store.tree.tree cimport key_compare
 
 cdef extern from "<algorithm>" namespace "std" nogil:
     void sort(Scored* begin, Scored* end, bint (*before)(Scored a, Scored b) noexcept nogil) noexcept

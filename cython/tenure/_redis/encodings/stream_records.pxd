@@ -15,8 +15,8 @@ pending takes little room. All numbers are big-endian, so the records of each ki
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._redis.call cimport Call
-from tenure._store.elements cimport Element, Walk
-from tenure._store.node cimport Item, Key
+from tenure._store.state.elements cimport Element, Walk
+from tenure._store.tree.node cimport Item, Key
 
 cdef enum Kind:
     HEAD_RECORD = 0

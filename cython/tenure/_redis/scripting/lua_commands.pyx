@@ -29,9 +29,9 @@ from tenure._redis.scripting.lua_limits cimport check_soon_if_late, leave
 from tenure._redis.scripting.lua_replies cimport push_error, push_reply
 from tenure._redis.table cimport arity_fits, command_of
 from tenure._redis.users.users cimport ALLOWED, REFUSED_CHANNEL, REFUSED_COMMAND, Refusal, user_may
-from tenure._store.codec cimport put_bytes, put_number
-from tenure._store.effects cimport WHOLE_WRITE
-from tenure._store.node cimport OWN_DATABASE, Key
+from tenure._store.state.effects cimport WHOLE_WRITE
+from tenure._store.tree.codec cimport put_bytes, put_number
+from tenure._store.tree.node cimport OWN_DATABASE, Key
 
 cdef enum:
     NUMBER_BYTES = 32           # of a number that is passed as an argument

@@ -14,7 +14,7 @@ from tenure._core.vec cimport Vec
 from tenure._redis.call cimport Call, Command
 from tenure._redis.scripting.lua cimport Allocate, Hook, State, lua
 from tenure._redis.users.users cimport User
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef enum:
     SHA_BYTES = 40              # as text

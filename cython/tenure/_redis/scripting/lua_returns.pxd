@@ -3,7 +3,7 @@ redis.call(...)`). So such calls are put in parentheses, which makes them ordina
 """
 
 from tenure._core.vec cimport Vec
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 # False: nothing needs parentheses (or no memory), and `out` is undefined. Line numbers do not change.
 cdef bint keep_returns(Key text, Vec[char]* out) noexcept nogil

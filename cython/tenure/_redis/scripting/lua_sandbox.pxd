@@ -4,7 +4,7 @@ from libc.stdint cimport uint32_t
 
 from tenure._redis.scripting.lua cimport Hook
 from tenure._redis.scripting.lua_interpreter cimport Interpreter
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 # An unused interpreter, from this thread's spares or new; null without memory.
 cdef Interpreter* take_interpreter(Hook hook) noexcept nogil

@@ -29,7 +29,7 @@ from tenure._redis.scripting.lua_struct cimport push_struct
 from tenure._redis.scripting.script_host cimport begin_script, end_script, keep_error
 from tenure._redis.users.users cimport user_release
 
-cdef extern from "tenure/_store/digest.hpp" namespace "tenure" nogil:
+cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
     uint64_t digest_bytes(const char* bytes, size_t size, uint64_t seed) noexcept
 
 cdef extern from *:

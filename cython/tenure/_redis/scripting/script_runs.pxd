@@ -4,7 +4,7 @@ from libc.stdint cimport int64_t, uint32_t
 
 from tenure._redis.call cimport Call
 from tenure._redis.scripting.lua_interpreter cimport Interpreter
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 # An interpreter for a call; null: the reply says why there is none. `give_interpreter` gives it back, or `run_script` does.
 cdef Interpreter* interpreter_for(Call* c) noexcept nogil

@@ -19,7 +19,7 @@ from tenure._redis.scripting.lua_interpreter cimport (
 from tenure._redis.scripting.lua_limits cimport is_held, leave, pace_hook
 from tenure._redis.scripting.lua_sandbox cimport give_interpreter, renew_thread, take_interpreter
 from tenure._redis.users.users cimport line_of, user_read, users_in
-from tenure._store.store cimport store_is_full
+from tenure._store.state.store cimport store_is_full
 
 cdef enum:
     SLICE_NS = 1000000

@@ -3,7 +3,7 @@
 from libc.stdint cimport int32_t
 
 from tenure._redis.call cimport Command
-from tenure._store.node cimport Key
+from tenure._store.tree.node cimport Key
 
 cdef enum:
     CATEGORIES = 21

@@ -16,8 +16,8 @@ from tenure._redis.call cimport (
 from tenure._redis.table cimport command_of, declare
 from tenure._redis.users.categories cimport category_of
 from tenure._redis.users.users cimport PASSWORD_LETTERS, line_of, name_in, next_line, next_word, users_in
-from tenure._store.effects cimport put_string
-from tenure._store.node cimport OWN_DATABASE, Key
+from tenure._store.state.effects cimport put_string
+from tenure._store.tree.node cimport OWN_DATABASE, Key
 
 cdef extern from "<string.h>" nogil:
     void* memmem(const void* text, size_t size, const void* part, size_t part_size) noexcept

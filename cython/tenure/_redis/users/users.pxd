@@ -13,7 +13,7 @@ from libc.stdint cimport int32_t, uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport Command
-from tenure._store.node cimport Key, Root
+from tenure._store.tree.node cimport Key, Root
 
 cdef enum:
     PASSWORD_LETTERS = 64

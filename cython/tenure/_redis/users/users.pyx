@@ -10,9 +10,9 @@ from tenure._redis.key_arguments cimport KeyPositions, keys_of
 from tenure._redis.patterns cimport pattern_fits
 from tenure._redis.table cimport command_of
 from tenure._redis.users.categories cimport category_has, category_of
-from tenure._store.effects cimport key_find
-from tenure._store.elements cimport value_bytes
-from tenure._store.node cimport OWN_DATABASE, Item
+from tenure._store.state.effects cimport key_find
+from tenure._store.state.elements cimport value_bytes
+from tenure._store.tree.node cimport OWN_DATABASE, Item
 
 
 cdef inline Key key_from(const char* text) noexcept nogil:

@@ -4,7 +4,7 @@ Each field is published as a *notice*: a lock in the store that no client waits 
 key. Its *note*, a text that is stored with a lock, describes the field. A process lists the notices first, and writes
 only those that are missing, different or about to expire. So the writes do not grow with the number of processes.
 
-The leader evicts no key that has such a notice (`_store/settings_in_use.pxd`).
+The leader evicts no key that has such a notice (`_store/state/settings_in_use.pxd`).
 """
 
 from __future__ import annotations

@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from tenure._api.backend import Backend
     from tenure._api.changes import Position
     from tenure._api.watching.prefixes import WatchedPrefixes
-    from tenure._store.reading import View
-    from tenure._store.watching import Interest, Watcher
+    from tenure._store.views.reading import View
+    from tenure._store.views.watching import Interest, Watcher
 
 __all__ = ["ChangeReader", "JournalSleep"]
 

@@ -18,8 +18,8 @@ from tenure._api.watching.coarsening import coarsened
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from tenure._store.reading import View
-    from tenure._store.watching import Interest
+    from tenure._store.views.reading import View
+    from tenure._store.views.watching import Interest
 
 __all__ = ["WatchedPrefixes"]
 

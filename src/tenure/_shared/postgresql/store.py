@@ -16,7 +16,7 @@ from tenure._shared.mapped_backend import MappedBackend, MappedMonitor
 from tenure._shared.postgresql.front import LEASING
 from tenure._shared.postgresql.meeting import CopyArguments, RendezvousDirectory
 from tenure._shared.socket_backend import Attempts
-from tenure._store.copy_reads import CopyCell
+from tenure._store.reads.copy_reads import CopyCell
 from tenure.engine._runtime.outcome import Call
 from tenure.errors import TenureError
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from tenure._postgresql.instance import Terms
-    from tenure._store.attached import Reader
+    from tenure._store.views.attached import Reader
 
 __all__ = ["SharedPostgresStore"]
 

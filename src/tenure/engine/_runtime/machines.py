@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._core.state_machine import NativeMachine
 from tenure._store.machine import KeyValueMachine
-from tenure._store.space import with_shared_addresses
+from tenure._store.tree.space import with_shared_addresses
 from tenure.config import refuse
 from tenure.machine import CheckedMachine
 

@@ -1,4 +1,4 @@
-"""Encodes effects (`_store/effects.pxd`) and snapshots in the current store's formats."""
+"""Encodes effects (`_store/state/effects.pxd`) and snapshots in the current store's formats."""
 
 from __future__ import annotations
 

@@ -1,0 +1,63 @@
+"""Whether a read may use a copy that follows a log kept elsewhere. See `copy_reads.pyx`."""
+
+cimport cython
+from libc.stdint cimport uint32_t, uint64_t
+from libc.string cimport memcmp
+from libcpp.atomic cimport atomic, memory_order_relaxed
+
+from tenure._core.read_source cimport ReadSource
+from tenure._store.freshness cimport MAX_PREFIXES, Freshness, copy_age_s, is_leased
+from tenure._store.tree.node cimport Key
+from tenure._store.views.reading cimport View
+
+cdef struct Use:
+    atomic[double] max_age_s    # the least one that a read has given since the last `take_use`
+    atomic[uint64_t] read       # a bit for each prefix that was read since then
+    int count
+    Key prefixes[MAX_PREFIXES]
+
+
+cdef class CopyUse:
+    cdef Use use
+    cdef readonly tuple prefixes
+
+
+cdef class CopyReader:
+    cdef View view
+    cdef const Freshness* freshness
+    cdef CopyUse owner          # of `use`
+    cdef Use* use
+
+
+cdef class CopyCell:
+    cdef CopyReader current
+    cdef readonly CopyUse use
+    cdef public uint32_t freshness_offset
+    cdef ReadSource source      # shows `current` to the C interface
+    cdef object __weakref__
+
+
+cdef inline CopyReader current_of(CopyCell cell):
+    with cython.critical_section(cell):
+        return cell.current
+
+
+cdef inline double age_for(const Freshness* freshness, Use* use, double max_age_s) noexcept nogil:
+    """The copy's age, for a reader that accepts `max_age_s`."""
+    # relaxed: a hint. A needless store would take the cache line away from other readers.
+    if max_age_s < use.max_age_s.load(memory_order_relaxed):
+        use.max_age_s.store(max_age_s, memory_order_relaxed)
+    return copy_age_s(freshness)
+
+
+cdef inline bint copy_covers(const Freshness* freshness, Use* use, Key key, double max_age_s) noexcept nogil:
+    """Whether a state that is pinned after this call may answer. A `max_age_s` of 0 asks for the linearizable value."""
+    cdef int i
+    if max_age_s > 0:
+        return age_for(freshness, use, max_age_s) < max_age_s
+    for i in range(use.count):
+        if key.size >= use.prefixes[i].size and memcmp(key.bytes, use.prefixes[i].bytes, use.prefixes[i].size) == 0:
+            if not use.read.load(memory_order_relaxed) >> i & 1:        # relaxed: as above
+                use.read.fetch_or(<uint64_t>1 << i, memory_order_relaxed)
+            return is_leased(freshness, i)
+    return False

@@ -1,0 +1,120 @@
+"""`CopyCell`: lets `LeaseReads` and the C interface read a copy that follows a log kept elsewhere. Any thread.
+
+A read with `max_age` needs a copy that is recent enough. A plain read needs a lease of a prefix of its key. Both check
+first and pin a state afterwards, so a thread may be paused between any two steps.
+
+Nobody sends a copy anything. So each read leaves a mark, from which its process learns how often to poll.
+"""
+
+cimport cython
+from libc.math cimport INFINITY
+from libc.stdint cimport UINT32_MAX, int64_t, uint32_t
+
+from tenure._core.read_source cimport ReadTarget
+from tenure._store.reads.native_reads cimport read_newest
+from tenure._store.tree.space cimport space_at
+from tenure._store.views.reading cimport is_ours, key_of
+
+from tenure._core.applied_index import AppliedIndex
+from tenure._core.fence import Fence
+from tenure._core.lease import Lease
+
+
+cdef extern from "tenure/capi.hpp":
+    const int64_t TENURE_ASK
+
+PREFIXES = <int>MAX_PREFIXES
+
+
+@cython.final
+cdef class CopyUse:
+    """The marks that reads have left. No prefix may begin with another one."""
+
+    def __cinit__(self, tuple prefixes not None):
+        cdef int i
+        if len(prefixes) > MAX_PREFIXES:
+            raise ValueError(f"there are at most {MAX_PREFIXES} prefixes")
+        self.prefixes = prefixes
+        self.use.count = <int>len(prefixes)
+        for i in range(self.use.count):
+            key_of(<bytes?>prefixes[i], &self.use.prefixes[i])
+        self.take()
+
+    def look(self) -> tuple:
+        """The least `max_age` that was given, and a bit for each prefix that was read."""
+        return self.use.max_age_s.load(), self.use.read.load()
+
+    def take(self) -> tuple:
+        """`look`, and clear the marks."""
+        return self.use.max_age_s.exchange(INFINITY), self.use.read.exchange(0)
+
+    def accept(self, double max_age_s) -> None:
+        """Leave the mark of a read with this `max_age`."""
+        if max_age_s < self.use.max_age_s.load():
+            self.use.max_age_s.store(max_age_s)
+
+
+@cython.final
+cdef class CopyReader:
+    """A view, and what is known about its age."""
+
+    def __cinit__(self, View view not None, uint32_t freshness_offset, CopyUse owner not None):
+        self.view, self.owner, self.use = view, owner, &owner.use
+        self.freshness = <const Freshness*>space_at(view.base, freshness_offset)
+
+
+cdef int64_t get(
+        const ReadTarget* target, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity
+) noexcept nogil:
+    cdef Key name = Key(key, <uint32_t>key_size) if key_size else Key("", 0)    # an empty key may be null
+    if key_size > UINT32_MAX or max_age_ns < 0:
+        return TENURE_ASK
+    if not copy_covers((<CopyReader>target.view).freshness, (<CopyReader>target.view).use, name, max_age_ns * 1e-9):
+        return TENURE_ASK
+    return read_newest(<void*>(<CopyReader>target.view).view, name, buffer, capacity)
+
+
+@cython.final
+cdef class CopyCell:
+    """The copy that this process reads now. It changes after a fork or a takeover."""
+
+    def __cinit__(self, tuple prefixes not None):
+        self.use = CopyUse(prefixes)
+        self.source = ReadSource(Fence(Lease(), AppliedIndex()))        # no lease covers all keys
+
+    @property
+    def reader(self):
+        """The view, or None. Set `freshness_offset` to that of its `Driver` first."""
+        cdef CopyReader reader = current_of(self)
+        return None if reader is None else reader.view
+
+    @reader.setter
+    def reader(self, View view):
+        cdef CopyReader reader = (
+            None if view is None or not is_ours(view) else CopyReader(view, self.freshness_offset, self.use))
+        cdef ReadTarget target = self.source.own_target()
+        target.get = get
+        target.view = <void*>reader
+        with cython.critical_section(self):
+            self.source.point_at(<ReadTarget*>NULL if reader is None else &target, reader)
+            self.current, reader = reader, self.current     # the former one is freed outside the lock
+
+    @property
+    def age_s(self) -> float:
+        """By how many seconds the copy may be behind."""
+        cdef CopyReader reader = current_of(self)
+        return INFINITY if reader is None or not is_ours(reader.view) else copy_age_s(reader.freshness)
+
+    def has_lease(self, int number) -> bool:
+        """Whether the prefix of this number is leased. It leaves no mark."""
+        cdef CopyReader reader = current_of(self)
+        if reader is None or not is_ours(reader.view) or not 0 <= number < MAX_PREFIXES:
+            return False
+        return is_leased(reader.freshness, number)
+
+    def covers(self, bytes prefix not None) -> bool:
+        """Whether a state that is pinned after this call has the linearizable values of all keys with this prefix."""
+        cdef CopyReader reader = current_of(self)
+        cdef Key key
+        key_of(prefix, &key)
+        return reader is not None and is_ours(reader.view) and copy_covers(reader.freshness, reader.use, key, 0)

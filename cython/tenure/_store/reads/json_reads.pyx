@@ -1,0 +1,81 @@
+"""`JsonReads`: `store.json.get` as one compiled call. Any thread.
+
+Flags and counters are read by every request, and a parser costs more than the read. So the constants and short numbers are
+recognised here. Only text that is valid JSON is taken, and the result is that of `json.loads`.
+"""
+
+from libc.stdint cimport int64_t
+from libc.string cimport memcmp
+
+from tenure._store.views.reading import Answer
+
+cdef object UNDECIDED = Answer.UNDECIDED
+
+cdef enum:
+    MAX_DIGITS = 15     # so the digits and their power of ten are exact as doubles, and one division rounds correctly
+
+
+cdef object number_in(const char* text, Py_ssize_t size):
+    """The number, if the text has at most a sign, a few digits and a point. Otherwise UNDECIDED."""
+    cdef bint is_negative = text[0] == b"-"
+    cdef Py_ssize_t at, point = 0, first = is_negative
+    cdef int64_t digits = 0, scale = 1
+    if not 0 < size - first <= MAX_DIGITS or (text[first] == b"0" and size > first + 1 and text[first + 1] != b"."):
+        return UNDECIDED
+    for at in range(first, size):
+        if b"0" <= text[at] <= b"9":
+            digits = 10 * digits + (text[at] - 48)
+            scale *= 10 if point else 1
+        elif text[at] == b"." and point == 0 and first < at < size - 1:
+            point = at
+        else:
+            return UNDECIDED
+    if point:
+        return (-<double>digits if is_negative else <double>digits) / <double>scale
+    return -digits if is_negative else digits
+
+
+cdef object scalar_in(bytes value):
+    cdef const char* text = value       # it ends with a zero byte, so an empty value has a first one, too
+    cdef Py_ssize_t size = len(value)
+    if size == 4 and memcmp(text, b"true", 4) == 0:
+        return True
+    if size == 5 and memcmp(text, b"false", 5) == 0:
+        return False
+    return number_in(text, size)
+
+
+cdef class JsonReads:
+    """The base of `store.json`."""
+    cdef object store
+    cdef object get_now
+    cdef object decode
+
+    def __init__(self, store, decode):
+        """`decode(key, value)` parses any other value."""
+        self.store, self.get_now, self.decode = store, store._get_now, decode
+
+    def get(self, key, default=None, *, max_age=None, timeout=None):
+        """Return the value of `key`, decoded from JSON, or `default` if the key does not exist.
+
+        Each call returns a new object, so changing that object stores nothing.
+
+        Args:
+            key: text or bytes.
+            default: the result for a missing key.
+            max_age: seconds by which the result may be out of date, so that it can come from local memory. None: the
+                read sees every acknowledged write.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            InvalidArgument: the stored value is not JSON.
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `Closed`. All are in `tenure.errors`.
+        """
+        value = self.get_now(key, timeout, max_age)
+        if value is UNDECIDED:
+            value = self.store.get(key, max_age=max_age, timeout=timeout)
+        if value is None:
+            return default
+        found = scalar_in(value)
+        return self.decode(key, value) if found is UNDECIDED else found

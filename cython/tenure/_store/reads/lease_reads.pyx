@@ -1,0 +1,466 @@
+"""`LeaseReads`: reads of keys by the lease or a grant, each as one compiled call. Any thread.
+
+Most reads find a valid lease, a key whose expiry is not in doubt, and arguments of the usual types. Those are answered
+here. All others take the general path, which a Python subclass implements. Both give the same answers and errors.
+
+Each call takes a fence of its own and only then pins a state:
+
+    lease word -> clock -> comparison -> applied index (acquire) -> state
+
+The machine publishes a state before its applied index, so the state is at least as new as that index, which covers
+whatever any client was told before the call began. The lease need not be checked again after the lookup: the instant of
+the comparison lies within the call, and at that instant the answer was true. So a thread may be paused between any
+two steps.
+
+Under a grant, a follower also loads the end of its log, before the applied index. The entries between the two must leave the
+keys alone (rule 15).
+
+A read with `max_age` needs no lease if the state is recent enough (rule 12). The order is the same:
+
+    fresh_ns (acquire) -> clock -> comparison -> state
+
+A copy that follows a log in PostgreSQL has no fence. `copy_reads.pyx` decides for it.
+
+A store over several groups passes a read of one key to the `LeaseReads` of the group that owns the key.
+
+Without a GIL, `get` writes no cache line that another thread uses. So it passes objects as pointers, for which Cython counts no
+references, and borrows its view (`spare_references.hpp`).
+"""
+
+cimport cython
+from cpython.object cimport PyObject
+from libc.stdint cimport uint32_t
+from libcpp.atomic cimport memory_order_relaxed
+
+from tenure._core.fence cimport (
+    ClosableFence, Cover, ReadCounts, count_hit, count_miss, cover_unless_closed, hits_of, is_whole, misses_of,
+)
+from tenure._core.read_source cimport ReadHandle, ReadSource
+from tenure._core.vec cimport Vec
+from tenure._store.freshness cimport at_most_real_s
+from tenure._store.machine cimport KeyValueMachine
+from tenure._store.reads.copy_reads cimport CopyCell, CopyReader, age_for, copy_covers, current_of
+from tenure._store.reads.hash_slots cimport owner_of
+from tenure._store.reads.native_reads cimport point_at_reader
+from tenure._store.reads.spare_references cimport (
+    Loan, Readership, SpareReferences, loan_begin, loan_end, loan_fill, note_reader, spares_drop, spares_free,
+)
+from tenure._store.tree.node cimport Key
+from tenure._store.views.age cimport age_s, at_most_s
+from tenure._store.views.attached cimport Reader, reader_cover
+from tenure._store.views.mapping cimport is_alive
+from tenure._store.views.reading cimport View, is_ours, reads_key, view_get, view_get_many, view_ttl_ms
+from tenure._store.views.received cimport covers_key
+
+import gc
+import math
+
+from tenure._store.views.held_state import Snapshot
+from tenure._store.views.reading import Answer
+
+
+cdef extern from *:
+    """
+    // The compiler finds Cython's functions too long to inline, and each call is 1 to 2 % of a read.
+    #undef CYTHON_INLINE
+    #define CYTHON_INLINE inline __attribute__((always_inline))
+    """
+
+cdef object UNDECIDED = Answer.UNDECIDED
+cdef object FOR_EVER = math.inf
+
+
+cdef inline bint is_usual(object timeout) noexcept:
+    """Whether the general path would accept this timeout. Its value is irrelevant, because a lease read never waits."""
+    return timeout is None or type(timeout) is float or type(timeout) is int
+
+
+cdef inline bint reads_limits(object timeout, object max_age, double* limit_s) except -1:
+    """Whether both are usual and valid. `limit_s` gets `max_age`, and stays as it is without one."""
+    if max_age is None:
+        return is_usual(timeout)
+    if not is_usual(timeout) or not is_usual(max_age):
+        return False
+    limit_s[0] = max_age
+    return limit_s[0] >= 0      # neither negative nor NaN
+
+
+cdef inline bint may_read(View view, Cover cover, object key, Key* name) except -1:
+    return view is not None and reads_key(key, name) and covers_key(view.shared, cover, name[0])
+
+
+cdef inline CopyReader usable_copy(CopyCell cell, object timeout, object max_age, double* limit_s):
+    cdef CopyReader reader = current_of(cell)
+    return reader if reader is not None and is_ours(reader.view) and reads_limits(timeout, max_age, limit_s) else None
+
+
+cdef inline bint may_read_copy(CopyReader reader, double limit_s, object key, Key* name) except -1:
+    return reader is not None and reads_key(key, name) and copy_covers(reader.freshness, reader.use, name[0], limit_s)
+
+
+cdef object look_in_copy(CopyCell cell, object key, object timeout, object max_age):
+    cdef Key name
+    cdef double limit_s = 0
+    cdef CopyReader reader = usable_copy(cell, timeout, max_age, &limit_s)
+    return view_get(reader.view, 0, name, False) if may_read_copy(reader, limit_s, key, &name) else UNDECIDED
+
+
+cdef object many_in_copy(CopyCell cell, object keys, object timeout, object max_age):
+    cdef Key name
+    cdef double limit_s = 0
+    cdef CopyReader reader = usable_copy(cell, timeout, max_age, &limit_s)
+    if reader is None or (type(keys) is not list and type(keys) is not tuple):
+        return UNDECIDED
+    cdef tuple wanted = tuple(keys)     # a private copy
+    for key in wanted:
+        if not may_read_copy(reader, limit_s, key, &name):
+            return UNDECIDED
+    return view_get_many(reader.view, 0, wanted, False)
+
+
+cdef object left_ms_in_copy(CopyCell cell, object key, object timeout):
+    cdef Key name
+    cdef double limit_s = 0
+    cdef CopyReader reader = usable_copy(cell, timeout, None, &limit_s)
+    return view_ttl_ms(reader.view, 0, name, False) if may_read_copy(reader, limit_s, key, &name) else UNDECIDED
+
+
+cdef object hold_copy(CopyCell cell, double max_age):
+    cdef CopyReader reader = current_of(cell)
+    if reader is None or not is_ours(reader.view) or not max_age > 0:
+        return UNDECIDED
+    cdef double age = age_for(reader.freshness, reader.use, max_age)
+    if not age < max_age:
+        return UNDECIDED
+    state = Snapshot(reader.view)
+    age = max(age, at_most_real_s(state.overdue_ms() * 1000000))
+    return (state, age) if age < max_age else UNDECIDED
+
+
+@cython.final
+cdef class ReaderCell:
+    """The current `Reader` of an attached process, or None. Any thread may replace it, after a takeover or a fork."""
+    cdef Reader current
+    cdef SpareReferences spares     # to `current`
+    cdef ReadSource source          # shows `current` to the C interface
+    cdef ReadCounts counts
+    cdef object __weakref__
+
+    def __cinit__(self):
+        self.source = ReadSource()
+
+    def __dealloc__(self):
+        spares_free(&self.spares)
+
+    cdef inline void lend(self, Loan* loan) noexcept:
+        if not loan_begin(loan, &self.spares):
+            with cython.critical_section(self):
+                loan_fill(loan, <PyObject*>self.current)
+
+    cdef inline Reader load(self):
+        with cython.critical_section(self):
+            return self.current
+
+    @property
+    def reader(self):
+        return self.load()
+
+    @reader.setter
+    def reader(self, Reader reader):
+        with cython.critical_section(self):
+            point_at_reader(self.source, reader)
+            self.current, reader = reader, self.current     # the former one is unmapped outside the lock
+        spares_drop(&self.spares)
+
+    def note_hit(self) -> None:
+        """Count a read of the general path that a lease or a grant has covered."""
+        count_hit(&self.counts)
+
+    def note_miss(self) -> None:
+        """Count a read that asks the holder."""
+        count_miss(&self.counts)
+
+    def read_counts(self) -> tuple:
+        """The hits and the misses so far."""
+        return hits_of(&self.counts), misses_of(&self.counts)
+
+
+cdef class LeaseReads:
+    """The base of `tenure.coordinator.KeyValue`, which implements the general path.
+
+    The methods that end in `_now` return UNDECIDED if the general path is needed: there is no valid lease or grant, a
+    key's value or expiry is in doubt, or an argument is unusual or invalid. Over PostgreSQL and over several groups,
+    they answer only for database 0.
+    """
+    cdef ClosableFence fence        # with `view`, in the member's own process
+    cdef View view
+    cdef SpareReferences spares     # to `view`
+    cdef ReaderCell cell            # in an attached process
+    cdef CopyCell copy              # over PostgreSQL
+    cdef tuple owners               # over several groups: the `LeaseReads` of each; set once
+    cdef Vec[PyObject*] routes      # the same as pointers
+    cdef Readership readers
+
+    def __init__(self, ClosableFence fence, machine):
+        """Without a `fence`, everything takes the general path unless `machine` is a `ReaderCell` or a `CopyCell`."""
+        if fence is not None:
+            self.view = (<KeyValueMachine?>machine).view
+            self.fence = fence
+        elif isinstance(machine, ReaderCell):
+            self.cell = machine
+        elif isinstance(machine, CopyCell):
+            self.copy = machine
+
+    def __dealloc__(self):
+        spares_free(&self.spares)
+        self.routes.release()
+
+    def _route_to(self, tuple owners not None):
+        """Pass reads of one key to these stores, in the order in which they own the slots. Call it before any read."""
+        if not owners or not all(isinstance(one, LeaseReads) for one in owners):
+            raise TypeError("owners: one store for each group is needed")
+        self.routes.size = 0
+        for one in owners:
+            if not self.routes.push(<PyObject*>one):
+                raise MemoryError("no memory for the routes to the groups")
+        self.owners = owners
+
+    def _move_to(self, ClosableFence fence not None, KeyValueMachine machine not None):
+        """Read from the member that follows a failed one, whose fence never holds again."""
+        former = [self.fence, self.view]
+        # Without a GIL, a reader may be between its load of a field and its reference. It must neither meet a freed object,
+        # nor the new fence with the old view. A collection stops all threads outside such steps, and only it frees a cycle.
+        former.append(former)
+        self.fence.close()
+        self.view = machine.view
+        gc.collect(0)
+        spares_drop(&self.spares)
+        self.fence = fence
+
+    @cython.final
+    cdef inline void count(self, found) noexcept:
+        """Count a hit if `found` is an answer. The general path counts all other reads."""
+        if found is not UNDECIDED:
+            count_hit(&self.fence.fence.counts if self.cell is None else &self.cell.counts)
+
+    @cython.final
+    cdef inline object counted(self, found):
+        self.count(found)
+        return found
+
+    @cython.final
+    cdef inline PyObject* owner(self, Key name) noexcept:
+        """The `LeaseReads` of the key's group."""
+        return <PyObject*>self if self.owners is None else self.routes.data[owner_of(name, self.routes.size)]
+
+    @cython.final
+    cdef inline bint lend_view(self, Loan* loan) noexcept:
+        """Borrow the view, which is None in an attached process without a reader. False: nothing was borrowed."""
+        if self.fence is not None:
+            if not loan_begin(loan, &self.spares):
+                loan_fill(loan, <PyObject*>self.view)
+        elif self.cell is not None:
+            self.cell.lend(loan)
+        else:
+            return False
+        return True
+
+    @cython.final
+    cdef inline Cover cover_for(self, View view) noexcept:
+        """What a lease or a grant allows for a view that was loaded before."""
+        cdef PyObject* fence = <PyObject*>self.fence
+        if fence != <PyObject*>None:
+            # The fence of a later member says nothing about this view.
+            return cover_unless_closed(<ClosableFence>fence) if view is self.view else Cover(-1, 0)
+        return Cover(-1, 0) if view is None else reader_cover(<Reader>view)
+
+    @cython.final
+    cdef inline bint is_open(self, View view) noexcept:
+        """Whether the view's member still runs. A dead member's view lacks the writes made through its successor."""
+        if self.fence is not None:
+            # relaxed: as in `cover_unless_closed`
+            return view is self.view and is_ours(view) and not self.fence.closed.load(memory_order_relaxed)
+        return view is not None and is_ours(view) and is_alive((<Reader>view).words)
+
+    @cython.final
+    cdef inline Cover usable_cover(self, View view, double limit_s) noexcept:
+        """As `cover_for`. A view that is younger than `limit_s` covers every key."""
+        if limit_s > 0 and self.is_open(view) and age_s(view.shared) < limit_s:
+            return Cover(0, 0)
+        return self.cover_for(view)
+
+    @cython.final
+    cdef inline View newest_view(self):
+        if self.fence is not None:
+            return self.view
+        return None if self.cell is None else self.cell.load()
+
+    @cython.final
+    cdef inline View usable_view(self, timeout, max_age, Cover* cover):
+        """The view to read from as far as `cover` allows, or None."""
+        cdef double limit_s = 0
+        if not reads_limits(timeout, max_age, &limit_s):
+            return None
+        cdef View view = self.newest_view()
+        cover[0] = self.usable_cover(view, limit_s)
+        return view if cover.applied >= 0 else None
+
+    @cython.final
+    cdef inline object look_now(self, key, timeout, max_age, uint32_t database):
+        note_reader(&self.readers, <PyObject*>self)
+        if self.copy is not None:
+            return look_in_copy(self.copy, key, timeout, max_age) if database == 0 else UNDECIDED
+        cdef Key name
+        cdef Loan loan
+        cdef double limit_s = 0
+        if not reads_key(key, &name) or not reads_limits(timeout, max_age, &limit_s):
+            return UNDECIDED
+        cdef PyObject* store = self.owner(name) if database == 0 else <PyObject*>self
+        if not (<LeaseReads>store).lend_view(&loan):
+            return UNDECIDED
+        cdef PyObject* view = loan.object
+        cdef Cover cover = (<LeaseReads>store).usable_cover(<View>view, limit_s)
+        try:
+            if cover.applied < 0 or not covers_key((<View>view).shared, cover, name):
+                return UNDECIDED
+            found = view_get(<View>view, database, name, False)
+        finally:
+            loan_end(&loan)
+        if max_age is None:
+            (<LeaseReads>store).count(found)
+        return found
+
+    def get(self, key, default=None, *, max_age=None, timeout=None):
+        """Return the value of `key` as bytes, or `default` if the key does not exist.
+
+        Args:
+            key: text or bytes.
+            default: the result for a missing key.
+            max_age: seconds by which the result may be out of date, so that it can come from local memory. None: the
+                read sees every acknowledged write.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
+        value = self.look_now(key, timeout, max_age, 0)
+        if value is UNDECIDED:
+            value = self._get_generally(key, timeout, max_age)
+        return default if value is None else value
+
+    def _get_now(self, key, timeout, max_age, uint32_t database=0):
+        """What `get` returns."""
+        return self.look_now(key, timeout, max_age, database)
+
+    def _get_many_now(self, keys, timeout, max_age, uint32_t database=0):
+        """The values of several keys at one instant."""
+        if self.copy is not None:
+            return many_in_copy(self.copy, keys, timeout, max_age) if database == 0 else UNDECIDED
+        cdef Key name
+        cdef Cover cover = Cover(-1, 0)
+        cdef View view = self.usable_view(timeout, max_age, &cover)
+        cdef tuple wanted
+        if view is None or (type(keys) is not list and type(keys) is not tuple):
+            return UNDECIDED
+        wanted = tuple(keys)            # a private copy
+        for key in wanted:
+            if not may_read(view, cover, key, &name):
+                return UNDECIDED
+        found = view_get_many(view, database, wanted, False)
+        return self.counted(found) if max_age is None else found
+
+    def _view_now(self, list keys not None):
+        """A view that has the linearizable values of these keys, in every database: a grant's filter knows only names."""
+        cdef Key name
+        cdef Cover cover = Cover(-1, 0)
+        cdef View view = self.usable_view(None, None, &cover)
+        for key in keys:
+            if not may_read(view, cover, key, &name):
+                return UNDECIDED
+        return UNDECIDED if view is None else self.counted(view)
+
+    def _read_handle(self):
+        """The handle for `tenure_fence_from_object`. It always asks if every read takes the general path."""
+        if self.fence is not None and self.fence.read_handle is not None:
+            return self.fence.read_handle
+        if self.copy is not None:
+            return ReadHandle(self.copy.source)
+        return ReadHandle(ReadSource() if self.cell is None else self.cell.source)
+
+    def _hold_now(self, double max_age):
+        """The newest state and its age, if that is below `max_age`."""
+        if self.copy is not None:
+            return hold_copy(self.copy, max_age)
+        cdef View view = self.newest_view()
+        cdef double age
+        if not self.is_open(view):
+            return UNDECIDED
+        age = age_s(view.shared)
+        if not age < max_age:
+            return UNDECIDED
+        if is_whole(self.cover_for(view)):
+            age = 0
+        state = Snapshot(view)
+        # A state that still shows an expired key is at least as old as that expiry.
+        age = max(age, at_most_s(view.shared, state.overdue_ms() * 1000000))
+        return (state, age) if age < max_age else UNDECIDED
+
+    def exists(self, key, *, timeout=None):
+        """Return whether `key` exists. The read sees every acknowledged write.
+
+        Args:
+            key: text or bytes.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Raises:
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
+        return self.left_ms(key, timeout) is not None
+
+    def __contains__(self, key):
+        return self.left_ms(key, None) is not None
+
+    def ttl(self, key, *, timeout=None):
+        """Return the remaining TTL of `key`.
+
+        Args:
+            key: text or bytes.
+            timeout: seconds to wait for an answer; None: the store's default, 10 s unless configured.
+
+        Returns:
+            Seconds; `math.inf` if the key has no TTL; None if the key does not exist.
+
+        Raises:
+            Timeout: no answer came in time, for example because the group has no leader.
+            TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
+        """
+        found = self.left_ms(key, timeout)
+        if found is None:
+            return None
+        cdef double left_ms = found
+        return FOR_EVER if left_ms < 0 else left_ms / 1000
+
+    def _left_ms_now(self, key, timeout, uint32_t database=0):
+        """What is left of a key's TTL in milliseconds, -1 when it has none, None without the key."""
+        return self.left_ms_now(key, timeout, database)
+
+    @cython.final
+    cdef inline object left_ms(self, key, timeout):
+        found = self.left_ms_now(key, timeout, 0)
+        return self._left_ms_generally(key, timeout) if found is UNDECIDED else found
+
+    @cython.final
+    cdef inline object left_ms_now(self, key, timeout, uint32_t database):
+        if self.copy is not None:
+            return left_ms_in_copy(self.copy, key, timeout) if database == 0 else UNDECIDED
+        cdef Key name
+        if not reads_key(key, &name):
+            return UNDECIDED
+        cdef LeaseReads store = <LeaseReads>self.owner(name) if database == 0 else self
+        cdef Cover cover = Cover(-1, 0)
+        cdef View view = store.usable_view(timeout, None, &cover)
+        if view is None or not covers_key(view.shared, cover, name):
+            return UNDECIDED
+        return store.counted(view_ttl_ms(view, database, name, False))

@@ -1,0 +1,119 @@
+"""Reads of keys for the C interface: into the caller's buffer, without the GIL, a system call or an allocation. Any thread.
+
+They take the steps of `lease_reads.pyx` in the same order. Where that module would take the general path, wait or raise,
+these answer TENURE_ASK. A read runs between `read_begin` and `read_end`, so its view is alive and belongs to this process.
+"""
+
+from libc.stdint cimport UINT32_MAX, int32_t, int64_t, uint32_t
+from libc.string cimport memcpy
+from libcpp cimport bool
+from libcpp.atomic cimport memory_order_release, memory_order_seq_cst
+
+from tenure._core.fence cimport Fence
+from tenure._core.read_source cimport ReadTarget, target_cover
+from tenure._store.machine cimport KeyValueMachine
+from tenure._store.state.elements cimport TYPE_STRING, value_bytes
+from tenure._store.state.read_log cimport note_read
+from tenure._store.tree.node cimport Item, Root
+from tenure._store.tree.space cimport space_at
+from tenure._store.tree.tree cimport tree_find
+from tenure._store.tree.versions cimport NO_VERSION, ReaderSlot, Shared, Slots, slot_is_intact, slots_try_take
+from tenure._store.views.age cimport age_s
+from tenure._store.views.mapping cimport is_alive
+from tenure._store.views.reading cimport EXPIRY_PASSED, EXPIRY_UNDECIDED, ExpiryState, View, expiry_state_of, is_ours
+from tenure._store.views.received cimport covers_key
+
+
+cdef extern from "tenure/capi.hpp":
+    const int64_t TENURE_ASK
+    const int64_t TENURE_MISSING
+
+
+cdef bool member_is_alive(const ReadTarget* target) noexcept nogil:
+    return is_alive((<Reader>target.view).words)
+
+
+cdef inline bint is_recent(const ReadTarget* target, int64_t max_age_ns) noexcept nogil:
+    """A dead member's state is never recent: it lacks the writes that this process has made through the successor."""
+    return (
+        max_age_ns > 0
+        and (target.is_alive == NULL or member_is_alive(target))
+        and age_s((<View>target.view).shared) < max_age_ns * 1e-9)
+
+
+cdef inline int64_t copy_value(
+        const char* base, const Shared* shared, const ReaderSlot* pin, Key key, char* buffer, size_t capacity) noexcept nogil:
+    """The result counts only if `pin` is still intact afterwards (A6)."""
+    # seq_cst: see slots_take
+    cdef const Root* root = <const Root*>space_at(base, shared.published.load(memory_order_seq_cst))
+    cdef const Item* item = tree_find(base, root.databases[0].keys, key)
+    if item == NULL:
+        return TENURE_MISSING
+    cdef ExpiryState expiry = expiry_state_of(root, item, shared)
+    if expiry == EXPIRY_PASSED:
+        return TENURE_MISSING
+    if expiry == EXPIRY_UNDECIDED or item.type != TYPE_STRING:
+        return TENURE_ASK
+    cdef Key value = value_bytes(base, item)
+    if 0 < value.size <= capacity and slot_is_intact(pin):      # freed memory could name gigabytes
+        memcpy(buffer, value.bytes, value.size)
+    return value.size
+
+
+cdef int64_t get(
+        const ReadTarget* target, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity
+) noexcept nogil:
+    cdef const Shared* shared = (<View>target.view).shared
+    cdef Key name = Key(key, <uint32_t>key_size) if key_size else Key("", 0)    # an empty key may be null
+    if key_size > UINT32_MAX or max_age_ns < 0:
+        return TENURE_ASK
+    if not (is_recent(target, max_age_ns) or covers_key(shared, target_cover(target), name)):
+        return TENURE_ASK
+    return read_newest(target.view, name, buffer, capacity)
+
+
+cdef int64_t read_newest(void* view, Key key, char* buffer, size_t capacity) noexcept nogil:
+    cdef Slots* slots = (<View>view).slots
+    cdef const Shared* shared = (<View>view).shared
+    cdef int32_t number = slots_try_take(slots, shared)
+    if number < 0:
+        return TENURE_ASK
+    cdef ReaderSlot* pin = &slots.readers[number]
+    cdef int64_t size = copy_value((<View>view).base, shared, pin, key, buffer, capacity)
+    if not slot_is_intact(pin):
+        size = TENURE_ASK
+    pin.version.store(NO_VERSION, memory_order_release)         # release: the reads happen before the slot is freed
+    if size >= 0:
+        note_read((<View>view).reads, 0, key)
+    return size
+
+
+cdef void point_at_reader(ReadSource source, Reader reader) noexcept:
+    cdef ReadTarget target
+    if reader is None or not is_ours(reader):
+        source.point_at(NULL, None)
+    else:
+        target = ReadTarget(
+            &reader.words.lease, &reader.words.grant, &reader.words.applied, &reader.shared.received, member_is_alive, get,
+            <void*>reader)
+        source.point_at(&target, reader)
+
+
+cdef void point_at_store(ReadSource source, ReadTarget target, object view, ReadSource owner) except *:
+    """`owner` keeps the fence of `target` alive, unless `source` does."""
+    target.get = get
+    target.view = <void*>view
+    source.point_at(&target, (view, owner))
+
+
+def member_source(Fence fence not None, machine):
+    """The source for a member in this process. It has keys if `machine` is the store."""
+    cdef ReadSource source = ReadSource(fence)
+    if isinstance(machine, KeyValueMachine):
+        point_at_store(source, source.own_target(), (<KeyValueMachine>machine).view, None)
+    return source
+
+
+def point_at_member(ReadSource source not None, ReadSource member not None, KeyValueMachine machine not None):
+    """Make `source` show the member whose own source is `member`."""
+    point_at_store(source, member.own_target(), machine.view, member)

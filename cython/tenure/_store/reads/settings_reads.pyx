@@ -1,0 +1,109 @@
+"""`SettingsReads`: the read of a field of a settings object as one compiled call. Any thread.
+
+In the usual case a task of this process keeps the instance current, and the field is a scalar. Everything else goes to the
+functions of `_api/settings/proxy.py`, which alone serve installations without compiled modules.
+"""
+
+cimport cython
+from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
+from cpython.object cimport PyObject, PyObject_GetAttr
+from cpython.ref cimport Py_XDECREF
+from libcpp.atomic cimport atomic, memory_order_acquire, memory_order_release
+
+from tenure._store.reads.spare_references cimport (
+    Loan, SpareReferences, defer_reference_count, loan_begin, loan_end, loan_fill, spares_drop, spares_free,
+)
+
+ctypedef const char* Address
+
+
+cdef class SettingsCell:
+    """The base of `LiveSettings`: the newest instance, and the mark of the process in which a task replaces it."""
+    cdef object instance
+    cdef SpareReferences spares     # to `instance`
+    cdef object mark
+    cdef atomic[Address] page       # of `mark`, which the kernel zeroes in a forked child; null if it has none
+    cdef dict pages                 # keeps the pages of former marks mapped, since a reader may have loaded their address
+
+    def __cinit__(self):
+        self.pages = {}
+
+    def __dealloc__(self):
+        spares_free(&self.spares)
+
+    @property
+    def current(self):
+        with cython.critical_section(self):
+            return self.instance
+
+    @current.setter
+    def current(self, instance):
+        with cython.critical_section(self):
+            self.instance, instance = instance, self.instance       # the former one is freed outside the lock
+        spares_drop(&self.spares)
+
+    @property
+    def here(self):
+        with cython.critical_section(self):
+            return self.mark
+
+    @here.setter
+    def here(self, mark):
+        cdef Py_buffer buffer
+        cdef Address page = NULL
+        if type(mark) is memoryview:
+            self.pages[id(mark)] = mark
+            PyObject_GetBuffer(mark, &buffer, PyBUF_SIMPLE)
+            page = <Address>buffer.buf
+            PyBuffer_Release(&buffer)
+        with cython.critical_section(self):
+            self.mark = mark
+            self.page.store(page, memory_order_release)     # release: the instance of this process was stored before
+
+
+cdef inline bint is_followed_here(SettingsCell cell) noexcept:
+    cdef Address page = cell.page.load(memory_order_acquire)        # acquire: see the store
+    return page != NULL and page[0] != 0
+
+
+cdef inline bint is_scalar(object value) noexcept:
+    return value is True or value is False or type(value) is int or type(value) is str or type(value) is float or value is None
+
+
+cdef class SettingsReads:
+    """The base of the object that `store.settings` returns. It has no attributes that could hide a field."""
+    cdef SettingsCell cell          # set once
+    cdef object read
+    cdef object for_reader
+
+    def __init__(self, read, for_reader):
+        """`read(self, name)` is the general path. `for_reader(instance, name, value)` copies a value if it is mutable."""
+        self.read = read
+        self.for_reader = for_reader
+        defer_reference_count(<PyObject*>self)
+
+    def __getattribute__(self, name):
+        cdef PyObject* cell = <PyObject*>self.cell
+        cdef Loan loan
+        if cell == <PyObject*>None or not is_followed_here(<SettingsCell>cell):
+            return self.read(self, name)
+        if not loan_begin(&loan, &(<SettingsCell>cell).spares):
+            with cython.critical_section(<SettingsCell>cell):
+                loan_fill(&loan, <PyObject*>(<SettingsCell>cell).instance)
+        cdef PyObject* instance = loan.object
+        try:
+            value = PyObject_GetAttr(<object>instance, name)
+            return value if is_scalar(value) else self.for_reader(<object>instance, name, value)
+        finally:
+            # A property may switch greenlets. Their loans can have the same address, so the mark may be a later reader's.
+            if instance == <PyObject*>(<SettingsCell>cell).instance:
+                loan_end(&loan)
+            else:
+                Py_XDECREF(instance)
+
+
+def read_from(SettingsReads proxy not None, SettingsCell cell not None) -> None:
+    """Let a settings object read this cell directly. Only the first call has an effect."""
+    with cython.critical_section(proxy):
+        if proxy.cell is None:
+            proxy.cell = cell

@@ -1,0 +1,22 @@
+"""References to a shared object that write no shared cache line. See `spare_references.hpp`."""
+
+from cpython.object cimport PyObject
+
+
+cdef extern from "tenure/_store/reads/spare_references.hpp" namespace "tenure":
+    cdef struct SpareReferences:
+        pass
+
+    cdef struct Loan:
+        PyObject* object
+
+    cdef struct Readership:
+        pass
+
+    bint loan_begin(Loan* loan, SpareReferences* spares) noexcept
+    void loan_fill(Loan* loan, PyObject* object) noexcept
+    void loan_end(Loan* loan) noexcept
+    void spares_drop(SpareReferences* spares) noexcept
+    void spares_free(SpareReferences* spares) noexcept
+    void defer_reference_count(PyObject* object) noexcept
+    void note_reader(Readership* readers, PyObject* object) noexcept

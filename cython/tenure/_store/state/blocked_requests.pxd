@@ -1,0 +1,75 @@
+"""The leader's table of requests that block until a key changes, such as BLPOP.
+
+A waiter is a host's ticket plus the keys that it waits for in one database. A write that changes such a key *touches* it.
+Its waiters are then retried (*named*) one at a time in order of arrival, because the first may leave nothing for the
+next. None of this is replicated: a blocked request has changed nothing, and is sent to the next leader when leadership
+changes.
+
+    signal     a touched key, and the last ticket that was named for it: the next one is the first above it
+
+One thread.
+"""
+
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+
+from tenure._core.vec cimport Vec
+from tenure._store.tree.node cimport Key
+
+cdef enum:
+    BY_ID = 0xFFFFFFFF
+    WITHDRAWN = 0
+
+cdef struct Waiter:
+    uint64_t ticket
+    int64_t until_ms            # of the group's time; INT64_MAX: for ever
+    bint even_gone              # also retried when a key is deleted
+    uint32_t database
+    uint32_t count
+    Key* keys                   # allocated after the struct, with their bytes and the note
+    Key note                    # the command's data for its retry
+    uint64_t id                 # the id of its request, see `blocked_identify`; 0: none
+
+cdef struct WaitedKey:
+    uint64_t digest
+    uint64_t ticket
+    Waiter* waiter
+    uint32_t which              # which of its keys; BY_ID: its id instead of a key
+
+cdef struct Signal:
+    uint64_t digest
+    uint64_t named
+
+cdef struct BlockedRequests:
+    Vec[Waiter*] waiters        # by ticket
+    Vec[WaitedKey] keys         # by digest, then ticket
+    Vec[Signal] signals
+    int64_t earliest_ms         # no waiter times out before this
+    uint32_t even_gone          # the number of waiters with `even_gone`
+    Waiter* named               # the waiter that is being retried; owned
+    bint over                   # that waiter has timed out
+
+# Adds a waiter, and keeps `note` for its retry. False without memory.
+cdef bint blocked_add(
+    BlockedRequests* w, uint64_t ticket, int64_t until_ms, bint even_gone, uint32_t database, const Key* keys, uint32_t count,
+    Key note) noexcept nogil
+# Gives a waiter an id, which `blocked_signal` accepts instead of a key. False without memory.
+cdef bint blocked_identify(BlockedRequests* w, uint64_t ticket, uint64_t id) noexcept nogil
+cdef void blocked_forget(BlockedRequests* w, uint64_t ticket) noexcept nogil
+# Withdraws the waiters with this key and note. They are retried soon, with WITHDRAWN as their deadline.
+cdef void blocked_withdraw(BlockedRequests* w, uint32_t database, Key key, Key note) noexcept nogil
+cdef void blocked_clear(BlockedRequests* w) noexcept nogil         # drops all waiters and frees all memory
+
+# A key was changed. / Any key of a database may have been.
+cdef void blocked_touch(BlockedRequests* w, uint32_t database, Key key) noexcept nogil
+cdef void blocked_touch_database(BlockedRequests* w, uint32_t database) noexcept nogil
+cdef void blocked_signal(BlockedRequests* w, uint64_t digest) noexcept nogil
+
+# The next signalled waiter and its key; null if none. The caller then retries it, skips it, or drops the signal.
+cdef const WaitedKey* blocked_signalled(BlockedRequests* w) noexcept nogil
+cdef uint64_t blocked_name(BlockedRequests* w, const WaitedKey* key) noexcept nogil
+cdef void blocked_pass(BlockedRequests* w, const WaitedKey* key) noexcept nogil
+cdef void blocked_drop(BlockedRequests* w) noexcept nogil
+# Removes a waiter that has timed out and returns its ticket; 0 if none.
+cdef uint64_t blocked_name_late(BlockedRequests* w, int64_t now_ms) noexcept nogil
+# The saved waiter of the ticket being retried; null on a request's first attempt.
+cdef const Waiter* blocked_named(const BlockedRequests* w, uint64_t ticket) noexcept nogil

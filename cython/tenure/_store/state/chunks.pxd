@@ -1,0 +1,23 @@
+"""Dumps for Python, a chunk at a time. See `chunks.pyx`."""
+
+from tenure._store.state.dump cimport Dump, Load
+from tenure._store.state.store cimport Store
+
+
+cdef class OfStore:
+    cdef Store* store           # one holder
+    cdef int pid                # a forked child does not have the store's memory
+
+
+cdef class Chunks(OfStore):
+    cdef Dump* dump
+    cdef size_t goal_bytes
+    cdef bint over
+
+
+cdef class Loading(OfStore):
+    cdef Load* load
+
+
+cdef Chunks chunks_of(Store* store, size_t goal_bytes)
+cdef Loading loading_into(Store* store)

@@ -1,0 +1,100 @@
+"""`Chunks` reads a committed state as a dump, and `Loading` builds one from a dump. The store may change meanwhile."""
+
+cimport cython
+from libc.string cimport memset
+from posix.unistd cimport getpid
+
+from tenure._core.vec cimport Vec
+from tenure._store.state.dump cimport (
+    DUMP_END, DUMP_MORE, DUMP_NO_MEMORY, dump_free, dump_new, dump_read, load_end, load_feed, load_free, load_new,
+)
+from tenure._store.state.store cimport store_release, store_retain
+
+
+cdef class OfStore:
+    def __cinit__(self):
+        self.pid = getpid()
+
+    def __init__(self):
+        raise TypeError("ask the owner of a store for this")
+
+    def __dealloc__(self):
+        if self.pid == getpid():
+            store_release(self.store)
+
+
+@cython.final
+cdef class Chunks(OfStore):
+    """An iterator of bytes, for one thread at a time."""
+
+    def __dealloc__(self):
+        if self.pid == getpid():
+            dump_free(self.dump)
+
+    def __iter__(self):
+        return self
+
+    def __next__(self):
+        cdef Vec[char] out
+        cdef int code
+        if self.over:
+            raise StopIteration
+        memset(&out, 0, sizeof(out))
+        with nogil:
+            code = dump_read(self.dump, &out, self.goal_bytes)
+        try:
+            if code != DUMP_MORE and code != DUMP_END:
+                raise MemoryError("no memory for a dump")
+            self.over = code == DUMP_END
+            return out.data[:out.size]
+        finally:
+            out.release()
+
+
+cdef Chunks chunks_of(Store* store, size_t goal_bytes):
+    cdef Chunks chunks = Chunks.__new__(Chunks)
+    chunks.dump = dump_new(store.versions)
+    if chunks.dump == NULL:
+        raise MemoryError("no memory for a dump")
+    chunks.store = store_retain(store)
+    chunks.goal_bytes = goal_bytes
+    return chunks
+
+
+cdef int check(int code, str otherwise) except -1:
+    if code == DUMP_NO_MEMORY:
+        raise MemoryError("no memory for a load")
+    if code != DUMP_MORE:
+        raise ValueError(otherwise)
+    return 0
+
+
+@cython.final
+cdef class Loading(OfStore):
+    """A state that no reader sees until the store's owner adopts it. The calls raise ValueError for an invalid dump."""
+
+    def __dealloc__(self):
+        if self.pid == getpid():
+            load_free(self.load)
+
+    def feed(self, bytes chunk not None) -> None:
+        """Take the next bytes."""
+        cdef const char* data = chunk
+        cdef size_t size = len(chunk)
+        cdef int code
+        with nogil:
+            code = load_feed(self.load, data, size)
+        check(code, "not a dump")
+
+    def end(self) -> None:
+        """Check that the dump was complete."""
+        check(load_end(self.load), "not a whole dump")
+
+
+cdef Loading loading_into(Store* store):
+    cdef Loading loading = Loading.__new__(Loading)
+    loading.load = load_new(store.versions)
+    if loading.load == NULL:
+        raise MemoryError("no memory for a load")
+    loading.store = store_retain(store)
+    return loading

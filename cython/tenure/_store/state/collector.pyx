@@ -1,0 +1,156 @@
+"""Chooses the expired keys and fields that one step removes."""
+
+from libc.stdint cimport INT64_MAX, uint64_t
+
+from tenure._store.state.changes cimport EFFECT_LOSE_MORE
+from tenure._store.state.effects cimport end_of, key_find
+from tenure._store.state.elements cimport Element, Walk, elements_count, walk_element, walk_first, walk_next
+from tenure._store.state.expired_keys cimport is_expired
+from tenure._store.state.field_ends cimport expired_fields_count, field_ends_find
+from tenure._store.state.state_size cimport head_bytes
+from tenure._store.state.store cimport store_entry_bytes, store_expire, store_expire_fields
+from tenure._store.tree.node cimport BY_KEY, DATABASES, KEYSPACES, Item, item_key
+from tenure._store.tree.tree cimport tree_select
+
+cdef enum:
+    STEP_ITEMS = 200
+    STEP_BYTES = 256 << 10
+    ROOM_STEPS = 4              # of one call when the store is full: about a millisecond
+    MAX_ROOM_STEPS = 48
+    BYTES_PER_STEP = 4096       # a large write adds steps, since it may need the memory of very many small keys
+    EFFECT_BYTES = 48           # of a removal or an event, besides its names
+    NAME_BYTES = 60 << 10       # what the log accepts beyond the largest value
+
+cdef enum Result:
+    REMOVED
+    POSTPONED                   # the entry is large enough
+    IMPOSSIBLE                  # without memory, or `max_unit_bytes` was lowered below the size of the name
+
+
+cdef inline const Item* expiring_at(const Store* s, uint32_t keyspace, uint64_t rank) noexcept nogil:
+    cdef uint32_t tree = s.versions.head.databases[keyspace].ends
+    return tree_select(s.versions.base, tree, rank) if tree else NULL
+
+
+cdef inline const Item* expired_at(const Store* s, uint32_t keyspace, uint64_t rank) noexcept nogil:
+    cdef const Item* item = expiring_at(s, keyspace, rank)
+    return item if item != NULL and is_expired(item, s.head.now_ms) else NULL
+
+
+cdef inline uint64_t events_bytes(const Store* s, Key key) noexcept nogil:
+    return 4 * (<uint64_t>key.size + EFFECT_BYTES) if s.head.event_flags else 0
+
+
+cdef inline bint fits_step(const Store* s, uint64_t bytes, uint64_t max_entry_bytes) noexcept nogil:
+    return store_entry_bytes(s) + bytes <= min(max_entry_bytes, s.head.max_value_size)
+
+
+cdef Result check_size(const Store* s, Key key, uint64_t field_size, uint64_t max_entry_bytes) noexcept nogil:
+    """REMOVED: it may be. A removal that is larger than a step gets an entry of its own."""
+    cdef uint64_t bytes = key.size + field_size + EFFECT_BYTES
+    if bytes > s.head.max_value_size + min(s.head.max_value_size // 2, <uint64_t>NAME_BYTES):
+        return IMPOSSIBLE
+    return REMOVED if store_entry_bytes(s) == 0 or fits_step(s, bytes + events_bytes(s, key), max_entry_bytes) else POSTPONED
+
+
+cdef Result remove_key(Store* s, uint32_t database, Key key, uint64_t max_entry_bytes) noexcept nogil:
+    cdef Result result = check_size(s, key, 0, max_entry_bytes)
+    return IMPOSSIBLE if result == REMOVED and not store_expire(s, database, key) else result
+
+
+cdef uint64_t fields_that_fit(const Store* s, Key key, Walk* w, uint64_t limit, uint64_t max_entry_bytes) noexcept nogil:
+    """At least one."""
+    cdef uint64_t count, bytes = key.size + events_bytes(s, key)
+    cdef Element member
+    for count in range(limit):
+        walk_element(w, &member)
+        bytes += <uint64_t>member.key.size + EFFECT_BYTES + (0 if s.head.kinds >= EFFECT_LOSE_MORE else key.size)
+        if count and not fits_step(s, bytes, max_entry_bytes):
+            return count
+        walk_next(w)
+    return limit
+
+
+cdef Result remove_fields(
+        Store* s, uint32_t database, const Item* ends, uint64_t limit, uint64_t max_entry_bytes,
+        uint64_t* steps) noexcept nogil:
+    cdef const char* base = s.versions.base
+    cdef Key key = item_key(ends, BY_KEY)
+    cdef uint64_t count = expired_fields_count(base, ends, s.head.now_ms)
+    cdef bint is_whole = count == elements_count(base, key_find(base, &s.versions.head, database, key))
+    cdef Element first
+    cdef Walk w
+    walk_first(&w, base, ends)
+    walk_element(&w, &first)
+    cdef Result result = check_size(s, key, 0 if is_whole else first.key.size, max_entry_bytes)
+    if result != REMOVED:
+        return result
+    if not is_whole:
+        count = steps[0] = fields_that_fit(s, key, &w, min(count, limit), max_entry_bytes)
+    return REMOVED if store_expire_fields(s, database, key, count) else IMPOSSIBLE
+
+
+cdef bint collect_keyspace(Store* s, uint32_t keyspace, uint64_t share, uint64_t max_entry_bytes) noexcept nogil:
+    """True: another step would remove more."""
+    cdef uint64_t skipped = 0, steps
+    cdef const Item* item = expired_at(s, keyspace, 0)
+    cdef Result result
+    while item != NULL and skipped < STEP_ITEMS:
+        steps = 1
+        if share == 0:
+            result = POSTPONED
+        elif keyspace < DATABASES:
+            result = remove_key(s, keyspace, item_key(item, BY_KEY), max_entry_bytes)
+        else:
+            result = remove_fields(s, keyspace - DATABASES, item, share, max_entry_bytes, &steps)
+        if result == POSTPONED:
+            return True
+        if result == REMOVED:
+            share -= steps
+        else:
+            skipped += 1
+        item = expired_at(s, keyspace, skipped)
+    return False
+
+
+cdef bint collect_step(Store* s, uint64_t max_entry_bytes) noexcept nogil:
+    cdef uint32_t due[KEYSPACES]
+    cdef uint32_t count = 0, i
+    cdef bint more = False
+    for i in range(<uint32_t>KEYSPACES):
+        due[count] = (s.collects_first + i) % KEYSPACES
+        count += expired_at(s, due[count], 0) != NULL
+    for i in range(count):
+        more = collect_keyspace(s, due[i], STEP_ITEMS // count, max_entry_bytes) or more
+    s.collects_first = due[0] + 1 if more else 0       # long names in the first keyspace may have filled the entry
+    return more
+
+
+cdef bint collect_expired(Store* s) noexcept nogil:
+    return collect_step(s, STEP_BYTES)
+
+
+cdef bint collect_for_room(Store* s, uint64_t goal_bytes, uint64_t written) noexcept nogil:
+    cdef uint64_t max_entry_bytes = store_entry_bytes(s) + STEP_BYTES, _step
+    for _step in range(min(ROOM_STEPS + written // BYTES_PER_STEP, <uint64_t>MAX_ROOM_STEPS)):
+        if not collect_step(s, max_entry_bytes) or head_bytes(s.versions) <= goal_bytes:
+            return False
+    return True
+
+
+cdef void collect_fields_of(Store* s, uint32_t database, Key key) noexcept nogil:
+    cdef const Item* ends = field_ends_find(s.versions.base, &s.versions.head, database, key)
+    cdef uint64_t steps
+    if ends != NULL and is_expired(ends, s.head.now_ms):
+        remove_fields(s, database, ends, STEP_ITEMS, STEP_BYTES, &steps)
+
+
+cdef int64_t first_expiry_ms(const Store* s) noexcept nogil:
+    cdef int64_t first_ms = INT64_MAX
+    cdef uint32_t keyspace
+    cdef const Item* item
+    for keyspace in range(<uint32_t>KEYSPACES):
+        item = expiring_at(s, keyspace, 0)
+        if item != NULL:
+            first_ms = min(first_ms, end_of(item))
+    return first_ms

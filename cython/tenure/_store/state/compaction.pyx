@@ -1,0 +1,114 @@
+"""Decides when slabs are swept and blocks are moved, and how much at a time."""
+
+from libc.stdint cimport int64_t
+
+from tenure._store.state.relocation cimport relocation_reset, relocation_step
+from tenure._store.tree.slab cimport PAGE_BYTES, SLAB_BYTES, Slab, slab_resident_bytes
+from tenure._store.tree.space cimport Space, space_block_bytes, space_next_partial, space_return_pages, space_set_draining
+from tenure._store.tree.versions cimport NO_VERSION, changes_made
+
+cdef enum:
+    SWEEP_BUDGET = 32768        # of one step; a block of a swept slab costs 1
+    SLAB_COST = 16
+    PAGE_COST = 64              # of returning one
+    MIN_VISITS = 256            # of one step of relocation
+    MAX_VISITS = 65536
+    VISITS_PER_CHANGE = 16      # a walk must end before writes have replaced much of the store
+    BYTES_PER_VISIT = 64        # that relocation may copy in place of one
+
+
+cdef inline uint64_t free_bytes(const Space* s) noexcept nogil:
+    return s.resident - min(s.in_use, s.resident)
+
+
+cdef inline uint64_t free_bytes_in(const Slab* slab) noexcept nogil:
+    return slab_resident_bytes(slab) - slab.used * space_block_bytes(slab)
+
+
+cdef inline uint64_t tolerance(const Space* s) noexcept nogil:
+    """So much free memory is not worth any work."""
+    return max(s.in_use // 16, <uint64_t>SLAB_BYTES)
+
+
+cdef inline uint64_t oldest_hold(const Versions* v) noexcept nogil:
+    return v.seen.data[0].root.version if v.seen.size else NO_VERSION
+
+
+cdef inline bint is_sparse(const Slab* slab) noexcept nogil:
+    return slab.used != 0 and free_bytes_in(slab) > slab_resident_bytes(slab) // 5
+
+
+cdef bint is_sweep_due(Compaction* c, const Versions* v, uint64_t limit_bytes) noexcept nogil:
+    c.least_free_bytes = min(c.least_free_bytes, free_bytes(v.space))
+    if c.relocated_version and min(v.passed, v.committed, oldest_hold(v)) >= c.relocated_version:
+        return True
+    return v.space.resident > limit_bytes and free_bytes(v.space) > c.least_free_bytes + tolerance(v.space)
+
+
+cdef uint64_t sweep_slab(Compaction* c, Space* s, uint32_t number) noexcept nogil:
+    """Returns the cost."""
+    cdef const Slab* slab = &s.slabs[number]
+    cdef uint64_t cost = SLAB_COST, before = s.resident
+    if c.drains:
+        if is_sparse(slab):
+            space_set_draining(s, number, True)
+        return cost
+    if free_bytes_in(slab) > slab_resident_bytes(slab) // 16:
+        cost += slab.cut // space_block_bytes(slab)
+        space_return_pages(s, number)
+        cost += (before - s.resident) // PAGE_BYTES * PAGE_COST
+    if slab.draining and not c.relocates:
+        space_set_draining(s, number, False)    # it does not count as sparse, or what cannot move would cause walk after walk
+    elif is_sparse(slab):
+        c.sparse_bytes += free_bytes_in(slab)
+    return cost
+
+
+cdef void end_sweep(Compaction* c, const Versions* v, uint64_t limit_bytes) noexcept nogil:
+    cdef const Space* s = v.space
+    c.least_free_bytes = free_bytes(s)
+    if c.drains:
+        c.drains, c.relocates = False, True
+        c.changes = changes_made(v)
+        c.relocated_version = 0
+    elif not c.relocates and s.resident > limit_bytes and c.sparse_bytes > 2 * tolerance(s):
+        c.drains, c.next_slab = True, 1
+
+
+cdef bint compaction_sweep(Compaction* c, Versions* v, uint64_t limit_bytes) noexcept nogil:
+    cdef uint64_t cost = 0
+    if c.next_slab == 0:
+        if not is_sweep_due(c, v, limit_bytes):
+            return False
+        c.next_slab = 1
+        c.sparse_bytes = c.relocated_version = 0
+    while c.next_slab and cost < SWEEP_BUDGET:
+        c.next_slab = space_next_partial(v.space, c.next_slab)
+        if c.next_slab:
+            cost += sweep_slab(c, v.space, c.next_slab)
+            c.next_slab += 1
+        else:
+            end_sweep(c, v, limit_bytes)
+    return c.next_slab != 0 or v.space.emptied != 0
+
+
+cdef uint64_t movable_bytes(Compaction* c, const Versions* v, uint64_t full_bytes) noexcept nogil:
+    """For the next step. A hold keeps the originals, so all steps share this amount while the same one stays open."""
+    cdef uint64_t in_use = v.space.in_use, margin = tolerance(v.space)
+    cdef bint is_about_full = in_use - min(margin, in_use) < full_bytes < in_use + 2 * margin
+    if oldest_hold(v) != c.oldest_hold or v.seen.size == 0:
+        c.oldest_hold, c.moved_before_hold = oldest_hold(v), c.relocation.moved_bytes
+    return 0 if is_about_full else margin - min(c.relocation.moved_bytes - c.moved_before_hold, margin)
+
+
+cdef void compaction_relocate(Compaction* c, Versions* v, uint64_t full_bytes) noexcept nogil:
+    cdef uint64_t changes = changes_made(v) - min(c.changes, changes_made(v))      # a rollback lowers the count
+    cdef uint64_t visits = min(MIN_VISITS + VISITS_PER_CHANGE * changes, <uint64_t>MAX_VISITS)
+    if v.head.version == (v.sealed.data[v.sealed.size - 1].record.version if v.sealed.size > v.sealed_from else v.committed):
+        return                  # readers of this version must keep finding the originals
+    visits = min(visits, movable_bytes(c, v, full_bytes) // BYTES_PER_VISIT)
+    if visits and relocation_step(&c.relocation, v, <int64_t>visits):
+        relocation_reset(&c.relocation)
+        c.relocates = False
+        c.relocated_version = v.head.version
+    c.changes = changes_made(v)

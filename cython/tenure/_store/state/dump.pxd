@@ -1,0 +1,69 @@
+"""Dumps: the store's state as bytes, for snapshots, lagging members and restarts.
+
+A dump reads a held state on any one thread while the writer continues. A load builds a state concurrently, in its own
+space within the same address range, and the writer adopts it in a few steps.
+
+    dump     "tenureDB", format u8 = 1, then numbers (codec.pxd): version, index, time
+             key*: database + 1, type, version of the key, expiry, key; a string: value
+                                                            a collection: count, then for each element its key and its
+                                                            value
+             0, digest of the state u64
+
+The TTLs of hash fields follow the databases, as the keys of their own keyspaces (`field_ends.pxd`). A state without them has
+the dump that all releases read.
+"""
+
+from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
+
+from tenure._core.vec cimport Vec
+from tenure._store.state.effects cimport Head
+from tenure._store.state.elements cimport Walk
+from tenure._store.tree.node cimport Item
+from tenure._store.tree.space cimport Space
+from tenure._store.tree.tree cimport Cursor
+from tenure._store.tree.versions cimport Hold, Versions
+
+cdef enum DumpCode:
+    # As the state machine's codes: _core/state_machine.pxd
+    DUMP_MORE = 0
+    DUMP_END = 1
+    DUMP_NO_MEMORY = 2
+    DUMP_MALFORMED = 3
+
+cdef struct Dump:
+    Versions* versions
+    Hold* hold
+    uint32_t database
+    Cursor cursor               # the key that comes next
+    const Item* open            # the collection whose elements are being read; null: none
+    Walk walk
+    bint begun
+    bint over
+
+cdef struct Load:
+    Space* space                # a separate space in the same address range
+    Head head                   # ... and the state that is built there
+    Vec[char] waiting           # buffered bytes of an incomplete record
+    uint64_t version            # of the whole
+    uint64_t index
+    uint32_t database           # of the current key
+    uint64_t birth              # ... the version that last changed it
+    uint32_t type               # of the collection that is being loaded
+    Vec[char] key
+    int64_t end_ms              # its expiry, which is set after the elements are loaded
+    uint64_t elements           # elements still to come
+    uint8_t stage               # 0 head, 1 keys, 2 over
+    bint bad
+
+cdef Dump* dump_new(Versions* v) noexcept nogil                     # of the published state; null without memory
+# Appends about `goal_bytes`; returns a DumpCode.
+cdef int dump_read(Dump* d, Vec[char]* out, size_t goal_bytes) noexcept nogil
+cdef void dump_free(Dump* d) noexcept nogil
+
+cdef Load* load_new(Versions* target) noexcept nogil                # null without memory
+cdef int load_feed(Load* load, const char* bytes, size_t size) noexcept nogil          # DumpCode
+cdef int load_end(Load* load) noexcept nogil                           # checks that the dump is complete and valid
+# Publishes the loaded state. Only on the writer's thread, and not while evaluating. The old state is freed later. False:
+# no memory, and nothing changed.
+cdef bint load_adopt(Load* load, Versions* v) noexcept nogil
+cdef void load_free(Load* load) noexcept nogil                         # adopted or not

@@ -1,0 +1,370 @@
+"""Serialises a held state, and builds a state from such bytes. `dump.pxd` has the format.
+
+A load makes the same changes that applying would, key after key in order, and compares the digest at the end. Bytes come
+in chunks that are cut anywhere: an incomplete record waits for the next.
+"""
+
+from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t, uint8_t
+from libc.stdlib cimport calloc, free
+from libc.string cimport memcmp, memcpy, memset
+
+from tenure._store.state.changes cimport MAX_VALUE
+from tenure._store.state.effects cimport (
+    drop_element, end_of, head_release, key_find, offset_number, offset_of, put_element, put_string, set_end, state_digest,
+)
+from tenure._store.state.elements cimport (
+    TYPE_HASH, TYPE_SORTED_SET, TYPE_STREAM, TYPE_STRING, Element, element_find, elements_count, front_bytes, value_bytes,
+    walk_element, walk_first, walk_next,
+)
+from tenure._store.state.field_ends cimport end_of_member, first_field_end
+from tenure._store.tree.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, take_bytes, take_number
+from tenure._store.tree.node cimport BY_KEY, DATABASES, FRONT_BYTES, KEYSPACES, Key, Root, item_key
+from tenure._store.tree.space cimport space_new_sibling, space_free, space_merge
+from tenure._store.tree.tree cimport cursor_first, cursor_item, cursor_next
+from tenure._store.tree.versions cimport (
+    hold_end, retire_tree, versions_commit, versions_forget, versions_free, versions_hold, versions_new, versions_pin,
+    versions_ready, versions_seal, versions_unpin,
+)
+
+cdef enum:
+    FORMAT = 1
+    FORMAT_WITH_DATE = 2                # the date's offset follows the time
+    MAGIC_BYTES = 8
+    FIELDS_BYTES = 8 * NUMBER_BYTES     # more than the numbers of a record take
+
+cdef const char* MAGIC = b"tenureDB"
+
+
+# -------------------------------------------------------------------------------------------------------------- dumps
+
+cdef Dump* dump_new(Versions* v) noexcept nogil:
+    cdef Dump* d = <Dump*>calloc(1, sizeof(Dump))
+    cdef int32_t slot
+    if d == NULL:
+        return NULL
+    d.versions = v
+    d.hold = versions_hold(v, versions_pin(v, &slot))
+    versions_unpin(v, slot)
+    if d.hold == NULL:
+        free(d)
+        return NULL
+    cursor_first(&d.cursor, v.base, d.hold.root.databases[0].keys)
+    return d
+
+
+cdef void dump_free(Dump* d) noexcept nogil:
+    if d == NULL:
+        return
+    hold_end(d.versions, d.hold)
+    free(d)
+
+
+cdef bint put_head(Dump* d, Vec[char]* out) noexcept nogil:
+    if not out.reserve(out.size + MAGIC_BYTES + FIELDS_BYTES):
+        return False
+    out.put(MAGIC, MAGIC_BYTES)
+    # without an offset, write the old format, which members of older builds can read
+    put_number(out, FORMAT_WITH_DATE if d.hold.root.offset_ms else FORMAT)
+    put_number(out, d.hold.root.version)
+    put_number(out, d.hold.root.index)
+    put_number(out, d.hold.root.time_ms)
+    if d.hold.root.offset_ms:
+        put_number(out, offset_number(d.hold.root.offset_ms))
+    d.begun = True
+    return True
+
+
+cdef bint put_end(Dump* d, Vec[char]* out) noexcept nogil:
+    cdef uint64_t digest = state_digest(&d.hold.root)
+    if not out.reserve(out.size + 1 + 8):
+        return False
+    put_number(out, 0)
+    out.put(&digest, 8)
+    d.over = True
+    return True
+
+
+cdef bint put_elements(Dump* d, Vec[char]* out, size_t goal) noexcept nogil:
+    cdef Element element
+    while out.size < goal:
+        if not walk_element(&d.walk, &element):
+            d.open = NULL
+            return True
+        if not out.reserve(out.size + element.key.size + element.value.size + FIELDS_BYTES):
+            return False
+        put_bytes(out, element.key)
+        put_bytes(out, element.value)
+        walk_next(&d.walk)
+    return True
+
+
+cdef bint put_key(Dump* d, Vec[char]* out, const Item* item) noexcept nogil:
+    cdef Key key = item_key(item, BY_KEY), value
+    cdef const char* base = d.versions.base
+    value.size = 0
+    if item.type == TYPE_STRING:
+        value = value_bytes(base, item)
+    if not out.reserve(out.size + key.size + value.size + FIELDS_BYTES):
+        return False
+    put_number(out, d.database + 1)
+    put_number(out, item.type)
+    put_number(out, item.birth)
+    put_number(out, <uint64_t>end_of(item))
+    put_bytes(out, key)
+    if item.type == TYPE_STRING:
+        put_bytes(out, value)
+    else:
+        put_number(out, elements_count(base, item))
+        walk_first(&d.walk, base, item)
+        d.open = item
+    return True
+
+
+cdef int dump_read(Dump* d, Vec[char]* out, size_t goal_bytes) noexcept nogil:
+    cdef size_t goal = out.size + goal_bytes
+    cdef const Item* item
+    if not d.begun and not put_head(d, out):
+        return DUMP_NO_MEMORY
+    while out.size < goal:
+        if d.open != NULL:
+            if not put_elements(d, out, goal):
+                return DUMP_NO_MEMORY
+            continue
+        item = cursor_item(&d.cursor)
+        if item != NULL:
+            if not put_key(d, out, item):
+                return DUMP_NO_MEMORY
+            cursor_next(&d.cursor)
+            continue
+        d.database += 1
+        if d.database < KEYSPACES:
+            cursor_first(&d.cursor, d.versions.base, d.hold.root.databases[d.database].keys)
+            continue
+        return DUMP_END if put_end(d, out) and not out.failed else DUMP_NO_MEMORY
+    return DUMP_NO_MEMORY if out.failed else DUMP_MORE
+
+
+# -------------------------------------------------------------------------------------------------------------- loads
+
+cdef Load* load_new(Versions* target) noexcept nogil:
+    cdef Load* load = <Load*>calloc(1, sizeof(Load))
+    if load == NULL:
+        return NULL
+    load.space = space_new_sibling(target.space)
+    if load.space != NULL:
+        load.head.versions = versions_new(load.space)
+    if load.head.versions == NULL:
+        load_free(load)
+        return NULL
+    return load
+
+
+cdef void load_free(Load* load) noexcept nogil:
+    if load == NULL:
+        return
+    versions_free(load.head.versions)
+    space_free(load.space)
+    head_release(&load.head)
+    load.waiting.release()
+    load.key.release()
+    free(load)
+
+
+cdef Key key_of(const Load* load) noexcept nogil:
+    cdef Key key
+    key.bytes = load.key.data
+    key.size = <uint32_t>load.key.size
+    return key
+
+
+cdef int take_head(Load* load, Reader* r) noexcept nogil:
+    cdef uint64_t format
+    if r.end - r.at < MAGIC_BYTES:
+        r.bad = True
+        return DUMP_MORE
+    load.bad = memcmp(r.at, MAGIC, MAGIC_BYTES) != 0
+    r.at += MAGIC_BYTES
+    format = take_number(r)
+    load.bad = (format != FORMAT and format != FORMAT_WITH_DATE and not r.bad) or load.bad
+    load.version = take_number(r)
+    load.head.versions.head.version = load.version
+    load.head.begun = True          # all of it is one version
+    load.index = take_number(r)
+    load.head.versions.head.time_ms = take_number(r)
+    if format == FORMAT_WITH_DATE:
+        load.head.versions.head.offset_ms = offset_of(take_number(r))
+    load.stage = 1
+    return DUMP_MORE
+
+
+cdef int take_end(Load* load, Reader* r) noexcept nogil:
+    cdef uint64_t digest
+    if r.end - r.at < 8:
+        r.bad = True
+        return DUMP_MORE
+    memcpy(&digest, r.at, 8)
+    r.at += 8
+    load.bad = digest != state_digest(&load.head.versions.head) or r.at != r.end
+    load.stage = 2
+    return DUMP_MORE
+
+
+cdef bint is_field_end(const Load* load, Element member) noexcept nogil:
+    """Whether a member of a keyspace of field TTLs names a field of its hash, and an instant."""
+    cdef const char* base = load.head.versions.base
+    cdef const Item* item = key_find(base, &load.head.versions.head, load.database - DATABASES, key_of(load))
+    cdef Element field
+    return item != NULL and item.type == TYPE_HASH and end_of_member(&member) > 0 and element_find(
+        base, item, Key(member.key.bytes + FRONT_BYTES, member.key.size - FRONT_BYTES), &field)
+
+
+cdef bint ends_with_first_field(const Load* load) noexcept nogil:
+    cdef const char* base = load.head.versions.base
+    cdef Key field
+    return load.end_ms == first_field_end(base, key_find(base, &load.head.versions.head, load.database, key_of(load)), &field)
+
+
+cdef int take_element(Load* load, Reader* r) noexcept nogil:
+    cdef Key element = take_bytes(r), value = take_bytes(r)
+    if r.bad:
+        return DUMP_MORE
+    load.bad = element.size < front_bytes(load.type) or (
+        load.database >= DATABASES and not is_field_end(load, Element(element, value)))
+    load.elements -= 1
+    if load.bad or put_element(&load.head, load.database, key_of(load), load.type, element, value):
+        return DUMP_MORE
+    return DUMP_NO_MEMORY
+
+
+cdef int take_key(Load* load, Reader* r) noexcept nogil:
+    """A key with its string, or the head of a collection; or the end."""
+    cdef uint64_t database = take_number(r), type, birth, end
+    cdef Key key, value
+    if database == 0 and not r.bad:
+        return take_end(load, r)
+    type = take_number(r)
+    birth = take_number(r)
+    end = take_number(r)
+    key = take_bytes(r)
+    if type == TYPE_STRING:
+        value = take_bytes(r)
+    else:
+        load.elements = take_number(r)
+    if r.bad:
+        load.elements = 0
+        return DUMP_MORE
+    load.bad = (
+        database > KEYSPACES or type < TYPE_STRING or type > TYPE_STREAM or birth == 0 or birth > load.version or end >> 63 != 0
+        or (TYPE_STRING < type < TYPE_STREAM and load.elements == 0)
+        or (type != TYPE_SORTED_SET if database > DATABASES else load.database >= DATABASES))      # TTLs of fields come last
+    if load.bad:
+        return DUMP_MORE
+    load.database = <uint32_t>database - 1
+    load.birth = birth
+    if type == TYPE_STRING:
+        if not put_string(&load.head, load.database, key, <int64_t>end, value):
+            return DUMP_NO_MEMORY
+        set_birth(load, key)
+        return DUMP_MORE
+    load.type = <uint32_t>type
+    load.end_ms = <int64_t>end
+    if not load.key.assign(key.bytes, key.size):
+        return DUMP_NO_MEMORY
+    if load.elements:
+        return DUMP_MORE
+    if not put_empty(load):
+        return DUMP_NO_MEMORY
+    set_birth(load, key)
+    return DUMP_MORE
+
+
+cdef bint put_empty(Load* load) noexcept nogil:
+    """Create an empty stream: a stream exists even without entries."""
+    cdef Key any
+    any.bytes = b"-"
+    any.size = 1
+    return (
+        put_element(&load.head, load.database, key_of(load), load.type, any, any)
+        and drop_element(&load.head, load.database, key_of(load), any)
+        and set_end(&load.head, load.database, key_of(load), load.end_ms))
+
+
+cdef void set_birth(Load* load, Key key) noexcept nogil:
+    """Keys keep their versions. All nodes get the dump's version, so no node is older than a key in it."""
+    key_find(load.head.versions.base, &load.head.versions.head, load.database, key).birth = load.birth
+
+
+cdef int take_one(Load* load, Reader* r) noexcept nogil:
+    cdef int code
+    if load.stage == 0:
+        return take_head(load, r)
+    if load.stage == 2:
+        load.bad = True            # bytes after the end
+        return DUMP_MORE
+    if load.elements == 0:
+        return take_key(load, r)
+    code = take_element(load, r)
+    if code != DUMP_MORE or r.bad or load.bad or load.elements:
+        return code
+    load.bad = load.database >= DATABASES and not ends_with_first_field(load)
+    if load.end_ms and not set_end(&load.head, load.database, key_of(load), load.end_ms):
+        return DUMP_NO_MEMORY
+    set_birth(load, key_of(load))
+    return DUMP_MORE
+
+
+cdef int load_feed(Load* load, const char* bytes, size_t size) noexcept nogil:
+    cdef Reader r
+    cdef const char* whole
+    cdef uint8_t stage
+    cdef int code = DUMP_MORE
+    if size == 0:
+        return DUMP_MALFORMED if load.bad else DUMP_MORE
+    if not load.waiting.append(bytes, size):
+        return DUMP_NO_MEMORY
+    r.at = whole = load.waiting.data
+    r.end = r.at + load.waiting.size
+    r.bad = False
+    while code == DUMP_MORE and not load.bad and r.at < r.end:
+        stage = load.stage
+        code = take_one(load, &r)
+        if r.bad:               # the rest of it is still to come
+            load.stage = stage
+            break
+        whole = r.at
+    if whole != load.waiting.data:
+        load.waiting.remove(0, whole - load.waiting.data)
+    if load.waiting.size > <size_t>MAX_VALUE * 2:
+        load.bad = True            # no valid record is that long
+    return DUMP_MALFORMED if load.bad else code
+
+
+cdef int load_end(Load* load) noexcept nogil:
+    return DUMP_MORE if load.stage == 2 and not load.bad and load.waiting.size == 0 else DUMP_MALFORMED
+
+
+cdef bint load_adopt(Load* load, Versions* v) noexcept nogil:
+    cdef Root* loaded = &load.head.versions.head
+    cdef uint32_t i
+    versions_forget(v, v.head.index)
+    if load.version < v.committed or not versions_ready(v, 0, 1):
+        return False
+    if load.version > v.committed:         # otherwise it is the same state, after a later entry that changed nothing
+        for i in range(<uint32_t>KEYSPACES):
+            retire_tree(v, v.head.databases[i].ends)
+            retire_tree(v, v.head.databases[i].keys)
+            v.head.databases[i] = loaded.databases[i]
+        memset(loaded.databases, 0, sizeof(loaded.databases))
+        v.head.weights = loaded.weights
+        v.head.version = load.version
+        v.head.time_ms = loaded.time_ms
+        v.head.offset_ms = loaded.offset_ms
+    if not versions_seal(v, load.index):
+        v.failed = True                 # the state is half replaced: the member stops
+        return False
+    versions_commit(v, load.index)
+    versions_free(load.head.versions)      # little is left to free: its trees have a new owner
+    load.head.versions = NULL
+    space_merge(v.space, load.space)
+    load.space = NULL
+    return True

@@ -1,0 +1,110 @@
+"""Effects: the changes that a group agrees on, with nothing left to decide.
+
+Each function here changes the store's head and, on a leader, records what it did. A follower reads the record and calls
+the same function, so the two cannot diverge. An impossible effect, such as dropping a missing key, changes nothing and is
+not recorded.
+
+    entry      format u8 = 1, and ENTRY_TELLS if there are messages in it; effects until the end
+    effect     kind u8, then what its kind needs; the first is an EFFECT_ATOMIC_WRITE
+
+An atomic write increments the version, and everything that it changes gets that version. Every function returns False if
+there is no room. The caller must then roll back (`versions_save`) to undo the rest of the atomic write.
+"""
+
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+
+from tenure._core.vec cimport Vec
+from tenure._store.state.blocked_requests cimport BlockedRequests
+from tenure._store.state.uses cimport Uses
+from tenure._store.tree.node cimport Database, Item, Key, Root
+from tenure._store.tree.versions cimport Versions
+
+cdef enum:
+    ENTRY_FORMAT = 1
+    ENTRY_TELLS = 0x40
+    NEVER = 0                   # the expiry of a key without a TTL
+    WHOLE_WRITE = 1              # see Head.too_large
+    MAX_BESIDES = 1 << 20      # bytes that an entry may have beyond one value of the largest size
+
+cdef enum EffectCode:
+    EFFECTS_DONE = 0
+    EFFECTS_MALFORMED = 1       # damage, or a kind that this build does not know
+    EFFECTS_FULL = 2
+
+cdef struct Head:
+    Versions* versions
+    Vec[char]* written          # null: effects are not recorded
+    bint begun                  # the current atomic write has changed something
+    int64_t now_ms              # ... at this instant of the group's time
+    Vec[char] packed            # scratch
+    BlockedRequests blocked     # told of every key that is changed while evaluating
+    Uses* uses                  # told of every key that is written or removed; null: no database is tracked
+    uint32_t event_flags        # which keyspace events to emit (keyspace_events.pxd); 0: none
+    Vec[char] changed           # changes without an event yet: effect, whether the key existed, database, key
+    # The largest value that evaluation may create; a larger one makes the effect return False. Logged effects always
+    # apply.
+    uint64_t max_value_size
+    uint64_t too_large          # why an effect was refused: the bytes that a value would have; WHOLE_WRITE; 0: there is no room
+    uint32_t kinds              # the highest kind of effect that may be written (level.pxd); 0: those that all builds know
+    # The element that was written last, in `written`: another one of its collection needs no key.
+    size_t element_end          # 0: none in this atomic write
+    size_t element_key          # where its key begins, with the size in front
+    uint32_t element_database
+    uint32_t element_type       # TYPE_NONE: the element was removed
+
+cdef inline int64_t end_of(const Item* item) noexcept nogil:
+    """A key's expiry in milliseconds; NEVER if it has none."""
+    return end_in_item(item)
+
+cdef int64_t end_in_item(const Item* item) noexcept nogil
+cdef Item* key_find(const char* base, const Root* root, uint32_t database, Key key) noexcept nogil
+
+cdef void head_release(Head* h) noexcept nogil
+
+# Whether a value of `before` bytes may become `size` bytes. One that is already too large may stay so, or shrink.
+cdef bint may_have(Head* h, uint32_t database, uint64_t size, uint64_t before) noexcept nogil
+
+cdef bint put_string(Head* h, uint32_t database, Key key, int64_t end_ms, Key value) noexcept nogil
+cdef bint drop_key(Head* h, uint32_t database, Key key) noexcept nogil
+cdef bint set_end(Head* h, uint32_t database, Key key, int64_t end_ms) noexcept nogil
+# Replaces `gone` bytes at `at` in a string, creating it if needed and padding it with zeros up to `at`.
+cdef bint splice_string(Head* h, uint32_t database, Key key, uint64_t at, uint64_t gone, Key bytes) noexcept nogil
+# Puts an element into a collection, creating that if needed. `element` includes its sort prefix, and replaces an element
+# with the same key after the prefix.
+cdef bint put_element(Head* h, uint32_t database, Key key, uint32_t type, Key element, Key value) noexcept nogil
+# Removes an element by its key without the sort prefix. An emptied collection is deleted, unless it is a stream.
+cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcept nogil
+# Removes `count` elements from the rank `first` on; not of a hash. An emptied collection is deleted, unless it is a stream.
+# Until every member knows EFFECT_LOSE_RANGE, each element is logged. After False, some of them may be gone.
+cdef bint drop_range(Head* h, uint32_t database, Key key, uint64_t first, uint64_t count) noexcept nogil
+# Sets when an existing field of a hash expires; NEVER removes its TTL. The TTL ends with the field, and follows a hash that is
+# moved or copied. A first TTL is allowed only once every member knows EFFECT_FIELD_END.
+cdef bint set_field_end(Head* h, uint32_t database, Key key, Key field, int64_t end_ms) noexcept nogil
+cdef bint move_key(Head* h, uint32_t database, Key key, uint32_t to_database, Key to) noexcept nogil
+cdef bint copy_key(Head* h, uint32_t database, Key key, uint32_t to_database, Key to) noexcept nogil
+cdef bint flush_database(Head* h, uint32_t database) noexcept nogil
+cdef bint swap_databases(Head* h, uint32_t one, uint32_t other) noexcept nogil
+
+# Logs the group's time, as the first effect of every atomic write does. All members then agree on what has expired.
+cdef bint log_time(Head* h) noexcept nogil
+# Sets the offset of the date from the group's time. Allowed only once every member knows EFFECT_DATE.
+cdef bint move_date(Head* h, int64_t offset_ms) noexcept nogil
+# Encodes a signed offset as an unsigned number, so that small ones stay short.
+cdef inline uint64_t offset_number(int64_t offset_ms) noexcept nogil:
+    return <uint64_t>offset_ms << 1 ^ <uint64_t>(offset_ms >> 63)
+
+cdef inline int64_t offset_of(uint64_t number) noexcept nogil:
+    return <int64_t>(number >> 1) ^ -<int64_t>(number & 1)
+
+# Publishes a message to a channel's subscribers on every member, once it and this batch's earlier changes commit.
+cdef bint put_message(Head* h, uint32_t kind, Key channel, Key text) noexcept nogil
+
+# The next message of an entry that was applied; `at` begins at its first byte. False: there is no other.
+cdef bint next_message(const char* entry, uint64_t size, uint64_t* at, uint32_t* kind, Key* channel, Key* text) noexcept nogil
+
+# Whether an entry is complete and has only effects that this build knows. Changes nothing.
+cdef bint effects_check(const char* bytes, uint64_t size) noexcept nogil
+# The effects of an entry, in order. The caller seals, or forgets the head after a failure.
+cdef EffectCode effects_apply(Head* h, const char* bytes, uint64_t size) noexcept nogil
+# Of the published or any held state: equal on all members at one index.
+cdef uint64_t state_digest(const Root* root) noexcept nogil

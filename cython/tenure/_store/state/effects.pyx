@@ -1,0 +1,885 @@
+"""Applies each kind of effect to the store's head, and records it for the log during evaluation."""
+
+from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t, uint8_t
+from libc.string cimport memcpy, memset
+
+from tenure._core.blob cimport BLOB_HEADER_BYTES
+from tenure._store.state.blocked_requests cimport blocked_clear, blocked_touch, blocked_touch_database
+from tenure._store.state.changes cimport (
+    ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_DROP, EFFECT_ELEMENT, EFFECT_END, EFFECT_FIELD_END,
+    EFFECT_FLUSH, EFFECT_LOSE, EFFECT_LOSE_MORE, EFFECT_LOSE_RANGE, EFFECT_MESSAGE, EFFECT_MORE, EFFECT_MOVE, EFFECT_SPLICE,
+    EFFECT_STRING, EFFECT_SWAP, EFFECT_TIME, Change, take_change,
+)
+from tenure._store.state.element_ranges cimport cut_range
+from tenure._store.state.elements cimport (
+    TYPE_HASH, TYPE_NONE, TYPE_SORTED_SET, TYPE_STREAM, TYPE_STRING, Element, Walk, element_find, elements_count,
+    elements_digest, front_bytes, is_packed, value_bytes, walk_element, walk_first, walk_next, walk_select,
+)
+from tenure._store.state.field_ends cimport field_end, field_ends_find, first_field_end
+from tenure._store.state.read_log cimport use_hash
+from tenure._store.state.uses cimport uses_forget, uses_prefetch, uses_written
+from tenure._store.tree.codec cimport NUMBER_BYTES, Reader, put_bytes, put_number, reader_of, take_bytes
+from tenure._store.tree.item_sums cimport digest_bytes, digest_of_value, tree_bytes, trees_in, weight
+from tenure._store.tree.node cimport (
+    BY_ALL, BY_FRONT, BY_KEY, DATABASES, FORM_BLOB, FORM_PLAIN, FORM_TREES, FRONT_BYTES, KEYSPACES, OWN_DATABASE, Blob, Trees,
+    Weights, field_ends_of, item_content, item_key, item_value, key_class,
+)
+from tenure._store.tree.packed cimport (
+    MAX_PACKED, PACKED_BYTES, PACKED_HEAD, ElementSpan, packed_change, packed_count, packed_digest, packed_find,
+)
+from tenure._store.tree.space cimport space_offset, space_take, swapped64
+from tenure._store.tree.tree cimport keys_equal, tree_find, tree_put, tree_remove
+from tenure._store.tree.versions cimport blob_of_item, is_fresh, retire_item, retire_tree, versions_ready
+
+cdef enum:
+    PLAIN_BYTES = 1024          # longer values are blobs
+    CUTS_PER_COPY = 8           # a short element is copied while about this many are cut out of their trees
+    FIELD_ENDS_STEPS = 2        # any effect that replaces or removes a hash also removes the TTLs of its fields
+    WITH_FIELD_ENDS = 64        # steps of an effect that changes those TTLs by further effects, which then find their room
+
+cdef Key NOTHING
+NOTHING.bytes = b""
+NOTHING.size = 0
+
+
+# ------------------------------------------------------------------------------------------------------------ writing
+
+cdef inline bint reserve_entry(Head* h, uint64_t bytes) noexcept nogil:
+    return h.written == NULL or h.written.reserve(h.written.size + BLOB_HEADER_BYTES + bytes + 8 * NUMBER_BYTES)
+
+
+cdef void begin_atomic_write(Head* h) noexcept nogil:
+    """Called at an atomic write's first change when evaluating, and where the entry marks one when applying."""
+    h.begun = True
+    h.element_end = 0
+    h.versions.head.version += 1
+    if h.written == NULL:
+        return
+    if h.written.size == 0:
+        h.written.failed |= h.written.extend(BLOB_HEADER_BYTES) == NULL
+        put_number(h.written, ENTRY_FORMAT)
+    put_number(h.written, EFFECT_ATOMIC_WRITE)
+    if <uint64_t>h.now_ms > h.versions.head.time_ms:
+        put_number(h.written, EFFECT_TIME)
+        put_number(h.written, <uint64_t>h.now_ms)
+        h.versions.head.time_ms = <uint64_t>h.now_ms
+
+
+cdef bint may_have(Head* h, uint32_t database, uint64_t size, uint64_t before) noexcept nogil:
+    if h.written == NULL or database == OWN_DATABASE:
+        return True
+    if size > h.max_value_size and size > before:
+        h.too_large = size
+        return False
+    if h.written.size > h.max_value_size + MAX_BESIDES:    # the log would refuse the entry, so stop adding to it
+        h.too_large = WHOLE_WRITE
+        return False
+    return True
+
+
+cdef inline bint ready(Head* h, uint64_t bytes, uint32_t steps) noexcept nogil:
+    """Reserve room in the store and in the entry, so that the effect cannot fail afterwards."""
+    if not versions_ready(h.versions, bytes + 4096, steps + FIELD_ENDS_STEPS) or not reserve_entry(h, bytes):
+        return False
+    if not h.begun:
+        begin_atomic_write(h)
+    return True
+
+
+cdef inline void note_change(Head* h, uint32_t kind, uint32_t database, Key key) noexcept nogil:
+    """Call before the key is changed. Without memory, the change has no keyspace event."""
+    if h.blocked.waiters.size:
+        blocked_touch(&h.blocked, database, key)
+    if h.event_flags and database != OWN_DATABASE and h.changed.reserve(h.changed.size + key.size + 4 * NUMBER_BYTES):
+        put_number(&h.changed, kind)
+        put_number(&h.changed, find(h, database, key) != NULL)
+        put_number(&h.changed, database)
+        put_bytes(&h.changed, key)
+
+
+cdef inline void write_key(Head* h, uint32_t kind, uint32_t database, Key key) noexcept nogil:
+    if h.written != NULL:
+        put_number(h.written, kind)
+        put_number(h.written, database)
+        put_bytes(h.written, key)
+        note_change(h, kind, database, key)
+
+
+cdef inline void write_target(Head* h, uint32_t kind, uint32_t database, Key key) noexcept nogil:
+    if h.written != NULL:
+        put_number(h.written, database)
+        put_bytes(h.written, key)
+        note_change(h, kind, database, key)
+
+
+# ------------------------------------------------------------------------------------------------------------- items
+
+cdef int64_t end_in_item(const Item* item) noexcept nogil:
+    cdef uint64_t front
+    memcpy(&front, item_content(item), FRONT_BYTES)
+    return <int64_t>swapped64(front)
+
+
+cdef Item* key_find(const char* base, const Root* root, uint32_t database, Key key) noexcept nogil:
+    return tree_find(base, root.databases[database].keys, key)
+
+
+cdef inline Item* find(Head* h, uint32_t database, Key key) noexcept nogil:
+    return tree_find(h.versions.base, h.versions.head.databases[database].keys, key)
+
+
+cdef void head_release(Head* h) noexcept nogil:
+    h.packed.release()
+    h.changed.release()
+    blocked_clear(&h.blocked)
+
+
+cdef uint64_t digest_of_key(const char* base, const Item* item) noexcept nogil:
+    cdef uint64_t value = elements_digest(item) if item.type > TYPE_STRING else digest_of_value(base, item)
+    return digest_bytes(item_content(item), item.key_size, value + item.type)
+
+
+cdef inline void count_item(Versions* v, uint32_t database, const Item* item, int64_t sign) noexcept nogil:
+    """Adds an item's memory to that of its database, or subtracts it."""
+    cdef int64_t bytes = sign * <int64_t>weight(v.base, item)
+    v.head.databases[database].bytes += bytes
+    if database < DATABASES:
+        v.head.weights[database].units[key_class(item)] += <uint32_t>(bytes >> 4)
+
+
+cdef inline bint is_tracked(const Head* h, uint32_t database) noexcept nogil:
+    return h.uses != NULL and <uint64_t>h.uses.databases >> database & 1
+
+
+cdef inline uint32_t tracked_hash(const Head* h, uint32_t database, Key key, bint may_be_new) noexcept nogil:
+    """0 if the key is not tracked. Its slot is fetched while the tree is changed."""
+    cdef uint32_t hash = 0
+    if is_tracked(h, database):
+        hash = use_hash(database, key)
+        uses_prefetch(h.uses, hash, may_be_new)
+    return hash
+
+
+cdef inline bint has_field_ends(const Head* h, uint32_t database, const Item* item) noexcept nogil:
+    return item.type == TYPE_HASH and database < OWN_DATABASE and field_ends_find(
+        h.versions.base, &h.versions.head, database, item_key(item, BY_KEY)) != NULL
+
+
+cdef Blob* blob_new(Versions* v, uint64_t size) noexcept nogil:
+    cdef Blob* blob = <Blob*>space_take(v.space, sizeof(Blob) + size)
+    blob.references = 1
+    blob.size = <uint32_t>size
+    return blob
+
+
+cdef Item* item_new(
+        Versions* v, const char* front, Key key, uint32_t type, uint32_t form, const char* value, uint32_t size) noexcept nogil:
+    """`front`: the 8-byte sort prefix, or null. `value`: null if the caller fills it in."""
+    cdef uint32_t cut = FRONT_BYTES if front != NULL else 0
+    cdef Item* item = <Item*>space_take(v.space, sizeof(Item) + cut + <uint64_t>key.size + size)
+    item.birth = v.head.version
+    item.key_size = cut + key.size
+    item.value_size = <uint16_t>size
+    item.form = <uint8_t>form
+    item.type = <uint8_t>type
+    if cut:
+        memcpy(item_content(item), front, FRONT_BYTES)
+    memcpy(item_content(item) + cut, key.bytes, key.size)
+    if size and value != NULL:
+        memcpy(item_value(item), value, size)
+    return item
+
+
+cdef Item* valued_new(Versions* v, const char* front, Key key, uint32_t type, Key value) noexcept nogil:
+    """Create an item with a string value. A long value goes into a separate blob."""
+    cdef Blob* blob
+    cdef uint32_t offset
+    if value.size <= PLAIN_BYTES:
+        return item_new(v, front, key, type, FORM_PLAIN, value.bytes, value.size)
+    blob = blob_new(v, value.size)
+    memcpy(blob + 1, value.bytes, value.size)
+    blob.digest = digest_bytes(value.bytes, value.size, 0)
+    offset = space_offset(v.base, blob)
+    return item_new(v, front, key, type, FORM_BLOB, <char*>&offset, sizeof(offset))
+
+
+cdef void put_item(Head* h, uint32_t database, Item* item, bint inside) noexcept nogil:
+    """Insert an item into its database and the expiry tree. `inside`: also retire the old item's elements."""
+    cdef Versions* v = h.versions
+    cdef Database* d = &v.head.databases[database]
+    cdef uint64_t before = tree_bytes(v)
+    cdef uint32_t hash = tracked_hash(h, database, item_key(item, BY_KEY), True)
+    cdef Item* old = tree_put(v, &d.keys, BY_KEY, item)
+    cdef int64_t end = end_in_item(item), old_end = 0
+    d.digest += digest_of_key(v.base, item)
+    if old != NULL:
+        d.digest -= digest_of_key(v.base, old)
+        old_end = end_in_item(old)
+        if old_end and old_end != end:
+            tree_remove(v, &d.ends, item_key(old, BY_FRONT))
+    if end:
+        tree_put(v, &d.ends, BY_FRONT, item)
+    d.bytes += tree_bytes(v) - before
+    count_item(v, database, item, 1)
+    if hash:
+        uses_written(h.uses, hash, old == NULL)
+    if old != NULL:
+        release_item(h, database, old, inside)
+
+
+cdef inline void release_item(Head* h, uint32_t database, Item* old, bint inside) noexcept nogil:
+    """Retire an item that has left its database."""
+    count_item(h.versions, database, old, -1)
+    if inside and has_field_ends(h, database, old):
+        remove_item(h, field_ends_of(database), item_key(old, BY_KEY), True)
+    retire_item(h.versions, old, inside)
+
+
+cdef void remove_item(Head* h, uint32_t database, Key key, bint inside) noexcept nogil:
+    cdef Versions* v = h.versions
+    cdef Database* d = &v.head.databases[database]
+    cdef uint64_t before = tree_bytes(v)
+    cdef uint32_t hash = tracked_hash(h, database, key, False)
+    cdef Item* old = tree_remove(v, &d.keys, key)
+    d.digest -= digest_of_key(v.base, old)
+    if end_in_item(old):
+        tree_remove(v, &d.ends, item_key(old, BY_FRONT))
+    d.bytes += tree_bytes(v) - before
+    if hash:
+        uses_forget(h.uses, hash)
+    release_item(h, database, old, inside)
+
+
+cdef Item* moved_item(Versions* v, const Item* item, int64_t end_ms, Key key) noexcept nogil:
+    """Copy an item with another key or expiry. A blob value is shared."""
+    cdef uint64_t front = swapped64(<uint64_t>end_ms)
+    cdef Item* moved = item_new(v, <char*>&front, key, item.type, item.form, item_value(item), item.value_size)
+    if item.form == FORM_BLOB:
+        blob_of_item(v.base, item).references += 1
+    return moved
+
+
+# ------------------------------------------------------------------------------------------------------- whole values
+
+cdef bint put_string(Head* h, uint32_t database, Key key, int64_t end_ms, Key value) noexcept nogil:
+    cdef uint64_t front = swapped64(<uint64_t>end_ms)
+    if not may_have(h, database, value.size, 0) or not ready(h, <uint64_t>key.size * 2 + value.size, 3):
+        return False
+    write_key(h, EFFECT_STRING, database, key)
+    if h.written != NULL:
+        put_number(h.written, <uint64_t>end_ms)
+        put_bytes(h.written, value)
+    put_item(h, database, valued_new(h.versions, <char*>&front, key, TYPE_STRING, value), True)
+    return True
+
+
+cdef bint drop_key(Head* h, uint32_t database, Key key) noexcept nogil:
+    if find(h, database, key) == NULL:
+        return True
+    if not may_have(h, database, 0, 0) or not ready(h, key.size, 2):
+        return False
+    write_key(h, EFFECT_DROP, database, key)
+    remove_item(h, database, key, True)
+    return True
+
+
+cdef bint set_end(Head* h, uint32_t database, Key key, int64_t end_ms) noexcept nogil:
+    cdef Item* item = find(h, database, key)
+    if item == NULL or end_in_item(item) == end_ms:
+        return True
+    if not may_have(h, database, 0, 0) or not ready(h, <uint64_t>key.size * 2, 3):
+        return False
+    write_key(h, EFFECT_END, database, key)
+    if h.written != NULL:
+        put_number(h.written, <uint64_t>end_ms)
+    put_item(h, database, moved_item(h.versions, item, end_ms, key), False)
+    return True
+
+
+cdef bint splice_string(Head* h, uint32_t database, Key key, uint64_t at, uint64_t gone, Key bytes) noexcept nogil:
+    cdef Item* item = find(h, database, key)
+    cdef Versions* v = h.versions
+    cdef Key before = NOTHING
+    cdef uint64_t front = 0, size, kept
+    cdef uint32_t offset
+    cdef Blob* blob
+    cdef Item* fresh
+    cdef char* into
+    if item != NULL:
+        before = value_bytes(v.base, item)
+        memcpy(&front, item_content(item), FRONT_BYTES)
+    gone = min(gone, before.size - at if before.size > at else 0)
+    kept = before.size - at - gone if before.size > at + gone else 0
+    size = at + bytes.size + kept
+    if not may_have(h, database, size, before.size) or not ready(h, <uint64_t>key.size * 2 + size, 3):
+        return False
+    write_key(h, EFFECT_SPLICE, database, key)
+    if h.written != NULL:
+        put_number(h.written, at)
+        put_number(h.written, gone)
+        put_bytes(h.written, bytes)
+    if size <= PLAIN_BYTES:
+        fresh = item_new(v, <char*>&front, key, TYPE_STRING, FORM_PLAIN, NULL, <uint32_t>size)
+        into = item_value(fresh)
+        blob = NULL
+    else:
+        blob = blob_new(v, size)
+        offset = space_offset(v.base, blob)
+        fresh = item_new(v, <char*>&front, key, TYPE_STRING, FORM_BLOB, <char*>&offset, sizeof(offset))
+        into = <char*>(blob + 1)
+    memcpy(into, before.bytes, min(at, <uint64_t>before.size))
+    if at > before.size:
+        memset(into + before.size, 0, at - before.size)
+    memcpy(into + at, bytes.bytes, bytes.size)
+    if kept:
+        memcpy(into + at + bytes.size, before.bytes + at + gone, kept)
+    if blob != NULL:
+        blob.digest = digest_bytes(into, size, 0)
+    put_item(h, database, fresh, True)
+    return True
+
+
+# ----------------------------------------------------------------------------------------------------------- elements
+
+cdef inline Key without_front(Key element, uint32_t type) noexcept nogil:
+    cdef Key bare
+    cdef uint32_t cut = front_bytes(type)
+    bare.bytes = element.bytes + cut
+    bare.size = element.size - cut
+    return bare
+
+
+cdef inline uint64_t digest_of_pair(Key element, Key value) noexcept nogil:
+    return digest_bytes(element.bytes, element.size, digest_bytes(value.bytes, value.size, 0))
+
+
+cdef void put_collection(
+        Head* h, uint32_t database, Key key, const Item* old, uint32_t type, const char* value, uint32_t size,
+        uint32_t form) noexcept nogil:
+    """Replace a key's collection. Parts of the old trees that the new ones do not share must be retired already."""
+    cdef Versions* v = h.versions
+    cdef Database* d = &v.head.databases[database]
+    cdef Item* mine = <Item*>old
+    cdef uint64_t front = 0
+    if old != NULL and is_fresh(v, old.birth) and old.form == form and old.value_size == size:
+        d.digest -= digest_of_key(v.base, old)
+        count_item(v, database, old, -1)
+        memcpy(item_value(mine), value, size)       # no other version has this item
+        mine.birth = v.head.version
+        d.digest += digest_of_key(v.base, mine)
+        count_item(v, database, mine, 1)
+        if is_tracked(h, database):
+            uses_written(h.uses, use_hash(database, key), False)
+        return
+    if old != NULL:
+        memcpy(&front, item_content(old), FRONT_BYTES)
+    put_item(h, database, item_new(v, <char*>&front, key, type, form, value, size), False)
+
+
+cdef void tree_put_element(Head* h, Trees* trees, uint32_t type, Key element, Key value) noexcept nogil:
+    cdef Versions* v = h.versions
+    cdef bint fronted = front_bytes(type) != 0
+    cdef Item* item
+    cdef Item* old
+    cdef Key bare = without_front(element, type)
+    item = valued_new(v, element.bytes if fronted else NULL, bare, 0, value)
+    cdef uint64_t before = tree_bytes(v)
+    old = tree_put(v, &trees.root, BY_KEY if fronted else BY_ALL, item)
+    trees.digest += digest_of_pair(element, value)
+    if old != NULL:
+        trees.digest -= digest_of_pair(item_key(old, BY_ALL), value_bytes(v.base, old))
+        if fronted:
+            tree_remove(v, &trees.by_front, item_key(old, BY_FRONT))
+    if fronted:
+        tree_put(v, &trees.by_front, BY_FRONT, item)
+    trees.bytes += tree_bytes(v) - before + weight(v.base, item)
+    if old != NULL:
+        trees.bytes -= weight(v.base, old)
+        retire_item(v, old, False)
+
+
+cdef Trees unpacked(Head* h, const Item* item) noexcept nogil:
+    """Convert a packed collection to trees."""
+    cdef Trees trees
+    cdef Element element
+    cdef Walk w
+    memset(&trees, 0, sizeof(trees))
+    walk_first(&w, h.versions.base, item)
+    while walk_element(&w, &element):
+        tree_put_element(h, &trees, item.type, element.key, element.value)
+        walk_next(&w)
+    return trees
+
+
+cdef inline bint is_element_before(const Head* h, uint32_t database, Key key, uint32_t type) noexcept nogil:
+    """Whether the effect that was written last did the same to an element of the same collection."""
+    cdef Reader r
+    if h.element_end == 0 or h.element_end != h.written.size or h.element_database != database or h.element_type != type:
+        return False
+    r = reader_of(h.written.data + h.element_key, h.written.size - h.element_key)
+    return keys_equal(take_bytes(&r), key)
+
+
+cdef void write_collection(Head* h, uint32_t database, Key key, uint32_t type) noexcept nogil:
+    """Begin an effect that puts an element into a collection of this type. With TYPE_NONE, the effect removes one."""
+    cdef uint32_t kind = EFFECT_LOSE if type == TYPE_NONE else EFFECT_ELEMENT
+    cdef uint32_t short_kind = EFFECT_LOSE_MORE if type == TYPE_NONE else EFFECT_MORE
+    if h.kinds >= short_kind and is_element_before(h, database, key, type):
+        put_number(h.written, short_kind)
+        if h.changed.size == 0:                 # else the last of those changes stands for this one too
+            note_change(h, kind, database, key)
+        return
+    h.element_key = h.written.size + 2          # the kind and the database take a byte each
+    h.element_database = database
+    h.element_type = type
+    write_key(h, kind, database, key)
+    if type != TYPE_NONE:
+        put_number(h.written, type)
+
+
+cdef inline void write_element(Head* h, uint32_t database, Key key, uint32_t type, Key element, Key value) noexcept nogil:
+    if h.written == NULL:
+        return
+    write_collection(h, database, key, type)
+    put_bytes(h.written, element)
+    if type != TYPE_NONE:
+        put_bytes(h.written, value)
+    h.element_end = h.written.size
+
+
+cdef bint put_element(Head* h, uint32_t database, Key key, uint32_t type, Key element, Key value) noexcept nogil:
+    cdef Item* item = find(h, database, key)
+    cdef Versions* v = h.versions
+    cdef Trees trees
+    cdef Element old
+    cdef ElementSpan span
+    cdef const char* packed = item_value(item) if item != NULL else NULL
+    cdef uint64_t digest = 0
+    cdef bint there = False
+    cdef uint32_t steps = 6 if item == NULL or not is_packed(item) else 4 + 2 * MAX_PACKED
+    if not may_have(h, database, max(element.size - front_bytes(type), value.size), 0):
+        return False
+    if not h.packed.reserve(PACKED_BYTES * 4) or not ready(
+            h, 2 * (<uint64_t>key.size + element.size + value.size), steps):
+        return False
+    write_element(h, database, key, type, element, value)
+    if item == NULL or is_packed(item):
+        if item != NULL:
+            digest = packed_digest(packed)
+            there = packed_find(packed, without_front(element, type), front_bytes(type), &span)
+            if there:
+                element_find(v.base, item, without_front(element, type), &old)
+                digest -= digest_of_pair(old.key, old.value)
+        if (
+            (PACKED_HEAD if item == NULL else item.value_size) + <uint64_t>element.size + value.size + 6 <= PACKED_BYTES
+            and (item == NULL or packed_count(packed) - there < MAX_PACKED)
+        ):
+            packed_change(
+                &h.packed, packed, 0 if item == NULL else item.value_size, &span if there else NULL, &element, value.bytes,
+                value.size, digest + digest_of_pair(element, value))
+            put_collection(h, database, key, item, type, h.packed.data, <uint32_t>h.packed.size, FORM_PLAIN)
+            return True
+        if item == NULL:
+            memset(&trees, 0, sizeof(trees))
+        else:
+            trees = unpacked(h, item)
+    else:
+        trees = trees_in(item)
+    tree_put_element(h, &trees, type, element, value)
+    put_collection(h, database, key, item, type, <char*>&trees, sizeof(trees), FORM_TREES)
+    return True
+
+
+cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcept nogil:
+    cdef Item* item = find(h, database, key)
+    cdef Versions* v = h.versions
+    cdef Trees trees
+    cdef Element old
+    cdef ElementSpan span
+    cdef Item* gone
+    cdef uint64_t digest, before
+    if item == NULL or item.type <= TYPE_STRING or not element_find(v.base, item, element, &old):
+        return True
+    cdef bint has_ends = has_field_ends(h, database, item)
+    if not may_have(h, database, 0, 0) or not h.packed.reserve(PACKED_BYTES * 4) or not ready(
+            h, <uint64_t>key.size * 2 + element.size, WITH_FIELD_ENDS if has_ends else 6):
+        return False
+    write_element(h, database, key, TYPE_NONE, element, NOTHING)
+    if elements_count(v.base, item) == 1 and item.type != TYPE_STREAM:
+        remove_item(h, database, key, True)
+        return True
+    if has_ends and not keep_field_end(h, database, key, element, NEVER):
+        return False
+    digest = digest_of_pair(old.key, old.value)
+    if is_packed(item):
+        packed_find(item_value(item), element, front_bytes(item.type), &span)
+        packed_change(
+            &h.packed, item_value(item), item.value_size, &span, NULL, NULL, 0, packed_digest(item_value(item)) -
+            digest)
+        put_collection(h, database, key, item, item.type, h.packed.data, <uint32_t>h.packed.size, FORM_PLAIN)
+        return True
+    trees = trees_in(item)
+    trees.digest -= digest
+    before = tree_bytes(v)
+    gone = tree_remove(v, &trees.root, element)
+    if trees.by_front:
+        tree_remove(v, &trees.by_front, item_key(gone, BY_FRONT))
+    trees.bytes += tree_bytes(v) - before - weight(v.base, gone)
+    put_collection(h, database, key, item, item.type, <char*>&trees, sizeof(trees), FORM_TREES)
+    retire_item(v, gone, False)
+    return True
+
+
+cdef bint copy_elements(Head* h, const Item* item, uint64_t first, uint64_t end, Trees* into) noexcept nogil:
+    """Those with first <= rank < end. After False, the caller still stores the trees, so that the rollback frees them."""
+    cdef Element element
+    cdef uint64_t _rank
+    cdef Walk w
+    walk_select(&w, h.versions.base, item, first)
+    for _rank in range(first, end):
+        walk_element(&w, &element)
+        # It includes the key, for the item that will have these trees.
+        if not versions_ready(h.versions, 2 * (<uint64_t>item.key_size + element.key.size) + element.value.size + 4096, 8):
+            return False
+        tree_put_element(h, into, item.type, element.key, element.value)
+        walk_next(&w)
+    return True
+
+
+cdef void put_trees(Head* h, uint32_t database, Key key, const Item* like, const Trees* trees) noexcept nogil:
+    """Replace a key's value by new trees, with the type and the expiry of `like`. The old value is freed in later steps."""
+    put_item(
+        h, database, item_new(h.versions, item_content(like), key, like.type, FORM_TREES, <char*>trees, sizeof(Trees)), True)
+
+
+cdef bint drop_one_by_one(Head* h, uint32_t database, Key key, uint64_t first, uint64_t count) noexcept nogil:
+    cdef const Item* item
+    cdef Element element
+    cdef uint64_t _i
+    cdef Walk w
+    for _i in range(count):
+        item = find(h, database, key)
+        walk_select(&w, h.versions.base, item, first)
+        walk_element(&w, &element)
+        if not drop_element(h, database, key, without_front(element.key, item.type)):
+            return False
+    return True
+
+
+cdef bint drop_range(Head* h, uint32_t database, Key key, uint64_t first, uint64_t count) noexcept nogil:
+    cdef Item* item = find(h, database, key)
+    if item == NULL or item.type <= TYPE_STRING or item.type == TYPE_HASH:
+        return True
+    cdef uint64_t all = elements_count(h.versions.base, item)
+    count = min(count, all - min(first, all))
+    if count <= 1 or is_packed(item) or (h.written != NULL and h.kinds < EFFECT_LOSE_RANGE):
+        return drop_one_by_one(h, database, key, first, count)
+    if not may_have(h, database, 0, 0) or not ready(h, <uint64_t>key.size * 2, 6):
+        return False
+    write_key(h, EFFECT_LOSE_RANGE, database, key)
+    if h.written != NULL:
+        put_number(h.written, first)
+        put_number(h.written, count)
+    if count == all and item.type != TYPE_STREAM:
+        remove_item(h, database, key, True)
+        return True
+    cdef Trees trees = trees_in(item)
+    cdef bint done
+    if (all - count) * CUTS_PER_COPY < count and trees.bytes < all * PLAIN_BYTES:
+        memset(&trees, 0, sizeof(trees))
+        done = copy_elements(h, item, 0, first, &trees) and copy_elements(h, item, first + count, all, &trees)
+        put_trees(h, database, key, item, &trees)
+        return done
+    # The key is copied first, while its memory is reserved. The second call then changes that copy in place.
+    put_collection(h, database, key, item, item.type, <char*>&trees, sizeof(trees), FORM_TREES)
+    item = find(h, database, key)
+    done = cut_range(h.versions, &trees, first, count)
+    put_collection(h, database, key, item, item.type, <char*>&trees, sizeof(trees), FORM_TREES)
+    return done
+
+
+# ----------------------------------------------------------------------------------------------------- TTLs of fields
+# Changes of their keyspaces follow from other effects on every member, so they are not recorded.
+
+cdef bint keep_field_end(Head* h, uint32_t database, Key key, Key field, int64_t end_ms) noexcept nogil:
+    """Change a field's member in the sorted set of its hash, and that set's expiry."""
+    cdef Vec[char]* written = h.written
+    cdef uint64_t front = swapped64(<uint64_t>end_ms)
+    cdef const Item* ends
+    cdef Vec[char] member
+    cdef Key first
+    cdef bint fits
+    h.written = NULL
+    if end_ms == NEVER:
+        fits = drop_element(h, field_ends_of(database), key, field)
+    else:
+        memset(&member, 0, sizeof(member))
+        fits = member.append(&front, FRONT_BYTES) and member.append(field.bytes, field.size)
+        if fits:
+            fits = put_element(
+                h, field_ends_of(database), key, TYPE_SORTED_SET, Key(member.data, FRONT_BYTES + field.size), NOTHING)
+        member.release()
+    ends = field_ends_find(h.versions.base, &h.versions.head, database, key)
+    fits = fits and (ends == NULL or set_end(h, field_ends_of(database), key, first_field_end(h.versions.base, ends, &first)))
+    h.written = written
+    return fits
+
+
+cdef bint set_field_end(Head* h, uint32_t database, Key key, Key field, int64_t end_ms) noexcept nogil:
+    cdef Versions* v = h.versions
+    cdef Item* item = find(h, database, key)
+    cdef Element element
+    if item == NULL or item.type != TYPE_HASH or not element_find(v.base, item, field, &element) or end_ms == field_end(
+            v.base, field_ends_find(v.base, &v.head, database, key), field):
+        return True
+    if not may_have(h, database, 0, 0) or not ready(h, 2 * (<uint64_t>key.size + field.size), 3):
+        return False
+    write_key(h, EFFECT_FIELD_END, database, key)
+    if h.written != NULL:
+        put_number(h.written, <uint64_t>end_ms)
+        put_bytes(h.written, field)
+    if item.birth != v.head.version:        # WATCH must notice it
+        put_item(h, database, moved_item(v, item, end_in_item(item), key), False)
+    return keep_field_end(h, database, key, field, end_ms)
+
+
+cdef bint carry_field_ends(Head* h, uint32_t database, Key key, uint32_t to_database, Key to, bint copies) noexcept nogil:
+    """After a key was moved or copied."""
+    cdef Vec[char]* written = h.written
+    cdef bint fits
+    if database >= OWN_DATABASE or field_ends_find(h.versions.base, &h.versions.head, database, key) == NULL:
+        return True
+    h.written = NULL
+    if to_database == OWN_DATABASE:         # its fields have no TTLs
+        fits = copies or drop_key(h, field_ends_of(database), key)
+    elif copies:
+        fits = copy_key(h, field_ends_of(database), key, field_ends_of(to_database), to)
+    else:
+        fits = move_key(h, field_ends_of(database), key, field_ends_of(to_database), to)
+    h.written = written
+    return fits
+
+
+# ------------------------------------------------------------------------------------------------- keys and databases
+
+cdef bint move_key(Head* h, uint32_t database, Key key, uint32_t to_database, Key to) noexcept nogil:
+    cdef Item* item = find(h, database, key)
+    cdef Item* moved
+    if item == NULL or (database == to_database and key.size == to.size and find(h, to_database, to) == item):
+        return True
+    if not may_have(h, database, 0, 0) or not ready(
+            h, <uint64_t>to.size * 2 + key.size, WITH_FIELD_ENDS if has_field_ends(h, database, item) else 6):
+        return False
+    write_key(h, EFFECT_MOVE, database, key)
+    write_target(h, EFFECT_MOVE, to_database, to)
+    moved = moved_item(h.versions, item, end_in_item(item), to)
+    remove_item(h, database, key, False)
+    put_item(h, to_database, moved, True)
+    return carry_field_ends(h, database, key, to_database, to, False)
+
+
+cdef bint copy_key(Head* h, uint32_t database, Key key, uint32_t to_database, Key to) noexcept nogil:
+    cdef Versions* v = h.versions
+    cdef Item* item = find(h, database, key)
+    cdef Trees trees
+    if item == NULL or find(h, to_database, to) == item:
+        return True
+    if not may_have(h, to_database, value_bytes(v.base, item).size if item.type == TYPE_STRING else 0, 0):
+        return False
+    if not ready(h, <uint64_t>to.size * 2 + key.size, 6):
+        return False
+    write_key(h, EFFECT_COPY, database, key)
+    write_target(h, EFFECT_COPY, to_database, to)
+    if item.form != FORM_TREES:
+        put_item(h, to_database, moved_item(v, item, end_in_item(item), to), True)
+        return carry_field_ends(h, database, key, to_database, to, True)
+    # trees belong to one key: the elements are copied
+    memset(&trees, 0, sizeof(trees))
+    cdef bint fits = copy_elements(h, item, 0, elements_count(v.base, item), &trees)
+    put_trees(h, to_database, to, item, &trees)
+    return fits and carry_field_ends(h, database, key, to_database, to, True)
+
+
+cdef void empty_keyspace(Versions* v, uint32_t keyspace) noexcept nogil:
+    cdef Database* d = &v.head.databases[keyspace]
+    retire_tree(v, d.ends)
+    retire_tree(v, d.keys)
+    memset(d, 0, sizeof(Database))
+
+
+cdef bint flush_database(Head* h, uint32_t database) noexcept nogil:
+    cdef uint32_t i
+    if not ready(h, 0, 1):
+        return False
+    if h.written != NULL:
+        put_number(h.written, EFFECT_FLUSH)
+        put_number(h.written, database)
+    for i in range(<uint32_t>DATABASES):
+        if i == database or (database == ALL_DATABASES and i != OWN_DATABASE):
+            empty_keyspace(h.versions, i)
+            memset(&h.versions.head.weights[i], 0, sizeof(Weights))
+            if i != OWN_DATABASE:
+                empty_keyspace(h.versions, field_ends_of(i))
+            if h.blocked.even_gone:
+                blocked_touch_database(&h.blocked, i)
+    return True
+
+
+cdef bint swap_databases(Head* h, uint32_t one, uint32_t other) noexcept nogil:
+    cdef Database* all = h.versions.head.databases
+    cdef Weights* weights = h.versions.head.weights
+    if not ready(h, 0, 0):
+        return False
+    if h.written != NULL:
+        put_number(h.written, EFFECT_SWAP)
+        put_number(h.written, one)
+        put_number(h.written, other)
+        blocked_touch_database(&h.blocked, one)
+        blocked_touch_database(&h.blocked, other)
+    all[one], all[other] = all[other], all[one]
+    weights[one], weights[other] = weights[other], weights[one]
+    if max(one, other) < OWN_DATABASE:
+        all[field_ends_of(one)], all[field_ends_of(other)] = all[field_ends_of(other)], all[field_ends_of(one)]
+    elif one != other:          # the group's own database has no TTLs of fields
+        empty_keyspace(h.versions, field_ends_of(min(one, other)))
+    return True
+
+
+cdef bint log_time(Head* h) noexcept nogil:
+    return ready(h, 0, 0)
+
+
+cdef bint move_date(Head* h, int64_t offset_ms) noexcept nogil:
+    if not ready(h, 0, 0):
+        return False
+    if h.written != NULL:
+        put_number(h.written, EFFECT_DATE)
+        put_number(h.written, offset_number(offset_ms))
+    h.versions.head.offset_ms = offset_ms
+    return True
+
+
+cdef bint put_message(Head* h, uint32_t kind, Key channel, Key text) noexcept nogil:
+    if not may_have(h, 0, 0, 0) or not ready(h, <uint64_t>channel.size + text.size, 0):
+        return False
+    if h.written != NULL:
+        h.written.data[BLOB_HEADER_BYTES] |= ENTRY_TELLS
+        put_number(h.written, EFFECT_MESSAGE)
+        put_number(h.written, kind)
+        put_bytes(h.written, channel)
+        put_bytes(h.written, text)
+    return True
+
+
+# ----------------------------------------------------------------------------------------------------------- applying
+
+cdef bint fits_what_is_there(Head* h, const Change* c) noexcept nogil:
+    """A well-formed entry may still not fit this state. A value of another type is never overwritten."""
+    cdef Item* item
+    if c.kind != EFFECT_ELEMENT and c.kind != EFFECT_SPLICE:
+        return True
+    item = find(h, c.database, c.key)
+    return item == NULL or item.type == (TYPE_STRING if c.kind == EFFECT_SPLICE else c.other)
+
+
+cdef bint make_change(Head* h, const Change* c) noexcept nogil:
+    if c.kind == EFFECT_ATOMIC_WRITE:
+        begin_atomic_write(h)
+        return True
+    if c.kind == EFFECT_TIME:
+        h.versions.head.time_ms = max(h.versions.head.time_ms, c.number)
+        return True
+    if c.kind == EFFECT_DATE:
+        return move_date(h, offset_of(c.number))
+    if c.kind == EFFECT_STRING:
+        return put_string(h, c.database, c.key, <int64_t>c.number, c.value)
+    if c.kind == EFFECT_DROP:
+        return drop_key(h, c.database, c.key)
+    if c.kind == EFFECT_END:
+        return set_end(h, c.database, c.key, <int64_t>c.number)
+    if c.kind == EFFECT_SPLICE:
+        return splice_string(h, c.database, c.key, c.number, c.gone, c.value)
+    if c.kind == EFFECT_ELEMENT:
+        return put_element(h, c.database, c.key, c.other, c.second, c.value)
+    if c.kind == EFFECT_LOSE:
+        return drop_element(h, c.database, c.key, c.second)
+    if c.kind == EFFECT_LOSE_RANGE:
+        return drop_range(h, c.database, c.key, c.number, c.gone)
+    if c.kind == EFFECT_FIELD_END:
+        return set_field_end(h, c.database, c.key, c.second, <int64_t>c.number)
+    if c.kind == EFFECT_MOVE:
+        return move_key(h, c.database, c.key, c.other, c.second)
+    if c.kind == EFFECT_COPY:
+        return copy_key(h, c.database, c.key, c.other, c.second)
+    if c.kind == EFFECT_FLUSH:
+        return flush_database(h, <uint32_t>c.number)
+    if c.kind == EFFECT_MESSAGE:
+        return put_message(h, <uint32_t>c.number, c.second, c.value)
+    return swap_databases(h, c.database, c.other)
+
+
+cdef inline bint begins_well(const char* bytes, uint64_t size) noexcept nogil:
+    return size >= 2 and bytes[0] & ~ENTRY_TELLS == ENTRY_FORMAT and bytes[1] == EFFECT_ATOMIC_WRITE
+
+
+cdef bint effects_check(const char* bytes, uint64_t size) noexcept nogil:
+    cdef Reader r
+    cdef Change c
+    r.at = bytes + 1
+    r.end = bytes + size
+    r.bad = not begins_well(bytes, size)
+    c.kind = EFFECT_ATOMIC_WRITE
+    while not r.bad and r.at < r.end:
+        take_change(&r, &c)
+    return not r.bad
+
+
+cdef EffectCode effects_apply(Head* h, const char* bytes, uint64_t size) noexcept nogil:
+    cdef Reader r
+    cdef Change c
+    if not begins_well(bytes, size):
+        return EFFECTS_MALFORMED
+    r.at = bytes + 1
+    r.end = bytes + size
+    r.bad = False
+    c.kind = EFFECT_ATOMIC_WRITE
+    while r.at < r.end:
+        take_change(&r, &c)
+        if r.bad or not fits_what_is_there(h, &c):
+            return EFFECTS_MALFORMED
+        if not make_change(h, &c):
+            return EFFECTS_FULL
+    return EFFECTS_DONE
+
+
+cdef bint next_message(const char* entry, uint64_t size, uint64_t* at, uint32_t* kind, Key* channel, Key* text) noexcept nogil:
+    cdef Reader r
+    cdef Change c
+    if size == 0 or not entry[0] & ENTRY_TELLS:
+        return False
+    r.at = entry + max(at[0], <uint64_t>1)
+    r.end = entry + size
+    r.bad = False
+    c.kind = EFFECT_ATOMIC_WRITE
+    while r.at < r.end and not r.bad:
+        take_change(&r, &c)
+        if c.kind == EFFECT_MESSAGE and not r.bad:
+            at[0] = <uint64_t>(r.at - entry)
+            kind[0] = <uint32_t>c.number
+            channel[0] = c.second
+            text[0] = c.value
+            return True
+    return False
+
+
+cdef uint64_t state_digest(const Root* root) noexcept nogil:
+    cdef uint64_t digest = root.version
+    cdef uint32_t i
+    for i in range(<uint32_t>DATABASES):
+        digest = digest_bytes(<const char*>&root.databases[i].digest, 8, digest)
+    for i in range(<uint32_t>DATABASES, <uint32_t>KEYSPACES):
+        if root.databases[i].keys:      # empty ones are left out, for the same reason as below
+            digest = digest_bytes(<const char*>&root.databases[i].digest, 8, digest + i)
+    if root.offset_ms:      # a zero offset is left out, so that members of older builds get the same digest
+        digest = digest_bytes(<const char*>&root.offset_ms, 8, digest)
+    return digest_bytes(<const char*>&root.time_ms, 8, digest)

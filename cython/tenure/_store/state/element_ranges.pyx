@@ -1,0 +1,64 @@
+"""Cuts a range of elements out of a collection. It visits each of them, since the collection's digest is their sum."""
+
+from tenure._store.tree.item_sums cimport digest_bytes, digest_of_value, tree_bytes, weight
+from tenure._store.tree.node cimport BY_ALL, BY_KEY, Item, Key, item_content, item_key
+from tenure._store.tree.tree cimport (
+    Cursor, Removal, cursor_item, cursor_next, cursor_select, key_compare, tree_count, tree_remove, tree_remove_among,
+    tree_select,
+)
+from tenure._store.tree.versions cimport retire_item, versions_ready
+
+cdef enum:
+    VISITS_PER_REMOVAL = 16     # a pass over a tree visits about this many items while one is removed by its key
+
+cdef struct Bounds:
+    # Of a range in a sorted set, with their scores. Both belong to it.
+    Key first
+    Key last
+
+cdef struct Cut:
+    Versions* versions
+    Trees* trees
+
+
+cdef bint is_within(void* context, Item* item) noexcept nogil:
+    cdef const Bounds* bounds = <Bounds*>context
+    return key_compare(item_key(item, BY_ALL), bounds.first) >= 0 and key_compare(item_key(item, BY_ALL), bounds.last) <= 0
+
+
+cdef bint remove_members(Versions* v, Trees* trees, uint64_t first, uint64_t count) noexcept nogil:
+    """Take a sorted set's range out of its tree of members, where the items are scattered."""
+    cdef uint64_t all = tree_count(v.base, trees.root), _i
+    cdef Bounds bounds
+    cdef Cursor c
+    cursor_select(&c, v.base, trees.by_front, first)
+    if count * VISITS_PER_REMOVAL > all:
+        bounds.first = item_key(cursor_item(&c), BY_ALL)
+        bounds.last = item_key(tree_select(v.base, trees.by_front, first + count - 1), BY_ALL)
+        return tree_remove_among(v, &trees.root, 0, all, Removal(is_within, &bounds))
+    for _i in range(count):
+        if not versions_ready(v, 0, 1):
+            return False
+        tree_remove(v, &trees.root, item_key(cursor_item(&c), BY_KEY))
+        cursor_next(&c)
+    return True
+
+
+cdef bint retire_element(void* context, Item* item) noexcept nogil:
+    cdef Versions* v = (<Cut*>context).versions
+    cdef Trees* trees = (<Cut*>context).trees
+    cdef uint64_t before = tree_bytes(v)
+    trees.digest -= digest_bytes(item_content(item), item.key_size, digest_of_value(v.base, item))
+    trees.bytes -= weight(v.base, item)
+    retire_item(v, item, False)
+    trees.bytes -= tree_bytes(v) - before       # `cut_range` takes every change of that number for one of nodes
+    return True
+
+
+cdef bint cut_range(Versions* v, Trees* trees, uint64_t first, uint64_t count) noexcept nogil:
+    cdef uint64_t before = tree_bytes(v)
+    cdef Cut cut = Cut(v, trees)
+    cdef bint done = (trees.by_front == 0 or remove_members(v, trees, first, count)) and tree_remove_among(
+        v, &trees.by_front if trees.by_front else &trees.root, first, first + count, Removal(retire_element, &cut))
+    trees.bytes += tree_bytes(v) - before
+    return done

@@ -1,0 +1,59 @@
+"""The elements of a collection, whichever way it is kept: packed into one value, or in trees of its own.
+
+An element has a key and a value. The key may have an 8-byte *sort prefix* (`front`), such as the score of a sorted set's
+member. Each data type gives them its own meaning; here they are ordered bytes. Any thread may read a held state, and all
+returned pointers point into it.
+"""
+
+from libc.stdint cimport int32_t, uint32_t, uint64_t
+
+from tenure._store.tree.node cimport Item, Key
+from tenure._store.tree.packed cimport MAX_PACKED, ElementSpan
+from tenure._store.tree.tree cimport Cursor
+
+cdef enum Type:
+    TYPE_NONE = 0
+    TYPE_STRING = 1
+    TYPE_LIST = 2
+    TYPE_SET = 3
+    TYPE_SORTED_SET = 4
+    TYPE_HASH = 5
+    TYPE_STREAM = 6
+
+cdef struct Element:
+    Key key                     # including the sort prefix
+    Key value
+
+cdef struct Walk:
+    const char* base
+    const char* packed          # null: `cursor` walks
+    ElementSpan spans[MAX_PACKED + 1]
+    int32_t count
+    int32_t at                  # outside of 0 .. count - 1: past an end
+    Cursor cursor
+
+cdef inline uint32_t front_bytes(uint32_t type) noexcept nogil:
+    return 8 if type == TYPE_SORTED_SET else 0
+
+cdef inline bint is_packed(const Item* item) noexcept nogil:
+    return item.type > TYPE_STRING and item.form == 0
+
+# The value of an item that is not a collection: inline, or in its blob.
+cdef Key value_bytes(const char* base, const Item* item) noexcept nogil
+cdef uint64_t elements_count(const char* base, const Item* item) noexcept nogil
+cdef uint64_t elements_digest(const Item* item) noexcept nogil
+# Finds an element by its key without the sort prefix. False if there is none.
+cdef bint element_find(const char* base, const Item* item, Key key, Element* element) noexcept nogil
+# The collection's tree that is ordered by keys without the sort prefix; 0 if it is packed.
+cdef uint32_t elements_tree(const Item* item) noexcept nogil
+# How many elements are below `key`, which includes the sort prefix.
+cdef uint64_t elements_below(const char* base, const Item* item, Key key) noexcept nogil
+
+# Ordered iteration. Seek goes to the first element not below `key`, which includes the sort prefix or a part of it.
+cdef void walk_first(Walk* w, const char* base, const Item* item) noexcept nogil
+cdef void walk_last(Walk* w, const char* base, const Item* item) noexcept nogil
+cdef void walk_seek(Walk* w, const char* base, const Item* item, Key key) noexcept nogil
+cdef void walk_select(Walk* w, const char* base, const Item* item, uint64_t rank) noexcept nogil
+cdef bint walk_element(const Walk* w, Element* element) noexcept nogil        # False past an end
+cdef void walk_next(Walk* w) noexcept nogil
+cdef void walk_back(Walk* w) noexcept nogil

@@ -1,0 +1,161 @@
+"""Reads collections through one interface, whether they are packed or stored in trees."""
+
+from libc.stdint cimport int32_t, uint32_t, uint64_t
+from libc.string cimport memcpy
+
+from tenure._store.tree.node cimport BY_FRONT, FORM_BLOB, Blob, Trees, item_key, item_value
+from tenure._store.tree.packed cimport PACKED_HEAD, packed_at, packed_count, packed_digest, packed_find, packed_next
+from tenure._store.tree.tree cimport (
+    cursor_back, cursor_first, cursor_item, cursor_last, cursor_next, cursor_seek, cursor_select, key_compare, tree_count,
+    tree_find, tree_rank,
+)
+from tenure._store.tree.versions cimport blob_of_item
+
+
+cdef Key value_bytes(const char* base, const Item* item) noexcept nogil:
+    cdef Key value
+    cdef Blob* blob
+    if item.form == FORM_BLOB:
+        blob = blob_of_item(base, item)
+        value.bytes = <const char*>(blob + 1)
+        value.size = blob.size
+    else:
+        value.bytes = item_value(item)
+        value.size = item.value_size
+    return value
+
+
+cdef inline Trees trees_of(const Item* item) noexcept nogil:
+    cdef Trees trees
+    memcpy(&trees, item_value(item), sizeof(Trees))
+    return trees
+
+
+cdef inline uint32_t ordered(const Item* item) noexcept nogil:
+    """The tree whose order is that of whole keys."""
+    cdef Trees trees = trees_of(item)
+    return trees.by_front if trees.by_front else trees.root
+
+
+cdef uint64_t elements_count(const char* base, const Item* item) noexcept nogil:
+    return packed_count(item_value(item)) if is_packed(item) else tree_count(base, trees_of(item).root)
+
+
+cdef uint32_t elements_tree(const Item* item) noexcept nogil:
+    return 0 if is_packed(item) else trees_of(item).root
+
+
+cdef uint64_t elements_digest(const Item* item) noexcept nogil:
+    return packed_digest(item_value(item)) if is_packed(item) else trees_of(item).digest
+
+
+cdef inline void element_at(const char* bytes, const ElementSpan* span, Element* element) noexcept nogil:
+    element.key.bytes = bytes + span.key_at
+    element.key.size = span.key_size
+    element.value.bytes = element.key.bytes + span.key_size
+    element.value.size = span.value_size
+
+
+cdef inline void element_of(const char* base, const Item* item, Element* element) noexcept nogil:
+    element.key = item_key(item, BY_FRONT)
+    element.value = value_bytes(base, item)
+
+
+cdef bint element_find(const char* base, const Item* item, Key key, Element* element) noexcept nogil:
+    cdef ElementSpan span
+    cdef Item* found
+    if is_packed(item):
+        if not packed_find(item_value(item), key, front_bytes(item.type), &span):
+            return False
+        element_at(item_value(item), &span, element)
+        return True
+    found = tree_find(base, trees_of(item).root, key)
+    if found == NULL:
+        return False
+    element_of(base, found, element)
+    return True
+
+
+cdef uint64_t elements_below(const char* base, const Item* item, Key key) noexcept nogil:
+    cdef Walk w
+    if not is_packed(item):
+        return tree_rank(base, ordered(item), key)
+    walk_seek(&w, base, item, key)
+    return w.at
+
+
+# ------------------------------------------------------------------------------------------------------------ walking
+
+cdef bint gather(Walk* w, const char* base, const Item* item) noexcept nogil:
+    """Find the offsets of all elements of a packed collection."""
+    cdef uint32_t at = PACKED_HEAD
+    cdef int32_t i
+    w.base = base
+    w.packed = NULL
+    if not is_packed(item):
+        return False
+    w.packed = item_value(item)
+    w.count = packed_count(w.packed)
+    for i in range(w.count):
+        w.spans[i] = packed_at(w.packed, at)
+        at = packed_next(&w.spans[i])
+    return True
+
+
+cdef void walk_first(Walk* w, const char* base, const Item* item) noexcept nogil:
+    if gather(w, base, item):
+        w.at = 0
+    else:
+        cursor_first(&w.cursor, base, ordered(item))
+
+
+cdef void walk_last(Walk* w, const char* base, const Item* item) noexcept nogil:
+    if gather(w, base, item):
+        w.at = w.count - 1
+    else:
+        cursor_last(&w.cursor, base, ordered(item))
+
+
+cdef void walk_seek(Walk* w, const char* base, const Item* item, Key key) noexcept nogil:
+    cdef Element element
+    if not gather(w, base, item):
+        cursor_seek(&w.cursor, base, ordered(item), key)
+        return
+    w.at = 0
+    while walk_element(w, &element) and key_compare(element.key, key) < 0:
+        w.at += 1
+
+
+cdef void walk_select(Walk* w, const char* base, const Item* item, uint64_t rank) noexcept nogil:
+    if gather(w, base, item):
+        w.at = <int32_t>rank if rank < <uint64_t>w.count else w.count
+    else:
+        cursor_select(&w.cursor, base, ordered(item), rank)
+
+
+cdef bint walk_element(const Walk* w, Element* element) noexcept nogil:
+    cdef Item* item
+    if w.packed != NULL:
+        if w.at < 0 or w.at >= w.count:
+            return False
+        element_at(w.packed, &w.spans[w.at], element)
+        return True
+    item = cursor_item(&w.cursor)
+    if item == NULL:
+        return False
+    element_of(w.base, item, element)
+    return True
+
+
+cdef void walk_next(Walk* w) noexcept nogil:
+    if w.packed != NULL:
+        w.at += 1
+    else:
+        cursor_next(&w.cursor)
+
+
+cdef void walk_back(Walk* w) noexcept nogil:
+    if w.packed != NULL:
+        w.at -= 1
+    else:
+        cursor_back(&w.cursor)

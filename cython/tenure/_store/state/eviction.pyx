@@ -1,0 +1,283 @@
+"""Chooses the keys to evict: each round samples keys at random, and removes those that the policy ranks worst.
+
+Samples are short runs of neighbours, which share a descent and the copies of their nodes.
+"""
+
+from libc.stdint cimport UINT32_MAX, UINT64_MAX, uint32_t
+
+from tenure._core.vec cimport Vec
+from tenure._store.state.collector cimport collect_for_room
+from tenure._store.state.effects cimport drop_key, end_of
+from tenure._store.state.keyspace_events cimport NOTIFY_EVICTED, put_event
+from tenure._store.state.memory_settings cimport ALL_KEYS_RANDOM, VOLATILE_LRU, VOLATILE_RANDOM, VOLATILE_TTL
+from tenure._store.state.read_log cimport READ_SLOTS, read_log_drain, use_hash
+from tenure._store.state.settings_in_use cimport has_settings_in_use, is_setting_in_use
+from tenure._store.state.state_size cimport head_bytes
+from tenure._store.state.store cimport store_atomic_write, store_entry_bytes, store_limit
+from tenure._store.state.uses cimport (
+    MAX_FREQUENCY, next_random, uses_idle_ms, uses_look_up, uses_prefetch, uses_read, uses_set_clock,
+)
+from tenure._store.tree.node cimport (
+    BY_KEY, HAS_TTL, IS_RESERVED, KEY_CLASSES, OWN_DATABASE, Database, Item, Key, field_ends_of, item_key, key_class,
+)
+from tenure._store.tree.space cimport fetch
+from tenure._store.tree.tree cimport Cursor, cursor_item, cursor_next, cursor_select, tree_count, tree_rank
+
+cdef enum:
+    RUN = 8                     # neighbours in a sample
+    SAMPLES = 256               # keys of one round
+    VICTIMS = 48                # of these, at most: about one in five, as with Redis's default
+    MAX_RUNS = 512              # of one round, if most keys turn out to be protected
+    ROUNDS = 24                 # of one call: about a millisecond
+    MAX_ROUNDS = 192
+    BYTES_PER_ROUND = 2048      # a large write adds rounds, since it may displace very many small keys
+    MAX_LOGGED_BYTES = 64 << 10     # of one call, and one more removal: keys may be long
+    MAX_MARGIN_BYTES = 256 << 10
+    EFFECT_BYTES = 128          # more than a removal and its events take, besides the key
+
+cdef struct Sample:
+    uint64_t badness
+    const Item* item
+    uint32_t database
+    uint32_t hash
+
+cdef struct Candidates:
+    # The keys of one database that may be evicted: the ranks of a tree, except for a gap.
+    uint32_t tree
+    uint64_t count
+    uint64_t gap_at
+    uint64_t gap
+    bint has_protected          # keys that no gap leaves out, since the tree has another order
+    bint has_settings           # keys that settings objects follow
+
+cdef extern from *:
+    """
+    #include <algorithm>
+    template <class Sample> static inline void worst_first(Sample* begin, Sample* middle, Sample* end) {
+        const auto is_worse = [](const Sample& a, const Sample& b) { return a.badness > b.badness; };
+        std::nth_element(begin, middle, end, is_worse);
+        std::sort(begin, middle, is_worse);
+    }
+    """
+    void worst_first(Sample* begin, Sample* middle, Sample* end) noexcept nogil
+
+cdef extern from * nogil:
+    const int RELAXED "__ATOMIC_RELAXED"
+    void store_word "__atomic_store_n"(uint64_t* word, uint64_t value, int order) noexcept
+
+# Rate limits, schedules and the checkpoint of an import have their keys in database 0, between these two.
+cdef Key OWN_RECORDS = Key(b"tenure:", 7)
+cdef Key BEHIND_OWN_RECORDS = Key(b"tenure;", 7)
+
+
+# ------------------------------------------------------------------------------------------------------------- memory
+
+cdef inline bint is_above_limit(const Store* s) noexcept nogil:
+    cdef uint64_t limit = store_limit(s)
+    return s.space.in_use > limit and head_bytes(s.versions) > limit
+
+
+cdef inline uint64_t goal_bytes(const Store* s) noexcept nogil:
+    """Removal stops a little below the limit, so that the next writes need none."""
+    return store_limit(s) - min(store_limit(s) // 64, <uint64_t>MAX_MARGIN_BYTES)
+
+
+cdef bint has_to_evict(const Store* s) noexcept nogil:
+    return s.can_evict and is_above_limit(s)
+
+
+cdef double evictable_share(const Root* root, uint32_t database, bint needs_ttl) noexcept nogil:
+    cdef uint64_t all = 0, evictable = 0
+    cdef uint32_t kind
+    for kind in range(<uint32_t>KEY_CLASSES):
+        all += root.weights[database].units[kind]
+        if (kind & HAS_TTL or not needs_ttl) and (database != 0 or not kind & IS_RESERVED):
+            evictable += root.weights[database].units[kind]
+    return <double>evictable / all if all else 0
+
+
+cdef uint64_t evictable_bytes(const Root* root, Eviction eviction) noexcept nogil:
+    """The items' memory is known exactly. Nodes and the TTLs of fields count in the same proportion."""
+    cdef double bytes = 0
+    cdef uint32_t i
+    for i in range(<uint32_t>OWN_DATABASE):
+        if eviction.databases >> i & 1:
+            bytes += evictable_share(root, i, eviction.policy >= VOLATILE_LRU) * (
+                root.databases[i].bytes + root.databases[field_ends_of(i)].bytes)
+    return <uint64_t>bytes
+
+
+cdef void expect_eviction(Store* s) noexcept nogil:
+    s.can_evict = evictable_bytes(&s.versions.head, s.eviction) != 0
+
+
+# ----------------------------------------------------------------------------------------------------------- sampling
+
+cdef Candidates candidates_of(const Store* s, uint32_t database) noexcept nogil:
+    cdef const Database* d = &s.versions.head.databases[database]
+    cdef bint needs_ttl = s.eviction.policy >= VOLATILE_LRU
+    cdef Candidates found = Candidates(d.ends if needs_ttl else d.keys, 0, 0, 0, needs_ttl and database == 0, False)
+    if found.tree == 0 or not s.eviction.databases >> database & 1:
+        return found
+    found.has_settings = database == 0 and has_settings_in_use(s.versions)
+    if database == 0 and not needs_ttl:
+        found.gap_at = tree_rank(s.versions.base, found.tree, OWN_RECORDS)
+        found.gap = tree_rank(s.versions.base, found.tree, BEHIND_OWN_RECORDS) - found.gap_at
+    found.count = tree_count(s.versions.base, found.tree) - found.gap
+    return found
+
+
+cdef inline uint64_t runs_of(const Candidates* candidates) noexcept nogil:
+    return (candidates.count + RUN - 1) // RUN
+
+
+cdef uint32_t sample_run(
+        const Store* s, const Candidates* candidates, uint32_t database, uint64_t run, Sample* into) noexcept nogil:
+    cdef uint64_t rank
+    cdef uint32_t count = 0
+    cdef Cursor c
+    for rank in range(run * RUN, min((run + 1) * RUN, candidates.count)):
+        if rank == run * RUN or rank == candidates.gap_at:
+            cursor_select(&c, s.versions.base, candidates.tree, rank + (candidates.gap if rank >= candidates.gap_at else 0))
+        else:
+            cursor_next(&c)
+        into[count] = Sample(0, cursor_item(&c), database, 0)
+        fetch(into[count].item)
+        if candidates.has_settings and is_setting_in_use(s.versions, item_key(into[count].item, BY_KEY)):
+            continue
+        count += not candidates.has_protected or not key_class(into[count].item) & IS_RESERVED
+    return count
+
+
+cdef uint32_t sample(Store* s, Sample* into) noexcept nogil:
+    """Up to SAMPLES keys. No run is taken twice, and in a small store all are."""
+    cdef Candidates candidates[<int>OWN_DATABASE]
+    cdef uint64_t runs = 0, run, first, step
+    cdef uint32_t database, count = 0, _tried
+    for database in range(<uint32_t>OWN_DATABASE):
+        candidates[database] = candidates_of(s, database)
+        runs += runs_of(&candidates[database])
+    if runs == 0:
+        return 0
+    first = next_random(&s.uses.random) % runs
+    step = coprime_step(runs, next_random(&s.uses.random))
+    for _tried in range(<uint32_t>min(runs, <uint64_t>MAX_RUNS)):
+        run = first = (first + step) % runs
+        database = 0
+        while run >= runs_of(&candidates[database]):
+            run -= runs_of(&candidates[database])
+            database += 1
+        count += sample_run(s, &candidates[database], database, run, into + count)
+        if count + RUN > SAMPLES:
+            break
+    return count
+
+
+cdef uint64_t coprime_step(uint64_t runs, uint64_t random) noexcept nogil:
+    """A step that visits all runs before it repeats one, and spreads a few of them over the whole range."""
+    cdef uint64_t step = runs // 32 + random % (runs // 64 + 1), a = 0, b
+    while a != 1:
+        step += 1
+        a, b = runs, step
+        while b:
+            a, b = b, a % b
+    return step
+
+
+cdef inline uint64_t badness_by_use(const Store* s, const Sample* one) noexcept nogil:
+    """The frequency decides, if it counts; then the idle time; then the age of the last write."""
+    cdef uint32_t frequency
+    cdef uint64_t idle = min(<uint64_t>uses_idle_ms(&s.uses, one.hash, &frequency) // 10, <uint64_t>UINT32_MAX)
+    return <uint64_t>(MAX_FREQUENCY - frequency) << 56 | idle << 24 | min(
+        s.versions.head.version - one.item.birth, <uint64_t>0xFFFFFF)
+
+
+cdef void rank_samples(Store* s, Sample* samples, uint32_t count) noexcept nogil:
+    cdef uint32_t i
+    if s.eviction.policy == VOLATILE_TTL:
+        for i in range(count):
+            samples[i].badness = UINT64_MAX - <uint64_t>end_of(samples[i].item)
+    elif s.eviction.policy == ALL_KEYS_RANDOM or s.eviction.policy == VOLATILE_RANDOM:
+        for i in range(count):
+            samples[i].badness = next_random(&s.uses.random)
+    else:
+        for i in range(count):
+            samples[i].hash = use_hash(samples[i].database, item_key(samples[i].item, BY_KEY))
+            uses_prefetch(&s.uses, samples[i].hash, False)
+        for i in range(count):
+            samples[i].badness = badness_by_use(s, &samples[i])
+
+
+# ----------------------------------------------------------------------------------------------------------- evicting
+
+cdef bint remove_victims(Store* s, const Sample* victims, uint32_t count, uint64_t max_entry_bytes) noexcept nogil:
+    """False: this entry can take no more."""
+    cdef uint64_t goal = goal_bytes(s)
+    cdef uint64_t bytes = head_bytes(s.versions), before
+    cdef const Database* all = s.versions.head.databases
+    cdef uint32_t i, database
+    cdef Key key
+    for i in range(count):
+        database, key = victims[i].database, item_key(victims[i].item, BY_KEY)
+        if s.entry.size and store_entry_bytes(s) + 3 * <uint64_t>key.size + EFFECT_BYTES > s.head.max_value_size:
+            return False
+        before = all[database].bytes + all[field_ends_of(database)].bytes
+        if not put_event(&s.head, NOTIFY_EVICTED, b"evicted", database, key) or not drop_key(&s.head, database, key):
+            return False
+        store_word(&s.evicted_keys, s.evicted_keys + 1, RELAXED)        # relaxed: a statistic
+        if store_entry_bytes(s) >= max_entry_bytes:
+            return False
+        bytes -= min(bytes, before - min(before, all[database].bytes + all[field_ends_of(database)].bytes))
+        if bytes <= goal:
+            break
+    return True
+
+
+cdef bint make_room(Store* s, int64_t now_ms) noexcept nogil:
+    cdef Sample samples[SAMPLES]
+    cdef uint32_t count, victims, _round
+    cdef bint goes_on
+    cdef uint64_t max_entry_bytes, written = s.entry.size - min(s.write_begins_at, s.entry.size)
+    if not s.can_evict and s.eviction.databases:        # a new leader may have loaded far more than its limit
+        store_word(&s.former_bytes, max(s.former_bytes, head_bytes(s.versions)), RELAXED)    # relaxed: others read a statistic
+    s.can_evict = s.eviction.databases != 0
+    if not is_above_limit(s):
+        return False
+    store_atomic_write(s, now_ms, NULL)
+    if collect_for_room(s, goal_bytes(s), written):
+        return True
+    if not has_to_evict(s):
+        return False
+    take_reads(s, s.head.now_ms)
+    max_entry_bytes = store_entry_bytes(s) + MAX_LOGGED_BYTES
+    for _round in range(<uint32_t>min(ROUNDS + written // BYTES_PER_ROUND, <uint64_t>MAX_ROUNDS)):
+        count = sample(s, samples)
+        if count == 0:
+            s.can_evict = False
+            return False
+        rank_samples(s, samples, count)
+        victims = max(count * VICTIMS // SAMPLES, <uint32_t>1)
+        worst_first(samples, samples + victims, samples + count)
+        goes_on = remove_victims(s, samples, victims, max_entry_bytes)
+        s.head.changed.clear()      # these changes already have their events
+        if not is_above_limit(s):
+            return False
+        if not goes_on:
+            break
+    return True
+
+
+# -------------------------------------------------------------------------------------------------------------- reads
+
+cdef void take_read(void* records, uint32_t hash, uint32_t count) noexcept nogil:
+    (<Vec[uint64_t]*>records).push(<uint64_t>hash << 32 | count)       # without memory, the read does not count
+
+
+cdef void take_reads(Store* s, int64_t now_ms) noexcept nogil:
+    cdef size_t before = s.unshared_reads.size
+    if s.uses.databases:
+        uses_set_clock(&s.uses, max(now_ms, <int64_t>s.versions.head.time_ms))
+        uses_look_up(&s.uses, s.reads, 0)
+        read_log_drain(s.reads, take_read, &s.unshared_reads)
+        uses_read(&s.uses, s.unshared_reads.data + before, s.unshared_reads.size - before)
+        s.unshared_reads.size = min(s.unshared_reads.size, <size_t>READ_SLOTS)     # the host takes them often

@@ -1,0 +1,18 @@
+"""Counts the keys that have expired and are not removed yet. Any thread may read a held state."""
+
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+
+from tenure._store.state.effects cimport end_of
+from tenure._store.tree.node cimport Item, Key, Root
+
+
+cdef inline bint is_expired(const Item* item, int64_t time_ms) noexcept nogil:
+    return 0 < end_of(item) <= time_ms
+
+
+# How many keys have expired by `time_ms`. They are the first ones in the expiry tree.
+cdef uint64_t expired_count(const char* base, const Root* root, uint32_t keyspace, int64_t time_ms) noexcept nogil
+# The number of keys with first <= key < end (null: no upper bound), including expired ones.
+cdef uint64_t stored_between(const char* base, const Root* root, uint32_t database, Key first, const Key* end) noexcept nogil
+# The same without the keys that have expired by the state's time. It visits the range or the expired keys, whichever are fewer.
+cdef uint64_t live_between(const char* base, const Root* root, uint32_t database, Key first, const Key* end) noexcept nogil

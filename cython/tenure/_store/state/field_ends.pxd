@@ -1,0 +1,34 @@
+"""The TTLs of hash fields. Any thread may read a held state.
+
+They are kept beside the hashes, so a hash without them costs nothing. Each database has a second keyspace for them
+(`field_ends_of`). There, under the hash's own key, is a sorted set: the fields that have a TTL, ordered by their expiry.
+That key expires with its first field, so the keyspace's expiry tree finds the next field of all. `effects.pyx` keeps these
+invariants:
+
+    a sorted set there belongs to a hash, and each of its members is a field of that hash;
+    its key's expiry is that of its first member.
+"""
+
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+
+from tenure._store.state.elements cimport Element
+from tenure._store.tree.node cimport Item, Key, Root, field_ends_of
+from tenure._store.tree.tree cimport tree_find
+
+
+cdef inline const Item* field_ends_find(const char* base, const Root* root, uint32_t database, Key key) noexcept nogil:
+    """The sorted set of a hash in a client's database; null: none of its fields has a TTL."""
+    cdef uint32_t tree = root.databases[field_ends_of(database)].keys
+    return tree_find(base, tree, key) if tree else NULL
+
+
+# A field's expiry in milliseconds; 0: it has none. `ends` may be null.
+cdef int64_t field_end(const char* base, const Item* ends, Key field) noexcept nogil
+# The field that expires first, and when.
+cdef int64_t first_field_end(const char* base, const Item* ends, Key* field) noexcept nogil
+cdef int64_t end_of_member(const Element* member) noexcept nogil
+# How many fields have expired by `time_ms`. They are the first members of `ends`, which may be null.
+cdef uint64_t expired_fields_count(const char* base, const Item* ends, int64_t time_ms) noexcept nogil
+# Whether all fields of this hash have expired by `time_ms`, so that its key no longer exists.
+cdef bint has_only_expired_fields(
+    const char* base, const Root* root, uint32_t database, const Item* hash, int64_t time_ms) noexcept nogil

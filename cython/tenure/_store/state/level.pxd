@@ -1,0 +1,31 @@
+"""The *level* of a group: the highest kind of effect that its leaders may write. Leader only.
+
+Builds differ in the kinds that they know, and a member stops at one that it does not know. So:
+
+    a new group begins at the level of its founders;
+    the level rises when all members have known a higher one for the *trial*, during which each can be downgraded;
+    a member of a lower level lowers it, and ends a trial. A member that is silent changes nothing.
+
+The level and the trial are part of the state, so restarts and new leaders continue them. Their record joins the next atomic
+write, so opening a store changes neither its version nor its hash. Only an idle leader writes it alone, after a while.
+
+Older builds keep the record like any other key, but do not update it. So during a trial every entry writes it again. If the
+state is newer than the record, the group was downgraded meanwhile, and the trial begins again.
+
+    state      of the group's own database: key: a zero byte and "level"; its value: numbers (codec.pxd): the level, the
+               level on trial (0: none), the group's time when that trial began
+"""
+
+from libc.stdint cimport int64_t, uint32_t
+
+from tenure._core.evaluation cimport Builds
+from tenure._store.state.store cimport Store
+
+# A term begins: takes the level from the state.
+cdef void level_load(Store* store) noexcept nogil
+# Between entries: advances the level, and sets `Head.kinds`.
+cdef void level_follow(Store* store, const Builds* builds, int64_t now_ms) noexcept nogil
+# Records a level without a trial, in an atomic write of its own. For a state that no group has led.
+cdef void level_set(Store* store, uint32_t reached) noexcept nogil
+# Before an entry is closed: adds the record to its last atomic write, if that is due.
+cdef void level_record(Store* store) noexcept nogil

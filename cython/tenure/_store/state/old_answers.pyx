@@ -1,0 +1,87 @@
+"""Drops the bytes of stored answers, for one session or in a sweep over all."""
+
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.string cimport memcmp, memcpy, memset
+
+from tenure._store.state.effects cimport key_find, put_element
+from tenure._store.state.elements cimport TYPE_HASH, Element, Walk, walk_element, walk_first, walk_next, walk_seek
+from tenure._store.state.eviction cimport evictable_bytes
+from tenure._store.state.store cimport Store, Sweep
+from tenure._store.tree.node cimport BY_KEY, OWN_DATABASE, Item, Key, item_key
+from tenure._store.tree.tree cimport Cursor, cursor_item, cursor_next, cursor_seek, keys_equal
+
+cdef enum:
+    IDLE_MS = 600000
+    IDLE_WHEN_FULL_MS = 10000       # a repetition after a failover comes sooner
+    SMALL_ANSWER_BYTES = 64         # such an answer takes less room than its session, and is not dropped
+    SWEPT = 200                     # sessions per step
+    PREFIX_BYTES = 4
+
+cdef const char* PREFIX = b"once"
+
+
+cdef inline const Item* session_of(const Store* s, Key session) noexcept nogil:
+    return key_find(s.versions.base, &s.versions.head, OWN_DATABASE, session)
+
+
+cdef void drop_answers(Store* s, Key session) noexcept nogil:
+    cdef const Item* item = session_of(s, session)
+    cdef char number[8]
+    cdef char below[8]
+    cdef Key name, value
+    cdef Element one
+    cdef Walk w
+    if item == NULL:
+        return
+    name.bytes, name.size = number, sizeof(number)
+    value.bytes, value.size = below, sizeof(below)
+    walk_first(&w, s.versions.base, item)
+    while walk_element(&w, &one):
+        if one.value.size > SMALL_ANSWER_BYTES + sizeof(below):
+            memcpy(number, one.key.bytes, sizeof(number))
+            memcpy(below, one.value.bytes + one.value.size - sizeof(below), sizeof(below))
+            if not put_element(&s.head, OWN_DATABASE, session, TYPE_HASH, name, value):
+                return
+            walk_seek(&w, s.versions.base, session_of(s, session), name)    # the change has moved the elements
+        walk_next(&w)
+
+
+cdef bint is_due(const Store* s) noexcept nogil:
+    cdef uint64_t evictable = evictable_bytes(&s.versions.head, s.eviction)
+    cdef bint nearly_full = s.space.in_use - min(evictable, s.space.in_use) > s.max_bytes - s.max_bytes // 4
+    return s.head.now_ms - s.sweep.marked_ms >= <int64_t>(IDLE_WHEN_FULL_MS if nearly_full else IDLE_MS)
+
+
+cdef void mark(Store* s) noexcept nogil:
+    """Begin to wait for the next sweep."""
+    memset(&s.sweep, 0, sizeof(Sweep))
+    s.sweep.version = s.versions.head.version
+    s.sweep.marked_ms = s.head.now_ms
+    memcpy(s.sweep.session, PREFIX, PREFIX_BYTES)
+
+
+cdef bint sweep_answers(Store* s) noexcept nogil:
+    cdef const Item* item
+    cdef Key session_key, found
+    cdef Cursor c
+    if s.sweep.marked_ms == 0:
+        mark(s)
+    if not is_due(s):
+        return False
+    session_key.bytes, session_key.size = s.sweep.session, sizeof(s.sweep.session)
+    for _ in range(SWEPT):
+        cursor_seek(&c, s.versions.base, s.versions.head.databases[<uint32_t>OWN_DATABASE].keys, session_key)
+        item = cursor_item(&c)
+        if s.sweep.has_begun and item != NULL and keys_equal(item_key(item, BY_KEY), session_key):
+            cursor_next(&c)
+            item = cursor_item(&c)
+        if item != NULL:
+            found = item_key(item, BY_KEY)
+        if item == NULL or found.size != session_key.size or memcmp(found.bytes, PREFIX, PREFIX_BYTES) != 0:
+            mark(s)
+            return False
+        memcpy(s.sweep.session, found.bytes, found.size)
+        s.sweep.has_begun = True
+        if item.birth <= s.sweep.version:
+            drop_answers(s, session_key)
+    return True

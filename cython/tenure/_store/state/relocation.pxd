@@ -1,0 +1,32 @@
+"""Relocation: a walk over the head that copies every node, item and blob out of the draining slabs. The writer only.
+
+Each member does this by itself, and logs nothing. The copies become a part of an entry's state just before it is sealed,
+and the originals are retired like anything else that this entry replaced. So readers, holds and rollbacks need no new rule.
+
+    a copy has the size of its original         so the counted memory of databases and collections stays right
+    a copied item keeps its birth               so no WATCH and no transaction notices it
+    the path to a copy is fresh                 so a rollback finds it
+"""
+
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+
+from tenure._core.vec cimport Vec
+from tenure._store.tree.versions cimport Versions
+
+cdef struct Bookmark:
+    # Where a walk continues. It is a key, since ranks and addresses change between two steps.
+    Vec[char] key
+    bint in_second_tree         # the tree by expiry or by score, which borrows the items of the first
+
+cdef struct Relocation:
+    uint32_t keyspace
+    Bookmark among_keys
+    Bookmark among_elements     # of the collection at `among_keys`
+    int64_t budget              # of the current step; a visit of an item costs 1
+    uint64_t moved_bytes        # by all walks
+
+
+# Continues the walk. True: it is complete. The head must be newer than every sealed state, and no savepoint may be open.
+cdef bint relocation_step(Relocation* r, Versions* v, int64_t budget) noexcept nogil
+# Frees the bookmarks. The next step begins a new walk.
+cdef void relocation_reset(Relocation* r) noexcept nogil

@@ -1,0 +1,189 @@
+"""Walks the trees of the head in steps, and replaces what lies in a draining slab by a copy."""
+
+from libc.stdint cimport int32_t
+from libc.string cimport memcpy
+
+from tenure._store.state.effects cimport end_of
+from tenure._store.tree.node cimport (
+    BY_FRONT, BY_KEY, FORM_BLOB, FORM_TREES, KEYSPACES, MAX_LEVELS, Blob, Database, Item, Key, Node, Trees, item_at, item_bytes,
+    item_key, item_value, node_bytes, node_children, node_items,
+)
+from tenure._store.tree.space cimport LARGEST_SHARED, space_is_draining, space_offset, space_take
+from tenure._store.tree.tree cimport Cursor, cursor_item, cursor_next, cursor_seek, keys_equal
+from tenure._store.tree.versions cimport blob_of_item, is_fresh, retire_item, retire_node, versions_note_copy, versions_ready
+
+cdef enum:
+    COPY_COST = 4               # of the budget, for each block
+    BYTES_PER_COST = 64
+    PATHS = 4                   # that one move changes: two to an element, and two to its collection
+
+
+# ------------------------------------------------------------------------------------------------------------ copying
+
+cdef void* copy_block(Relocation* r, Versions* v, const void* block, uint64_t bytes) noexcept nogil:
+    r.budget -= COPY_COST + bytes // BYTES_PER_COST
+    r.moved_bytes += bytes
+    return memcpy(space_take(v.space, bytes), block, bytes)
+
+
+cdef inline bint has_blob_to_move(const Versions* v, const Item* item) noexcept nogil:
+    """A blob that several items share stays, since each of them would get a copy of its own."""
+    cdef const Blob* blob = blob_of_item(v.base, item) if item.form == FORM_BLOB else NULL
+    return blob != NULL and space_is_draining(v.space, blob) and blob.references == 1
+
+
+cdef Item* copy_item(Relocation* r, Versions* v, const Item* item) noexcept nogil:
+    cdef Item* copy = <Item*>copy_block(r, v, item, item_bytes(item))
+    cdef const Blob* blob
+    cdef uint32_t offset
+    if has_blob_to_move(v, item):
+        blob = blob_of_item(v.base, item)
+        offset = space_offset(v.base, copy_block(r, v, blob, sizeof(Blob) + <uint64_t>blob.size))
+        memcpy(item_value(copy), &offset, sizeof(offset))
+    elif item.form == FORM_BLOB:
+        blob_of_item(v.base, item).references += 1
+    versions_note_copy(v, copy)
+    return copy
+
+
+cdef inline uint32_t* item_link(const Cursor* c, int32_t depth) noexcept nogil:
+    return &node_items(c.nodes[depth])[c.at[depth]]
+
+
+cdef void renew_path(Relocation* r, Versions* v, uint32_t* link, Cursor* c) noexcept nogil:
+    """Afterwards the cursor's nodes may be changed, and none is in a draining slab. `link`: the tree's root."""
+    cdef Node* node
+    cdef int32_t depth
+    for depth in range(c.depth):
+        node = <Node*>c.nodes[depth]
+        if not is_fresh(v, node.birth) or space_is_draining(v.space, node):
+            node = <Node*>copy_block(r, v, node, node_bytes(node.level, node.capacity, node.skip))
+            retire_node(v, <Node*>c.nodes[depth])
+            c.nodes[depth] = node
+            link[0] = space_offset(v.base, node)
+        node.birth = v.head.version
+        if node.level:
+            link = &node_children(node)[c.at[depth]]
+
+
+cdef void relink(Relocation* r, Versions* v, uint32_t* root, Cursor* c, int32_t depth, const Item* copy) noexcept nogil:
+    renew_path(r, v, root, c)
+    item_link(c, depth)[0] = space_offset(v.base, copy)
+
+
+cdef void move_path(Relocation* r, Versions* v, uint32_t* root, Cursor* c) noexcept nogil:
+    """Moves the nodes and separators on the way to the cursor's leaf."""
+    cdef Item* separator
+    cdef int32_t depth
+    for depth in range(c.depth):
+        if space_is_draining(v.space, c.nodes[depth]):
+            renew_path(r, v, root, c)
+        if c.nodes[depth].level and c.at[depth]:
+            separator = item_at(v.base, item_link(c, depth)[0])
+            if space_is_draining(v.space, separator):
+                relink(r, v, root, c, depth, copy_item(r, v, separator))
+                retire_item(v, separator, False)
+
+
+cdef Item* move_item(Relocation* r, Versions* v, uint32_t* first, uint32_t* second, Cursor* c) noexcept nogil:
+    """Replaces the cursor's item in the tree `first`, and in `second` unless that is null. Returns the copy."""
+    cdef Item* item = cursor_item(c)
+    cdef Item* copy = copy_item(r, v, item)
+    cdef Cursor other
+    relink(r, v, first, c, c.depth - 1, copy)
+    if second != NULL:
+        cursor_seek(&other, v.base, second[0], item_key(item, BY_FRONT))
+        relink(r, v, second, &other, other.depth - 1, copy)
+    retire_item(v, item, False)
+    return copy
+
+
+# ------------------------------------------------------------------------------------------------------------ walking
+
+cdef inline Key key_of(const Bookmark* mark) noexcept nogil:
+    return Key(mark.key.data, <uint32_t>mark.key.size) if mark.key.size else Key(b"", 0)
+
+
+cdef void remember(Bookmark* mark, const Cursor* c) noexcept nogil:
+    """Without memory, the walk of this tree begins again."""
+    cdef Key key = item_key(cursor_item(c), c.nodes[0].shape)
+    mark.key.clear()
+    mark.key.append(key.bytes, key.size)
+
+
+cdef inline void rewind(Bookmark* mark, bint in_second_tree) noexcept nogil:
+    mark.key.clear()
+    mark.in_second_tree = in_second_tree
+
+
+cdef bint visit_item(Relocation* r, Versions* v, uint32_t* first, uint32_t* second, Cursor* c) noexcept nogil:
+    """False: the item is a collection, and the step ended inside it."""
+    cdef const Item* item = cursor_item(c)
+    cdef Trees before, trees
+    cdef bint is_done
+    if item_bytes(item) > LARGEST_SHARED:
+        return True             # so long a key is not worth a copy in each step
+    if item.form != FORM_TREES:
+        if space_is_draining(v.space, item) or has_blob_to_move(v, item):
+            move_item(r, v, first, second, c)
+        return True
+    if not keys_equal(item_key(item, BY_KEY), key_of(&r.among_keys)):
+        rewind(&r.among_elements, False)
+    memcpy(&before, item_value(item), sizeof(Trees))
+    trees = before
+    is_done = walk_both(r, v, &trees.root, &trees.by_front, &r.among_elements)
+    if trees.root != before.root or trees.by_front != before.by_front or space_is_draining(v.space, item):
+        memcpy(item_value(move_item(r, v, first, second, c)), &trees, sizeof(Trees))
+    return is_done
+
+
+cdef bint walk_tree(Relocation* r, Versions* v, uint32_t* first, uint32_t* second, Bookmark* mark) noexcept nogil:
+    """Walks the tree that the bookmark is in. True: to its end."""
+    cdef uint32_t* root = second if mark.in_second_tree else first
+    cdef bint is_new_leaf = True, is_in_both
+    cdef Cursor c
+    cursor_seek(&c, v.base, root[0], key_of(mark))
+    while c.depth and r.budget > 0 and versions_ready(v, (MAX_LEVELS + PATHS) * LARGEST_SHARED, PATHS):
+        r.budget -= 1
+        if is_new_leaf:
+            move_path(r, v, root, &c)
+        if mark.in_second_tree:
+            r.budget -= COPY_COST
+            c.at[c.depth - 1] = c.nodes[c.depth - 1].count - 1
+        else:
+            is_in_both = second[0] != 0 and (mark == &r.among_elements or end_of(cursor_item(&c)) != 0)
+            if not visit_item(r, v, first, second if is_in_both else NULL, &c):
+                break
+        cursor_next(&c)
+        is_new_leaf = c.depth != 0 and c.at[c.depth - 1] == 0
+    if c.depth:
+        remember(mark, &c)
+    return c.depth == 0
+
+
+cdef bint walk_both(Relocation* r, Versions* v, uint32_t* first, uint32_t* second, Bookmark* mark) noexcept nogil:
+    """Walks the two trees of a database or of a collection. True: to their end, and the bookmark is at the beginning."""
+    while walk_tree(r, v, first, second, mark):
+        rewind(mark, not mark.in_second_tree)
+        if not mark.in_second_tree:
+            return True
+    return False
+
+
+cdef bint relocation_step(Relocation* r, Versions* v, int64_t budget) noexcept nogil:
+    cdef Database* d
+    r.budget = budget
+    v.floor = min(v.floor, v.head.version)      # a savepoint of a request that changed nothing may have raised it
+    while r.keyspace < KEYSPACES:
+        d = &v.head.databases[r.keyspace]
+        if not walk_both(r, v, &d.keys, &d.ends, &r.among_keys):
+            return False
+        r.keyspace += 1
+    return True
+
+
+cdef void relocation_reset(Relocation* r) noexcept nogil:
+    r.among_keys.key.release()
+    r.among_elements.key.release()
+    r.among_keys.in_second_tree = r.among_elements.in_second_tree = False
+    r.keyspace = 0

@@ -1,0 +1,33 @@
+"""Which keys of database 0 a settings object follows, in any process. They are not evicted. The store's writer only.
+
+Such an object reads its own copy, so its keys look unused. But its process keeps a notice for each field
+(`_api/settings/catalog.py`), which is a lock (`locks.pxd`) and expires some minutes after the last process.
+"""
+
+from libc.stdint cimport uint32_t
+
+from tenure._core.vec cimport Vec
+from tenure._store.tree.node cimport OWN_DATABASE, Key
+from tenure._store.tree.tree cimport tree_find, tree_rank
+from tenure._store.tree.versions cimport Versions
+
+cdef enum:
+    NOTICE_PREFIX_BYTES = 13
+    NOTICE_KEY_BYTES = 1028     # no lock has a longer key
+
+
+cdef inline bint has_settings_in_use(const Versions* v) noexcept nogil:
+    cdef uint32_t tree = v.head.databases[<int>OWN_DATABASE].keys
+    return tree != 0 and (
+        tree_rank(v.base, tree, Key(b"lock\0setting:", NOTICE_PREFIX_BYTES))
+        != tree_rank(v.base, tree, Key(b"lock\0setting;", NOTICE_PREFIX_BYTES)))
+
+
+cdef inline bint is_setting_in_use(const Versions* v, Key key) noexcept nogil:
+    cdef char memory[NOTICE_KEY_BYTES]
+    cdef Vec[char] name
+    name.borrow(memory, sizeof(memory))
+    name.put(b"lock\0setting:", NOTICE_PREFIX_BYTES)
+    name.put(key.bytes, key.size)
+    return not name.failed and tree_find(
+        v.base, v.head.databases[<int>OWN_DATABASE].keys, Key(name.data, <uint32_t>name.size)) != NULL

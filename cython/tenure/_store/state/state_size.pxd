@@ -1,0 +1,20 @@
+"""The memory of one state, without what only older states use."""
+
+from libc.stdint cimport uint32_t, uint64_t
+
+from tenure._store.tree.node cimport KEYSPACES, Root
+from tenure._store.tree.space cimport allocated_bytes
+from tenure._store.tree.versions cimport Shared, Versions
+
+
+cdef inline uint64_t state_bytes(const Root* root) noexcept nogil:
+    cdef uint64_t bytes = allocated_bytes(sizeof(Shared)) + 2 * allocated_bytes(sizeof(Root))
+    cdef uint32_t i
+    for i in range(<uint32_t>KEYSPACES):
+        bytes += root.databases[i].bytes
+    return bytes
+
+
+cdef inline uint64_t head_bytes(const Versions* v) noexcept nogil:
+    """What the store will use once no reader needs an older state. Removing keys cannot free what readers keep."""
+    return min(state_bytes(&v.head), v.space.in_use)       # copies of a key count their shared value twice

@@ -1,0 +1,500 @@
+"""Applies committed entries to a store, and evaluates atomic writes on the leader, over the same tree.
+
+The head's effects are written into `entry`. An atomic write begins with its first change (`Head.begun`), so a request
+that changes nothing uses no version.
+"""
+
+from libc.stdint cimport UINT32_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
+from libc.stdlib cimport calloc, free
+from libc.string cimport memcmp, memset
+from libcpp.atomic cimport memory_order_relaxed
+
+from tenure._core.blob cimport BLOB_HEADER_BYTES, blob_adopt, blob_new
+from tenure._core.clock cimport clock_monotonic_coarse_ns, clock_now_ns, clock_wall_ms
+from tenure._store.state.blocked_requests cimport blocked_clear, blocked_withdraw
+from tenure._store.state.changes cimport (
+    EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_FLUSH, EFFECT_MESSAGE, EFFECT_MOVE, EFFECT_SWAP, EFFECT_TIME,
+    MAX_VALUE, Change, take_change,
+)
+from tenure._store.state.compaction cimport compaction_relocate, compaction_sweep
+from tenure._store.state.effects cimport (
+    EFFECTS_DONE, EFFECTS_MALFORMED, EffectCode, drop_element, drop_key, effects_apply, end_of, head_release, key_find,
+    log_time, move_date, next_message, state_digest,
+)
+from tenure._store.state.elements cimport TYPE_HASH, elements_count, value_bytes
+from tenure._store.state.expired_keys cimport expired_count
+from tenure._store.state.field_ends cimport field_ends_find, first_field_end, has_only_expired_fields
+from tenure._store.state.keyspace_events cimport NOTIFY_EXPIRED, NOTIFY_GENERIC, NOTIFY_HASH, event_flags_in, put_event
+from tenure._store.state.memory_settings cimport ALL_KEYS_LFU, SETTING_LIMIT, VOLATILE_LFU, eviction_of, memory_settings_in
+from tenure._store.state.read_log cimport read_log_follow, read_log_free, read_log_new
+from tenure._store.state.relocation cimport relocation_reset
+from tenure._store.state.state_size cimport head_bytes
+from tenure._store.state.uses cimport uses_release, uses_track
+from tenure._store.tree.codec cimport Reader, reader_of
+from tenure._store.tree.item_sums cimport weight
+from tenure._store.tree.node cimport DATABASES, KEYSPACES, OWN_DATABASE, Root
+from tenure._store.tree.space cimport fetch, space_at, space_free, space_new
+from tenure._store.tree.tree cimport keys_equal, tree_select
+from tenure._store.tree.versions cimport (
+    versions_commit, versions_forget, versions_free, versions_new, versions_return, versions_save, versions_seal, versions_tidy,
+)
+
+cdef extern from *:
+    """
+    static inline void hold(uint32_t* holders) {
+        __atomic_fetch_add(holders, 1, __ATOMIC_RELAXED);  // relaxed: the caller holds it already
+    }
+    static inline bool let_go(uint32_t* holders) {
+        return __atomic_sub_fetch(holders, 1, __ATOMIC_ACQ_REL) == 0;  // acq_rel: every use comes before the end
+    }
+    static inline void set_limit(uint64_t* word, uint64_t value) {
+        __atomic_store_n(word, value, __ATOMIC_RELAXED);  // relaxed: other threads read it as a statistic
+    }
+    """
+    void set_limit(uint64_t* word, uint64_t value) noexcept nogil
+    void hold(uint32_t* holders) noexcept nogil
+    bint let_go(uint32_t* holders) noexcept nogil
+
+cdef enum:
+    LARGE_ENTRY_BYTES = 65536   # a smaller entry is copied faster than a new buffer grows
+    DATE_TOLERANCE_MS = 200     # how far the median wall clock may differ before the date follows it
+    DATE_TIMEOUT_MS = 60000     # ... and for how long, so that a clock that is soon corrected moves nothing
+    # `kept_states_limit` is this many times the limit, and these bytes.
+    KEPT_STATES = 3
+    KEPT_BYTES = 128 << 20
+    SHORT_BACKLOG = 800         # expired keys that one request removes
+    EXPIRED_SAMPLES = 16
+    NODE_BYTES_PER_KEY = 32     # about, in both trees
+
+
+cdef Store* store_new(uint64_t limit_bytes) noexcept nogil:
+    cdef Store* s = <Store*>calloc(1, sizeof(Store))
+    if s == NULL:
+        return NULL
+    s.holders = 1
+    s.max_bytes = s.started.values[<int>SETTING_LIMIT] = limit_bytes if limit_bytes else UINT64_MAX
+    s.head.max_value_size = MAX_VALUE
+    s.space = space_new(0, True)
+    if s.space != NULL:
+        s.versions = s.head.versions = versions_new(s.space)
+    s.uses.versions = s.versions
+    s.reads = read_log_new()
+    if s.versions == NULL or s.reads == NULL:
+        store_release(s)
+        return NULL
+    store_set_clock(s, clock_wall_ms() * 1000000 - clock_now_ns())      # until a host knows better
+    return s
+
+
+cdef Store* store_retain(Store* s) noexcept nogil:
+    hold(&s.holders)
+    return s
+
+
+cdef void store_release(Store* s) noexcept nogil:
+    if s == NULL or not let_go(&s.holders):
+        return
+    versions_free(s.versions)
+    space_free(s.space)
+    head_release(&s.head)
+    s.entry.release()
+    s.listeners.release()
+    s.unshared_reads.release()
+    uses_release(&s.uses)
+    relocation_reset(&s.compaction.relocation)
+    read_log_free(s.reads)
+    free(s)
+
+
+# ------------------------------------------------------------------------------------------------------------- memory
+
+cdef bint store_follow_settings(Store* s) noexcept nogil:
+    cdef MemorySettings current
+    cdef bint is_current = memory_settings_in(s.versions.base, &s.versions.head, &s.started, &current)
+    cdef Eviction eviction = eviction_of(&current)
+    cdef uint64_t limit = current.values[<int>SETTING_LIMIT]
+    if limit != s.max_bytes or eviction.policy != s.eviction.policy or eviction.databases != s.eviction.databases:
+        set_limit(&s.former_bytes, s.space.in_use)
+        set_limit(&s.max_bytes, limit)
+        s.eviction = eviction
+        s.can_evict = False
+        uses_track(&s.uses, eviction.databases, eviction.policy == ALL_KEYS_LFU or eviction.policy == VOLATILE_LFU)
+        s.head.uses = &s.uses if eviction.databases else NULL
+        read_log_follow(s.reads, eviction.databases)
+    return is_current
+
+
+cdef uint64_t kept_states_limit(uint64_t max_bytes, uint64_t former_bytes) noexcept nogil:
+    return KEPT_STATES * min(max(max_bytes, former_bytes), UINT64_MAX // (KEPT_STATES + 1)) + KEPT_BYTES
+
+
+cdef uint64_t estimate_expired_bytes(const Store* s, uint32_t database, uint64_t count) noexcept nogil:
+    """The memory of a database's `count` expired keys, judged by evenly spaced samples."""
+    cdef const char* base = s.versions.base
+    cdef uint64_t bytes = 0, samples = min(count, <uint64_t>EXPIRED_SAMPLES), i
+    for i in range(samples):
+        bytes += weight(base, tree_select(base, s.versions.head.databases[database].ends, i * count // samples))
+    return count * (bytes // samples + NODE_BYTES_PER_KEY) if samples else 0
+
+
+cdef bint will_have_room(const Store* s) noexcept nogil:
+    """Whether expired keys hold the excess memory, or removed keys that no snapshot keeps. The next passes free both.
+
+    Very large writes outrun the removal of small keys. So a long backlog excuses only as much as it holds.
+    """
+    cdef uint64_t count, expired = 0, bytes = 0
+    cdef uint32_t keyspace
+    for keyspace in range(<uint32_t>KEYSPACES):
+        count = expired_count(s.versions.base, &s.versions.head, keyspace, s.head.now_ms)
+        if keyspace < DATABASES:
+            expired += count
+            bytes += estimate_expired_bytes(s, keyspace, count)
+        elif count:             # hashes with expired fields, whose memory is unknown
+            return True
+    if 0 < expired <= SHORT_BACKLOG:
+        return True
+    return (expired != 0 or s.versions.seen.size == 0) and head_bytes(s.versions) <= store_limit(s) + bytes
+
+
+cdef bint store_is_full(const Store* s) noexcept nogil:
+    cdef uint64_t in_use = s.space.in_use
+    if in_use + s.space.unusable <= s.max_bytes or in_use <= store_limit(s):
+        return False
+    return not (s.can_evict or will_have_room(s)) or in_use > kept_states_limit(s.max_bytes, s.former_bytes)
+
+
+cdef bint store_tidy(Store* s, uint32_t limit) noexcept nogil:
+    cdef bint more = versions_tidy(s.versions, limit)
+    if s.space.in_use < s.former_bytes:
+        set_limit(&s.former_bytes, s.space.in_use)
+    return compaction_sweep(&s.compaction, s.versions, s.max_bytes) or more
+
+
+cdef inline bint seal(Store* s, uint64_t index) noexcept nogil:
+    if s.compaction.relocates:
+        compaction_relocate(&s.compaction, s.versions, UINT64_MAX if s.can_evict or s.term == 0 else store_limit(s))
+    return versions_seal(s.versions, index)
+
+
+# --------------------------------------------------------------------------------------------------------------- time
+
+cdef int64_t store_time_ms(const Store* s) noexcept nogil:
+    return group_time_ms(s.versions.shared)
+
+
+cdef int64_t group_time_ms(const Shared* shared) noexcept nogil:
+    return (clock_now_ns() + shared.ahead_ns.load(memory_order_relaxed)) // 1000000     # relaxed: a clock orders nothing
+
+
+cdef void store_set_clock(Store* s, int64_t ahead_ns) noexcept nogil:
+    s.versions.shared.ahead_ns.store(ahead_ns, memory_order_relaxed)    # relaxed: as above
+
+
+cdef void store_follow_date(Store* s, int64_t now_ms, int64_t wall_ms) noexcept nogil:
+    cdef int64_t differs_ms = wall_ms - date_of(&s.versions.head, now_ms)
+    if -DATE_TOLERANCE_MS <= differs_ms <= DATE_TOLERANCE_MS or s.head.kinds < EFFECT_DATE:
+        s.differs_ms = 0
+    elif s.differs_ms == 0 or now_ms < s.differs_ms:
+        s.differs_ms = now_ms
+    elif now_ms - s.differs_ms >= DATE_TIMEOUT_MS:
+        store_atomic_write(s, now_ms, NULL)
+        if move_date(&s.head, s.versions.head.offset_ms + differs_ms):
+            s.differs_ms = 0
+
+
+# ----------------------------------------------------------------------------------------------------------- applying
+
+cdef bint store_listen(Store* s, const Listener* listener) noexcept nogil:
+    return s.listeners.push(listener[0])
+
+
+cdef void store_listen_no_more(Store* s, const void* listener) noexcept nogil:
+    cdef size_t i
+    for i in range(s.listeners.size):
+        if s.listeners.data[i].self == listener:
+            s.listeners.remove(i)
+            return
+
+
+cdef inline bint tracks_keys(const Listener* listener) noexcept nogil:
+    return listener.wants_keys != NULL and listener.wants_keys(listener.self)
+
+
+cdef void store_replaced(Store* s) noexcept nogil:
+    cdef Key none
+    cdef size_t i
+    none.bytes, none.size = b"", 0
+    for i in range(s.listeners.size):
+        if tracks_keys(&s.listeners.data[i]):
+            s.listeners.data[i].touch(s.listeners.data[i].self, none, True)
+
+
+cdef void tell_messages(const Listener* listener, const char* entry, uint64_t size) noexcept nogil:
+    cdef uint64_t at = 0
+    cdef uint32_t kind
+    cdef Key channel, text
+    while next_message(entry, size, &at, &kind, &channel, &text):
+        listener.tell(listener.self, kind, channel, text)
+
+
+cdef inline bint changes_key(uint32_t kind) noexcept nogil:
+    return kind != EFFECT_ATOMIC_WRITE and kind != EFFECT_TIME and kind != EFFECT_MESSAGE and kind != EFFECT_DATE
+
+
+cdef void tell_keys_and_messages(const Listener* listener, const char* entry, uint64_t size) noexcept nogil:
+    """In the order of the entry. Consecutive changes of one key are reported once."""
+    cdef Reader r = reader_of(entry + 1, size - 1)
+    cdef Change c
+    cdef Key none, last
+    none.bytes = NULL
+    none.size = 0
+    last = none
+    c.kind = EFFECT_ATOMIC_WRITE
+    while r.at < r.end and not r.bad:
+        take_change(&r, &c)
+        if c.kind == EFFECT_MESSAGE:
+            listener.tell(listener.self, <uint32_t>c.number, c.second, c.value)
+            last = none
+        elif c.kind == EFFECT_FLUSH or c.kind == EFFECT_SWAP:
+            listener.touch(listener.self, none, True)
+        elif changes_key(c.kind) and c.database != OWN_DATABASE:
+            if c.kind != EFFECT_COPY and (last.bytes == NULL or not keys_equal(c.key, last)):
+                listener.touch(listener.self, c.key, False)
+                last = c.key
+            if c.kind == EFFECT_MOVE or c.kind == EFFECT_COPY:
+                listener.touch(listener.self, c.second, False)
+
+
+cdef void tell(Store* s, const char* entry, uint64_t size) noexcept nogil:
+    """Reports an applied entry to the listeners."""
+    cdef size_t i
+    for i in range(s.listeners.size):
+        if tracks_keys(&s.listeners.data[i]):
+            tell_keys_and_messages(&s.listeners.data[i], entry, size)
+        else:
+            tell_messages(&s.listeners.data[i], entry, size)
+
+
+cdef ApplyCode store_apply(Store* s, uint64_t index, uint64_t term, const char* entry, uint64_t size) noexcept nogil:
+    cdef EffectCode code
+    if s.term != 0 and term == s.term and versions_commit(s.versions, index):
+        tell(s, entry, size)
+        return APPLIED
+    if s.term != 0:
+        store_follow(s)         # another leader's entry, so this member no longer leads
+    code = effects_apply(&s.head, entry, size)
+    if code != EFFECTS_DONE or not seal(s, index):
+        versions_forget(s.versions, 0)
+        return APPLY_UNKNOWN if code == EFFECTS_MALFORMED else APPLY_FULL
+    versions_commit(s.versions, index)
+    tell(s, entry, size)
+    return APPLY_FULL if s.versions.failed else APPLIED
+
+
+cdef size_t store_apply_together(
+        Store* s, const Committed* entries, size_t count, int64_t deadline_ns, uint64_t* versions) noexcept nogil:
+    """No state between the entries is kept, so a node that several of them change is copied only once."""
+    cdef size_t done = 0, i
+    cdef bint whole = True
+    if s.term != 0:
+        return 0                # a leader has these states already
+    while whole and done < count and (done == 0 or clock_monotonic_coarse_ns() <= deadline_ns):
+        if done + 2 < count:    # a backlog has left the caches
+            fetch(entries[done + 2].bytes)
+            fetch(entries[done + 2].bytes + entries[done + 2].size - 1)
+        whole = effects_apply(&s.head, entries[done].bytes, entries[done].size) == EFFECTS_DONE
+        versions[done] = s.versions.head.version
+        done += 1
+    if not whole or not seal(s, entries[done - 1].index):
+        versions_forget(s.versions, 0)
+        return 0
+    versions_commit(s.versions, entries[done - 1].index)
+    for i in range(done):
+        tell(s, entries[i].bytes, entries[i].size)
+    return done
+
+
+cdef uint64_t store_digest(const Store* s) noexcept nogil:
+    # relaxed: the writer's own word
+    return state_digest(<const Root*>space_at(s.versions.base, s.versions.shared.published.load(memory_order_relaxed)))
+
+
+# --------------------------------------------------------------------------------------------------------- evaluating
+
+cdef void store_lead(Store* s, uint64_t term, uint64_t applied) noexcept nogil:
+    s.term = term
+    s.head.now_ms = s.differs_ms = s.sweep.marked_ms = 0
+    s.last_index = applied
+    s.head.written = &s.entry
+    s.head.event_flags = event_flags_in(s.versions.base, &s.versions.head)
+    s.entry.clear()
+    s.can_evict = False
+    store_follow_settings(s)
+
+
+cdef void store_follow(Store* s) noexcept nogil:
+    s.term = 0
+    s.head.written = NULL
+    s.head.event_flags = 0
+    s.head.changed.clear()
+    s.head.begun = False
+    s.entry.clear()
+    blocked_clear(&s.head.blocked)
+    versions_forget(s.versions, 0)
+
+
+cdef void store_atomic_write(Store* s, int64_t now_ms, Savepoint* into) noexcept nogil:
+    s.head.now_ms = max(max(now_ms, s.head.now_ms), <int64_t>s.versions.head.time_ms)
+    s.head.begun = False
+    s.write_begins_at = s.entry.size
+    if into != NULL:
+        versions_save(s.versions, into)
+        # Only a request with a savepoint can log much more than its own size. Sharing that one spares the others the cost.
+        if s.entry.size and s.entry.size == s.request_begins_at and not s.can_withdraw:
+            s.before_request = into[0]
+            s.can_withdraw = True
+
+
+cdef void store_undo(Store* s, const Savepoint* to) noexcept nogil:
+    if s.term == 0:
+        return                  # the head was forgotten while the request was paused
+    versions_return(s.versions, to)
+    s.can_withdraw = s.can_withdraw and to.floor > s.before_request.root.version    # else that state may change in place
+    s.entry.size = s.write_begins_at
+    s.head.begun = False
+    s.head.changed.clear()
+    s.head.event_flags = event_flags_in(s.versions.base, &s.versions.head)      # a transaction may have changed the setting
+    store_follow_settings(s)
+
+
+cdef bint store_withdraw(Store* s) noexcept nogil:
+    if not s.can_withdraw or store_entry_bytes(s) <= s.head.max_value_size:
+        return False
+    s.write_begins_at = s.request_begins_at
+    store_undo(s, &s.before_request)
+    return True
+
+
+cdef bint store_changed(const Store* s) noexcept nogil:
+    return s.entry.size != s.write_begins_at
+
+
+cdef Item* store_key(Store* s, unsigned int database, Key key, bint* ok) noexcept nogil:
+    cdef Item* item = key_find(s.versions.base, &s.versions.head, database, key)
+    cdef int64_t end_ms
+    ok[0] = True
+    if item == NULL:
+        return NULL
+    end_ms = end_of(item)
+    if end_ms != 0 and end_ms <= s.head.now_ms:
+        ok[0] = store_expire(s, database, key)
+        return NULL
+    if item.type == TYPE_HASH and has_only_expired_fields(s.versions.base, &s.versions.head, database, item, s.head.now_ms):
+        ok[0] = store_expire_fields(s, database, key, elements_count(s.versions.base, item))
+        return NULL
+    return item
+
+
+cdef bint store_confirm_expiries(Store* s, uint32_t database) noexcept nogil:
+    cdef const Root* head = &s.versions.head
+    cdef uint64_t expired = expired_count(s.versions.base, head, database, s.head.now_ms)
+    return expired == 0 or expired == expired_count(s.versions.base, head, database, <int64_t>head.time_ms) or log_time(&s.head)
+
+
+cdef inline bint copy_into(Vec[char]* copy, Key* bytes) noexcept nogil:
+    if not copy.assign(bytes.bytes, bytes.size):
+        return False
+    bytes.bytes = copy.data
+    return True
+
+
+cdef inline bint put_expiry_event(
+        Store* s, uint32_t event_class, const char* event, uint32_t database, Key key, uint32_t field_size) noexcept nogil:
+    """An expiry has up to four events that repeat its key. Leave them out if the log would refuse the removal with them."""
+    return 5 * <uint64_t>key.size + field_size > s.head.max_value_size or put_event(&s.head, event_class, event, database, key)
+
+
+cdef bint store_expire_field(Store* s, uint32_t database, Key key, Key field) noexcept nogil:
+    cdef size_t noted = s.head.changed.size
+    cdef bint done = put_expiry_event(s, NOTIFY_HASH, b"hexpired", database, key, field.size) and drop_element(
+        &s.head, database, key, field)
+    s.head.changed.size = min(noted, s.head.changed.size)       # these changes already have their events
+    s.expired_fields += done
+    return done
+
+
+cdef bint store_expire_fields(Store* s, uint32_t database, Key key, uint64_t count) noexcept nogil:
+    cdef const char* base = s.versions.base
+    cdef size_t noted = s.head.changed.size
+    cdef uint64_t left = count
+    cdef Vec[char] key_copy, field_copy     # each removal may free the items that they are in
+    cdef Key field = Key(NULL, 0)
+    cdef bint is_whole = count == elements_count(base, key_find(base, &s.versions.head, database, key))
+    if not is_whole:
+        first_field_end(base, field_ends_find(base, &s.versions.head, database, key), &field)
+    memset(&key_copy, 0, sizeof(key_copy))
+    memset(&field_copy, 0, sizeof(field_copy))
+    cdef bint done = copy_into(&key_copy, &key) and put_expiry_event(s, NOTIFY_HASH, b"hexpired", database, key, field.size)
+    if done and is_whole:
+        done = drop_key(&s.head, database, key) and put_expiry_event(s, NOTIFY_GENERIC, b"del", database, key, 0)
+        left = 0
+    while done and left:
+        first_field_end(base, field_ends_find(base, &s.versions.head, database, key), &field)
+        done = copy_into(&field_copy, &field) and drop_element(&s.head, database, key, field)
+        left -= 1
+    s.head.changed.size = min(noted, s.head.changed.size)       # these changes already have their events
+    s.expired_fields += count if done else 0
+    key_copy.release()
+    field_copy.release()
+    return done
+
+
+cdef void dismiss_waiters(Store* s, Key key) noexcept nogil:
+    """If this key is a lock, take the requests of its holder's process out of its queue; see locks.pxd."""
+    cdef uint32_t note_offset = 24
+    if key.size < 4 or memcmp(key.bytes, b"lock", 4) != 0:
+        return
+    item = key_find(s.versions.base, &s.versions.head, OWN_DATABASE, key)
+    cdef Key value = Key(NULL, 0) if item == NULL else value_bytes(s.versions.base, item)
+    if value.size > note_offset:
+        blocked_withdraw(&s.head.blocked, OWN_DATABASE, Key(value.bytes + note_offset, value.size - note_offset), key)
+
+
+cdef bint store_expire(Store* s, uint32_t database, Key key) noexcept nogil:
+    cdef size_t noted = s.head.changed.size
+    if database == OWN_DATABASE and s.head.blocked.waiters.size:
+        dismiss_waiters(s, key)
+    cdef bint fits = put_expiry_event(s, NOTIFY_EXPIRED, b"expired", database, key, 0) and drop_key(&s.head, database, key)
+    s.head.changed.size = min(noted, s.head.changed.size)       # these changes already have their events
+    s.expired_keys += fits and database != OWN_DATABASE
+    return fits
+
+
+cdef uint64_t store_entry_bytes(const Store* s) noexcept nogil:
+    return s.entry.size - BLOB_HEADER_BYTES if s.entry.size else 0
+
+
+cdef Blob* store_entry(Store* s, bint* failed) noexcept nogil:
+    cdef Blob* entry = NULL
+    cdef uint64_t size = store_entry_bytes(s)
+    if s.entry.failed or size > <uint64_t>UINT32_MAX - BLOB_HEADER_BYTES:
+        pass                    # a cut entry would stop every member
+    elif size >= LARGE_ENTRY_BYTES:
+        entry = blob_adopt(s.entry.data, <uint32_t>size)
+        memset(&s.entry, 0, sizeof(s.entry))
+    elif size:
+        entry = blob_new(s.entry.data + BLOB_HEADER_BYTES, <uint32_t>size)
+    failed[0] = (size != 0 or s.entry.failed) and entry == NULL
+    return entry
+
+
+cdef bint store_logged(Store* s, uint64_t index) noexcept nogil:
+    s.entry.clear()
+    s.last_index = index
+    return seal(s, index)
+
+
+cdef void store_refused(Store* s) noexcept nogil:
+    s.entry.clear()
+    versions_forget(s.versions, s.last_index)
+    store_follow_settings(s)

@@ -1,0 +1,75 @@
+"""The encoding of numbers and byte strings in effects, requests and dumps. A number is a varint: 7 bits per byte, lowest
+first. A string is its size followed by its bytes.
+
+Writing appends to reserved memory, as `Vec.put` does. Reading stops at the end of what it was given and sets `bad`,
+whatever the bytes are.
+"""
+
+from libc.stdint cimport uint32_t, uint64_t, uint8_t
+
+from tenure._core.vec cimport Vec
+from tenure._store.tree.node cimport Key
+
+cdef enum:
+    NUMBER_BYTES = 10           # at most
+
+cdef struct Reader:
+    const char* at
+    const char* end
+    bint bad                    # the input was truncated or malformed
+
+
+cdef inline uint64_t number_bytes(uint64_t number) noexcept nogil:
+    cdef uint64_t bytes = 1
+    while number >= 0x80:
+        number >>= 7
+        bytes += 1
+    return bytes
+
+
+cdef inline void put_number(Vec[char]* out, uint64_t number) noexcept nogil:
+    while number >= 0x80:
+        out.put_byte(<char>(number | 0x80))
+        number >>= 7
+    out.put_byte(<char>number)
+
+
+cdef inline void put_bytes(Vec[char]* out, Key bytes) noexcept nogil:
+    put_number(out, bytes.size)
+    out.put(bytes.bytes, bytes.size)
+
+
+cdef inline Reader reader_of(const char* bytes, size_t size) noexcept nogil:
+    cdef Reader r
+    r.at = bytes
+    r.end = bytes + size
+    r.bad = False
+    return r
+
+
+cdef inline uint64_t take_number(Reader* r) noexcept nogil:
+    cdef uint64_t number = 0
+    cdef int shift = 0
+    cdef uint8_t byte
+    while r.at < r.end and shift < 64:
+        byte = <uint8_t>r.at[0]
+        r.at += 1
+        number |= <uint64_t>(byte & 0x7F) << shift
+        if byte < 0x80:
+            return number
+        shift += 7
+    r.bad = True
+    return 0
+
+
+cdef inline Key take_bytes(Reader* r) noexcept nogil:
+    cdef Key bytes
+    cdef uint64_t size = take_number(r)
+    bytes.bytes = r.at
+    bytes.size = 0
+    if size > <uint64_t>(r.end - r.at):
+        r.bad = True
+        return bytes
+    bytes.size = <uint32_t>size
+    r.at += size
+    return bytes

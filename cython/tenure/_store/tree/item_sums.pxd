@@ -1,0 +1,37 @@
+"""What an item adds to the digest and to the memory of its database or collection."""
+
+from libc.stdint cimport uint64_t
+from libc.string cimport memcpy
+
+from tenure._store.tree.node cimport FORM_BLOB, FORM_TREES, Blob, Item, Trees, item_bytes, item_value
+from tenure._store.tree.space cimport allocated_bytes
+from tenure._store.tree.versions cimport Versions, blob_of_item
+
+
+cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
+    uint64_t digest_bytes(const char* bytes, size_t size, uint64_t seed) noexcept
+
+
+cdef inline Trees trees_in(const Item* item) noexcept nogil:
+    cdef Trees trees
+    memcpy(&trees, item_value(item), sizeof(Trees))
+    return trees
+
+
+cdef inline uint64_t digest_of_value(const char* base, const Item* item) noexcept nogil:
+    if item.form == FORM_BLOB:
+        return blob_of_item(base, item).digest
+    return digest_bytes(item_value(item), item.value_size, 0)
+
+
+cdef inline uint64_t tree_bytes(const Versions* v) noexcept nogil:
+    """A number that a change of a tree changes by as much as the memory of that tree's nodes."""
+    return v.space.in_use - v.retired_bytes
+
+
+cdef inline uint64_t weight(const char* base, const Item* item) noexcept nogil:
+    """The memory of an item with all that is in it."""
+    cdef uint64_t bytes = allocated_bytes(item_bytes(item))
+    if item.form == FORM_BLOB:
+        return bytes + allocated_bytes(sizeof(Blob) + <uint64_t>blob_of_item(base, item).size)
+    return bytes + trees_in(item).bytes if item.form == FORM_TREES else bytes

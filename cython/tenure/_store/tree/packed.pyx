@@ -1,0 +1,98 @@
+"""Reads and rewrites small collections that are packed into one value."""
+
+from libc.stdint cimport uint16_t, uint32_t, uint64_t, uint8_t
+from libc.string cimport memcmp, memcpy
+
+from tenure._store.tree.tree cimport key_compare
+
+cdef enum:
+    LONG = 0xFF                 # a size of two bytes follows
+
+
+cdef inline uint32_t size_at(const char* bytes, uint32_t* at) noexcept nogil:
+    cdef uint32_t size = <uint8_t>bytes[at[0]]
+    cdef uint16_t wide
+    at[0] += 1
+    if size != LONG:
+        return size
+    memcpy(&wide, bytes + at[0], 2)
+    at[0] += 2
+    return wide
+
+
+cdef inline void put_size(Vec[char]* out, uint32_t size) noexcept nogil:
+    cdef uint16_t wide = <uint16_t>size
+    out.put_byte(<char>min(size, <uint32_t>LONG))
+    if size >= LONG:
+        out.put(&wide, 2)
+
+
+cdef uint16_t packed_count(const char* bytes) noexcept nogil:
+    cdef uint16_t count
+    memcpy(&count, bytes + 8, 2)
+    return count
+
+
+cdef uint64_t packed_digest(const char* bytes) noexcept nogil:
+    cdef uint64_t digest
+    memcpy(&digest, bytes, 8)
+    return digest
+
+
+cdef ElementSpan packed_at(const char* bytes, uint32_t at) noexcept nogil:
+    cdef ElementSpan span
+    span.at = at
+    span.key_size = size_at(bytes, &at)
+    span.value_size = size_at(bytes, &at)
+    span.key_at = at
+    return span
+
+
+cdef bint packed_find(const char* bytes, Key key, uint32_t cut, ElementSpan* span) noexcept nogil:
+    cdef uint32_t at = PACKED_HEAD
+    cdef uint16_t _i
+    for _i in range(packed_count(bytes)):
+        span[0] = packed_at(bytes, at)
+        if span.key_size == key.size + cut and memcmp(bytes + span.key_at + cut, key.bytes, key.size) == 0:
+            return True
+        at = packed_next(span)
+    return False
+
+
+cdef inline void put_element(Vec[char]* out, const Key* key, const char* value, uint32_t value_size) noexcept nogil:
+    put_size(out, key.size)
+    put_size(out, value_size)
+    out.put(key.bytes, key.size)
+    out.put(value, value_size)
+
+
+cdef bint packed_change(
+        Vec[char]* out, const char* source, uint32_t source_size, const ElementSpan* without, const Key* key, const char* value,
+        uint32_t value_size, uint64_t digest) noexcept nogil:
+    cdef uint16_t count = (packed_count(source) if source_size else 0) + (key != NULL) - (without != NULL)
+    cdef uint32_t at = PACKED_HEAD, copied = PACKED_HEAD
+    cdef uint64_t needed = max(source_size, <uint32_t>PACKED_HEAD)
+    cdef ElementSpan span
+    if key != NULL:
+        needed += 6 + <uint64_t>key.size + value_size
+    out.clear()
+    if not out.reserve(needed):
+        return False
+    out.put(&digest, 8)
+    out.put(&count, 2)
+    while at < source_size:
+        span = packed_at(source, at)
+        at = packed_next(&span)
+        if without != NULL and span.at == without.at:
+            out.put(source + copied, span.at - copied)
+            copied = at
+        elif key != NULL and key_compare(key[0], Key(source + span.key_at, span.key_size)) < 0:
+            out.put(source + copied, span.at - copied)
+            copied = span.at
+            put_element(out, key, value, value_size)
+            key = NULL
+    if copied < source_size:
+        out.put(source + copied, source_size - copied)
+    if key != NULL:
+        put_element(out, key, value, value_size)
+    return not out.failed

@@ -1,0 +1,518 @@
+"""The slab allocator of a space. Blocks of one size share a slab.
+
+Sizes grow by 16 up to 1 KiB, then by an eighth of a power of two up to 512 KiB. The latter have 16 bytes more, so that a
+value of a round size fits with its header. Of each size the slabs with free blocks form a list; the first of them serves.
+A slab that becomes empty is given back unless it is the only one in that list: else a store that puts and deletes one key
+at the border of a slab would ask the machine for memory every time.
+
+The machine gives memory page by page, each for a fault, unless it is asked for a `STEP` at a time. A slab asks once it has
+filled a step, so it never has twice the memory that it needs, and small stores stay as small as they are.
+"""
+
+import gc
+
+from libc.stdint cimport uint32_t, uint64_t, uint8_t
+from libc.stdlib cimport calloc, free
+from libc.string cimport memset
+from posix.unistd cimport close
+
+from tenure._store.tree.slab cimport PAGE_BYTES, slab_fill_hole, slab_make_holes, slab_resident_bytes, slab_return_tail
+
+
+cdef extern from "tenure/_store/tree/space.hpp" namespace "tenure" nogil:
+    char* space_map(size_t bytes, size_t align, bint shared, int* fd) noexcept
+    void space_unmap(char* base, size_t bytes, int fd) noexcept
+    void pages_give_back(char* begin, size_t bytes, bint shared) noexcept
+    void block_taken(void* block, size_t bytes) noexcept
+    uint32_t glance(const uint32_t* word) noexcept
+    void grow_word(uint32_t* word, uint32_t by) noexcept
+    void block_given(void* block, size_t bytes) noexcept
+
+
+cdef extern from "<sys/mman.h>" nogil:
+    const int MADV_DONTDUMP
+    int madvise(void* begin, size_t bytes, int advice) noexcept
+
+
+cdef extern from * nogil:
+    """
+    #include <sys/mman.h>
+    #include <sys/syscall.h>
+    static thread_local uint32_t shared_slabs = 0;
+    // By system calls, because a sanitizer's mmap would prepare shadow memory for all of it.
+    static inline bool has_addresses(size_t bytes) {
+        const long flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE;
+        const long at = syscall(SYS_mmap, 0L, bytes, long{PROT_NONE}, flags, -1L, 0L);
+        return at != -1 && syscall(SYS_munmap, at, bytes) == 0;
+    }
+    static inline void set_relaxed(uint64_t* word, uint64_t value) { __atomic_store_n(word, value, __ATOMIC_RELAXED); }
+    """
+    uint32_t shared_slabs           # of each region that this thread makes in `with_shared_addresses`; else 0
+    bint has_addresses(size_t bytes) noexcept
+    void set_relaxed(uint64_t* word, uint64_t value) noexcept       # relaxed: other threads read `in_use` as a statistic
+
+
+cdef enum:
+    STEP = 1 << 16                  # of memory
+    POPULATE_WRITE = 23             # MADV_POPULATE_WRITE, which older headers lack; before Linux 5.14 each page is a fault
+    MAX_SLABS = 1 << 16            # 64 GiB: as far as offsets reach
+    FEWEST_SLABS = 1 << 8
+    EVEN_SIZES = 64
+    HEADER_BYTES = 16
+    SPARE_SLABS = SIZES + 8         # room that space_ready leaves: each size may begin a slab
+
+
+cdef inline uint32_t size_of(uint64_t bytes) noexcept nogil:
+    """The size class for `bytes`, which must be above 0."""
+    cdef int top, step
+    if bytes <= EVEN_BYTES:
+        return <uint32_t>((bytes + 15) >> 4) if bytes else 1
+    bytes = max(bytes - HEADER_BYTES, <uint64_t>EVEN_BYTES + 1)
+    top = highest_bit(bytes - 1)            # 2^top < bytes <= 2^(top + 1)
+    step = top - 3
+    return <uint32_t>(EVEN_SIZES + (top - 10) * 8 + (((bytes - 1) >> step) & 7) + 1)
+
+
+cdef inline uint64_t bytes_of(uint32_t size) noexcept nogil:
+    cdef uint32_t above
+    if size <= EVEN_SIZES:
+        return <uint64_t>size << 4
+    above = size - EVEN_SIZES - 1
+    return (<uint64_t>(9 + (above & 7)) << (7 + (above >> 3))) + HEADER_BYTES
+
+
+cdef uint64_t space_allocated_bytes(uint64_t bytes) noexcept nogil:
+    if bytes > LARGEST_SHARED:
+        return (bytes + PAGE_BYTES - 1) // PAGE_BYTES * PAGE_BYTES
+    return bytes_of(size_of(bytes))
+
+
+# ------------------------------------------------------------------------------------------------------------- slabs
+
+cdef inline uint32_t list_of(const Slab* slab) noexcept nogil:
+    return 0 if slab.draining else slab.size
+
+
+cdef inline void list_slab(Space* s, uint32_t number) noexcept nogil:
+    cdef Slab* slab = &s.slabs[number]
+    slab.listed = True
+    slab.previous = 0
+    slab.next = s.partial_slabs[list_of(slab)]
+    if slab.next:
+        s.slabs[slab.next].previous = number
+    s.partial_slabs[list_of(slab)] = number
+
+
+cdef inline void unlist_slab(Space* s, uint32_t number) noexcept nogil:
+    cdef Slab* slab = &s.slabs[number]
+    slab.listed = False
+    if slab.previous:
+        s.slabs[slab.previous].next = slab.next
+    else:
+        s.partial_slabs[list_of(slab)] = slab.next
+    if slab.next:
+        s.slabs[slab.next].previous = slab.previous
+
+
+cdef uint32_t search(Region* r, uint32_t count) noexcept nogil:
+    cdef uint32_t first, i = r.search_from, run = 0
+    while r.slabs_free >= count and i < r.slabs_cut:
+        run = run + 1 if r.slabs[i].size == 0 and r.slabs[i].used == 0 else 0    # `used` of sized ones is their space's
+        i += 1
+        if run == count:
+            first = i - count
+            r.slabs_free -= count
+            if first == r.search_from:
+                r.search_from = i
+            return first
+    first = r.slabs_cut
+    grow_word(&r.slabs_cut, count)
+    return first
+
+
+cdef uint32_t find_slabs(Region* r, uint32_t count, uint8_t size) noexcept nogil:
+    """Take a run of `count` free slabs. `space_ready` has ensured that there is one."""
+    cdef uint32_t first, i
+    r.lock.lock()
+    first = search(r, count)
+    r.slabs[first].size = size
+    if size == 0:
+        for i in range(count):
+            r.slabs[first + i].used = count
+    r.lock.unlock()
+    return first
+
+
+cdef inline void set_size(Region* r, uint32_t number, uint32_t size) noexcept nogil:
+    """Another space's thread may be searching."""
+    r.lock.lock()
+    r.slabs[number].size = <uint8_t>size
+    r.lock.unlock()
+
+
+cdef void empty_slab(Space* s, uint32_t number) noexcept nogil:
+    """Record an empty slab. It keeps a size, which marks it as still belonging to this space."""
+    cdef Slab* slab = &s.slabs[number]
+    if slab.size == 0:
+        set_size(s.region, number, 1)
+    slab.used = slab.cut = slab.free = 0
+    slab.next = s.emptied
+    slab.previous = number
+    if s.emptied:               # the first one names the last one as its `previous`
+        slab.previous = s.slabs[s.emptied].previous
+        s.slabs[s.emptied].previous = number
+    s.emptied = number
+
+
+cdef void end_slab(Space* s, uint32_t number) noexcept nogil:
+    """Undoes `begin_slab`, for a listed slab without a block in use."""
+    cdef Slab* slab = &s.slabs[number]
+    unlist_slab(s, number)
+    s.resident -= slab_resident_bytes(slab)
+    set_relaxed(&s.unusable, s.unusable - SLAB_BYTES % bytes_of(slab.size))
+    slab.draining = False
+    slab.hole_bytes = 0
+    memset(slab.holes, 0, sizeof(slab.holes))
+    block_taken(s.base + <uint64_t>number * SLAB_BYTES, SLAB_BYTES)
+    empty_slab(s, number)
+
+
+cdef uint32_t take_emptied(Space* s) noexcept nogil:
+    """Take the most recently emptied slab, which may still be in the caches."""
+    cdef uint32_t number = s.emptied
+    s.emptied = s.slabs[number].next
+    if s.emptied:
+        s.slabs[s.emptied].previous = s.slabs[number].previous
+    return number
+
+
+cdef uint32_t take_oldest_emptied(Space* s) noexcept nogil:
+    cdef uint32_t number = s.slabs[s.emptied].previous
+    if number == s.emptied:
+        s.emptied = 0
+    else:
+        s.slabs[s.slabs[number].previous].next = 0
+        s.slabs[s.emptied].previous = s.slabs[number].previous
+    return number
+
+
+cdef uint32_t take_emptied_run(Space* s, uint32_t count) noexcept nogil:
+    """The slabs of a large block that was given back lately, for another one as large; 0: there are none. A value that is
+    changed again and again has two places in turn, and the machine need not clear new memory for each change."""
+    cdef uint32_t first = s.emptied, last = first, i
+    if first == 0:
+        return 0
+    while last - first + 1 < count and s.slabs[last].next == last + 1:
+        last += 1
+    if last - first + 1 < count:
+        return 0
+    for _ in range(count):
+        take_emptied(s)
+    s.region.lock.lock()
+    for i in range(first, first + count):
+        s.slabs[i].used = count
+        s.slabs[i].size = 0
+    s.region.lock.unlock()
+    return first
+
+
+cdef bint space_tidy(Space* s, uint32_t limit) noexcept nogil:
+    cdef Region* r = s.region
+    cdef uint32_t number
+    while s.emptied and limit:
+        number = take_oldest_emptied(s)
+        # before another space can take it
+        pages_give_back(r.base + <uint64_t>number * SLAB_BYTES, SLAB_BYTES, r.fd >= 0)
+        r.lock.lock()
+        memset(&r.slabs[number], 0, sizeof(Slab))
+        r.slabs_free += 1
+        r.search_from = min(r.search_from, number)
+        r.lock.unlock()
+        limit -= 1
+    return s.emptied != 0
+
+
+# ------------------------------------------------------------------------------------------------------------ blocks
+
+cdef bint space_ready(const Space* s, uint64_t bytes) noexcept nogil:
+    return (
+        s.in_use + bytes <= s.limit
+        and glance(&s.region.slabs_cut) + 2 * (bytes // SLAB_BYTES) + SPARE_SLABS <= s.region.slabs_count
+    )
+
+
+cdef void* take_slabs(Space* s, uint64_t bytes) noexcept nogil:
+    cdef uint32_t count = <uint32_t>((bytes + SLAB_BYTES - 1) // SLAB_BYTES)
+    cdef uint32_t first = take_emptied_run(s, count), i
+    cdef uint64_t counted = space_allocated_bytes(bytes), kept
+    if first == 0:
+        first = find_slabs(s.region, count, 0)
+    for i in range(count):
+        kept = min(counted - <uint64_t>i * SLAB_BYTES, <uint64_t>SLAB_BYTES)
+        slab_return_tail(&s.slabs[first + i], s.base, first + i, <uint32_t>kept, s.region.fd >= 0)
+    s.resident += counted
+    set_relaxed(&s.in_use, s.in_use + counted)
+    set_relaxed(&s.unusable, s.unusable + <uint64_t>count * SLAB_BYTES - counted)
+    block_taken(s.base + <uint64_t>first * SLAB_BYTES, <uint64_t>count * SLAB_BYTES)
+    return s.base + <uint64_t>first * SLAB_BYTES
+
+
+cdef void give_slabs(Space* s, uint32_t first, uint64_t bytes) noexcept nogil:
+    cdef uint32_t count = s.slabs[first].used
+    cdef uint64_t counted = space_allocated_bytes(bytes)
+    s.resident -= counted
+    set_relaxed(&s.in_use, s.in_use - counted)
+    set_relaxed(&s.unusable, s.unusable - (<uint64_t>count * SLAB_BYTES - counted))
+    while count:
+        count -= 1
+        empty_slab(s, first + count)
+
+
+cdef uint32_t begin_slab(Space* s, uint32_t size) noexcept nogil:
+    cdef uint32_t number, unusable = <uint32_t>(SLAB_BYTES % bytes_of(size))
+    if s.emptied:
+        number = take_emptied(s)
+        set_size(s.region, number, size)
+        if s.slabs[number].touched > SLAB_BYTES - unusable + STEP:
+            slab_return_tail(&s.slabs[number], s.base, number, SLAB_BYTES - unusable, s.region.fd >= 0)
+    else:
+        number = find_slabs(s.region, 1, <uint8_t>size)
+    s.resident += s.slabs[number].touched
+    set_relaxed(&s.unusable, s.unusable + unusable)
+    list_slab(s, number)
+    return number
+
+
+cdef void take_memory(Space* s, uint32_t number, uint64_t block_bytes) noexcept nogil:
+    """For the block at `cut`: whole steps, except for the first of a slab, which comes page by page."""
+    cdef Slab* slab = &s.slabs[number]
+    cdef uint64_t end = slab.cut + block_bytes, first = slab.touched // STEP * STEP
+    if end > STEP:
+        end = min((end + STEP - 1) // STEP * STEP, SLAB_BYTES - SLAB_BYTES % block_bytes)
+        madvise(s.base + <uint64_t>number * SLAB_BYTES + first, end - first, POPULATE_WRITE)
+    s.resident += end - slab.touched
+    slab.touched = <uint32_t>end
+
+
+cdef void* space_take(Space* s, uint64_t bytes) noexcept nogil:
+    cdef uint32_t size, number
+    cdef uint64_t block_bytes
+    cdef Slab* slab
+    cdef char* block
+    s.taken += 1
+    if bytes > LARGEST_SHARED:
+        return take_slabs(s, bytes)
+    size = size_of(bytes)
+    block_bytes = bytes_of(size)
+    number = s.partial_slabs[size]
+    if number == 0:
+        number = begin_slab(s, size)
+    slab = &s.slabs[number]
+    set_relaxed(&s.in_use, s.in_use + block_bytes)
+    slab.used += 1
+    if slab.free == 0 and slab.hole_bytes:
+        s.resident += slab.hole_bytes
+        slab_fill_hole(slab, s.base, number, <uint32_t>block_bytes)
+        s.resident -= slab.hole_bytes
+    if slab.free:
+        block = <char*>space_at(s.base, slab.free)
+        block_taken(block, block_bytes)
+        slab.free = (<uint32_t*>block)[0]
+        if slab.free:
+            fetch_to_write(space_at(s.base, slab.free))     # it is the next to be written
+    else:
+        block = s.base + <uint64_t>number * SLAB_BYTES + slab.cut
+        if slab.cut + block_bytes > slab.touched:
+            take_memory(s, number, block_bytes)
+        slab.cut += <uint32_t>block_bytes
+        block_taken(block, block_bytes)
+    if slab.free == 0 and slab.cut + block_bytes > SLAB_BYTES and slab.hole_bytes == 0:
+        unlist_slab(s, number)
+    return block
+
+
+cdef void space_give(Space* s, void* block, uint64_t bytes) noexcept nogil:
+    cdef uint32_t number = <uint32_t>(<uint64_t>(<char*>block - s.base) // SLAB_BYTES)
+    cdef Slab* slab = &s.slabs[number]
+    cdef uint64_t block_bytes
+    s.given += 1
+    if bytes > LARGEST_SHARED:
+        give_slabs(s, number, bytes)
+        return
+    block_bytes = bytes_of(slab.size)
+    set_relaxed(&s.in_use, s.in_use - block_bytes)
+    slab.used -= 1
+    if not slab.listed:
+        list_slab(s, number)
+    if slab.used == 0 and (slab.next or slab.previous or slab.draining):
+        end_slab(s, number)
+        return
+    (<uint32_t*>block)[0] = slab.free
+    slab.free = space_offset(s.base, block)
+    block_given(block, block_bytes)
+
+
+# -------------------------------------------------------------------------------------------------------- compaction
+
+cdef uint32_t space_next_partial(Space* s, uint32_t number) noexcept nogil:
+    cdef Region* r = s.region
+    r.lock.lock()
+    cdef uint32_t end = r.slabs_cut if r.spaces == 1 else 0
+    while number < end and not r.slabs[number].listed:
+        number += 1
+    r.lock.unlock()
+    return number if number < end else 0
+
+
+cdef uint64_t space_block_bytes(const Slab* slab) noexcept nogil:
+    return bytes_of(slab.size)
+
+
+cdef void space_return_pages(Space* s, uint32_t number) noexcept nogil:
+    cdef Slab* slab = &s.slabs[number]
+    if slab.used == 0:
+        end_slab(s, number)
+        return
+    s.resident -= slab_resident_bytes(slab)
+    slab_make_holes(slab, s.base, number, <uint32_t>bytes_of(slab.size), s.region.fd >= 0)
+    s.resident += slab_resident_bytes(slab)
+
+
+cdef void space_set_draining(Space* s, uint32_t number, bint draining) noexcept nogil:
+    unlist_slab(s, number)
+    s.slabs[number].draining = draining
+    list_slab(s, number)
+
+
+# ------------------------------------------------------------------------------------------------------------- whole
+
+cdef Region* region_new(bint shared) noexcept nogil:
+    cdef Region* r = <Region*>calloc(1, sizeof(Region))
+    if r == NULL:
+        return NULL
+    r.slabs_count = shared_slabs if shared_slabs else <uint32_t>MAX_SLABS
+    while r.slabs_count >= FEWEST_SLABS:    # the system may limit the address space, too
+        r.base = space_map(<uint64_t>r.slabs_count * SLAB_BYTES, SLAB_BYTES * 2, shared, &r.fd)
+        if r.base != NULL:
+            break
+        r.slabs_count >>= 1
+    if r.base != NULL:
+        madvise(r.base, <uint64_t>r.slabs_count * SLAB_BYTES, MADV_DONTDUMP)    # a core dump would fill every hole with memory
+        r.slabs = <Slab*>calloc(r.slabs_count, sizeof(Slab))
+    r.slabs_cut = r.search_from = 1         # slab 0 stays empty, because offset 0 is null
+    if r.slabs != NULL:
+        return r
+    region_free(r)
+    return NULL
+
+
+cdef void region_free(Region* r) noexcept nogil:
+    if r.base != NULL:
+        block_taken(r.base, <uint64_t>r.slabs_cut * SLAB_BYTES)     # AddressSanitizer's marks would outlive the mapping
+        space_unmap(r.base, <uint64_t>r.slabs_count * SLAB_BYTES, r.fd)
+    free(r.slabs)
+    free(r)
+
+
+cdef void space_disown(Space* s) noexcept nogil:
+    block_taken(s.base, <uint64_t>s.region.slabs_cut * SLAB_BYTES)  # as in region_free
+    close(s.region.fd)
+
+
+cdef Space* space_of(Region* region) noexcept nogil:
+    cdef Space* s = <Space*>calloc(1, sizeof(Space))
+    if s != NULL:
+        s.region = region
+        s.base = region.base
+        s.slabs = region.slabs
+        s.addresses = <uint64_t>(region.slabs_count - SPARE_SLABS) * SLAB_BYTES
+        region.lock.lock()
+        region.spaces += 1
+        region.lock.unlock()
+    return s
+
+
+cdef Space* space_new(uint64_t limit, bint shared) noexcept nogil:
+    cdef Region* region = region_new(shared)
+    cdef Space* s
+    if region == NULL:
+        return NULL
+    s = space_of(region)
+    if s == NULL:
+        region_free(region)
+        return NULL
+    s.limit = limit if limit else <uint64_t>region.slabs_count * SLAB_BYTES
+    return s
+
+
+cdef Space* space_new_sibling(Space* space) noexcept nogil:
+    cdef Space* s = space_of(space.region)
+    if s != NULL:
+        s.limit = space.limit
+    return s
+
+
+cdef void space_merge(Space* s, Space* other) noexcept nogil:
+    cdef uint32_t size, number
+    for size in range(<uint32_t>SIZES):
+        while other.partial_slabs[size]:
+            number = other.partial_slabs[size]
+            unlist_slab(other, number)
+            list_slab(s, number)
+    while other.emptied:
+        empty_slab(s, take_emptied(other))
+    set_relaxed(&s.in_use, s.in_use + other.in_use)
+    set_relaxed(&s.unusable, s.unusable + other.unusable)
+    s.resident += other.resident
+    space_free(other)
+
+
+cdef void leave_region(Space* s) noexcept nogil:
+    """Returns the empty slabs, and leaves no slab listed that the remaining space could take for its own."""
+    cdef uint32_t size
+    for size in range(<uint32_t>SIZES):
+        while s.partial_slabs[size]:
+            if s.slabs[s.partial_slabs[size]].used:
+                unlist_slab(s, s.partial_slabs[size])
+            else:
+                end_slab(s, s.partial_slabs[size])
+    space_tidy(s, s.region.slabs_count)
+
+
+cdef bint drop_share(Region* r, uint32_t count) noexcept nogil:
+    """Subtracts from the region's spaces. Returns whether there was only one before."""
+    r.lock.lock()
+    cdef bint is_last = r.spaces == 1
+    r.spaces -= count
+    r.lock.unlock()
+    return is_last
+
+
+cdef void space_free(Space* s) noexcept nogil:
+    if s == NULL:
+        return
+    if not drop_share(s.region, 0):     # the last space returns nothing: other processes may still read (A8)
+        leave_region(s)
+    if drop_share(s.region, 1):
+        region_free(s.region)
+    free(s)
+
+
+# ------------------------------------------------------------------------------------------------------------ Python
+
+def with_shared_addresses(make, uint32_t count) -> tuple:
+    """Call `make`, which creates one space, `count` times. Together, the spaces take at most half of the free addresses.
+
+    A space alone takes all that it can use. Eight of those exhaust a system with 39-bit addresses.
+    """
+    global shared_slabs
+    cdef uint32_t slabs = MAX_SLABS
+    if count and not has_addresses(2 * <uint64_t>count * slabs * SLAB_BYTES):
+        gc.collect()                # closed engines keep their addresses until they are collected
+    while count and slabs > FEWEST_SLABS and not has_addresses(2 * <uint64_t>count * slabs * SLAB_BYTES):
+        slabs >>= 1
+    shared_slabs = slabs
+    try:
+        return tuple([make() for _ in range(count)])
+    finally:
+        shared_slabs = 0

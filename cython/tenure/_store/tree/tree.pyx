@@ -1,0 +1,754 @@
+"""Searching, changing and walking a copy-on-write B+tree. See `tree.pxd` and, for the layout of a node, `node.pxd`.
+
+    separators: every key of child i - 1 < separator i <= every key of child i          (the first child has none)
+    heads[i] == the bytes of key i after the node's prefix, as a number                (0 where a key has none there)
+    counts[i] == how many keys are below child i
+"""
+
+from libc.stdint cimport int32_t, uint32_t, uint64_t, uint8_t
+from libc.string cimport memcmp, memcpy, memmove, memset
+
+from tenure._store.tree.node cimport (
+    ENTRIES, FORM_SEPARATOR, FRONT_BYTES, MAX_SKIP, SHORT, STEP, inner_heads, item_at, item_content, item_key, leaf_heads,
+    node_at, node_bytes, node_children, node_counts, node_items, node_prefix,
+)
+from tenure._store.tree.space cimport fetch, space_offset, space_take, swapped64
+from tenure._store.tree.versions cimport is_fresh, retire_item, retire_node, versions_ready
+
+cdef enum:
+    LINE = 64                   # a cache line
+    LEAF_LINES = 4              # cache lines to prefetch of the next node in a search: mostly its heads
+    REMOVAL_STEPS = 2           # for one node, and for the way back to the root
+
+cdef struct Turn:
+    # One node on the way to a key.
+    uint32_t* link              # the link that points to the node
+    int32_t at                  # the child that was taken
+
+
+# ---------------------------------------------------------------------------------------------------------- comparing
+
+cdef int key_compare(Key a, Key b) noexcept nogil:
+    cdef int order = memcmp(a.bytes, b.bytes, min(a.size, b.size))
+    return order if order else (a.size > b.size) - (a.size < b.size)
+
+
+cdef inline uint32_t common_bytes(Key a, Key b) noexcept nogil:
+    cdef uint32_t size = min(a.size, b.size), i = 0
+    while i < size and a.bytes[i] == b.bytes[i]:
+        i += 1
+    return i
+
+
+cdef inline uint64_t head_behind(Key k, uint32_t skip) noexcept nogil:
+    """The next 8 bytes of the key after `skip`, as a number that orders like them; zeros where there are none."""
+    cdef uint64_t x = 0
+    cdef uint32_t i
+    if k.size >= <uint64_t>skip + 8:
+        memcpy(&x, k.bytes + skip, 8)
+        return swapped64(x)
+    if k.size <= skip:
+        return 0
+    if k.size >= 8:
+        memcpy(&x, k.bytes + k.size - 8, 8)
+        return swapped64(x) << (8 * (skip + 8 - k.size))
+    for i in range(skip, k.size):
+        x |= <uint64_t><uint8_t>k.bytes[i] << (56 - 8 * (i - skip))
+    return x
+
+
+cdef inline uint64_t head_in(const Node* n, Key k) noexcept nogil:
+    """The head of a key as this node keeps it."""
+    return head_behind(k, n.skip) if n.level else head_behind(k, n.skip) >> 32
+
+
+cdef inline uint64_t head_at(const Node* n, int32_t i) noexcept nogil:
+    return inner_heads(n)[i] if n.level else leaf_heads(n)[i]
+
+
+cdef inline void set_head(Node* n, int32_t i, uint64_t head) noexcept nogil:
+    if n.level:
+        inner_heads(n)[i] = head
+    else:
+        leaf_heads(n)[i] = <uint32_t>head
+
+
+cdef inline Key key_at(const char* base, const Node* n, int32_t i) noexcept nogil:
+    return item_key(item_at(base, node_items(n)[i]), n.shape)
+
+
+cdef inline int32_t lower_leaf(const uint32_t* heads, int32_t count, uint32_t head) noexcept nogil:
+    """Count the heads below `head`. The loop has no branch, because it would be unpredictable."""
+    cdef const uint32_t* at = heads
+    cdef size_t left = <size_t>count, half
+    if count <= 0:
+        return 0
+    while left > 1:
+        half = left >> 1
+        at += half & -<size_t>(at[half - 1] < head)
+        left -= half
+    return <int32_t>(at - heads) + (at[0] < head)
+
+
+cdef inline int32_t lower_inner(const uint64_t* heads, int32_t count, uint64_t head) noexcept nogil:
+    cdef const uint64_t* at = heads
+    cdef size_t left = <size_t>count, half
+    if count <= 0:
+        return 0
+    while left > 1:
+        half = left >> 1
+        at += half & -<size_t>(at[half - 1] < head)
+        left -= half
+    return <int32_t>(at - heads) + (at[0] < head)
+
+
+cdef int32_t below_ties(const char* base, const Node* n, int32_t begin, Key k, uint64_t head, int32_t low) noexcept nogil:
+    """Heads are equal from `low` on: whole keys decide."""
+    cdef int32_t high = low + 1, middle, count = n.count - begin
+    while high < count and head_at(n, begin + high) == head:
+        high += 1
+    while low < high:
+        middle = (low + high) // 2
+        if key_compare(key_at(base, n, begin + middle), k) < 0:
+            low = middle + 1
+        else:
+            high = middle
+    return low
+
+
+cdef inline int32_t below_in_leaf(const char* base, const Node* n, Key k, uint64_t head) noexcept nogil:
+    """How many keys of a leaf are below `k`, which begins with the leaf's prefix."""
+    cdef int32_t i = lower_leaf(leaf_heads(n), n.count, <uint32_t>head)
+    if i == n.count or leaf_heads(n)[i] != head:
+        return i
+    return below_ties(base, n, 0, k, head, i)
+
+
+cdef inline uint64_t difference(const char* one, const char* other, uint32_t at) noexcept nogil:
+    """The bits in which the 8 bytes from `at` on differ."""
+    cdef uint64_t a, b
+    memcpy(&a, one + at, 8)
+    memcpy(&b, other + at, 8)
+    return a ^ b
+
+
+cdef inline int against_prefix(const Node* n, Key k) noexcept nogil:
+    """Negative or positive: the key is before or after all keys here. 0: it has their common prefix."""
+    cdef int order
+    if n.skip == 0:
+        return 0
+    if n.skip <= 8:
+        if k.size >= 8 and difference(k.bytes, node_prefix(n), 0) << (64 - 8 * n.skip) == 0:
+            return 0
+    elif n.skip <= min(k.size, <uint32_t>16):
+        if difference(k.bytes, node_prefix(n), 0) | difference(k.bytes, node_prefix(n), n.skip - 8) == 0:
+            return 0
+    order = memcmp(k.bytes, node_prefix(n), min(k.size, n.skip))
+    if order:
+        return order
+    return -1 if k.size < n.skip else 0
+
+
+cdef inline int32_t child_of(const char* base, const Node* n, Key k) noexcept nogil:
+    cdef int side = against_prefix(n, k)
+    cdef uint64_t head
+    cdef int32_t i
+    if side:
+        return 0 if side < 0 else n.count - 1
+    head = head_behind(k, n.skip)
+    i = lower_inner(inner_heads(n) + 1, n.count - 1, head)
+    if i + 1 == n.count or inner_heads(n)[i + 1] != head:
+        return i
+    i = below_ties(base, n, 1, k, head, i)
+    return i + (i + 1 < n.count and key_compare(key_at(base, n, i + 1), k) == 0)
+
+
+# ------------------------------------------------------------------------------------------------------------ looking
+
+cdef inline void fetch_lines(const void* at, int32_t lines) noexcept nogil:
+    cdef int32_t i
+    for i in range(lines):
+        fetch(<const char*>at + i * LINE)
+
+
+cdef inline const Node* step_down(const char* base, const Node* n, int32_t i) noexcept nogil:
+    cdef const Node* child = node_at(base, node_children(n)[i])
+    fetch_lines(child, LEAF_LINES)
+    return child
+
+
+cdef Item* tree_find(const char* base, uint32_t root, Key key) noexcept nogil:
+    cdef const Node* n = node_at(base, root)
+    cdef uint64_t head
+    cdef int32_t i
+    cdef Item* item
+    if root == 0:
+        return NULL
+    for _ in range(n.level):    # A6: a counted descent ends even in freed memory, where nodes may form a cycle
+        n = step_down(base, n, child_of(base, n, key))
+    if key.size < n.skip:
+        return NULL             # the prefix is compared with the rest of the key
+    head = head_in(n, key)
+    i = lower_leaf(leaf_heads(n), n.count, <uint32_t>head)
+    while i < n.count and leaf_heads(n)[i] == head:
+        item = item_at(base, node_items(n)[i])
+        if keys_equal(item_key(item, n.shape), key):
+            return item
+        i += 1
+    return NULL
+
+
+cdef uint64_t total(const Node* n) noexcept nogil:
+    cdef uint64_t sum = 0
+    cdef int32_t i
+    if n.level == 0:
+        return n.count
+    for i in range(n.count):
+        sum += node_counts(n)[i]
+    return sum
+
+
+cdef uint64_t tree_count(const char* base, uint32_t root) noexcept nogil:
+    return total(node_at(base, root)) if root else 0
+
+
+cdef inline int32_t position_in_leaf(const char* base, const Node* n, Key k) noexcept nogil:
+    cdef int side = against_prefix(n, k)
+    if side:
+        return 0 if side < 0 else n.count
+    return below_in_leaf(base, n, k, head_in(n, k))
+
+
+cdef uint64_t tree_rank(const char* base, uint32_t root, Key key) noexcept nogil:
+    cdef const Node* n = node_at(base, root)
+    cdef uint64_t sum = 0
+    cdef int32_t i, j
+    if root == 0:
+        return 0
+    while n.level:
+        i = child_of(base, n, key)
+        for j in range(i):
+            sum += node_counts(n)[j]
+        n = step_down(base, n, i)
+    return sum + position_in_leaf(base, n, key)
+
+
+cdef Item* tree_select(const char* base, uint32_t root, uint64_t rank) noexcept nogil:
+    cdef Cursor c
+    cursor_select(&c, base, root, rank)
+    return cursor_item(&c)
+
+
+# ------------------------------------------------------------------------------------------------------------ walking
+
+cdef void push_down(Cursor* c, const Node* n, bint last) noexcept nogil:
+    cdef int32_t i
+    while True:
+        c.nodes[c.depth] = n
+        c.at[c.depth] = n.count - 1 if last else 0
+        c.depth += 1
+        if n.level == 0:
+            break
+        n = node_at(c.base, node_children(n)[c.at[c.depth - 1]])
+    for i in range(n.count):
+        fetch(item_at(c.base, node_items(n)[i]))
+
+
+cdef void cursor_first(Cursor* c, const char* base, uint32_t root) noexcept nogil:
+    c.base = base
+    c.depth = 0
+    if root:
+        push_down(c, node_at(base, root), False)
+
+
+cdef void cursor_last(Cursor* c, const char* base, uint32_t root) noexcept nogil:
+    c.base = base
+    c.depth = 0
+    if root:
+        push_down(c, node_at(base, root), True)
+
+
+cdef void cursor_seek(Cursor* c, const char* base, uint32_t root, Key key) noexcept nogil:
+    cdef const Node* n = node_at(base, root)
+    c.base = base
+    c.depth = 0
+    if root == 0:
+        return
+    while n.level:
+        c.nodes[c.depth] = n
+        c.at[c.depth] = child_of(base, n, key)
+        c.depth += 1
+        n = step_down(base, n, c.at[c.depth - 1])
+    c.nodes[c.depth] = n
+    c.at[c.depth] = position_in_leaf(base, n, key)
+    c.depth += 1
+    if c.at[c.depth - 1] == n.count:
+        c.at[c.depth - 1] -= 1
+        cursor_next(c)
+
+
+cdef void cursor_select(Cursor* c, const char* base, uint32_t root, uint64_t rank) noexcept nogil:
+    cdef const Node* n = node_at(base, root)
+    cdef int32_t i
+    c.base = base
+    c.depth = 0
+    if root == 0 or rank >= total(n):
+        return
+    while n.level:
+        i = 0
+        while rank >= node_counts(n)[i]:
+            rank -= node_counts(n)[i]
+            i += 1
+        c.nodes[c.depth] = n
+        c.at[c.depth] = i
+        c.depth += 1
+        n = node_at(base, node_children(n)[i])
+    c.nodes[c.depth] = n
+    c.at[c.depth] = <int32_t>rank
+    c.depth += 1
+
+
+cdef Item* cursor_item(const Cursor* c) noexcept nogil:
+    if c.depth == 0:
+        return NULL
+    return item_at(c.base, node_items(c.nodes[c.depth - 1])[c.at[c.depth - 1]])
+
+
+cdef void cursor_next(Cursor* c) noexcept nogil:
+    cdef const Node* n
+    c.at[c.depth - 1] += 1
+    if c.at[c.depth - 1] < c.nodes[c.depth - 1].count:
+        return
+    c.depth -= 1
+    while c.depth:
+        n = c.nodes[c.depth - 1]
+        c.at[c.depth - 1] += 1
+        if c.at[c.depth - 1] < n.count:
+            if c.at[c.depth - 1] + 1 < n.count:     # prefetch the next leaf while this one is read
+                fetch_lines(node_at(c.base, node_children(n)[c.at[c.depth - 1] + 1]), 2 * LEAF_LINES)
+            push_down(c, node_at(c.base, node_children(n)[c.at[c.depth - 1]]), False)
+            return
+        c.depth -= 1
+
+
+cdef void cursor_back(Cursor* c) noexcept nogil:
+    cdef const Node* n
+    c.at[c.depth - 1] -= 1
+    if c.at[c.depth - 1] >= 0:
+        return
+    c.depth -= 1
+    while c.depth:
+        n = c.nodes[c.depth - 1]
+        c.at[c.depth - 1] -= 1
+        if c.at[c.depth - 1] >= 0:
+            push_down(c, node_at(c.base, node_children(n)[c.at[c.depth - 1]]), True)
+            return
+        c.depth -= 1
+
+
+# ------------------------------------------------------------------------------------------------------- making nodes
+
+cdef inline int32_t fitting(int32_t count) noexcept nogil:
+    return (count + STEP - 1) // STEP * STEP
+
+
+cdef Node* node_new(Versions* v, uint32_t level, int32_t capacity, uint32_t skip, uint32_t shape) noexcept nogil:
+    cdef Node* n = <Node*>space_take(v.space, node_bytes(level, capacity, skip))
+    n.birth = v.head.version
+    n.skip = skip
+    n.level = <uint8_t>level
+    n.capacity = <uint8_t>capacity
+    n.count = 0
+    n.shape = <uint8_t>shape
+    return n
+
+
+cdef void copy_entries(Node* to, int32_t at, const Node* source, int32_t low, int32_t high) noexcept nogil:
+    """Items, children and counts; not the heads."""
+    cdef size_t bytes = (high - low) * 4
+    memcpy(node_items(to) + at, node_items(source) + low, bytes)
+    if source.level:
+        memcpy(node_children(to) + at, node_children(source) + low, bytes)
+        memcpy(node_counts(to) + at, node_counts(source) + low, bytes)
+
+
+cdef Node* copy_part(Versions* v, const Node* source, int32_t low, int32_t high, int32_t capacity) noexcept nogil:
+    cdef Node* n = node_new(v, source.level, capacity, source.skip, source.shape)
+    n.count = <uint8_t>(high - low)
+    if capacity == source.capacity and low == 0:        # as it is, in one go
+        memcpy(n + 1, source + 1, node_bytes(source.level, source.capacity, source.skip) - sizeof(Node))
+        return n
+    if source.level:
+        memcpy(inner_heads(n), inner_heads(source) + low, (high - low) * 8)
+    else:
+        memcpy(leaf_heads(n), leaf_heads(source) + low, (high - low) * 4)
+    copy_entries(n, 0, source, low, high)
+    memcpy(node_prefix(n), node_prefix(source), source.skip)
+    return n
+
+
+cdef Node* own(Versions* v, uint32_t* link, int32_t more) noexcept nogil:
+    """Make the node at `link` writable, with room for `more` entries unless it is full."""
+    cdef Node* n = node_at(v.base, link[0])
+    cdef Node* mine
+    cdef int32_t capacity
+    if is_fresh(v, n.birth):
+        n.birth = v.head.version
+        return n
+    if n.count + more <= n.capacity and n.count + STEP > n.capacity:
+        capacity = n.capacity
+    else:
+        capacity = min(fitting(n.count + more), max(<int32_t>ENTRIES, <int32_t>n.count))
+    mine = copy_part(v, n, 0, n.count, capacity)
+    retire_node(v, n)
+    link[0] = space_offset(v.base, mine)
+    return mine
+
+
+cdef inline int32_t first_key(const Node* n) noexcept nogil:
+    return n.level != 0         # entry 0 of an inner node has no separator
+
+
+cdef Node* reskip(Versions* v, Node* n, uint32_t skip) noexcept nogil:
+    """Replace and retire `n`. The new node's heads begin after `skip` bytes that all its keys share."""
+    cdef Node* m = node_new(v, n.level, n.capacity, skip, n.shape)
+    cdef int32_t i, begin = first_key(n)
+    m.count = n.count
+    copy_entries(m, 0, n, 0, n.count)
+    if begin:
+        set_head(m, 0, 0)
+    for i in range(begin, n.count):
+        set_head(m, i, head_in(m, key_at(v.base, m, i)))
+    if skip:
+        memcpy(node_prefix(m), node_prefix(n) if skip <= n.skip else <char*>key_at(v.base, m, begin).bytes, skip)
+    retire_node(v, n)
+    return m
+
+
+cdef uint32_t shared_bytes(const char* base, const Node* n) noexcept nogil:
+    """How many bytes all keys here begin with."""
+    cdef int32_t begin = first_key(n)
+    if n.count - begin < 2:
+        return 0
+    return min(common_bytes(key_at(base, n, begin), key_at(base, n, n.count - 1)), <uint32_t>MAX_SKIP)
+
+
+cdef Node* tighten(Versions* v, Node* n) noexcept nogil:
+    """Lengthen the prefix when the first quarter of every head is the same."""
+    cdef int32_t begin = first_key(n)
+    cdef uint32_t skip
+    if n.count - begin < 2:
+        return reskip(v, n, 0) if n.skip and n.count == begin else n
+    if (head_at(n, begin) ^ head_at(n, n.count - 1)) >> (48 if n.level else 24):
+        return n
+    skip = shared_bytes(v.base, n)
+    return reskip(v, n, skip) if skip > n.skip else n
+
+
+cdef uint32_t separator_new(Versions* v, uint32_t shape, Key left, Key right) noexcept nogil:
+    """left < it <= right, as short as it can be."""
+    cdef uint32_t size = common_bytes(left, right) + 1
+    cdef uint32_t cut = (shape & SHORT) * FRONT_BYTES
+    cdef Item* item = <Item*>space_take(v.space, sizeof(Item) + cut + size)
+    item.birth = v.head.version
+    item.key_size = cut + size
+    item.value_size = 0
+    item.form = FORM_SEPARATOR
+    item.type = 0
+    memset(item_content(item), 0, cut)
+    memcpy(item_content(item) + cut, right.bytes, size)
+    return space_offset(v.base, item)
+
+
+cdef void insert_at(Node* n, int32_t at, uint64_t head, uint32_t item, uint32_t child, uint32_t count) noexcept nogil:
+    cdef size_t rest = n.count - at
+    memmove(node_items(n) + at + 1, node_items(n) + at, rest * 4)
+    node_items(n)[at] = item
+    if n.level:
+        memmove(inner_heads(n) + at + 1, inner_heads(n) + at, rest * 8)
+        memmove(node_children(n) + at + 1, node_children(n) + at, rest * 4)
+        memmove(node_counts(n) + at + 1, node_counts(n) + at, rest * 4)
+        node_children(n)[at] = child
+        node_counts(n)[at] = count
+    else:
+        memmove(leaf_heads(n) + at + 1, leaf_heads(n) + at, rest * 4)
+    set_head(n, at, head)
+    n.count += 1
+
+
+cdef void remove_at(Node* n, int32_t at) noexcept nogil:
+    cdef size_t rest = n.count - at - 1
+    memmove(node_items(n) + at, node_items(n) + at + 1, rest * 4)
+    if n.level:
+        memmove(inner_heads(n) + at, inner_heads(n) + at + 1, rest * 8)
+        memmove(node_children(n) + at, node_children(n) + at + 1, rest * 4)
+        memmove(node_counts(n) + at, node_counts(n) + at + 1, rest * 4)
+    else:
+        memmove(leaf_heads(n) + at, leaf_heads(n) + at + 1, rest * 4)
+    n.count -= 1
+
+
+# ----------------------------------------------------------------------------------------------------------- changing
+
+cdef void fetch_to_copy(const char* base, const Node* n, int32_t i) noexcept nogil:
+    """Prefetch a whole child. Its parent knows the size of a leaf."""
+    cdef int32_t bytes = 24 + <int32_t>min(node_counts(n)[i], <uint32_t>ENTRIES) * 8 if n.level == 1 else 24 + ENTRIES * 15
+    fetch_lines(node_at(base, node_children(n)[i]), (bytes + LINE - 1) // LINE)
+
+
+cdef void split(
+        Versions* v, Node* wide, bint at_end, uint32_t* left_offset, uint32_t* right_offset,
+        uint32_t* separator) noexcept nogil:
+    """Split a node in two. An insertion at the end is likely to be followed by more."""
+    cdef int32_t all = wide.count, middle = all - 1 if at_end else all // 2
+    cdef Node* left = copy_part(v, wide, 0, middle, fitting(middle))
+    cdef Node* right = copy_part(v, wide, middle, all, fitting(all - middle + 1))
+    if wide.level == 0:
+        separator[0] = separator_new(v, wide.shape, key_at(v.base, left, middle - 1), key_at(v.base, right, 0))
+    else:
+        separator[0] = node_items(right)[0]
+        node_items(right)[0] = 0
+        set_head(right, 0, 0)
+    retire_node(v, wide)
+    left_offset[0] = space_offset(v.base, tighten(v, left))
+    right_offset[0] = space_offset(v.base, tighten(v, right))
+
+
+cdef void grow_root(Versions* v, uint32_t* root, uint32_t left, uint32_t right, uint32_t separator) noexcept nogil:
+    cdef const Node* below = node_at(v.base, left)
+    cdef Node* top = node_new(v, below.level + 1, STEP, 0, below.shape)
+    insert_at(top, 0, 0, 0, left, <uint32_t>total(below))
+    insert_at(top, 1, head_in(top, item_key(item_at(v.base, separator), top.shape)), separator, right,
+              <uint32_t>total(node_at(v.base, right)))
+    root[0] = space_offset(v.base, top)
+
+
+cdef void add(Versions* v, uint32_t* link, Turn* way, int32_t depth, int32_t at, uint64_t head, uint32_t item) noexcept nogil:
+    """An entry for the leaf at `link`; nodes that are full are split, up to the root."""
+    cdef uint32_t child = 0, child_count = 0, left = 0, right = 0, separator = 0
+    cdef Node* n
+    cdef Node* wide
+    cdef Key k
+    while True:
+        n = node_at(v.base, link[0])
+        if n.count < n.capacity:
+            insert_at(n, at, head, item, child, child_count)
+            if depth == 0 and n.level:      # only a split tightens the other nodes, and a root may never split again
+                link[0] = space_offset(v.base, tighten(v, n))
+            return
+        wide = copy_part(v, n, 0, n.count, fitting(n.count + 1))
+        retire_node(v, n)
+        insert_at(wide, at, head, item, child, child_count)
+        link[0] = space_offset(v.base, wide)
+        if wide.count <= ENTRIES:
+            return
+        split(v, wide, at == wide.count - 1, &left, &right, &separator)
+        link[0] = left
+        if depth == 0:
+            grow_root(v, link, left, right, separator)
+            return
+        depth -= 1
+        link = way[depth].link
+        n = node_at(v.base, link[0])
+        node_counts(n)[way[depth].at] = <uint32_t>total(node_at(v.base, left))
+        k = item_key(item_at(v.base, separator), n.shape)
+        if against_prefix(n, k):
+            n = reskip(v, n, common_with_prefix(n, k))
+            link[0] = space_offset(v.base, n)
+        at = way[depth].at + 1
+        head = head_in(n, k)
+        item = separator
+        child = right
+        child_count = <uint32_t>total(node_at(v.base, right))
+
+
+cdef inline uint32_t common_with_prefix(const Node* n, Key k) noexcept nogil:
+    cdef Key prefix
+    prefix.bytes = node_prefix(n)
+    prefix.size = n.skip
+    return common_bytes(k, prefix)
+
+
+cdef Item* tree_put(Versions* v, uint32_t* root, uint32_t shape, Item* item) noexcept nogil:
+    cdef Turn way[MAX_LEVELS]
+    cdef Key k = item_key(item, shape)
+    cdef uint32_t* link = root
+    cdef int32_t depth = 0, at, i
+    cdef uint64_t head
+    cdef Node* n
+    cdef Item* old
+    if root[0] == 0:
+        n = node_new(v, 0, STEP, 0, shape)
+        insert_at(n, 0, head_in(n, k), space_offset(v.base, item), 0, 0)
+        root[0] = space_offset(v.base, n)
+        return NULL
+    while node_at(v.base, link[0]).level:
+        n = own(v, link, 0)
+        i = child_of(v.base, n, k)
+        way[depth].link = link
+        way[depth].at = i
+        depth += 1
+        link = &node_children(n)[i]
+        fetch_to_copy(v.base, n, i)
+    n = node_at(v.base, link[0])
+    if against_prefix(n, k):
+        n = reskip(v, n, common_with_prefix(n, k))
+        link[0] = space_offset(v.base, n)
+    head = head_in(n, k)
+    at = below_in_leaf(v.base, n, k, head)
+    if at < n.count and leaf_heads(n)[at] == head and keys_equal(key_at(v.base, n, at), k):
+        n = own(v, link, 0)
+        old = item_at(v.base, node_items(n)[at])
+        node_items(n)[at] = space_offset(v.base, item)
+        return old
+    own(v, link, 1)
+    for i in range(depth):
+        node_counts(node_at(v.base, way[i].link[0]))[way[i].at] += 1
+    add(v, link, way, depth, at, head, space_offset(v.base, item))
+    return NULL
+
+
+cdef void join(Versions* v, Node* parent, int32_t at) noexcept nogil:
+    """Children `at` and `at + 1` become one."""
+    cdef Node* a = node_at(v.base, node_children(parent)[at])
+    cdef Node* b = node_at(v.base, node_children(parent)[at + 1])
+    cdef uint32_t separator = node_items(parent)[at + 1]
+    cdef int32_t all = a.count + b.count
+    cdef Node* n = node_new(v, a.level, fitting(all), 0, a.shape)
+    n.count = <uint8_t>all
+    copy_entries(n, 0, a, 0, a.count)
+    copy_entries(n, a.count, b, 0, b.count)
+    if a.level:
+        node_items(n)[a.count] = separator
+    else:
+        retire_item(v, item_at(v.base, separator), False)
+    n = reskip(v, n, shared_bytes(v.base, n))
+    retire_node(v, a)
+    retire_node(v, b)
+    node_children(parent)[at] = space_offset(v.base, n)
+    node_counts(parent)[at] += node_counts(parent)[at + 1]
+    node_items(parent)[at + 1] = 0
+    remove_at(parent, at + 1)
+
+
+cdef void drop_child(Versions* v, Node* parent, int32_t at) noexcept nogil:
+    """Remove an empty child, and the separator between it and a sibling."""
+    if parent.count > 1:
+        retire_item(v, item_at(v.base, node_items(parent)[at if at else 1]), False)
+    remove_at(parent, at)
+    if at == 0 and parent.count:
+        node_items(parent)[0] = 0
+        set_head(parent, 0, 0)
+
+
+cdef Item* tree_remove(Versions* v, uint32_t* root, Key key) noexcept nogil:
+    cdef Turn way[MAX_LEVELS]
+    cdef uint32_t* link = root
+    cdef int32_t depth = 0, at, i
+    cdef Node* n
+    cdef Node* parent
+    cdef Item* old
+    if tree_find(v.base, root[0], key) == NULL:
+        return NULL
+    n = own(v, link, 0)
+    while n.level:
+        i = child_of(v.base, n, key)
+        node_counts(n)[i] -= 1
+        way[depth].link = link
+        way[depth].at = i
+        depth += 1
+        link = &node_children(n)[i]
+        n = own(v, link, 0)
+    at = below_in_leaf(v.base, n, key, head_in(n, key))
+    old = item_at(v.base, node_items(n)[at])
+    remove_at(n, at)
+    while depth and n.count < ENTRIES // 4:
+        depth -= 1
+        parent = node_at(v.base, way[depth].link[0])
+        i = way[depth].at
+        if n.count == 0:
+            retire_node(v, n)
+            drop_child(v, parent, i)
+        elif parent.count > 1:
+            i = i - 1 if i else 0
+            if (node_at(v.base, node_children(parent)[i]).count + node_at(v.base, node_children(parent)[i + 1]).count
+                    > ENTRIES * 3 // 4):
+                break
+            join(v, parent, i)
+        n = parent
+    shrink_root(v, root)
+    return old
+
+
+cdef inline void shrink_root(Versions* v, uint32_t* root) noexcept nogil:
+    cdef Node* n = node_at(v.base, root[0])
+    if n.count == 0:
+        retire_node(v, n)
+        root[0] = 0
+    while root[0] and node_at(v.base, root[0]).level and node_at(v.base, root[0]).count == 1:
+        n = node_at(v.base, root[0])
+        root[0] = node_children(n)[0]
+        retire_node(v, n)
+
+
+# ------------------------------------------------------------------------------------------------------ removing many
+
+cdef void remove_in_leaf(const char* base, Node* n, uint64_t first, uint64_t end, Removal removal) noexcept nogil:
+    cdef uint64_t kept = first, i
+    for i in range(first, end):
+        fetch(item_at(base, node_items(n)[i]))
+    for i in range(first, n.count):
+        if i >= end or not removal.takes(removal.context, item_at(base, node_items(n)[i])):
+            node_items(n)[kept] = node_items(n)[i]
+            leaf_heads(n)[kept] = leaf_heads(n)[i]
+            kept += 1
+    n.count = <uint8_t>kept
+
+
+cdef void join_small_children(Versions* v, Node* parent, int32_t at, int32_t last) noexcept nogil:
+    """By the rule of `tree_remove`, for the children `at` to `last`."""
+    cdef int32_t left, right
+    while at < last:
+        left = node_at(v.base, node_children(parent)[at]).count
+        right = node_at(v.base, node_children(parent)[at + 1]).count
+        if min(left, right) < ENTRIES // 4 and left + right <= ENTRIES * 3 // 4 and versions_ready(v, 0, REMOVAL_STEPS):
+            join(v, parent, at)
+            last -= 1
+        else:
+            at += 1
+
+
+cdef bint remove_below(Versions* v, uint32_t* link, uint64_t first, uint64_t end, Removal removal) noexcept nogil:
+    """The ranks count from this node's first item. The node may be left empty."""
+    cdef int32_t at = 0, first_changed
+    cdef bint done = True
+    cdef uint64_t count
+    if not versions_ready(v, 0, REMOVAL_STEPS):
+        return False
+    cdef Node* n = own(v, link, 0)
+    if n.level == 0:
+        remove_in_leaf(v.base, n, first, end, removal)
+        return True
+    while first >= node_counts(n)[at]:
+        first -= node_counts(n)[at]
+        end -= node_counts(n)[at]
+        at += 1
+    first_changed = at
+    while done and end:
+        count = min(end, <uint64_t>node_counts(n)[at])
+        done = remove_below(v, &node_children(n)[at], first, count, removal)
+        first, end = 0, end - count
+        node_counts(n)[at] = <uint32_t>total(node_at(v.base, node_children(n)[at]))
+        if node_counts(n)[at]:
+            at += 1
+        else:
+            retire_node(v, node_at(v.base, node_children(n)[at]))
+            drop_child(v, n, at)
+    join_small_children(v, n, max(first_changed - 1, 0), min(at, n.count - 1))
+    return done
+
+
+cdef bint tree_remove_among(Versions* v, uint32_t* root, uint64_t first, uint64_t end, Removal removal) noexcept nogil:
+    cdef bint done = remove_below(v, root, first, end, removal)
+    shrink_root(v, root)
+    return done

@@ -1,0 +1,181 @@
+"""`Reader`: reads a member's store from another process, without a system call. Any thread.
+
+It maps the two files that `Exporter.admit` hands out: the store, read-only, and a slot page, in which it tells the member what
+it pins and holds. The member honours that page for as long as it is mapped. So a reader has no `close`: it ends with its last
+snapshot, and what it shows stays readable even after the member has died.
+"""
+
+import os
+import sys
+import zlib
+
+cimport cython
+from cpython.exc cimport PyErr_CheckSignals, PyErr_SetFromErrno
+from libcpp.atomic cimport memory_order_relaxed, memory_order_release, memory_order_seq_cst
+from posix.mman cimport munmap
+
+from tenure._core.clock cimport clock_monotonic_ns
+from tenure._core.fence cimport is_whole
+from tenure._store.tree.node cimport Root
+from tenure._store.tree.space cimport space_at
+from tenure._store.tree.versions cimport Shared
+from tenure._store.views.journal cimport Journal
+from tenure._store.views.mapping cimport HOLD_CELLS, READABLE_BYTES, clock_offset_ns, round_sleep, slot_page_map, store_map
+from tenure._store.views.prefix_filter cimport filter_sleep
+from tenure._store.views.reading cimport Held, view_check
+
+from tenure._store.views.held_state import Snapshot
+from tenure.errors import Overloaded
+
+cdef enum:
+    SLICE_NS = 100000000        # A12: a member that dies wakes no waiter
+
+# A10. The handshake compares the versions of tenure; this tells builds of one version for different ABIs apart.
+LAYOUT = zlib.crc32(f"{sizeof(SlotPage)} {sizeof(Words)} {sizeof(Shared)} {sizeof(Journal)} {sizeof(Root)}".encode())
+
+
+class Incompatible(Exception):
+    """This process cannot read the member's memory; the text says why."""
+
+
+cdef bint sleep_until_applied(Reader reader, uint64_t index, int64_t deadline_ns) except -1:
+    """False: time is up, or the member has ended."""
+    cdef uint32_t round
+    cdef int64_t left_ns
+    # seq_cst throughout: the member moves the round and then checks for sleepers; one of us sees the other
+    reader.page.sleepers.fetch_add(1, memory_order_seq_cst)
+    try:
+        while True:
+            round = reader.words.round.load(memory_order_seq_cst)
+            if <uint64_t>reader.words.applied.load(memory_order_seq_cst) >= index:
+                return True
+            left_ns = deadline_ns - clock_monotonic_ns()
+            if left_ns <= 0 or not is_alive(reader.words):
+                return False
+            with nogil:
+                round_sleep(reader.words, round, min(left_ns, <int64_t>SLICE_NS))
+            PyErr_CheckSignals()
+            view_check(reader, 0)       # a signal handler may have forked
+    finally:
+        if is_ours(reader):
+            reader.page.sleepers.fetch_sub(1, memory_order_seq_cst)
+
+
+cdef void write_cell(Reader reader, uint32_t cell, uint64_t content) noexcept:
+    reader.page.cells[cell].store(content, memory_order_release)        # release: a hold's reads come before its end
+    reader.page.cells_used.store(<uint32_t>reader.cell_users.size, memory_order_release)
+    # seq_cst: the reader checks its pin next, and the member checks this after it has revoked one
+    reader.page.cells_changes.fetch_add(1, memory_order_seq_cst)
+
+
+cdef int64_t free_cell(Reader reader) except -1:
+    if reader.free_cells.size:
+        reader.free_cells.size -= 1
+        return reader.free_cells.data[reader.free_cells.size]
+    if reader.cell_users.size == HOLD_CELLS:
+        raise Overloaded(
+            f"this process has snapshots or transactions of {HOLD_CELLS} different states open: close some", limit="snapshots")
+    if not reader.free_cells.reserve(reader.cell_users.size + 1) or not reader.cell_users.push(0):
+        raise MemoryError("no memory for a snapshot")
+    return reader.cell_users.size - 1
+
+
+@cython.final
+cdef class Reader(View):
+    """The store of a member on this machine."""
+
+    def __cinit__(self, int store_fd, int slots_fd, int64_t asked_ns):
+        """
+        Args:
+            store_fd, slots_fd: from `Exporter.admit`, for this reader alone. The caller closes them afterwards.
+            asked_ns: a reading of the lease clock from before the member was asked for them.
+
+        Raises:
+            Incompatible: the member is of another build, or has another clock (A10).
+            OSError: the files cannot be mapped, for example under a limit on address space.
+        """
+        if int.from_bytes(os.pread(slots_fd, 8, 0), sys.byteorder) != LAYOUT:
+            raise Incompatible("the member runs another build of tenure")
+        self.page = slot_page_map(slots_fd)
+        if self.page == NULL:
+            PyErr_SetFromErrno(OSError)
+        # The readings alone would miss a shift that is shorter than the handshake.
+        if not asked_ns <= self.page.clock_ns <= clock_now_ns() or self.page.clock_offset_ns != clock_offset_ns():
+            raise Incompatible("the member runs in a time namespace with another clock")
+        self.base = store_map(store_fd, min(<size_t>os.fstat(store_fd).st_size, READABLE_BYTES))
+        if self.base == NULL:
+            PyErr_SetFromErrno(OSError)
+        self.shared = <const Shared*>space_at(self.base, self.page.shared_offset)
+        self.words = <const Words*>space_at(self.base, self.page.words_offset)
+        self.journal = <Journal*>space_at(self.base, self.page.journal_offset)
+        self.slots = &self.page.slots
+        self.reads = &self.page.reads
+        self.prefix_filter = &self.page.prefix_filter
+
+    def __dealloc__(self):
+        if not is_ours(self):   # a child did not inherit the mappings, and may have others at their addresses
+            return
+        if self.base != NULL:
+            munmap(<void*>self.base, READABLE_BYTES)
+        if self.page != NULL:
+            munmap(self.page, sizeof(SlotPage))
+        self.cell_users.release()
+        self.free_cells.release()
+
+    cdef int begin_hold(self, Held* held) except -1:
+        with cython.critical_section(self):
+            # relaxed: only this process writes cells
+            if self.page.cells[self.newest_cell].load(memory_order_relaxed) != held.root.version + 1:
+                self.newest_cell = <uint32_t>free_cell(self)
+                write_cell(self, self.newest_cell, held.root.version + 1)
+            held.cell = self.newest_cell
+            self.cell_users.data[held.cell] += 1
+        return 0
+
+    cdef void end_hold(self, Held* held) noexcept:
+        with cython.critical_section(self):
+            self.cell_users.data[held.cell] -= 1
+            if self.cell_users.data[held.cell] == 0:
+                self.free_cells.push(held.cell)                 # there is room: free_cell
+                if self.free_cells.size == self.cell_users.size:    # the member need not scan any of them
+                    self.free_cells.clear()
+                    self.cell_users.clear()
+                write_cell(self, held.cell, 0)
+
+    cdef bint await_journal(self, uint32_t round, int64_t deadline_ns) noexcept nogil:
+        if not is_alive(self.words):
+            return False
+        filter_sleep(self.prefix_filter, round, min(deadline_ns, clock_monotonic_ns() + <int64_t>SLICE_NS))
+        return True
+
+    @cython.annotation_typing(False)    # else Cython checks the type of the result it has just built
+    def try_lease_read(self) -> int | None:
+        """The applied index if the member lives and its lease covers this instant, else None. Never blocks."""
+        cdef int64_t index = reader_fence(self)
+        return None if index < 0 else index
+
+    @cython.annotation_typing(False)    # as above
+    def try_local_read(self) -> int | None:
+        """Like `try_lease_read`, but a grant will do, too, if the member has applied all that it has received."""
+        cdef Cover cover = reader_cover(self)
+        return cover.applied if is_whole(cover) else None
+
+    @property
+    def alive(self) -> bool:
+        """False once the member has ended, and in a forked child."""
+        return is_ours(self) and is_alive(self.words)
+
+    @property
+    def applied_index(self) -> int:
+        """The greatest index whose effects are visible."""
+        view_check(self, 0)
+        return self.words.applied.load(memory_order_acquire)    # acquire: as in reader_fence
+
+    def wait_applied(self, uint64_t index, double timeout_s) -> bool:
+        """Wait until the member has applied `index`. False: time is up, or the member has ended before."""
+        view_check(self, 0)
+        return sleep_until_applied(self, index, clock_monotonic_ns() + <int64_t>(min(timeout_s, 1e9) * 1e9))
+
+    def hold(self):
+        """The newest committed state, for as long as the `Snapshot` that is returned."""
+        return Snapshot(self)

@@ -1,0 +1,215 @@
+"""`Snapshot`: a committed state that Python can keep reading while the store moves on. Any thread that has the GIL.
+
+Expiry is checked against the group's time as recorded in this state, so it gives the same answers for ever, on every
+member.
+"""
+
+cimport cython
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+
+from cpython.bytes cimport PyBytes_FromStringAndSize
+
+from tenure._store.state.effects cimport end_of
+from tenure._store.state.elements cimport (
+    TYPE_STRING, Element, Walk, elements_count, front_bytes, value_bytes, walk_element, walk_first, walk_next,
+)
+from tenure._store.state.expired_keys cimport live_between, stored_between
+from tenure._store.state.store cimport group_time_ms
+from tenure._store.tree.node cimport BY_KEY, FRONT_BYTES, Item, Key, Root, item_key
+from tenure._store.tree.space cimport swapped64
+from tenure._store.tree.tree cimport (
+    Cursor, cursor_back, cursor_item, cursor_last, cursor_next, cursor_seek, cursor_select, key_compare, tree_rank,
+)
+from tenure._store.views.reading cimport (
+    EXPIRY_PASSED, Held, View, expiry_state_of, held_get, is_ours, key_of, string_of, view_check, view_hold,
+)
+
+cdef enum:
+    PAGE_BYTES = 1 << 18
+    LOOKED_AT = 10000           # the most keys that one page examines
+    ELEMENTS_DESCRIBED = 10
+
+
+cdef const Key* bound_of(bytes end, Key* into) except? NULL:
+    if end is None:
+        return NULL
+    key_of(end, into)
+    return into
+
+
+cdef dict describe_item(const char* base, const Item* item, uint32_t max_bytes):
+    cdef Key key = item_key(item, BY_KEY), string
+    cdef uint32_t front = front_bytes(item.type)
+    cdef Element element
+    cdef Walk walk
+    cdef list elements = []
+    cdef dict facts = {"key": key.bytes[:min(key.size, max_bytes)], "key_size": key.size, "type": item.type}
+    if item.type == TYPE_STRING:
+        string = value_bytes(base, item)
+        return dict(facts, size=string.size, value=string.bytes[:min(string.size, max_bytes)])
+    walk_first(&walk, base, item)
+    while len(elements) < ELEMENTS_DESCRIBED and walk_element(&walk, &element):
+        elements.append((
+            element.key.bytes[front:min(element.key.size, front + max_bytes)],
+            element.value.bytes[:min(element.value.size, max_bytes)]))
+        walk_next(&walk)
+    return dict(facts, size=elements_count(base, item), value=elements)
+
+
+@cython.final
+@cython.no_gc_clear             # its destructor needs the view, even when a cycle is collected
+cdef class Snapshot:
+    """The newest committed state of a view, held until this object is freed. Take a fence first."""
+    cdef View view              # None until the state is held
+    cdef Held held
+    cdef const char* base
+
+    def __cinit__(self, View view not None):
+        view_hold(view, &self.held)
+        self.view = view
+        self.base = view.base
+
+    def __dealloc__(self):
+        if self.view is not None and is_ours(self.view):
+            self.view.end_hold(&self.held)
+
+    cdef const Root* root(self, uint32_t database) except NULL:
+        view_check(self.view, database)
+        return &self.held.root
+
+    @property
+    def version(self) -> int:
+        """The number of atomic writes that produced this state."""
+        return self.root(0).version
+
+    @property
+    def time_ms(self) -> int:
+        """The group's time as recorded in this state."""
+        return self.root(0).time_ms
+
+    @property
+    def now_ms(self) -> int:
+        """The group's time now, by this machine's clock."""
+        return group_time_ms(self.view.shared)
+
+    def is_settled(self, uint32_t database=0, bytes first not None=b"", bytes end=None) -> bool:
+        """Whether none of its keys from `first` up to `end` has expired by this machine's clock alone."""
+        cdef int64_t now_ms = group_time_ms(self.view.shared)
+        cdef Key lower, upper, key
+        cdef Cursor c
+        cdef const Item* item = self.first_unexpired(&c, database)
+        key_of(first, &lower)
+        key_of(end or b"", &upper)
+        while item != NULL and end_of(item) <= now_ms:
+            key = item_key(item, BY_KEY)
+            if key_compare(key, lower) >= 0 and (end is None or key_compare(key, upper) < 0):
+                return False
+            cursor_next(&c)
+            item = cursor_item(&c)
+        return True
+
+    cdef const Item* first_unexpired(self, Cursor* c, uint32_t database) except? NULL:
+        """The first key whose expiry is after the state's own time, in the order of expiries."""
+        cdef const Root* root = self.root(database)
+        cdef uint64_t front = swapped64(root.time_ms + 1)
+        cursor_seek(c, self.base, root.databases[database].ends, Key(<const char*>&front, FRONT_BYTES))
+        return cursor_item(c)
+
+    def overdue_ms(self, uint32_t database=0) -> int:
+        """How long ago, rounded up, the first of its keys expired by this machine's clock alone; 0 if none has."""
+        cdef Cursor c
+        cdef const Item* item = self.first_unexpired(&c, database)
+        return 0 if item == NULL else max(0, group_time_ms(self.view.shared) + 1 - end_of(item))
+
+    def get(self, bytes key not None, uint32_t database=0):
+        """The value of a key, or None. InvalidArgument: it is a collection."""
+        cdef Key name
+        key_of(key, &name)
+        return held_get(self.view, self.root(database), database, name)
+
+    def count(self, bytes first not None, bytes end, uint32_t database=0) -> int:
+        """The number of keys with first <= key < end (None: no upper bound), including expired ones."""
+        cdef Key low, high
+        key_of(first, &low)
+        return stored_between(self.base, self.root(database), database, low, bound_of(end, &high))
+
+    def count_live(self, bytes first not None, bytes end, uint32_t database=0) -> int:
+        """The same without expired keys."""
+        cdef Key low, high
+        key_of(first, &low)
+        return live_between(self.base, self.root(database), database, low, bound_of(end, &high))
+
+    def page(self, bytes first not None, bytes end, bint backwards=False, uint32_t most=1000, uint32_t database=0):
+        """Up to `most` strings of first <= key < end (None: to the end), and where the next page begins.
+
+        Returns:
+            [(key, value), ...] in the order asked for, and the key to give as `first` next time, or as `end` backwards;
+            None: that was all. Collections are left out.
+        """
+        cdef const Root* root = self.root(database)
+        cdef uint32_t tree = root.databases[database].keys, looked_at = 0
+        cdef size_t size = 0
+        cdef const Item* item
+        cdef Key low, high, key
+        cdef Cursor c
+        cdef list found = []
+        key_of(first, &low)
+        if end is not None:
+            key_of(end, &high)
+        if not backwards:
+            cursor_seek(&c, self.base, tree, low)
+        elif end is None:
+            cursor_last(&c, self.base, tree)
+        else:
+            cursor_seek(&c, self.base, tree, high)
+            if c.depth:
+                cursor_back(&c)
+            else:
+                cursor_last(&c, self.base, tree)
+        while True:
+            item = cursor_item(&c)
+            if item == NULL:
+                return found, None
+            key = item_key(item, BY_KEY)
+            if key_compare(key, low) < 0 if backwards else (end is not None and key_compare(key, high) >= 0):
+                return found, None
+            if <size_t>len(found) == most or size >= PAGE_BYTES or looked_at == LOOKED_AT:
+                break
+            looked_at += 1
+            if item.type == TYPE_STRING and expiry_state_of(root, item, NULL) != EXPIRY_PASSED:
+                value = string_of(self.base, item)
+                found.append((PyBytes_FromStringAndSize(key.bytes, key.size), value))
+                size += key.size + <size_t>len(value)
+            if backwards:
+                cursor_back(&c)
+            else:
+                cursor_next(&c)
+        # when going backwards, `end` is the key after the next one
+        return found, PyBytes_FromStringAndSize(key.bytes, key.size) + (b"\0" if backwards else b"")
+
+    def describe(self, bytes first not None, bytes end, uint64_t skip, uint32_t most, uint32_t max_bytes, uint32_t database=0):
+        """Facts about up to `most` keys of any type in first <= key < end, after the first `skip` of them.
+
+        Returns:
+            A dict for each of them that has not expired by this machine's clock: `key`, `key_size`, `type`, `ttl_ms`, `size`
+            (bytes of a string, elements of a collection) and `value` (a string, or the first elements as pairs of key and
+            value). All bytes are cut to `max_bytes`.
+        """
+        cdef uint32_t tree = self.root(database).databases[database].keys
+        cdef uint64_t _number, count = self.count(first, end, database)
+        cdef int64_t end_ms, now_ms = group_time_ms(self.view.shared)
+        cdef Key low
+        cdef Cursor c
+        cdef list found = []
+        if skip >= count:
+            return found
+        key_of(first, &low)
+        cursor_select(&c, self.base, tree, tree_rank(self.base, tree, low) + skip)
+        for _number in range(min(count - skip, most)):
+            end_ms = end_of(cursor_item(&c))
+            if end_ms == 0 or end_ms > now_ms:
+                facts = describe_item(self.base, cursor_item(&c), max_bytes)
+                facts["ttl_ms"] = end_ms - now_ms if end_ms else None
+                found.append(facts)
+            cursor_next(&c)
+        return found

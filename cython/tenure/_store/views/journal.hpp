@@ -1,0 +1,84 @@
+// The ring of `journal.pyx`: one thread writes, any number read concurrently, and a reader that was overtaken notices. All words
+// are atomic, so a read that overlaps a write gives wrong words, which are thrown away, and is no data race.
+#pragma once
+#include <atomic>
+#include <cstdint>
+#include <cstdlib>
+#include <new>
+
+#include "tenure/_store/views/prefix_filter.hpp"
+
+namespace tenure {
+
+constexpr int JOURNAL_LANDMARKS = 256;
+
+struct Journal {
+    std::atomic<uint32_t> holders{1};
+    alignas(64) std::atomic<uint64_t> oldest;   // position of the oldest record, in words since the beginning
+    std::atomic<uint64_t> newest;
+    std::atomic<uint64_t> recorded;             // the version to which the records up to `newest` lead
+    std::atomic<uint64_t> version;              // the announced one; no write from `recorded` up to it concerns a watcher
+    bool filters;                               // the writer's own: other databases than 0 have been in use
+    uint64_t examined;                          // the writer's own: `newest` at the last announcement
+    uintptr_t distance;                         // from this struct to the ring: no pointer, since other processes may map both
+    uint64_t mask;
+    std::atomic<uint64_t> landmarks[JOURNAL_LANDMARKS];  // for each part of the ring, where a record in it begins
+
+    std::atomic<uint64_t>* words() const noexcept {
+        return reinterpret_cast<std::atomic<uint64_t>*>(reinterpret_cast<uintptr_t>(this) + distance);
+    }
+
+    // That of the member's own process. It follows the ring, where it takes no memory until it is used.
+    PrefixFilter* prefix_filter() const noexcept { return reinterpret_cast<PrefixFilter*>(words() + mask + 1); }
+};
+
+inline Journal* journal_make(uint64_t words) noexcept {
+    Journal* j = new (std::nothrow) Journal();
+    if (j == nullptr) return nullptr;
+    void* ring = std::calloc(1, 8 * words + sizeof(PrefixFilter));  // pages are only allocated when they are written
+    if (ring == nullptr) {
+        delete j;
+        return nullptr;
+    }
+    j->distance = reinterpret_cast<uintptr_t>(ring) - reinterpret_cast<uintptr_t>(j);
+    j->mask = words - 1;
+    return j;
+}
+
+inline Journal* journal_make_at(void* memory, uint64_t words) noexcept {
+    Journal* j = new (memory) Journal();
+    j->distance = sizeof(Journal);
+    j->mask = words - 1;
+    new (j->prefix_filter()) PrefixFilter();
+    return j;
+}
+
+inline void journal_unmake(Journal* j) noexcept {
+    if (j != nullptr) std::free(j->words());
+    delete j;
+}
+
+// relaxed: `newest` publishes them, and `oldest` tells when they are gone
+inline uint64_t journal_word(const Journal* j, uint64_t at) noexcept {
+    return j->words()[at & j->mask].load(std::memory_order_relaxed);
+}
+inline void journal_set_word(Journal* j, uint64_t at, uint64_t word) noexcept {
+    j->words()[at & j->mask].store(word, std::memory_order_relaxed);
+}
+
+// Only for the writer, and for bytes that do not wrap around.
+inline const char* journal_in_place(const Journal* j, uint64_t at) noexcept {
+    return reinterpret_cast<const char*>(j->words() + (at & j->mask));
+}
+
+// Before anything from `oldest` on is written over, and after anything was read: a reader of a new word sees the new `oldest`.
+inline void journal_give_up_until(Journal* j, uint64_t oldest) noexcept {
+    j->oldest.store(oldest, std::memory_order_relaxed);
+    std::atomic_thread_fence(std::memory_order_release);
+}
+inline bool journal_was_there(const Journal* j, uint64_t at) noexcept {
+    std::atomic_thread_fence(std::memory_order_acquire);
+    return j->oldest.load(std::memory_order_relaxed) <= at;
+}
+
+}  // namespace tenure

@@ -1,0 +1,75 @@
+"""The journal: a ring of recently applied entries, for watchers. It overwrites the oldest.
+
+    record     version before it, version after it, size of the entry in bytes, the entry; in words of 8 bytes
+
+The applying thread writes and never waits. Readers copy a record and then check that it was not overwritten. Versions are
+the same on all members, so a reader can continue on another member or after a restart, if the ring reaches back far
+enough.
+
+Only strings of database 0 can be watched. Once another database is in use, atomic writes that change no such string are left
+out, so that a cache does not overwrite the watchers' history. One empty summary stands for any number of them. It is added
+before the next record, so each record still begins at the version at which the one before it ends.
+"""
+
+from libc.stdint cimport uint32_t, uint64_t
+from libcpp.atomic cimport atomic
+
+from tenure._core.vec cimport Vec
+from tenure._store.views.prefix_filter cimport PrefixFilter
+
+cdef enum:
+    JOURNAL_WORDS = 1 << 19     # 4 MiB
+
+cdef extern from "tenure/_store/views/journal.hpp" namespace "tenure" nogil:
+    const uint64_t JOURNAL_LANDMARKS
+
+    cdef cppclass Journal:
+        atomic[uint32_t] holders
+        atomic[uint64_t] oldest
+        atomic[uint64_t] newest
+        atomic[uint64_t] recorded
+        atomic[uint64_t] version
+        bint filters
+        uint64_t examined
+        atomic[uint64_t]* landmarks
+        PrefixFilter* prefix_filter() noexcept
+
+cdef struct Record:
+    uint64_t before
+    uint64_t behind
+    Vec[char] entry             # its last word may have more than `size`
+    uint64_t size
+    uint64_t next               # where the next record begins
+
+cdef enum JournalCode:
+    JOURNAL_READ = 0
+    JOURNAL_END = 1             # no record at this position yet
+    JOURNAL_GONE = 2            # the record was overwritten
+    JOURNAL_NO_MEMORY = 3
+
+cdef inline uint64_t journal_bytes() noexcept nogil:
+    return sizeof(Journal) + 8 * JOURNAL_WORDS + sizeof(PrefixFilter)
+
+# An empty journal that starts after `version`, with one holder; null without memory. `memory` is null, or
+# `journal_bytes()` that the caller owns and that outlive every holder.
+cdef Journal* journal_new(uint64_t version, void* memory) noexcept nogil
+cdef void journal_retain(Journal* j) noexcept nogil
+cdef void journal_release(Journal* j) noexcept nogil   # the last one frees it; null is fine
+
+# ---- the thread that applies
+
+# Readers can see a record at once. Those that wait learn of it from the next `journal_announce`, which names its version.
+cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil
+cdef void journal_announce(Journal* j, uint64_t version) noexcept nogil
+# Wakes the process of `f` if it must read the announced records from the position `at` on. `journal_announce` does this for the
+# member's own process.
+cdef void journal_notify(const Journal* j, uint64_t at, PrefixFilter* f) noexcept nogil
+# The state was replaced, so earlier records no longer lead to it.
+cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil
+
+# ---- any thread
+
+# Reads the record at a position. `head`: without its entry.
+cdef JournalCode journal_read(const Journal* j, uint64_t at, bint head, Record* into) noexcept nogil
+# From the record at `at`, skips most of the records that end before `version`, without reading each.
+cdef uint64_t journal_skip(const Journal* j, uint64_t at, uint64_t version) noexcept nogil

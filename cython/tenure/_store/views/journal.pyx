@@ -1,0 +1,209 @@
+"""Implements the journal's ring: one writer appends applied entries, and readers copy them without locks."""
+
+from libc.stdint cimport uint8_t
+from libc.stdlib cimport free, malloc
+from libc.string cimport memcpy
+from libcpp.atomic cimport (
+    memory_order_acq_rel, memory_order_acquire, memory_order_relaxed, memory_order_release, memory_order_seq_cst,
+)
+
+from tenure._store.views.journal_summary cimport SUMMARY, SUMMARY_BYTES, atomic_write_bytes, effects_match, summarise
+from tenure._store.views.prefix_filter cimport filter_is_empty, filter_wake
+
+
+cdef extern from "tenure/_store/views/journal.hpp" namespace "tenure" nogil:
+    Journal* journal_make(uint64_t words) noexcept
+    Journal* journal_make_at(void* memory, uint64_t words) noexcept
+    void journal_unmake(Journal* j) noexcept
+    uint64_t journal_word(const Journal* j, uint64_t at) noexcept
+    void journal_set_word(Journal* j, uint64_t at, uint64_t word) noexcept
+    const char* journal_in_place(const Journal* j, uint64_t at) noexcept
+    void journal_give_up_until(Journal* j, uint64_t oldest) noexcept
+    bint journal_was_there(const Journal* j, uint64_t at) noexcept
+
+cdef enum:
+    HEAD_WORDS = 3
+    EFFECTS = 1                             # the first byte of a record that is no SUMMARY
+    LARGEST_WORDS = JOURNAL_WORDS // 2      # of a record
+    # A process with watchers is woken once for each part of the ring. Its cursor is then never overwritten, and a change
+    # never waits behind more than one part of other keys.
+    PART_WORDS = JOURNAL_WORDS // 16
+
+
+cdef Journal* journal_new(uint64_t version, void* memory) noexcept nogil:
+    cdef Journal* j = journal_make(JOURNAL_WORDS) if memory == NULL else journal_make_at(memory, JOURNAL_WORDS)
+    if j != NULL:
+        j.version.store(version, memory_order_relaxed)  # relaxed: no other thread has it yet
+        j.recorded.store(version, memory_order_relaxed)
+    if memory != NULL:
+        journal_retain(j)                               # never released: the memory is the caller's
+    return j
+
+
+cdef void journal_retain(Journal* j) noexcept nogil:
+    j.holders.fetch_add(1, memory_order_relaxed)        # relaxed: the caller holds it already
+
+
+cdef void journal_release(Journal* j) noexcept nogil:
+    if j != NULL and j.holders.fetch_sub(1, memory_order_acq_rel) == 1:    # acq_rel: every use comes before the end
+        journal_unmake(j)
+
+
+cdef inline uint64_t words_of(uint64_t size) noexcept nogil:
+    return HEAD_WORDS + (size + 7) // 8
+
+
+cdef void journal_announce(Journal* j, uint64_t version) noexcept nogil:
+    j.version.store(version, memory_order_seq_cst)      # seq_cst: see prefix_filter.hpp
+    journal_notify(j, j.examined, j.prefix_filter())
+    j.examined = j.newest.load(memory_order_relaxed)    # relaxed: our own word
+
+
+cdef void journal_notify(const Journal* j, uint64_t at, PrefixFilter* f) noexcept nogil:
+    if not filter_is_empty(f) and must_be_read(j, at, f):
+        filter_wake(f)
+
+
+cdef bint must_be_read(const Journal* j, uint64_t at, const PrefixFilter* f) noexcept nogil:
+    cdef uint64_t newest = j.newest.load(memory_order_relaxed), size    # relaxed: our own words
+    cdef const char* entry
+    if at // PART_WORDS != newest // PART_WORDS or at < j.oldest.load(memory_order_relaxed):
+        return True
+    while at < newest:          # within one part, no record wraps around
+        size, entry = journal_word(j, at + 2), journal_in_place(j, at + HEAD_WORDS)
+        if entry[0] == EFFECTS:
+            if effects_match(entry + 1, entry + size, f):
+                return True
+        elif size > 2:          # a summary that has keys
+            return True
+        at += words_of(size)
+    return False
+
+
+cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil:
+    # relaxed: our own word. A reader that was at the end did not see this
+    cdef uint64_t newest = j.newest.load(memory_order_relaxed) + 1
+    journal_give_up_until(j, newest)
+    j.newest.store(newest, memory_order_release)        # release: the new `oldest`
+    j.recorded.store(version, memory_order_release)     # release: see `add_record`
+    journal_announce(j, version)
+
+
+cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
+    if j.filters:
+        add_watched(j, before, behind, entry, size)
+    else:
+        add_writes(j, before, behind, entry, size)
+
+
+cdef void add_watched(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
+    """Add each run of atomic writes that concern watchers. The byte before a run stands in for the format."""
+    cdef uint64_t version = before, run = 1, at = 1, effects_size
+    cdef bint is_watched
+    while at < size:
+        effects_size = atomic_write_bytes(entry + at, entry + size, &is_watched)
+        if effects_size == 0:
+            journal_restart(j, behind)
+            return
+        if not is_watched:
+            if run < at:
+                add_writes(j, before, version, entry + run - 1, 1 + at - run)
+            before, run = version + 1, at + effects_size
+        version += 1
+        at += effects_size
+    if run < size:
+        add_writes(j, before, behind, entry + run - 1, 1 + size - run)
+
+
+cdef inline void add_writes(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
+    cdef uint64_t recorded = j.recorded.load(memory_order_relaxed)      # relaxed: our own word
+    if j.filters and recorded < before:
+        add_record(j, recorded, before, SUMMARY, b"\0\0", 2)
+    if words_of(size) <= LARGEST_WORDS:
+        add_record(j, before, behind, EFFECTS, entry, size)
+    elif not add_in_parts(j, before, behind, entry, size):
+        journal_restart(j, behind)
+
+
+cdef bint add_in_parts(Journal* j, uint64_t version, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
+    """Add each atomic write by itself, so that a small one is not lost for having shared its entry with a large one."""
+    cdef char* part = <char*>malloc(8 * LARGEST_WORDS + SUMMARY_BYTES)
+    cdef const char* at = entry + 1
+    cdef uint64_t available = LARGEST_WORDS, part_size, effects_size
+    cdef bint is_watched
+    while part != NULL and at < entry + size and version < behind:
+        effects_size = atomic_write_bytes(at, entry + size, &is_watched)
+        if effects_size and words_of(1 + effects_size) <= available:
+            part_size = 1 + effects_size
+            part[0] = EFFECTS
+            memcpy(part + 1, at, effects_size)
+            available -= words_of(part_size)
+        else:
+            part_size = summarise(at, effects_size, part) if effects_size else 0
+        if part_size == 0:
+            break
+        add_record(j, version, version + 1, <uint8_t>part[0], part, part_size)
+        version += 1
+        at += effects_size
+    free(part)
+    return version == behind
+
+
+cdef void add_record(
+        Journal* j, uint64_t before, uint64_t behind, uint8_t kind, const char* entry, uint64_t size) noexcept nogil:
+    """`kind` replaces the first byte of `entry`."""
+    cdef uint64_t at = j.newest.load(memory_order_relaxed), oldest = j.oldest.load(memory_order_relaxed)    # relaxed: our own
+    cdef uint64_t end = at + words_of(size), i, word
+    if end - oldest > JOURNAL_WORDS:
+        while end - oldest > JOURNAL_WORDS:
+            oldest += words_of(journal_word(j, oldest + 2))
+        journal_give_up_until(j, oldest)
+    journal_set_word(j, at, before)
+    journal_set_word(j, at + 1, behind)
+    journal_set_word(j, at + 2, size)
+    # relaxed: a reader checks a landmark against `newest`, like any other position
+    j.landmarks[at % JOURNAL_WORDS * JOURNAL_LANDMARKS // JOURNAL_WORDS].store(at, memory_order_relaxed)
+    at += HEAD_WORDS
+    for i in range(size // 8):
+        memcpy(&word, entry + 8 * i, 8)
+        journal_set_word(j, at + i, word)
+    if size % 8:
+        word = 0
+        for i in range(size % 8):       # little-endian; loading what a short memcpy has just stored would stall
+            word |= <uint64_t><unsigned char>entry[size // 8 * 8 + i] << (8 * i)
+        journal_set_word(j, at + size // 8, word)
+    journal_set_word(j, at, journal_word(j, at) >> 8 << 8 | kind)
+    j.newest.store(end, memory_order_release)           # release: the words before it
+    j.recorded.store(behind, memory_order_release)      # release: a reader that sees it sees the ring that leads to it
+
+
+cdef JournalCode journal_read(const Journal* j, uint64_t at, bint head, Record* into) noexcept nogil:
+    cdef uint64_t i, word
+    if not journal_was_there(j, at):
+        return JOURNAL_GONE
+    if at >= j.newest.load(memory_order_acquire):       # acquire: the words before it
+        return JOURNAL_END if journal_was_there(j, at) else JOURNAL_GONE
+    into.before = journal_word(j, at)
+    into.behind = journal_word(j, at + 1)
+    into.size = journal_word(j, at + 2)
+    if not journal_was_there(j, at):
+        return JOURNAL_GONE
+    into.next = at + words_of(into.size)
+    if head:
+        return JOURNAL_READ
+    if not into.entry.reserve(into.size + 8):
+        return JOURNAL_NO_MEMORY
+    for i in range((into.size + 7) // 8):
+        word = journal_word(j, at + HEAD_WORDS + i)
+        memcpy(into.entry.data + 8 * i, &word, 8)
+    return JOURNAL_READ if journal_was_there(j, at) else JOURNAL_GONE
+
+
+cdef uint64_t journal_skip(const Journal* j, uint64_t at, uint64_t version) noexcept nogil:
+    cdef uint64_t i, landmark
+    cdef Record record
+    for i in range(JOURNAL_LANDMARKS):
+        landmark = j.landmarks[i].load(memory_order_relaxed)    # relaxed: see `journal_add`
+        if landmark > at and journal_read(j, landmark, True, &record) == JOURNAL_READ and record.before < version:
+            at = landmark
+    return at

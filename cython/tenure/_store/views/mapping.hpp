@@ -1,0 +1,111 @@
+// The memory that a member shares with attached processes, and the system calls on it that Cython cannot express.
+// docs/internals/design/0012-attached-processes.md has the rules A1 to A13.
+#pragma once
+#include <fcntl.h>
+#include <sys/mman.h>
+
+#include "tenure/_core/lease.hpp"
+#include "tenure/_core/posix.hpp"
+#include "tenure/_core/time_namespace.hpp"
+#include "tenure/_store/views/prefix_filter.hpp"
+#include "tenure/_store/state/read_log.hpp"
+#include "tenure/_store/tree/versions.hpp"
+
+namespace tenure {
+
+constexpr uint32_t HOLD_CELLS = 1 << 16;
+// A6: freed memory may name any offset (64 GiB) and any size after it (4 GiB), so all of that must be readable.
+constexpr size_t READABLE_BYTES = size_t{72} << 30;
+
+// In the store's memory. The member's loop writes it, attached processes read it.
+struct Words {
+    LeaseWord lease;                            // a copy of the member's; A2: in no registry, so no fork handler clears it
+    LeaseWord grant;                            // the same for its grant
+    alignas(64) std::atomic<int64_t> applied;
+    alignas(64) std::atomic<uint32_t> round;    // a futex that is incremented after `applied`
+    alignas(64) std::atomic<uint32_t> alive;    // A1: a robust futex of the loop's thread
+    // The kernel walks this list when that thread dies. It is not in private memory, which the OOM reaper may take earlier.
+    robust_list_head robust_head;
+    robust_list robust_entry;
+    robust_list_head* libc_head;                // what the thread had before
+};
+
+// A file of its own for each attached process. The member fills in the plain fields before it hands the file over.
+struct SlotPage {
+    uint64_t layout;                            // stays first in every build
+    int64_t clock_ns;                           // the member's lease clock at the admission
+    int64_t clock_offset_ns;
+    uint32_t shared_offset, words_offset, journal_offset;
+    alignas(64) std::atomic<uint32_t> sleepers;  // threads that wait on `Words::round`
+    std::atomic<uint32_t> cells_used;           // cells from here on are free
+    std::atomic<uint64_t> cells_changes;
+    Slots slots;
+    ReadLog reads;
+    PrefixFilter prefix_filter;
+    std::atomic<uint64_t> cells[HOLD_CELLS];    // a held version plus 1; 0 = free, so that unused cells take no memory
+};
+
+inline Words* words_begin(void* at) noexcept {
+    Words* words = new (at) Words();
+    words->lease.word.store(lease_pack(1, 0));
+    words->lease.references.store(1);  // never released: the word goes with the mapping
+    words->grant.word.store(lease_pack(1, 0));
+    return words;
+}
+
+inline void slots_begin(Slots* slots) noexcept { new (slots) Slots(); }
+
+// From now on the kernel marks `alive` when the calling thread dies. False: this kernel cannot.
+inline bool alive_guard(Words* words) noexcept {
+    size_t bytes;
+    if (syscall(SYS_get_robust_list, 0, &words->libc_head, &bytes) != 0) words->libc_head = nullptr;
+    words->robust_head.list.next = &words->robust_entry;
+    words->robust_entry.next = &words->robust_head.list;
+    words->robust_head.futex_offset = reinterpret_cast<char*>(&words->alive) - reinterpret_cast<char*>(&words->robust_entry);
+    words->alive.store(static_cast<uint32_t>(syscall(SYS_gettid)));
+    return syscall(SYS_set_robust_list, &words->robust_head, sizeof(robust_list_head)) == 0;
+}
+
+inline void alive_unguard(Words* words) noexcept { syscall(SYS_set_robust_list, words->libc_head, sizeof(robust_list_head)); }
+inline void alive_end(Words* words) noexcept { words->alive.store(FUTEX_OWNER_DIED); }
+inline bool is_alive(const Words* words) noexcept { return (words->alive.load() & FUTEX_OWNER_DIED) == 0; }
+
+// Without FUTEX_PRIVATE_FLAG, unlike those of `posix.hpp`. A sleep is shorter than a second.
+inline void round_wake(Words* words) noexcept { syscall(SYS_futex, &words->round, FUTEX_WAKE, INT_MAX, nullptr, nullptr, 0); }
+inline void round_sleep(const Words* words, uint32_t round, int64_t limit_ns) noexcept {
+    const timespec limit{0, static_cast<long>(limit_ns)};
+    syscall(SYS_futex, &words->round, FUTEX_WAIT, round, &limit, nullptr, 0);
+}
+
+// The following return null or -1 and set errno when they fail. A forked child inherits none of the mappings (A2).
+
+inline void* keep_from_children(void* at, size_t bytes) noexcept {
+    if (at == MAP_FAILED) return nullptr;
+    if (madvise(at, bytes, MADV_DONTFORK) == 0) return at;
+    munmap(at, bytes);
+    return nullptr;
+}
+
+inline SlotPage* slot_page_map(int fd) noexcept {
+    void* at = mmap(nullptr, sizeof(SlotPage), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    return static_cast<SlotPage*>(keep_from_children(at, sizeof(SlotPage)));
+}
+
+// Maps READABLE_BYTES: the file, followed by zeros.
+inline char* store_map(int fd, size_t bytes) noexcept {
+    void* at = mmap(nullptr, READABLE_BYTES, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    if (at == MAP_FAILED) return nullptr;
+    if (mmap(at, bytes, PROT_READ, MAP_SHARED | MAP_FIXED | MAP_NORESERVE, fd, 0) == MAP_FAILED) {
+        munmap(at, READABLE_BYTES);
+        return nullptr;
+    }
+    madvise(at, READABLE_BYTES, MADV_DONTDUMP);  // a core dump would fill every hole of the file with memory
+    return static_cast<char*>(keep_from_children(at, READABLE_BYTES));
+}
+
+inline int slot_file_new() noexcept { return memfd_create("tenure-slots", MFD_CLOEXEC | MFD_ALLOW_SEALING); }
+
+// A9: a seal against writing would also keep the member from giving memory back.
+inline int seal_size(int fd) noexcept { return fcntl(fd, F_ADD_SEALS, F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL); }
+
+}  // namespace tenure

@@ -1,0 +1,52 @@
+"""The memory that a member shares with attached processes; see `mapping.hpp`."""
+
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libcpp.atomic cimport atomic
+
+from tenure._core.lease cimport LeaseWord
+from tenure._store.state.read_log cimport ReadLog
+from tenure._store.tree.versions cimport Slots
+from tenure._store.views.prefix_filter cimport PrefixFilter
+
+
+cdef extern from "tenure/_store/views/mapping.hpp" namespace "tenure" nogil:
+    const uint32_t HOLD_CELLS
+    const size_t READABLE_BYTES
+
+    cdef cppclass Words:
+        LeaseWord lease
+        LeaseWord grant
+        atomic[int64_t] applied
+        atomic[uint32_t] round
+
+    cdef cppclass SlotPage:
+        uint64_t layout
+        int64_t clock_ns
+        int64_t clock_offset_ns
+        uint32_t shared_offset
+        uint32_t words_offset
+        uint32_t journal_offset
+        atomic[uint32_t] sleepers
+        atomic[uint32_t] cells_used
+        atomic[uint64_t] cells_changes
+        Slots slots
+        ReadLog reads
+        PrefixFilter prefix_filter
+        atomic[uint64_t]* cells
+
+    uint64_t lease_load(const LeaseWord* lease) noexcept
+    bint lease_covers(uint64_t word, int64_t now_ns) noexcept
+
+    Words* words_begin(void* at) noexcept
+    void slots_begin(Slots* slots) noexcept
+    bint alive_guard(Words* words) noexcept
+    void alive_unguard(Words* words) noexcept
+    void alive_end(Words* words) noexcept
+    bint is_alive(const Words* words) noexcept
+    void round_wake(Words* words) noexcept
+    void round_sleep(const Words* words, uint32_t round, int64_t limit_ns) noexcept
+    int64_t clock_offset_ns() noexcept
+    SlotPage* slot_page_map(int fd) noexcept
+    char* store_map(int fd, size_t bytes) noexcept
+    int slot_file_new() noexcept
+    int seal_size(int fd) noexcept

@@ -1,0 +1,386 @@
+"""Looks up keys in a committed state, checks their expiry, and converts the results to Python objects.
+
+The writer may revoke the pin of an attached process (A5), which then reads freed memory. So a read trusts nothing that it saw
+under a pin until it has checked that pin: before it allocates, raises or returns (A6). After a revocation it starts again.
+Only `tree_find`, `value_bytes` and `tree_count` run under a pin, since they end on any bytes; cursors need a hold.
+"""
+
+import enum
+
+cimport cython
+from libc.stdint cimport UINT32_MAX
+from libc.string cimport memcpy
+from libcpp.atomic cimport memory_order_relaxed, memory_order_release, memory_order_seq_cst
+
+from cpython.bytes cimport PyBytes_FromStringAndSize
+from cpython.unicode cimport PyUnicode_AsUTF8AndSize
+
+from tenure._store.state.effects cimport end_of, state_digest
+from tenure._store.state.elements cimport TYPE_STRING, value_bytes
+from tenure._store.state.read_log cimport note_read
+from tenure._store.state.store cimport date_of, group_time_ms, store_release
+from tenure._store.tree.node cimport DATABASES
+from tenure._store.tree.space cimport space_at
+from tenure._store.tree.tree cimport tree_count, tree_find
+from tenure._store.tree.versions cimport NO_VERSION, ReaderSlot, hold_end, slot_is_intact, slots_take, versions_hold
+from tenure._store.views.journal cimport journal_release
+from tenure._store.views.prefix_filter cimport filter_sleep
+from tenure._store.views.received cimport received_time_ms
+
+from tenure.errors import ForkedProcess, InvalidArgument
+
+
+cdef extern from "tenure/_core/generation.hpp" namespace "tenure" nogil:
+    atomic[uint64_t]* generation_word
+    bint generation_open() noexcept
+    uint64_t generation_now() noexcept
+
+cdef enum:
+    LARGE_BYTES = 1 << 18       # a copy of this size takes long enough to release the GIL for it
+    PINNED_ATTEMPTS = 2         # a read that was revoked this often takes a hold, which is never revoked
+
+cdef struct Pin:
+    const Root* root
+    ReaderSlot* slot            # null: the state is held
+
+cdef struct Query:
+    uint32_t database
+    bint settled
+    Key key
+    uint64_t version
+
+ctypedef object (*Lookup)(View view, Pin pin, Query* query, tuple keys)
+
+
+class Answer(enum.Enum):
+    """A read's result that is not a value."""
+
+    UNDECIDED = "undecided"
+
+
+UNDECIDED = Answer.UNDECIDED
+
+if not generation_open():
+    raise MemoryError("no memory to guard stores against forks")
+
+
+cdef int key_of(bytes data, Key* key) except -1:
+    if <size_t>len(data) > UINT32_MAX:
+        raise InvalidArgument("key: must be shorter than 4 GiB", field="key")
+    key.bytes = data
+    key.size = <uint32_t>len(data)
+    return 0
+
+
+cdef bint reads_key(object key, Key* name) except -1:
+    cdef Py_ssize_t size = 0
+    if type(key) is bytes:
+        name.bytes = <bytes>key
+        size = len(<bytes>key)
+    elif type(key) is str:
+        try:
+            name.bytes = PyUnicode_AsUTF8AndSize(key, &size)
+        except UnicodeEncodeError:
+            return False
+    else:
+        return False
+    name.size = <uint32_t>size
+    return size <= <Py_ssize_t>UINT32_MAX
+
+
+# ------------------------------------------------------------------------------------------------------- pins and holds
+
+cdef int view_check(View view, uint32_t database) except -1:
+    if not is_ours(view):
+        raise ForkedProcess("this process is a fork: the store belongs to its parent")
+    if database >= DATABASES:
+        raise ValueError(f"there is no database {database}")
+    return 0
+
+
+cdef inline Pin pin_newest(View view) noexcept:
+    cdef ReaderSlot* slot = &view.slots.readers[slots_take(view.slots, view.shared)]
+    # seq_cst: see slots_take
+    return Pin(<const Root*>space_at(view.base, view.shared.published.load(memory_order_seq_cst)), slot)
+
+
+cdef inline bint is_intact(Pin pin) noexcept:
+    return pin.slot == NULL or slot_is_intact(pin.slot)
+
+
+cdef inline void unpin(Pin pin) noexcept:
+    pin.slot.version.store(NO_VERSION, memory_order_release)    # release: the reads happen before the slot is freed
+
+
+cdef Root view_root(View view) except *:
+    cdef Pin pin
+    cdef Root root
+    view_check(view, 0)
+    while True:
+        pin = pin_newest(view)
+        root = pin.root[0]
+        try:
+            if is_intact(pin):
+                return root
+        finally:
+            unpin(pin)
+
+
+cdef int view_hold(View view, Held* into) except -1:
+    cdef Pin pin
+    view_check(view, 0)
+    while True:
+        pin = pin_newest(view)
+        try:
+            into.root = pin.root[0]
+            if is_intact(pin):
+                view.begin_hold(into)
+                if is_intact(pin):      # a writer that revokes the pin from now on sees the hold
+                    return 0
+                view.end_hold(into)
+        finally:
+            unpin(pin)
+
+
+cdef object read_held(View view, Lookup lookup, Query* query, tuple keys):
+    cdef Held held
+    view_hold(view, &held)
+    try:
+        return lookup(view, Pin(&held.root, NULL), query, keys)
+    finally:
+        view.end_hold(&held)
+
+
+cdef inline object read(View view, Lookup lookup, Query* query, tuple keys):
+    """What `lookup` finds in the newest state."""
+    cdef Pin pin
+    cdef int _attempt
+    if not is_ours(view) or query.database >= DATABASES:    # saves a call in every read
+        view_check(view, query.database)
+    for _attempt in range(<int>PINNED_ATTEMPTS):
+        pin = pin_newest(view)
+        try:
+            found = lookup(view, pin, query, keys)
+            if is_intact(pin):
+                return found
+        finally:
+            unpin(pin)
+    return read_held(view, lookup, query, keys)
+
+
+# -------------------------------------------------------------------------------------------------------------- lookups
+
+cdef ExpiryState expiry_state_of(const Root* root, const Item* item, const Shared* clock) noexcept nogil:
+    cdef int64_t end_ms = end_of(item)
+    if end_ms == 0:
+        return EXPIRY_PENDING
+    if end_ms <= <int64_t>root.time_ms:
+        return EXPIRY_PASSED       # the group's time never goes back
+    return EXPIRY_PENDING if clock == NULL or end_ms > max(group_time_ms(clock), received_time_ms(clock)) else EXPIRY_UNDECIDED
+
+
+cdef inline const Item* find_item(View view, Pin pin, const Query* query) noexcept:
+    return tree_find(view.base, pin.root.databases[query.database].keys, query.key)
+
+
+cdef inline ExpiryState expiry_for(View view, Pin pin, const Item* item, const Query* query) noexcept:
+    if item == NULL:
+        return EXPIRY_PASSED
+    return expiry_state_of(pin.root, item, <const Shared*>NULL if query.settled else view.shared)
+
+
+cdef object copy_of(Key value):
+    cdef bytes large
+    cdef char* into
+    if value.size < LARGE_BYTES:
+        return PyBytes_FromStringAndSize(value.bytes, value.size)
+    large = PyBytes_FromStringAndSize(NULL, value.size)
+    into = large
+    with nogil:
+        memcpy(into, value.bytes, value.size)
+    return large
+
+
+cdef object string_of(const char* base, const Item* item):
+    return copy_of(value_bytes(base, item))
+
+
+cdef inline object pinned_string(View view, Pin pin, const Item* item):
+    cdef bint is_string = item.type == TYPE_STRING
+    cdef Key value = value_bytes(view.base, item)
+    if not is_intact(pin):
+        return None
+    if not is_string:
+        raise InvalidArgument("the value is a collection, made by a Redis client", reason="wrong_type")
+    return PyBytes_FromStringAndSize(value.bytes, value.size) if value.size < LARGE_BYTES else copy_of(value)
+
+
+cdef inline object find_value(View view, Pin pin, Query* query, tuple keys):
+    cdef const Item* item = find_item(view, pin, query)
+    cdef ExpiryState expiry = expiry_for(view, pin, item, query)
+    if expiry != EXPIRY_PENDING:
+        return None if expiry == EXPIRY_PASSED else UNDECIDED
+    note_read(view.reads, query.database, query.key)
+    return pinned_string(view, pin, item)
+
+
+cdef object find_values(View view, Pin pin, Query* query, tuple keys):
+    cdef list found = []
+    undecided = UNDECIDED
+    for key in keys:
+        if not reads_key(key, &query.key):
+            key_of(<bytes?>key, &query.key)
+        value = find_value(view, pin, query, None)
+        if value is undecided or not is_intact(pin):
+            return undecided
+        found.append(value)
+    return found
+
+
+cdef object find_unchanged(View view, Pin pin, Query* query, tuple keys):
+    cdef const Item* item = find_item(view, pin, query)
+    if item == NULL or item.birth > query.version or item.type != TYPE_STRING:
+        return None
+    note_read(view.reads, query.database, query.key)
+    return pinned_string(view, pin, item)
+
+
+cdef object find_ttl_ms(View view, Pin pin, Query* query, tuple keys):
+    cdef const Item* item = find_item(view, pin, query)
+    cdef ExpiryState expiry = expiry_for(view, pin, item, query)
+    cdef int64_t end_ms, now_ms
+    if expiry != EXPIRY_PENDING:
+        return None if expiry == EXPIRY_PASSED else UNDECIDED
+    end_ms = end_of(item)
+    if end_ms == 0:
+        return -1
+    now_ms = max(<int64_t>pin.root.time_ms, group_time_ms(view.shared))
+    return end_ms - now_ms if end_ms > now_ms else 0
+
+
+cdef object find_count(View view, Pin pin, Query* query, tuple keys):
+    return tree_count(view.base, pin.root.databases[query.database].keys)
+
+
+cdef object view_get(View view, uint32_t database, Key key, bint settled):
+    cdef Query query = Query(database, settled, key, 0)
+    return read(view, find_value, &query, None)
+
+
+cdef object view_get_many(View view, uint32_t database, tuple keys, bint settled):
+    cdef Query query = Query(database, settled, Key(NULL, 0), 0)
+    return read(view, find_values, &query, keys)
+
+
+cdef object view_get_unchanged(View view, uint32_t database, Key key, uint64_t version):
+    cdef Query query = Query(database, True, key, version)
+    return read(view, find_unchanged, &query, None)
+
+
+cdef object view_ttl_ms(View view, uint32_t database, Key key, bint settled):
+    cdef Query query = Query(database, settled, key, 0)
+    return read(view, find_ttl_ms, &query, None)
+
+
+cdef object held_get(View view, const Root* root, uint32_t database, Key key):
+    cdef Query query = Query(database, True, key, 0)
+    return find_value(view, Pin(root, NULL), &query, None)
+
+
+# ---------------------------------------------------------------------------------------------------------------- views
+
+cdef class View:
+    """Reads of the newest committed state, as `KeyValueMachine` describes them. They are linearizable after a fence."""
+
+    def __cinit__(self):
+        self.current_generation = generation_word
+        self.generation = generation_now()
+
+    def __init__(self, *_arguments):
+        if self.base == NULL:
+            raise TypeError("a view comes from a machine, or is a Reader")
+
+    cdef int begin_hold(self, Held* held) except -1:
+        raise NotImplementedError
+
+    cdef void end_hold(self, Held* held) noexcept:
+        pass
+
+    cdef bint await_journal(self, uint32_t round, int64_t deadline_ns) noexcept nogil:
+        filter_sleep(self.prefix_filter, round, deadline_ns)
+        return True
+
+    def get(self, bytes key not None, bint settled=True, uint32_t database=0):
+        cdef Key name
+        key_of(key, &name)
+        return view_get(self, database, name, settled)
+
+    def get_many(self, list keys not None, bint settled=True, uint32_t database=0):
+        return view_get_many(self, database, tuple(keys), settled)
+
+    def ttl_ms(self, bytes key not None, bint settled=True, uint32_t database=0):
+        cdef Key name
+        key_of(key, &name)
+        return view_ttl_ms(self, database, name, settled)
+
+    def life(self, bytes key not None, bint settled=True, uint32_t database=0):
+        """The earlier name of `ttl_ms`."""
+        return self.ttl_ms(key, settled, database)
+
+    def count(self, uint32_t database=0):
+        cdef Query query = Query(database, True, Key(NULL, 0), 0)
+        return read(self, find_count, &query, None)
+
+    def is_evictable(self, uint32_t database=0) -> bool:
+        view_check(self, database)
+        return self.reads.databases.load(memory_order_relaxed) >> database & 1 != 0     # relaxed: see read_log.pxd
+
+    def date_ms(self) -> int:
+        cdef Root root = view_root(self)
+        return date_of(&root, max(group_time_ms(self.shared), <int64_t>root.time_ms))
+
+    @property
+    def state_hash(self) -> int:
+        cdef Root root = view_root(self)
+        return state_digest(&root)
+
+    @property
+    def version(self) -> int:
+        return view_root(self).version
+
+
+@cython.final
+cdef class LocalView(View):
+    """The view of the process that owns the store."""
+    cdef Store* store
+
+    def __dealloc__(self):
+        if is_ours(self):       # a forked child would free the store under its parent
+            journal_release(self.journal)
+            store_release(self.store)
+
+    cdef int begin_hold(self, Held* held) except -1:
+        held.hold = versions_hold(self.store.versions, &held.root)
+        if held.hold == NULL:
+            raise MemoryError("no memory for a snapshot")
+        return 0
+
+    cdef void end_hold(self, Held* held) noexcept:
+        hold_end(self.store.versions, held.hold)
+
+
+cdef View local_view(Store* store, Journal* journal):
+    cdef LocalView view = LocalView.__new__(LocalView)
+    view.store = store
+    view.journal = journal
+    if journal != NULL:
+        view.prefix_filter = journal.prefix_filter()
+    view.base = store.versions.base
+    view.shared = store.versions.shared
+    view.slots = &store.versions.shared.slots
+    view.reads = store.reads
+    return view
+
+
+cdef View view_of(object machine):
+    return <View?>getattr(machine, "view", machine)

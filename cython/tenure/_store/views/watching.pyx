@@ -1,0 +1,286 @@
+"""Watches keys for Python: reports every change of a string once, in order.
+
+A cursor is (version, number): an atomic write and one of its changes. A watcher that resumes after a cursor, on any
+member, misses nothing and sees nothing twice. Most changes are in the journal with their value. For the others (an
+append, a rename, a new TTL), the value comes from the newest state. If the key has changed again since, that later change
+is reported instead.
+"""
+
+cimport cython
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.string cimport memset
+from libcpp.atomic cimport memory_order_acquire, memory_order_seq_cst
+
+from cpython.bytes cimport PyBytes_FromStringAndSize
+
+from tenure._core.clock cimport clock_monotonic_ns
+from tenure._store.state.changes cimport (
+    ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DROP, EFFECT_END, EFFECT_FLUSH, EFFECT_MOVE, EFFECT_SPLICE,
+    EFFECT_STRING, EFFECT_SWAP, Change, take_change,
+)
+from tenure._store.tree.codec cimport Reader
+from tenure._store.tree.node cimport Key
+from tenure._store.tree.tree cimport key_compare
+from tenure._store.views.journal cimport (
+    JOURNAL_END, JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, Journal, JournalCode, journal_read, journal_skip,
+)
+from tenure._store.views.journal_summary cimport SUMMARY, summary_touches
+from tenure._store.views.prefix_filter cimport filter_count, filter_matches, filter_wake
+from tenure._store.views.reading cimport View, is_ours, key_of, view_check, view_get_unchanged, view_of
+
+
+cdef bint follows(const Watch* w, uint64_t before) noexcept nogil:
+    """Whether the records after the version `before` have all that was not seen yet."""
+    return before < w.version or (before == w.version and w.number == WHOLE)
+
+
+cdef bint find_position(Watch* w) noexcept nogil:
+    """Finds the first record with something new, or the end. False: the journal does not reach back far enough."""
+    cdef const Journal* j = w.journal
+    cdef JournalCode code
+    cdef uint64_t before
+    while not w.placed:
+        w.at = journal_skip(j, j.oldest.load(memory_order_acquire), w.version)  # acquire: it is there, or seen to be gone
+        before = j.recorded.load(memory_order_acquire)      # acquire: the records that lead to it
+        code = journal_read(j, w.at, True, &w.record)
+        if code == JOURNAL_READ:
+            before = w.record.before
+        if code != JOURNAL_GONE and not follows(w, before):
+            return False
+        while code == JOURNAL_READ and follows(w, w.record.behind):
+            w.at = w.record.next
+            code = journal_read(j, w.at, True, &w.record)
+        w.placed = code != JOURNAL_GONE
+    return True
+
+
+cdef inline bint is_new(const Watch* w, const KeyChange* one) noexcept nogil:
+    return one.version > w.version or (one.version == w.version and one.number > w.number)
+
+
+cdef bint note(Watch* w, KeyChange* one, uint32_t kind, uint32_t database, Key key) noexcept nogil:
+    """False without memory."""
+    if not is_new(w, one) or database != 0 or key_compare(key, w.first) < 0:
+        return True
+    if w.end.bytes != NULL and key_compare(key, w.end) >= 0:
+        return True
+    one.kind = kind
+    one.key = key
+    return w.found.push(one[0])
+
+
+cdef inline bint replaces_database(const Change* c) noexcept nogil:
+    if c.kind == EFFECT_FLUSH:
+        return c.number == 0 or c.number == ALL_DATABASES
+    return c.kind == EFFECT_SWAP and (c.database == 0 or c.other == 0)
+
+
+cdef JournalCode pass_summary(Watch* w) noexcept nogil:
+    if not follows(w, w.record.behind):         # else this member has not come as far as the watcher yet
+        if summary_touches(w.record.entry.data, w.record.size, w.first, w.end):
+            return JOURNAL_GONE
+        w.version = w.record.behind
+        w.number = WHOLE
+    w.at = w.record.next
+    return JOURNAL_READ
+
+
+cdef JournalCode take_record(Watch* w) noexcept nogil:
+    cdef Reader r = Reader(w.record.entry.data + 1, w.record.entry.data + w.record.size, False)
+    cdef bint fits = True
+    cdef KeyChange one
+    cdef Change c
+    memset(&c, 0, sizeof(c))
+    c.kind = EFFECT_ATOMIC_WRITE
+    one.version = w.record.before
+    one.number = 0
+    while r.at < r.end and fits:
+        take_change(&r, &c)
+        one.number += 1
+        one.value = c.value
+        if r.bad or (is_new(w, &one) and replaces_database(&c)):
+            return JOURNAL_GONE
+        if c.kind == EFFECT_ATOMIC_WRITE:
+            one.version += 1
+            one.number = 0
+        elif c.kind == EFFECT_MOVE:
+            fits = note(w, &one, EFFECT_DROP, c.database, c.key)
+            one.number += 1
+            fits = fits and note(w, &one, c.kind, c.other, c.second)
+        elif c.kind == EFFECT_COPY:
+            fits = note(w, &one, c.kind, c.other, c.second)
+        elif c.kind == EFFECT_STRING or c.kind == EFFECT_DROP or c.kind == EFFECT_SPLICE or c.kind == EFFECT_END:
+            fits = note(w, &one, c.kind, c.database, c.key)
+    if not fits:
+        return JOURNAL_NO_MEMORY
+    if one.version >= w.version:        # else this member has not come as far as the watcher yet
+        w.version = one.version
+        w.number = WHOLE
+    w.at = w.record.next
+    return JOURNAL_READ
+
+
+cdef JournalCode watch_next(Watch* w) noexcept nogil:
+    cdef JournalCode code = JOURNAL_GONE
+    cdef uint64_t reached = 0, recorded = 0
+    w.found.clear()
+    while code == JOURNAL_GONE:         # no loss if the member is still catching up with the watcher's cursor
+        if not find_position(w):
+            return JOURNAL_GONE
+        reached = w.journal.version.load(memory_order_seq_cst)      # seq_cst: its records, and see prefix_filter.hpp
+        recorded = w.journal.recorded.load(memory_order_acquire)
+        code = journal_read(w.journal, w.at, False, &w.record)
+        w.placed = code != JOURNAL_GONE
+    if code == JOURNAL_END and reached > w.version:
+        if not follows(w, recorded):    # the journal was being restarted when the position was found
+            return JOURNAL_GONE
+        w.version = reached             # the writes since the last record were left out
+        w.number = WHOLE
+        return JOURNAL_READ
+    if code != JOURNAL_READ:
+        return code
+    if not follows(w, w.record.before):
+        return JOURNAL_GONE
+    return pass_summary(w) if <unsigned char>w.record.entry.data[0] == SUMMARY else take_record(w)
+
+
+cdef void watch_release(Watch* w) noexcept nogil:
+    w.record.entry.release()
+    w.found.release()
+
+
+class Forgotten(Exception):
+    """The changes after the cursor are no longer kept. Read the current state again."""
+
+
+@cython.final
+cdef class Interest:
+    """Prefixes for which the member wakes this process. Changes of other keys wake it only now and then.
+
+    Add a prefix, note the `round`, take from a `Watcher` until it has no more, and then `wait`. That misses no change. All
+    interests of one view share a filter, and so wake each other. Any thread may wait or wake; one at a time does the rest.
+    """
+    cdef readonly View view
+    cdef set prefixes
+
+    def __cinit__(self, machine):
+        self.prefixes = set()
+        self.view = view_of(machine)
+
+    def add(self, bytes prefix not None) -> None:
+        view_check(self.view, 0)
+        if prefix not in self.prefixes:
+            self.prefixes.add(prefix)
+            self.count(prefix, 1)
+
+    def discard(self, bytes prefix not None) -> None:
+        if prefix in self.prefixes:
+            self.prefixes.remove(prefix)
+            self.count(prefix, -1)
+
+    def close(self) -> None:
+        """Discard all prefixes, and end the waits. Without this call, the prefixes stay in the view's filter."""
+        while self.prefixes:
+            self.count(self.prefixes.pop(), -1)
+        if is_ours(self.view):
+            filter_wake(self.view.prefix_filter)
+
+    cdef int count(self, bytes prefix, int step) except -1:
+        cdef Key key
+        key_of(prefix, &key)
+        if is_ours(self.view):
+            filter_count(self.view.prefix_filter, key.bytes, key.size, step)
+        return 0
+
+    @property
+    def round(self) -> int:
+        """A number that changes after each change of a key with one of the prefixes."""
+        view_check(self.view, 0)
+        return self.view.prefix_filter.round.load(memory_order_seq_cst)     # seq_cst: see prefix_filter.hpp
+
+    def wait(self, uint32_t seen, double timeout_s) -> bool:
+        """Wait without the GIL until the round is not `seen`. False: time is up, or an attached member has ended."""
+        cdef int64_t deadline_ns = clock_monotonic_ns() + <int64_t>(timeout_s * 1e9)
+        cdef bint goes_on = True
+        view_check(self.view, 0)
+        with nogil:
+            while goes_on and self.view.prefix_filter.round.load(memory_order_seq_cst) == seen:     # seq_cst: as above
+                goes_on = clock_monotonic_ns() < deadline_ns and self.view.await_journal(seen, deadline_ns)
+        return goes_on
+
+
+@cython.final
+cdef class Watcher:
+    """Watches first <= key < end (None: no upper bound) in database 0, after a cursor. One thread at a time.
+
+    With `filtered`, it passes over most keys that have no prefix of an `Interest` of this view.
+    """
+    cdef View view
+    cdef bint filtered
+    cdef tuple bounds           # `watch` points into them
+    cdef Watch watch
+
+    def __cinit__(self, machine, uint64_t version, uint64_t number=WHOLE, *,
+                  bytes first=b"", bytes end=None, bint filtered=False):
+        self.filtered = filtered
+        self.view = view_of(machine)
+        view_check(self.view, 0)
+        self.bounds = (first, end)
+        self.watch.journal = self.view.journal
+        self.watch.version = version
+        self.watch.number = number
+        key_of(first, &self.watch.first)
+        if end is not None:
+            key_of(end, &self.watch.end)
+
+    def __dealloc__(self):
+        watch_release(&self.watch)
+
+    cdef int report(self, list found, const KeyChange* one) except -1:
+        if self.filtered and not filter_matches(self.view.prefix_filter, one.key.bytes, one.key.size):
+            return 0
+        if one.kind == EFFECT_DROP:
+            value = None
+        elif one.kind == EFFECT_STRING:
+            value = PyBytes_FromStringAndSize(one.value.bytes, one.value.size)
+        else:
+            value = view_get_unchanged(self.view, 0, one.key, one.version)
+            if value is None:
+                return 0
+        found.append((one.version, one.number, PyBytes_FromStringAndSize(one.key.bytes, one.key.size), value))
+        return 0
+
+    @property
+    def position(self) -> tuple:
+        """The cursor after all that was taken or passed over."""
+        return self.watch.version, self.watch.number
+
+    def take(self, uint32_t most=1000) -> list:
+        """[(version, number, key, value or None where it is gone), ...]: what has changed since, `most` or a few more.
+
+        Forgotten: something that may have changed after `position` is not known here any more.
+        """
+        cdef JournalCode code
+        cdef size_t i
+        cdef list found = []
+        if self.view is None:
+            return found
+        view_check(self.view, 0)
+        while <size_t>len(found) < most:
+            code = watch_next(&self.watch)
+            if code == JOURNAL_END or (code == JOURNAL_GONE and found):
+                break
+            if code == JOURNAL_NO_MEMORY:
+                raise MemoryError("no memory for what has changed")
+            if code == JOURNAL_GONE:
+                raise Forgotten
+            for i in range(self.watch.found.size):
+                self.report(found, &self.watch.found.data[i])
+        return found
+
+
+def journal_version(machine) -> int:
+    """The version up to which watchers can take changes. It follows the state's version after a moment."""
+    cdef View view = machine if isinstance(machine, View) else view_of(machine)
+    view_check(view, 0)
+    return view.journal.version.load(memory_order_acquire)      # acquire: the records that lead to it

@@ -1,0 +1,1 @@
+"""The compiled fast paths of Python's and C's reads."""
