@@ -109,15 +109,19 @@ nav:
       - benchmarks.md
   - Internals:
       - internals/index.md
+      - internals/hot-path.md
+      - internals/changing.md
       - internals/lease-safety.md
       - internals/membership.md
       - internals/testing.md
+      - internals/running-tests.md
       - internals/model.md
       - internals/postgresql-model.md
       - internals/simulator.md
       - internals/testing-faults.md
       - internals/fuzzing.md
       - internals/benchmarking.md
+      - internals/figures.md
       - internals/reference.md
       - Design records:
           - internals/design/0001-raft-core.md

@@ -1,6 +1,6 @@
 """Fixtures for the length, seed and network of the fault tests.
 
-They follow TENURE_FAULTS_LONG=1, which adds rounds, and TENURE_FAULTS_SEED=N (see CONTRIBUTING).
+They follow TENURE_FAULTS_LONG=1, which adds rounds, and TENURE_FAULTS_SEED=N (see docs/internals/running-tests.md).
 """
 
 from __future__ import annotations

@@ -48,13 +48,16 @@ HEADLINES = {  # rows of the benchmarks, and what a newcomer calls them
     "kv.get(), live leader": "`get` on the leader",
     "read through the C interface": "the same through the [C interface](docs/c-interface.md)",
     "lease_read(), live leader": "the lease check alone, which reads no key",
-    "ReadIndex p50": "ReadIndex, which asks a majority instead, median",
     "kv.get(), follower with a grant": '`get` on a follower with `reads="everywhere"`',
     "kv.get(), follower, p50": "`get` on a follower otherwise, median",
-    "kv.get(max_age=0.5), follower": "`get(max_age=0.5)` on a follower",
     "durable write p50": "a write by one client, median",
     "durable writes, 64 callers": "writes by 64 clients in the leader's process",
     "Redis GET, 50 clients": "Redis `GET` by 50 clients",
+}
+AGAINST_READ_INDEX = {
+    "`get`, no delay": "`get` under a lease, members on one machine",
+    "`get`, 1 ms": "the same with 1 ms between members, each way",
+    "Lua script, 1 ms": "a Redis client's Lua script, with that delay",
 }
 FAILOVER = "leader killed, until the next write"
 FAMILIES = {  # of commands, by how their names begin; the options that a whole family has are shown once
@@ -93,7 +96,9 @@ def headline_figures() -> str:
     text = (ROOT / "docs" / "benchmarks.md").read_text(encoding="utf-8")
     lines = ([cell.strip() for cell in line.split("|")] for line in text.splitlines() if line.startswith("| "))
     found = {cells[1]: cells[2:5] for cells in lines}
-    rows = [(meaning, *found[name]) for name, meaning in HEADLINES.items()]
+    leases = ((meaning, *found[name]) for name, meaning in AGAINST_READ_INDEX.items())
+    rows = [(meaning, ours, f"{theirs} (ReadIndex)", f"1/{ratio}") for meaning, ours, theirs, ratio in leases]
+    rows += [(meaning, *found[name]) for name, meaning in HEADLINES.items()]
     failover = ("failover: from killing the leader to the next write, median", found[FAILOVER][0], "", "")
     text = table(("", "tenure", "for comparison", "ratio"), [*rows, failover])
     return text.replace("(skeleton)", "(the same messages and disk syncs without Raft)")

@@ -56,6 +56,7 @@ ELSEWHERE = {  # pages whose examples need more than Python and a shell, and the
     "docs/recipes.md": "tests/integration/docs/test_recipes.py",
     "docs/django.md": "tests/integration/docs/test_recipes.py",
     "docs/c-interface.md": "tests/integration/capi/test_example.py",
+    "docs/internals/hot-path.md": "tests/integration/docs/test_hot_path.py",
 }
 DATABASE = "postgresql://app@db/shop"  # stands for a new one
 FILE_NAME = re.compile(r"# (\S+\.(?:toml|py))\n")
