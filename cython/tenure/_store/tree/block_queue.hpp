@@ -1,8 +1,9 @@
-// A queue of plain structs for code that runs without exceptions, as Vec is an array. Its memory comes in blocks: adding
-// an element never copies those before it, so no call takes long however many there are, and memory goes back as it empties.
+// A queue of plain structs for code that runs without exceptions: the counterpart of the array Vec. Memory is allocated
+// in blocks. Adding an element never copies the earlier ones, so no call takes long, however long the queue is. Blocks
+// are freed as the queue empties.
 //
 // Elements have positions, which count from the first element that was ever added and never change. Zeroed bytes are an
-// empty queue. It never runs constructors or destructors.
+// empty queue. The queue never runs constructors or destructors.
 #pragma once
 #include <cstddef>
 #include <cstdint>
@@ -13,8 +14,8 @@ namespace tenure {
 
 template <class T>
 struct BlockQueue {
-    static constexpr std::uint64_t BLOCK = 256;     // elements
-    // Spare room after the end, so that a queue of steady size allocates nothing.
+    static constexpr std::uint64_t BLOCK = 256;     // elements in one block
+    // Elements of spare capacity that are kept after the end, so that a queue of steady size allocates nothing.
     static constexpr std::uint64_t SPARE = 4 * BLOCK;
 
     T** blocks;              // a ring of pointers: the block of position p is number p / BLOCK
@@ -28,14 +29,14 @@ struct BlockQueue {
     T& operator[](std::uint64_t position) noexcept { return block(position)[position % BLOCK]; }
     const T& operator[](std::uint64_t position) const noexcept { return block(position)[position % BLOCK]; }
 
-    // Reserves room for `count` more elements, so that as many calls of `add` cannot fail.
+    // Reserves capacity for `count` more elements, so that as many calls of `add` cannot fail.
     bool reserve(std::uint64_t count) noexcept {
         while (reserved - end < count)
             if (!add_block()) return false;
         return true;
     }
 
-    // Only after `reserve`.
+    // Appends an element. The caller must have reserved capacity for it.
     void add(const T& value) noexcept {
         block(end)[end % BLOCK] = value;
         end++;

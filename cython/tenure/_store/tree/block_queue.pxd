@@ -1,4 +1,4 @@
-"""A queue whose memory comes in blocks: no call takes long, however much is in it. A zeroed struct holds an empty one."""
+"""A queue that allocates in blocks, so no call takes long, however long the queue is. Zeroed memory is an empty queue."""
 
 from libc.stdint cimport uint64_t
 
@@ -10,8 +10,8 @@ cdef extern from "tenure/_store/tree/block_queue.hpp" namespace "tenure" nogil:
         bint empty() noexcept
         uint64_t size() noexcept
         T& operator[](uint64_t position) noexcept
-        bint reserve(uint64_t count) noexcept       # room for `count` more elements
-        void add(const T& value) noexcept           # only after `reserve`
+        bint reserve(uint64_t count) noexcept       # capacity for `count` more elements; False without memory
+        void add(const T& value) noexcept           # appends; the caller must have reserved capacity
         bint push(const T& value) noexcept
         void drop_first() noexcept
         void drop_last() noexcept

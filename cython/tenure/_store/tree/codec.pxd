@@ -1,8 +1,8 @@
 """The encoding of numbers and byte strings in effects, requests and dumps. A number is a varint: 7 bits per byte, lowest
 first. A string is its size followed by its bytes.
 
-Writing appends to reserved memory, as `Vec.put` does. Reading stops at the end of what it was given and sets `bad`,
-whatever the bytes are.
+Writing appends to reserved memory, as `Vec.put` does. Reading is safe for any bytes: it never passes the end
+of its input, and sets `Reader.bad` if the input is truncated or malformed.
 """
 
 from libc.stdint cimport uint32_t, uint64_t, uint8_t
@@ -11,7 +11,7 @@ from tenure._core.vec cimport Vec
 from tenure._store.tree.node cimport Key
 
 cdef enum:
-    NUMBER_BYTES = 10           # at most
+    NUMBER_BYTES = 10           # the maximum size of an encoded number
 
 cdef struct Reader:
     const char* at

@@ -1,6 +1,6 @@
 // A digest of bytes, for comparing states between members: fast, the same on every machine, but not collision-resistant
-// against an attacker. A state's digest is the sum of the digests of its parts, so that each change costs what it
-// changes.
+// against an attacker. A state's digest is the sum of the digests of its parts, so that a change only has to hash
+// the parts that it changes.
 #pragma once
 #include <cstddef>
 #include <cstdint>
@@ -10,14 +10,14 @@ namespace tenure {
 
 static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "numbers lie in items and logs as they do in little-endian memory");
 
-// The two halves of a product: every bit of both factors reaches every bit of the result.
+// XORs the two halves of the 128-bit product, so that every bit of both factors affects every bit of the result.
 inline uint64_t folded(uint64_t a, uint64_t b) noexcept {
     const unsigned __int128 product = static_cast<unsigned __int128>(a) * b;
     return static_cast<uint64_t>(product) ^ static_cast<uint64_t>(product >> 64);
 }
 
 inline uint64_t digest_bytes(const char* bytes, std::size_t size, uint64_t seed) noexcept {
-    constexpr uint64_t A = 0x9E3779B97F4A7C15u, B = 0xC2B2AE3D27D4EB4Fu;  // odd, with as many ones as zeros
+    constexpr uint64_t A = 0x9E3779B97F4A7C15u, B = 0xC2B2AE3D27D4EB4Fu;  // odd, with about as many ones as zeros
     uint64_t digest = folded(seed ^ A, size ^ B);
     uint64_t one, two;
     while (size >= 16) {

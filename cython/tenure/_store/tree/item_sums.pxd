@@ -25,12 +25,12 @@ cdef inline uint64_t digest_of_value(const char* base, const Item* item) noexcep
 
 
 cdef inline uint64_t tree_bytes(const Versions* v) noexcept nogil:
-    """A number that a change of a tree changes by as much as the memory of that tree's nodes."""
+    """A counter for measuring a change of a tree: its difference across the change is the growth of the tree's nodes."""
     return v.space.in_use - v.retired_bytes
 
 
 cdef inline uint64_t weight(const char* base, const Item* item) noexcept nogil:
-    """The memory of an item with all that is in it."""
+    """The memory of an item, including its blob or the trees of its collection."""
     cdef uint64_t bytes = allocated_bytes(item_bytes(item))
     if item.form == FORM_BLOB:
         return bytes + allocated_bytes(sizeof(Blob) + <uint64_t>blob_of_item(base, item).size)

@@ -1,4 +1,4 @@
-"""The memory layout of items, nodes, blobs and roots in a space, with accessors and no other logic.
+"""The memory layout of items, nodes, blobs and roots in a space (`space.pxd`), with accessors and no other logic.
 
 An *item* is a key with its value, immutable once readers can see it. Some keys have an 8-byte sort prefix (`front`) that
 only one of two trees uses. A key with a TTL is in the key tree without the prefix, and in the expiry tree with it. A
@@ -11,9 +11,10 @@ A *node* is an array of up to 32 entries after the common prefix of its keys:
     node    birth u64, skip u32, level u8, capacity u8, count u8, shape u8, prefix (to 8 bytes),
             heads: of leaves u32, else u64; children u32 (inner nodes); items u32 (inner nodes: separators); counts u32 (inner)
 
-A *head* is the next bytes of a key after the prefix, as a number that orders like them, so that a search reads keys
-only where heads are equal. Entry 0 of an inner node has no separator. `shape` tells where keys begin and whose the
-items are.
+A key's *head* is its first bytes after the node's prefix, as a number that sorts like those bytes. A search compares
+heads, and reads whole keys only where heads are equal. Entry 0 of an inner node has no separator. `skip` is the length
+of the prefix. `shape` says whether keys include the sort prefix, and whether this tree owns the items. `birth` is the
+version of the state that created the item or node (`versions.pxd`).
 """
 
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t, uint8_t
@@ -22,16 +23,16 @@ from libc.string cimport memcmp
 from tenure._store.tree.space cimport space_at
 
 cdef enum:
-    ENTRIES = 32                # of a node, at most
+    ENTRIES = 32                # the maximum number of entries in a node
     STEP = 4                    # a node's capacity grows in steps of this size
     MAX_LEVELS = 24
     MAX_SKIP = 1024             # the longest common prefix that a node stores
-    DATABASES = 17              # 16 that clients choose from, and one of the group's own
+    DATABASES = 17              # 16 for clients, and one for the group's internal records
     OWN_DATABASE = 16
-    KEYSPACES = 33              # the databases, and one more for each that clients choose from (field_ends.pxd)
+    KEYSPACES = 33              # the databases, plus one for the field TTLs of each client database (state/field_ends.pxd)
 
 cdef enum Shape:
-    # Bits: SHORT = keys begin after an item's first 8 bytes; BORROWS = the items belong to another tree.
+    # How a tree uses its items. Bits: SHORT = keys omit the 8-byte sort prefix; BORROWS = another tree owns the items.
     BY_ALL = 0
     BY_KEY = 1                  # SHORT
     BY_FRONT = 2                # BORROWS
@@ -43,29 +44,29 @@ cdef enum:
 
 cdef enum Form:
     # How an item keeps its value.
-    FORM_PLAIN = 0              # the bytes
-    FORM_BLOB = 1               # the offset of a Blob, which others may refer to as well
-    FORM_TREES = 2              # a Trees: a collection
-    FORM_SEPARATOR = 3          # of an inner node: no value
+    FORM_PLAIN = 0              # inline, as plain bytes
+    FORM_BLOB = 1               # the offset of a Blob, which several items may share
+    FORM_TREES = 2              # a `Trees` struct: the value is a large collection
+    FORM_SEPARATOR = 3          # no value: the item is a separator key in an inner node
 
 cdef struct Item:
-    uint64_t birth              # the version that made it
+    uint64_t birth              # the version that created the item
     uint32_t key_size           # including the sort prefix, if any
     uint16_t value_size
     uint8_t form                # Form
     uint8_t type                # the value's data type
 
 cdef struct Blob:
-    uint32_t references         # from items; only the writer's thread changes it
+    uint32_t references         # how many items refer to the blob; only the writer's thread changes the count
     uint32_t size
     uint64_t digest
 
 cdef struct Trees:
     # The value of a collection that is too large for one item.
     uint32_t root
-    uint32_t by_front           # the same items in another order; 0 = there is none
-    uint64_t digest             # sum over the elements
-    uint64_t bytes              # the memory of their nodes and items
+    uint32_t by_front           # a second tree of the same items, ordered by sort prefix; 0 = there is none
+    uint64_t digest             # the sum of the elements' digests
+    uint64_t bytes              # the memory of both trees' nodes and items
 
 cdef struct Node:
     uint64_t birth
@@ -76,26 +77,27 @@ cdef struct Node:
     uint8_t shape
 
 cdef struct Database:
-    uint32_t keys               # tree BY_KEY; 0 = empty
-    uint32_t ends               # tree BY_FRONT of the keys with a TTL
-    uint64_t digest             # sum over the keys
-    uint64_t bytes              # the memory of its nodes and items, with all that is in them
+    uint32_t keys               # the root of the key tree (shape BY_KEY); 0 = empty
+    uint32_t ends               # the root of the expiry tree (shape BY_FRONT), which has the keys with a TTL
+    uint64_t digest             # the sum of the digests of all keys, with their values
+    uint64_t bytes              # the memory of the database's nodes and items, including blobs and collections
 
 cdef enum KeyClass:
-    # Bits of what decides whether a policy may evict a key.
+    # The properties of a key that decide whether a policy may evict it, as bits.
     HAS_TTL = 1
-    IS_RESERVED = 2             # its name begins with "tenure:"
+    IS_RESERVED = 2             # the key begins with "tenure:"
     KEY_CLASSES = 4
 
 cdef struct Weights:
-    uint32_t units[4]           # by KeyClass: the memory of a database's items with all that is in them, in 16 bytes
+    # by KeyClass: the memory of a database's items, including their blobs and collections, in units of 16 bytes
+    uint32_t units[4]
 
 cdef struct Root:
-    # A whole state.
-    uint64_t version            # the number of atomic writes that produced it
-    uint64_t index              # the log entry that produced it
+    # One whole state of the store: the roots of all its trees.
+    uint64_t version            # the number of atomic writes that produced this state
+    uint64_t index              # the index of the log entry that produced this state
     uint64_t time_ms            # a lower bound on the group's time from now on
-    int64_t offset_ms           # the date, which is Unix time as the group sees it, minus the group's time
+    int64_t offset_ms           # added to the group's time, this gives the date: Unix time as the group sees it
     Database databases[KEYSPACES]
     Weights weights[DATABASES]
 
@@ -170,6 +172,6 @@ cdef inline Key item_key(const Item* item, uint32_t shape) noexcept nogil:
 
 
 cdef inline uint32_t key_class(const Item* item) noexcept nogil:
-    """For an item of a database, whose sort prefix is its expiry."""
+    """Return a key's KeyClass bits. `item` must be a key of a database, so that its sort prefix is its expiry."""
     cdef bint is_reserved = item.key_size >= FRONT_BYTES + 7 and memcmp(item_content(item) + FRONT_BYTES, b"tenure:", 7) == 0
     return ((<const uint64_t*>item_content(item))[0] != 0) * HAS_TTL + is_reserved * IS_RESERVED

@@ -13,28 +13,29 @@ cdef enum:
     PAGE_BYTES = 4096               # the unit of holes and of large blocks; the system's pages may be larger
 
 cdef struct Slab:
-    uint32_t free                   # offset of a free block, which names the next; 0 = none
-    uint32_t cut                    # bytes of the slab that were ever handed out
-    uint32_t used                   # blocks in use; of slabs that one block takes, how many
-    uint32_t next                   # in its list; 0 = none
+    uint32_t free                   # offset of the first free block, which links to the next; 0 = none
+    uint32_t cut                    # high-water mark: bytes of the slab that were ever allocated
+    uint32_t used  # blocks in use; if the slab is part of one large block, the number of slabs in that block
+    uint32_t next                   # the number of the next slab in the same list; 0 = none
     uint32_t previous
-    uint32_t touched                # no byte beyond this offset has memory
+    uint32_t touched                # no byte beyond this offset is backed by memory
     uint32_t hole_bytes
-    uint8_t size                    # its size class (emptied: any of them); 0 = free, or taken as a whole
+    uint8_t size  # the size class; an emptied slab keeps a nonzero one; 0 = free, or part of one large block
     uint8_t listed
-    uint8_t draining                # it hands out nothing, because its blocks are to be moved
-    uint64_t holes[4]               # a bit for each page
+    uint8_t draining                # nothing is allocated from the slab, because compaction is moving its blocks out
+    uint64_t holes[4]               # a bit for each page, set if the page is a hole
 
 
 cdef inline uint64_t slab_resident_bytes(const Slab* slab) noexcept nogil:
     return slab.touched - slab.hole_bytes
 
 
-# These take the space's first address and the slab's number. `shared`: the memory is a file's.
+# In the functions below, `base` is the space's first address and `number` is the slab's index. `shared` says that the space
+# is mapped from a file.
 
 # Returns the memory beyond the first `kept_bytes` to the system.
 cdef void slab_return_tail(Slab* slab, char* base, uint32_t number, uint32_t kept_bytes, bint shared) noexcept nogil
 # Returns all pages without a block in use to the system.
 cdef void slab_make_holes(Slab* slab, char* base, uint32_t number, uint32_t block_bytes, bint shared) noexcept nogil
-# Closes as much of the first hole as one block needs, so that the free list is not empty.
+# Takes enough pages of the first hole back into use for one block, so that the free list is not empty.
 cdef void slab_fill_hole(Slab* slab, char* base, uint32_t number, uint32_t block_bytes) noexcept nogil

@@ -12,7 +12,7 @@ cdef extern from "tenure/_store/tree/space.hpp" namespace "tenure" nogil:
 
 cdef enum:
     OFFSET_UNIT_BYTES = 16
-    OFFSETS = 1 << 16               # of a slab
+    OFFSETS = 1 << 16               # the number of offsets within one slab
 
 cdef uint32_t system_page_bytes = <uint32_t>sysconf(_SC_PAGESIZE)
 
@@ -50,7 +50,7 @@ cdef inline uint32_t next_free(char* base, uint32_t offset) noexcept nogil:
 
 
 cdef void return_range(char* base, uint32_t number, uint32_t begin, uint32_t end, bint shared) noexcept nogil:
-    """Only the system's pages that lie wholly within the range."""
+    """Return the system pages that lie wholly within the bytes `begin` to `end` of a slab."""
     begin = (begin + system_page_bytes - 1) // system_page_bytes * system_page_bytes
     end = end // system_page_bytes * system_page_bytes
     if begin < end:
@@ -64,7 +64,10 @@ cdef void slab_return_tail(Slab* slab, char* base, uint32_t number, uint32_t kep
 
 
 cdef void add_holes(Slab* slab, char* base, uint32_t number, const uint64_t* needed, bint shared) noexcept nogil:
-    """One system call for each run of pages that are not needed, unless all of the run is a hole already."""
+    """Turn all pages that are not `needed` into holes.
+
+    Each run of such pages takes one system call, unless the whole run is a hole already.
+    """
     cdef uint32_t pages = slab.cut // PAGE_BYTES, first = 0, before = slab.hole_bytes, page
     for page in range(pages + 1):
         if page == pages or has_bit(needed, page):

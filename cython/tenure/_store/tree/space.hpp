@@ -23,15 +23,16 @@
 
 namespace tenure {
 
-// Addresses for `bytes`, beginning at a multiple of `align`; nothing of it is memory until it is written. Shared: a file in
-// memory that other processes may map later. `fd` is -1 where the memory is this process's own. Null: the machine refuses.
+// Reserves `bytes` of address space, aligned to `align`. A page takes memory only once it is written. With `shared`, the
+// range maps an in-memory file that other processes may map later. `*fd` receives that file, or -1 if the memory is private
+// to this process. Returns null if the system refuses.
 inline char* space_map(std::size_t bytes, std::size_t align, bool shared, int* fd) noexcept {
     *fd = shared ? memfd_create("tenure-store", MFD_CLOEXEC | MFD_ALLOW_SEALING) : -1;
     if (*fd >= 0 && ftruncate(*fd, static_cast<off_t>(bytes)) != 0) {
         close(*fd);
         *fd = -1;
     }
-    // more than is needed, for an aligned beginning inside it
+    // Reserve `align` extra bytes, so that the range contains an aligned start. The excess is unmapped below.
     char* begin = static_cast<char*>(
         mmap(nullptr, bytes + align, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0));
     if (begin == MAP_FAILED) {
@@ -80,22 +81,25 @@ inline void block_given(void* block, std::size_t bytes) noexcept {
 #endif
 }
 
-// Held for a few instructions, by two threads at most: the one that waits lets the other run. All zeros: free.
+// A spin lock that at most two threads use, each for a few instructions. A waiting thread yields the processor. Zeroed
+// memory is an unlocked lock.
 struct SlabLock {
     uint32_t word;
 
     void lock() noexcept {
-        // acquire: what the last holder did is visible
+        // acquire: pairs with the store in `unlock`, so the previous holder's writes are visible
         while (__atomic_exchange_n(&word, 1u, __ATOMIC_ACQUIRE) != 0) sched_yield();
     }
-    void unlock() noexcept { __atomic_store_n(&word, 0u, __ATOMIC_RELEASE); }  // release: visible to the next
+    void unlock() noexcept { __atomic_store_n(&word, 0u, __ATOMIC_RELEASE); }  // release: pairs with the exchange in `lock`
 };
 
-// A word that changes under the lock, read without it: it only grows, and the reader has room to spare.
+// Access to `Region.slabs_cut`, which changes under the lock but is also read without it. Relaxed is enough: the count only
+// grows, and the reader (`space_ready`) leaves a margin of spare slabs.
 inline uint32_t glance(const uint32_t* word) noexcept { return __atomic_load_n(word, __ATOMIC_RELAXED); }
 inline void grow_word(uint32_t* word, uint32_t by) noexcept { __atomic_store_n(word, *word + by, __ATOMIC_RELAXED); }
 
-// g++ takes a function that only prefetches for one without effect, and removes its calls. The empty `asm` prevents that.
+// Prefetches. g++ assumes that a function which only prefetches has no effect, and removes its calls. The empty `asm`
+// prevents that.
 inline void fetch(const void* at) noexcept {
     __builtin_prefetch(at);
     asm volatile("");
@@ -105,6 +109,6 @@ inline void fetch_to_write(const void* at) noexcept {
     asm volatile("");
 }
 inline uint64_t swapped64(uint64_t x) noexcept { return __builtin_bswap64(x); }
-inline int highest_bit(uint64_t x) noexcept { return 63 - __builtin_clzll(x); }  // x != 0
+inline int highest_bit(uint64_t x) noexcept { return 63 - __builtin_clzll(x); }  // x must not be 0
 
 }  // namespace tenure

@@ -1,11 +1,12 @@
 """The space: the memory region that holds all of a store's data, and its allocator.
 
-It is one reserved address range. References into it are *offsets*, never pointers: 32 bits, in multiples of 16
-bytes. They take half the room, and are valid in every process that maps the space. Offset 0 is null.
+The space is one reserved address range. References into it are *offsets*, never pointers: 32 bits, in multiples of 16
+bytes. Offsets are half the size of pointers, and are valid in every process that maps the space. Offset 0 is null.
 
     address of an offset p = base + 16 p
 
-Blocks come from slabs of 1 MiB, each for one block size; a larger block takes whole slabs, and counts by its pages.
+Blocks come from slabs of 1 MiB, each for one block size; a block above 512 KiB takes whole slabs, but only
+its pages count as memory in use.
 `space_tidy` returns empty slabs to the system, at about 0.2 ms each. Freeing a block requires its size.
 
 One thread allocates and frees. A second thread can build concurrently with its own lists in the same range
@@ -29,35 +30,35 @@ cdef extern from "tenure/_store/tree/space.hpp" namespace "tenure" nogil:
 
 
 cdef enum:
-    EVEN_BYTES = 1024               # up to here sizes grow by 16
-    SIZES = 137                     # of blocks that share a slab
+    EVEN_BYTES = 1024               # up to this size, the size classes are 16 bytes apart
+    SIZES = 137                     # the number of size classes for blocks that share a slab
     LARGEST_SHARED = (1 << 19) + 16
 
 cdef struct Region:
-    # The addresses, and which slabs are taken.
+    # The reserved address range, and which of its slabs are taken. Sibling spaces share one region.
     char* base
-    int fd                          # of the memory as a file; -1 = this process's own
+    int fd                          # the in-memory file behind the range; -1 = the memory is private to this process
     uint32_t slabs_count            # the number of slabs in the address range
-    uint32_t slabs_cut              # slabs that were ever used; the rest is untouched
-    uint32_t slabs_free             # below `slabs_cut`
-    uint32_t search_from            # no slab below it is free
+    uint32_t slabs_cut              # high-water mark: slabs that were ever used; the rest is untouched
+    uint32_t slabs_free             # the number of free slabs below `slabs_cut`
+    uint32_t search_from            # no slab below this number is free
     Slab* slabs
-    SlabLock lock                   # of the four fields above, for the few instructions that find or drop slabs
-    uint32_t spaces                 # the number of spaces that share it; also under the lock
+    SlabLock lock                   # guards the four fields above; held only to find or release slabs
+    uint32_t spaces                 # the number of spaces that share the region; also guarded by the lock
 
 cdef struct Space:
-    char* base                      # the region's
+    char* base                      # a copy of `region.base`
     Slab* slabs
     Region* region
-    uint32_t partial_slabs[SIZES]   # head of the list of slabs, by size; 0: of the draining slabs of all sizes
+    uint32_t partial_slabs[SIZES]   # by size class, the first slab with free blocks; index 0 lists all draining slabs
     uint32_t emptied                # head of the list of empty slabs, which may be returned to the system or reused
-    uint64_t in_use                 # bytes handed out, in full blocks
-    uint64_t taken                  # blocks that it has ever handed out
+    uint64_t in_use                 # bytes allocated, with each block rounded up to its real size
+    uint64_t taken                  # blocks that were ever allocated
     uint64_t given                  # blocks that were ever freed
-    uint64_t limit                  # `in_use` does not grow beyond it; by space_ready
-    uint64_t resident               # about the memory of its slabs, with their free blocks, and without the emptied slabs
-    uint64_t addresses              # the bytes of the slabs that `space_ready` lets it take
-    uint64_t unusable               # addresses at the ends of its slabs, where no block fits
+    uint64_t limit                  # the maximum of `in_use`, which `space_ready` enforces
+    uint64_t resident               # estimated resident memory of the slabs, including free blocks, excluding emptied slabs
+    uint64_t addresses              # the bytes of address space that `space_ready` allows this space to take
+    uint64_t unusable               # bytes of address space that are wasted at the ends of slabs, where no block fits
 
 
 cdef inline void* space_at(const char* base, uint32_t offset) noexcept nogil:
@@ -68,17 +69,18 @@ cdef inline uint32_t space_offset(const char* base, const void* at) noexcept nog
     return <uint32_t>((<const char*>at - base) >> 4)
 
 
-# `shared`: memory that other processes could map. Null if no addresses can be reserved. `limit`: bytes; 0 = as many
-# as there are addresses.
+# Creates a space. `limit` is the most bytes in use; 0 = as many as there are addresses. With `shared`, other processes can
+# map the memory. Returns null if no addresses can be reserved.
 cdef Space* space_new(uint64_t limit, bint shared) noexcept nogil
-cdef void space_free(Space* space) noexcept nogil       # with its last space the region goes, and everything in it
-# In a forked child that did not inherit the mapping: closes its file, which would keep the memory after the parent's end.
+cdef void space_free(Space* space) noexcept nogil       # freeing a region's last space unmaps the region and all its data
+# For a forked child that did not inherit the mapping. Closes the space's file, which would otherwise keep the memory
+# allocated after the parent exits.
 cdef void space_disown(Space* space) noexcept nogil
-# Another space of the same region, for one other thread; null without memory.
+# Creates a second space in the same region, for use by one other thread. Returns null without memory.
 cdef Space* space_new_sibling(Space* space) noexcept nogil
-# Merges `other` into `space` and frees it. Neither may be in use.
+# Merges `other` into `space`, and frees `other`. No thread may be using either space.
 cdef void space_merge(Space* space, Space* other) noexcept nogil
-# Whether `bytes` more can certainly be taken, by blocks of at most `bytes` each.
+# Whether `bytes` more can certainly be allocated, in blocks of any size up to `bytes`.
 cdef bint space_ready(const Space* space, uint64_t bytes) noexcept nogil
 # Allocates a block of at least `bytes`. Call space_ready first.
 cdef void* space_take(Space* space, uint64_t bytes) noexcept nogil
@@ -88,13 +90,15 @@ cdef bint space_tidy(Space* space, uint32_t limit) noexcept nogil
 # The memory that a block of `bytes` really takes.
 cdef uint64_t space_allocated_bytes(uint64_t bytes) noexcept nogil
 
-# ---- for compaction.pxd
+# ---- for state/compaction.pxd
 
-# The first slab from `number` on that has free blocks, or 0. Always 0 while there is a sibling, whose slabs are among them.
+# Returns the first slab from `number` on that has free blocks, or 0. Always returns 0 while a sibling space exists, because
+# the search cannot tell the sibling's slabs from this space's.
 cdef uint32_t space_next_partial(Space* space, uint32_t number) noexcept nogil
-# The next three take such a slab.
+# The next three functions take a slab that `space_next_partial` returned.
 cdef uint64_t space_block_bytes(const Slab* slab) noexcept nogil
-cdef void space_return_pages(Space* space, uint32_t number) noexcept nogil      # an empty slab then is no longer `listed`
+# returns the slab's free pages to the system; an empty slab also stops being `listed`
+cdef void space_return_pages(Space* space, uint32_t number) noexcept nogil
 cdef void space_set_draining(Space* space, uint32_t number, bint draining) noexcept nogil
 
 
@@ -103,5 +107,5 @@ cdef inline bint space_is_draining(const Space* space, const void* block) noexce
 
 
 cdef inline uint64_t allocated_bytes(uint64_t bytes) noexcept nogil:
-    """`space_allocated_bytes` for a block that is not empty, without a call if it is small."""
+    """Same result as `space_allocated_bytes`, but inline for small blocks. `bytes` must be above 0."""
     return (bytes + 15) & ~<uint64_t>15 if bytes <= EVEN_BYTES else space_allocated_bytes(bytes)

@@ -1,12 +1,13 @@
 """The slab allocator of a space. Blocks of one size share a slab.
 
-Sizes grow by 16 up to 1 KiB, then by an eighth of a power of two up to 512 KiB. The latter have 16 bytes more, so that a
-value of a round size fits with its header. Of each size the slabs with free blocks form a list; the first of them serves.
-A slab that becomes empty is given back unless it is the only one in that list: else a store that puts and deletes one key
-at the border of a slab would ask the machine for memory every time.
+Size classes grow by 16 bytes up to 1 KiB, then by an eighth of a power of two up to 512 KiB. The classes above 1 KiB have
+16 extra bytes, so that a value of a round size fits with its header. In each class, the slabs with free blocks form a
+list, and blocks are allocated from the first slab. A slab that becomes empty is released, unless it is the only one in
+its list. Otherwise a store that puts and deletes one key at the border of a slab would ask the system for memory each time.
 
-The machine gives memory page by page, each for a fault, unless it is asked for a `STEP` at a time. A slab asks once it has
-filled a step, so it never has twice the memory that it needs, and small stores stay as small as they are.
+By default the system provides memory page by page, at one page fault each. So a slab prefaults `STEP` bytes at a time,
+but only once it has filled its first step. A slab thus never has twice the memory that it needs, and small stores stay
+small.
 """
 
 import gc
@@ -39,7 +40,8 @@ cdef extern from * nogil:
     #include <sys/mman.h>
     #include <sys/syscall.h>
     static thread_local uint32_t shared_slabs = 0;
-    // By system calls, because a sanitizer's mmap would prepare shadow memory for all of it.
+    // Whether `bytes` of address space can be reserved. Uses raw system calls, because a sanitizer's mmap would prepare
+    // shadow memory for the whole range.
     static inline bool has_addresses(size_t bytes) {
         const long flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE;
         const long at = syscall(SYS_mmap, 0L, bytes, long{PROT_NONE}, flags, -1L, 0L);
@@ -47,19 +49,20 @@ cdef extern from * nogil:
     }
     static inline void set_relaxed(uint64_t* word, uint64_t value) { __atomic_store_n(word, value, __ATOMIC_RELAXED); }
     """
-    uint32_t shared_slabs           # of each region that this thread makes in `with_shared_addresses`; else 0
+    uint32_t shared_slabs           # slabs for each region that this thread creates inside `with_shared_addresses`; else 0
     bint has_addresses(size_t bytes) noexcept
-    void set_relaxed(uint64_t* word, uint64_t value) noexcept       # relaxed: other threads read `in_use` as a statistic
+    # relaxed: other threads read these counters only as statistics
+    void set_relaxed(uint64_t* word, uint64_t value) noexcept
 
 
 cdef enum:
-    STEP = 1 << 16                  # of memory
+    STEP = 1 << 16                  # bytes that a slab prefaults at a time
     POPULATE_WRITE = 23             # MADV_POPULATE_WRITE, which older headers lack; before Linux 5.14 each page is a fault
     MAX_SLABS = 1 << 16            # 64 GiB: as far as offsets reach
     FEWEST_SLABS = 1 << 8
     EVEN_SIZES = 64
     HEADER_BYTES = 16
-    SPARE_SLABS = SIZES + 8         # room that space_ready leaves: each size may begin a slab
+    SPARE_SLABS = SIZES + 8         # free slabs that space_ready keeps in reserve: each size class may need a new slab
 
 
 cdef inline uint32_t size_of(uint64_t bytes) noexcept nogil:
@@ -117,7 +120,8 @@ cdef inline void unlist_slab(Space* s, uint32_t number) noexcept nogil:
 cdef uint32_t search(Region* r, uint32_t count) noexcept nogil:
     cdef uint32_t first, i = r.search_from, run = 0
     while r.slabs_free >= count and i < r.slabs_cut:
-        run = run + 1 if r.slabs[i].size == 0 and r.slabs[i].used == 0 else 0    # `used` of sized ones is their space's
+        # `size` is tested first: `used` of a slab with a size class is changed by its space without the lock
+        run = run + 1 if r.slabs[i].size == 0 and r.slabs[i].used == 0 else 0
         i += 1
         if run == count:
             first = i - count
@@ -144,21 +148,21 @@ cdef uint32_t find_slabs(Region* r, uint32_t count, uint8_t size) noexcept nogil
 
 
 cdef inline void set_size(Region* r, uint32_t number, uint32_t size) noexcept nogil:
-    """Another space's thread may be searching."""
+    """Set a slab's size class under the lock, because a sibling space's thread may be searching for free slabs."""
     r.lock.lock()
     r.slabs[number].size = <uint8_t>size
     r.lock.unlock()
 
 
 cdef void empty_slab(Space* s, uint32_t number) noexcept nogil:
-    """Record an empty slab. It keeps a size, which marks it as still belonging to this space."""
+    """Add a slab to the `emptied` list. The slab keeps a nonzero size class, which marks it as still this space's."""
     cdef Slab* slab = &s.slabs[number]
     if slab.size == 0:
         set_size(s.region, number, 1)
     slab.used = slab.cut = slab.free = 0
     slab.next = s.emptied
     slab.previous = number
-    if s.emptied:               # the first one names the last one as its `previous`
+    if s.emptied:               # the list's first slab keeps the last slab in its `previous`
         slab.previous = s.slabs[s.emptied].previous
         s.slabs[s.emptied].previous = number
     s.emptied = number
@@ -197,8 +201,11 @@ cdef uint32_t take_oldest_emptied(Space* s) noexcept nogil:
 
 
 cdef uint32_t take_emptied_run(Space* s, uint32_t count) noexcept nogil:
-    """The slabs of a large block that was given back lately, for another one as large; 0: there are none. A value that is
-    changed again and again has two places in turn, and the machine need not clear new memory for each change."""
+    """Reuse `count` adjacent slabs that were emptied most recently.
+
+    Returns the first slab, or 0 if there is no such run. A large value that is rewritten again and again then alternates
+    between two addresses, and the system need not zero new memory for each change.
+    """
     cdef uint32_t first = s.emptied, last = first, i
     if first == 0:
         return 0
@@ -221,7 +228,7 @@ cdef bint space_tidy(Space* s, uint32_t limit) noexcept nogil:
     cdef uint32_t number
     while s.emptied and limit:
         number = take_oldest_emptied(s)
-        # before another space can take it
+        # Return the pages before the slab is marked free, since a sibling space may then take it at once.
         pages_give_back(r.base + <uint64_t>number * SLAB_BYTES, SLAB_BYTES, r.fd >= 0)
         r.lock.lock()
         memset(&r.slabs[number], 0, sizeof(Slab))
@@ -284,7 +291,10 @@ cdef uint32_t begin_slab(Space* s, uint32_t size) noexcept nogil:
 
 
 cdef void take_memory(Space* s, uint32_t number, uint64_t block_bytes) noexcept nogil:
-    """For the block at `cut`: whole steps, except for the first of a slab, which comes page by page."""
+    """Account for the memory of the block at `cut`, and prefault it in whole steps.
+
+    The first step of a slab is not prefaulted: it comes page by page.
+    """
     cdef Slab* slab = &s.slabs[number]
     cdef uint64_t end = slab.cut + block_bytes, first = slab.touched // STEP * STEP
     if end > STEP:
@@ -319,7 +329,7 @@ cdef void* space_take(Space* s, uint64_t bytes) noexcept nogil:
         block_taken(block, block_bytes)
         slab.free = (<uint32_t*>block)[0]
         if slab.free:
-            fetch_to_write(space_at(s.base, slab.free))     # it is the next to be written
+            fetch_to_write(space_at(s.base, slab.free))     # the next allocation writes to this block
     else:
         block = s.base + <uint64_t>number * SLAB_BYTES + slab.cut
         if slab.cut + block_bytes > slab.touched:
@@ -397,7 +407,8 @@ cdef Region* region_new(bint shared) noexcept nogil:
             break
         r.slabs_count >>= 1
     if r.base != NULL:
-        madvise(r.base, <uint64_t>r.slabs_count * SLAB_BYTES, MADV_DONTDUMP)    # a core dump would fill every hole with memory
+        # a core dump would allocate memory for every untouched page
+        madvise(r.base, <uint64_t>r.slabs_count * SLAB_BYTES, MADV_DONTDUMP)
         r.slabs = <Slab*>calloc(r.slabs_count, sizeof(Slab))
     r.slabs_cut = r.search_from = 1         # slab 0 stays empty, because offset 0 is null
     if r.slabs != NULL:
@@ -415,7 +426,7 @@ cdef void region_free(Region* r) noexcept nogil:
 
 
 cdef void space_disown(Space* s) noexcept nogil:
-    block_taken(s.base, <uint64_t>s.region.slabs_cut * SLAB_BYTES)  # as in region_free
+    block_taken(s.base, <uint64_t>s.region.slabs_cut * SLAB_BYTES)  # AddressSanitizer's marks would outlive the mapping
     close(s.region.fd)
 
 
@@ -468,7 +479,7 @@ cdef void space_merge(Space* s, Space* other) noexcept nogil:
 
 
 cdef void leave_region(Space* s) noexcept nogil:
-    """Returns the empty slabs, and leaves no slab listed that the remaining space could take for its own."""
+    """Release this space's empty slabs and unlist its others, which the remaining sibling would mistake for its own."""
     cdef uint32_t size
     for size in range(<uint32_t>SIZES):
         while s.partial_slabs[size]:
@@ -480,7 +491,7 @@ cdef void leave_region(Space* s) noexcept nogil:
 
 
 cdef bint drop_share(Region* r, uint32_t count) noexcept nogil:
-    """Subtracts from the region's spaces. Returns whether there was only one before."""
+    """Subtract `count` from the region's number of spaces. Returns whether there was only one space before."""
     r.lock.lock()
     cdef bint is_last = r.spaces == 1
     r.spaces -= count
@@ -491,7 +502,8 @@ cdef bint drop_share(Region* r, uint32_t count) noexcept nogil:
 cdef void space_free(Space* s) noexcept nogil:
     if s == NULL:
         return
-    if not drop_share(s.region, 0):     # the last space returns nothing: other processes may still read (A8)
+    # The last space returns no pages to the system, because other processes may still read them (A8 in design 0012).
+    if not drop_share(s.region, 0):
         leave_region(s)
     if drop_share(s.region, 1):
         region_free(s.region)
@@ -503,7 +515,7 @@ cdef void space_free(Space* s) noexcept nogil:
 def with_shared_addresses(make, uint32_t count) -> tuple:
     """Call `make`, which creates one space, `count` times. Together, the spaces take at most half of the free addresses.
 
-    A space alone takes all that it can use. Eight of those exhaust a system with 39-bit addresses.
+    By default a space reserves 64 GiB of addresses. Eight such spaces exhaust a system with 39-bit addresses.
     """
     global shared_slabs
     cdef uint32_t slabs = MAX_SLABS

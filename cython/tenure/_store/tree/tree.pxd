@@ -1,10 +1,12 @@
 """An ordered map of byte strings whose older versions stay: a copy-on-write B+tree.
 
-A tree is the offset of its root node; 0 is the empty tree. Reading needs the space's first address and a root that is held
-(`versions.pxd`), on any thread. Changing makes new nodes for the path from the root to the key, or changes those in place
-that no other version shares; only the writer does it, and never fails after `versions_ready`.
+A tree is the offset of its root node; 0 is the empty tree. Any thread may read, given the space's first address and
+a root that is pinned or held (`versions.pxd`). Only the writer changes a tree. A change copies the nodes on the path from
+the root to the key, except that a node which no other version shares is changed in place. A change never fails after
+`versions_ready` has succeeded.
 
-Order is that of the bytes, shorter first. Counts of every subtree give ranks in logarithmic time.
+Keys are ordered bytewise, and a prefix comes before its extensions. Inner nodes count the keys of each subtree, so a
+key's *rank*, its position in that order, takes logarithmic time.
 """
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
@@ -16,43 +18,46 @@ cdef struct Cursor:
     const char* base
     const Node* nodes[MAX_LEVELS]
     int32_t at[MAX_LEVELS]
-    int32_t depth               # 0: past an end
+    int32_t depth               # the length of the path in `nodes`; 0: the cursor is past either end
 
 
-cdef int key_compare(Key a, Key b) noexcept nogil      # below 0, 0, above 0
+cdef int key_compare(Key a, Key b) noexcept nogil      # negative, zero or positive, like memcmp
 
 cdef inline bint keys_equal(Key a, Key b) noexcept nogil:
     return a.size == b.size and key_compare(a, b) == 0
 
 # ---- reading: any thread
 
-cdef Item* tree_find(const char* base, uint32_t root, Key key) noexcept nogil          # null: not there
+cdef Item* tree_find(const char* base, uint32_t root, Key key) noexcept nogil          # null if the key is absent
 cdef uint64_t tree_count(const char* base, uint32_t root) noexcept nogil
-cdef uint64_t tree_rank(const char* base, uint32_t root, Key key) noexcept nogil       # how many keys are below it
-cdef Item* tree_select(const char* base, uint32_t root, uint64_t rank) noexcept nogil  # rank < count
-# At the first item, the last, the first whose key is not below `key`, or the one of a rank. depth 0 when there is none.
+cdef uint64_t tree_rank(const char* base, uint32_t root, Key key) noexcept nogil       # how many keys are below `key`
+cdef Item* tree_select(const char* base, uint32_t root, uint64_t rank) noexcept nogil  # null unless rank < count
+# These move the cursor to the first item, the last item, the first item whose key is not below `key`, or the item of a
+# rank. If there is no such item, the cursor's depth is 0.
 cdef void cursor_first(Cursor* c, const char* base, uint32_t root) noexcept nogil
 cdef void cursor_last(Cursor* c, const char* base, uint32_t root) noexcept nogil
 cdef void cursor_seek(Cursor* c, const char* base, uint32_t root, Key key) noexcept nogil
 cdef void cursor_select(Cursor* c, const char* base, uint32_t root, uint64_t rank) noexcept nogil
-cdef Item* cursor_item(const Cursor* c) noexcept nogil                                 # null past an end
+cdef Item* cursor_item(const Cursor* c) noexcept nogil                                 # null past either end
 cdef void cursor_next(Cursor* c) noexcept nogil
 cdef void cursor_back(Cursor* c) noexcept nogil
 
 
 # ---- changing: the writer
 
-# Puts an item where its key says and returns the one that was there, or null. The caller retires the old item, which
-# may be in another tree as well. `shape`: of the tree, for its first node.
+# Inserts an item under its key, and returns the item that it replaces, or null. The caller retires the old item, which may
+# be in another tree as well. `shape` is the tree's Shape (node.pxd), which an empty tree cannot supply.
 cdef Item* tree_put(Versions* v, uint32_t* root, uint32_t shape, Item* item) noexcept nogil
-# Takes the item of a key out and returns it, or null; the caller retires it.
+# Removes a key, and returns its item, or null. The caller retires the item.
 cdef Item* tree_remove(Versions* v, uint32_t* root, Key key) noexcept nogil
 
 cdef struct Removal:
-    # Decides about an item, and may retire it. It must change no tree.
+    # A callback for `tree_remove_among`. `takes` returns whether to remove the item, and may retire the item. The callback
+    # must not change any tree.
     bint (*takes)(void* context, Item* item) noexcept nogil
     void* context
 
-# Offers the items with first <= rank < end to `removal`, in order, and takes out those that it accepts. Each node is changed
-# once. It calls `versions_ready` itself. False: memory ran out, and only some items were offered.
+# Offers the items with first <= rank < end to `removal`, in order, and removes the items that it accepts. Each node is
+# changed once. The caller need not call `versions_ready`. Returns False if memory ran out; only some items were offered
+# then.
 cdef bint tree_remove_among(Versions* v, uint32_t* root, uint64_t first, uint64_t end, Removal removal) noexcept nogil

@@ -1,7 +1,7 @@
 """Searching, changing and walking a copy-on-write B+tree. See `tree.pxd` and, for the layout of a node, `node.pxd`.
 
     separators: every key of child i - 1 < separator i <= every key of child i          (the first child has none)
-    heads[i] == the bytes of key i after the node's prefix, as a number                (0 where a key has none there)
+    heads[i] == the bytes of key i after the node's prefix, as a number                (padded with zeros)
     counts[i] == how many keys are below child i
 """
 
@@ -18,10 +18,10 @@ from tenure._store.tree.versions cimport is_fresh, retire_item, retire_node, ver
 cdef enum:
     LINE = 64                   # a cache line
     LEAF_LINES = 4              # cache lines to prefetch of the next node in a search: mostly its heads
-    REMOVAL_STEPS = 2           # for one node, and for the way back to the root
+    REMOVAL_STEPS = 2           # steps for `versions_ready`: one for a node, and one for the way back to the root
 
 cdef struct Turn:
-    # One node on the way to a key.
+    # One step of the path from the root to a key.
     uint32_t* link              # the link that points to the node
     int32_t at                  # the child that was taken
 
@@ -41,7 +41,7 @@ cdef inline uint32_t common_bytes(Key a, Key b) noexcept nogil:
 
 
 cdef inline uint64_t head_behind(Key k, uint32_t skip) noexcept nogil:
-    """The next 8 bytes of the key after `skip`, as a number that orders like them; zeros where there are none."""
+    """Return the 8 bytes of the key after `skip`, padded with zeros, as a number that sorts like those bytes."""
     cdef uint64_t x = 0
     cdef uint32_t i
     if k.size >= <uint64_t>skip + 8:
@@ -58,7 +58,7 @@ cdef inline uint64_t head_behind(Key k, uint32_t skip) noexcept nogil:
 
 
 cdef inline uint64_t head_in(const Node* n, Key k) noexcept nogil:
-    """The head of a key as this node keeps it."""
+    """Return a key's head (`node.pxd`) for node `n`: 8 bytes in an inner node, 4 in a leaf."""
     return head_behind(k, n.skip) if n.level else head_behind(k, n.skip) >> 32
 
 
@@ -103,7 +103,10 @@ cdef inline int32_t lower_inner(const uint64_t* heads, int32_t count, uint64_t h
 
 
 cdef int32_t below_ties(const char* base, const Node* n, int32_t begin, Key k, uint64_t head, int32_t low) noexcept nogil:
-    """Heads are equal from `low` on: whole keys decide."""
+    """Count the entries from `begin` on whose keys are below `k`.
+
+    The entry `begin + low` is the first whose head equals `head`, so whole keys are compared from there.
+    """
     cdef int32_t high = low + 1, middle, count = n.count - begin
     while high < count and head_at(n, begin + high) == head:
         high += 1
@@ -133,7 +136,11 @@ cdef inline uint64_t difference(const char* one, const char* other, uint32_t at)
 
 
 cdef inline int against_prefix(const Node* n, Key k) noexcept nogil:
-    """Negative or positive: the key is before or after all keys here. 0: it has their common prefix."""
+    """Compare `k` with the node's common prefix.
+
+    Returns 0 if `k` begins with the prefix. A negative or positive result means that `k` is before or after all keys of the
+    node.
+    """
     cdef int order
     if n.skip == 0:
         return 0
@@ -184,10 +191,12 @@ cdef Item* tree_find(const char* base, uint32_t root, Key key) noexcept nogil:
     cdef Item* item
     if root == 0:
         return NULL
-    for _ in range(n.level):    # A6: a counted descent ends even in freed memory, where nodes may form a cycle
+    # A6 (design 0012): a reader whose pin was revoked may be in freed memory, where nodes may form a cycle. Counting the
+    # levels ends the descent even then.
+    for _ in range(n.level):
         n = step_down(base, n, child_of(base, n, key))
     if key.size < n.skip:
-        return NULL             # the prefix is compared with the rest of the key
+        return NULL             # the prefix needs no test of its own: the loop below compares whole keys
     head = head_in(n, key)
     i = lower_leaf(leaf_heads(n), n.count, <uint32_t>head)
     while i < n.count and leaf_heads(n)[i] == head:
@@ -364,7 +373,7 @@ cdef Node* node_new(Versions* v, uint32_t level, int32_t capacity, uint32_t skip
 
 
 cdef void copy_entries(Node* to, int32_t at, const Node* source, int32_t low, int32_t high) noexcept nogil:
-    """Items, children and counts; not the heads."""
+    """Copy the items, children and counts of the entries `low` to `high` - 1. The caller sets the heads."""
     cdef size_t bytes = (high - low) * 4
     memcpy(node_items(to) + at, node_items(source) + low, bytes)
     if source.level:
@@ -375,7 +384,7 @@ cdef void copy_entries(Node* to, int32_t at, const Node* source, int32_t low, in
 cdef Node* copy_part(Versions* v, const Node* source, int32_t low, int32_t high, int32_t capacity) noexcept nogil:
     cdef Node* n = node_new(v, source.level, capacity, source.skip, source.shape)
     n.count = <uint8_t>(high - low)
-    if capacity == source.capacity and low == 0:        # as it is, in one go
+    if capacity == source.capacity and low == 0:        # the layout is the same, so one copy does it
         memcpy(n + 1, source + 1, node_bytes(source.level, source.capacity, source.skip) - sizeof(Node))
         return n
     if source.level:
@@ -388,7 +397,11 @@ cdef Node* copy_part(Versions* v, const Node* source, int32_t low, int32_t high,
 
 
 cdef Node* own(Versions* v, uint32_t* link, int32_t more) noexcept nogil:
-    """Make the node at `link` writable, with room for `more` entries unless it is full."""
+    """Make the node at `link` writable, and return it.
+
+    A node that another version shares is replaced by a copy, with capacity for `more` further entries up to the maximum.
+    Any other node keeps its capacity.
+    """
     cdef Node* n = node_at(v.base, link[0])
     cdef Node* mine
     cdef int32_t capacity
@@ -410,7 +423,7 @@ cdef inline int32_t first_key(const Node* n) noexcept nogil:
 
 
 cdef Node* reskip(Versions* v, Node* n, uint32_t skip) noexcept nogil:
-    """Replace and retire `n`. The new node's heads begin after `skip` bytes that all its keys share."""
+    """Return a copy of `n` with a prefix of `skip` bytes, which all its keys must share, and retire `n`."""
     cdef Node* m = node_new(v, n.level, n.capacity, skip, n.shape)
     cdef int32_t i, begin = first_key(n)
     m.count = n.count
@@ -426,7 +439,7 @@ cdef Node* reskip(Versions* v, Node* n, uint32_t skip) noexcept nogil:
 
 
 cdef uint32_t shared_bytes(const char* base, const Node* n) noexcept nogil:
-    """How many bytes all keys here begin with."""
+    """Return the length of the prefix that all keys of the node share, up to MAX_SKIP."""
     cdef int32_t begin = first_key(n)
     if n.count - begin < 2:
         return 0
@@ -434,7 +447,7 @@ cdef uint32_t shared_bytes(const char* base, const Node* n) noexcept nogil:
 
 
 cdef Node* tighten(Versions* v, Node* n) noexcept nogil:
-    """Lengthen the prefix when the first quarter of every head is the same."""
+    """Lengthen the node's prefix if all heads agree in their first quarter. Returns the node or its replacement."""
     cdef int32_t begin = first_key(n)
     cdef uint32_t skip
     if n.count - begin < 2:
@@ -446,7 +459,7 @@ cdef Node* tighten(Versions* v, Node* n) noexcept nogil:
 
 
 cdef uint32_t separator_new(Versions* v, uint32_t shape, Key left, Key right) noexcept nogil:
-    """left < it <= right, as short as it can be."""
+    """Create the shortest separator with left < separator <= right, and return its offset."""
     cdef uint32_t size = common_bytes(left, right) + 1
     cdef uint32_t cut = (shape & SHORT) * FRONT_BYTES
     cdef Item* item = <Item*>space_take(v.space, sizeof(Item) + cut + size)
@@ -491,7 +504,7 @@ cdef void remove_at(Node* n, int32_t at) noexcept nogil:
 # ----------------------------------------------------------------------------------------------------------- changing
 
 cdef void fetch_to_copy(const char* base, const Node* n, int32_t i) noexcept nogil:
-    """Prefetch a whole child. Its parent knows the size of a leaf."""
+    """Prefetch all of child `i`, which is about to be copied. The size of a leaf follows from its count in the parent."""
     cdef int32_t bytes = 24 + <int32_t>min(node_counts(n)[i], <uint32_t>ENTRIES) * 8 if n.level == 1 else 24 + ENTRIES * 15
     fetch_lines(node_at(base, node_children(n)[i]), (bytes + LINE - 1) // LINE)
 
@@ -499,7 +512,11 @@ cdef void fetch_to_copy(const char* base, const Node* n, int32_t i) noexcept nog
 cdef void split(
         Versions* v, Node* wide, bint at_end, uint32_t* left_offset, uint32_t* right_offset,
         uint32_t* separator) noexcept nogil:
-    """Split a node in two. An insertion at the end is likely to be followed by more."""
+    """Split an overfull node in two.
+
+    With `at_end`, the last insertion was at the node's end. More such insertions are likely to follow, so the left node
+    stays full.
+    """
     cdef int32_t all = wide.count, middle = all - 1 if at_end else all // 2
     cdef Node* left = copy_part(v, wide, 0, middle, fitting(middle))
     cdef Node* right = copy_part(v, wide, middle, all, fitting(all - middle + 1))
@@ -524,7 +541,7 @@ cdef void grow_root(Versions* v, uint32_t* root, uint32_t left, uint32_t right, 
 
 
 cdef void add(Versions* v, uint32_t* link, Turn* way, int32_t depth, int32_t at, uint64_t head, uint32_t item) noexcept nogil:
-    """An entry for the leaf at `link`; nodes that are full are split, up to the root."""
+    """Insert an entry into the leaf at `link`. Full nodes are split, upwards along the path `way`."""
     cdef uint32_t child = 0, child_count = 0, left = 0, right = 0, separator = 0
     cdef Node* n
     cdef Node* wide
@@ -533,7 +550,8 @@ cdef void add(Versions* v, uint32_t* link, Turn* way, int32_t depth, int32_t at,
         n = node_at(v.base, link[0])
         if n.count < n.capacity:
             insert_at(n, at, head, item, child, child_count)
-            if depth == 0 and n.level:      # only a split tightens the other nodes, and a root may never split again
+            # Other nodes get a longer prefix when they split. A root may never split again, so it is tightened here.
+            if depth == 0 and n.level:
                 link[0] = space_offset(v.base, tighten(v, n))
             return
         wide = copy_part(v, n, 0, n.count, fitting(n.count + 1))
@@ -609,7 +627,7 @@ cdef Item* tree_put(Versions* v, uint32_t* root, uint32_t shape, Item* item) noe
 
 
 cdef void join(Versions* v, Node* parent, int32_t at) noexcept nogil:
-    """Children `at` and `at + 1` become one."""
+    """Merge the children `at` and `at + 1` into one node."""
     cdef Node* a = node_at(v.base, node_children(parent)[at])
     cdef Node* b = node_at(v.base, node_children(parent)[at + 1])
     cdef uint32_t separator = node_items(parent)[at + 1]
@@ -706,7 +724,7 @@ cdef void remove_in_leaf(const char* base, Node* n, uint64_t first, uint64_t end
 
 
 cdef void join_small_children(Versions* v, Node* parent, int32_t at, int32_t last) noexcept nogil:
-    """By the rule of `tree_remove`, for the children `at` to `last`."""
+    """Merge small neighbours among the children `at` to `last`, with the same thresholds as `tree_remove`."""
     cdef int32_t left, right
     while at < last:
         left = node_at(v.base, node_children(parent)[at]).count
@@ -719,7 +737,10 @@ cdef void join_small_children(Versions* v, Node* parent, int32_t at, int32_t las
 
 
 cdef bint remove_below(Versions* v, uint32_t* link, uint64_t first, uint64_t end, Removal removal) noexcept nogil:
-    """The ranks count from this node's first item. The node may be left empty."""
+    """Do `tree_remove_among` for the subtree at `link`.
+
+    Ranks count from the subtree's first item. The node may be left empty.
+    """
     cdef int32_t at = 0, first_changed
     cdef bint done = True
     cdef uint64_t count

@@ -13,33 +13,38 @@ namespace tenure {
 constexpr int READERS = 128;
 constexpr uint32_t TOUCHED_SLOTS = 1024;
 constexpr uint64_t NO_VERSION = ~uint64_t{0};
-constexpr uint64_t REVOKED = NO_VERSION - 1;  // in the slot of an attached process: still taken, but it protects nothing
+// In the slot of an attached process: the writer has cancelled the pin. The slot is still taken, but protects nothing.
+constexpr uint64_t REVOKED = NO_VERSION - 1;
 
 struct alignas(64) ReaderSlot {
-    std::atomic<uint64_t> version{NO_VERSION};  // no older state is being read; NO_VERSION: the slot is free
+    // The pinned version: the slot's reader reads no older state. NO_VERSION: the slot is free.
+    std::atomic<uint64_t> version{NO_VERSION};
 };
 
 // The pins of one process.
 struct Slots {
-    std::atomic<uint32_t> used{0};  // slots from here on were never taken
+    std::atomic<uint32_t> used{0};  // slots from this index on were never taken
     ReaderSlot readers[READERS];
 };
 
 struct alignas(64) Shared {
     std::atomic<uint32_t> published{0};  // offset of the newest Root that readers may see
-    std::atomic<uint64_t> newest{0};     // its version
+    std::atomic<uint64_t> newest{0};     // the version of that Root
     std::atomic<int64_t> ahead_ns{0};    // the group's time minus the lease clock
     std::atomic<int64_t> fresh_ns{0};    // the published state was complete at this reading of the lease clock; 0 = unknown
-    std::atomic<double> slowest_rate{0};  // of the lease clock, as a share of real time
-    Slots slots;                         // of the member's own process
-    // For reads under a grant; see `received.pxd`.
+    std::atomic<double> slowest_rate{0};  // the lease clock's slowest rate, as a fraction of real time
+    Slots slots;                         // the pins of the member's own process
+    // For reads under a grant (a follower's read lease): what the entries that this member has received may change. See
+    // `views/received.pxd`.
     alignas(64) std::atomic<int64_t> received{0};    // the last index of the log
     std::atomic<int64_t> barrier{0};                 // the last entry that may change any key
     std::atomic<int64_t> received_time_ms{0};        // the latest time in the log
-    alignas(64) std::atomic<int64_t> touched[TOUCHED_SLOTS]{};  // by the hash of a key: the last entry that names one
+    // By the hash of a key: the index of the last entry that names a key with that hash.
+    alignas(64) std::atomic<int64_t> touched[TOUCHED_SLOTS]{};
 };
 
-// Whether the writer has kept everything that was read under this pin so far. The fence keeps those reads before the load.
+// Whether the pin has not been revoked, so that everything read under it so far is valid. The fence orders those reads
+// before the load.
 inline bool slot_is_intact(const ReaderSlot* slot) noexcept {
     std::atomic_thread_fence(std::memory_order_acquire);
     return slot->version.load(std::memory_order_seq_cst) != REVOKED;
@@ -48,8 +53,8 @@ inline bool slot_is_intact(const ReaderSlot* slot) noexcept {
 inline Shared* shared_begin(void* at) noexcept { return new (at) Shared(); }
 
 struct Gate {
-    pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;  // held for a few instructions, to begin or end a long hold
-    // Counts holds that began, and ended ones that the writer knows; changed under the mutex.
+    pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;  // held briefly, to change or read the list of holds
+    // Incremented when a hold begins, and when a hold that the writer knows ends. Changed under the mutex.
     std::atomic<uint32_t> changes{0};
 };
 
@@ -57,7 +62,8 @@ inline Gate* gate_new() noexcept { return new (std::nothrow) Gate(); }
 inline void gate_free(Gate* gate) noexcept { delete gate; }
 inline void gate_enter(Gate* gate) noexcept { pthread_mutex_lock(&gate->mutex); }
 inline void gate_leave(Gate* gate) noexcept { pthread_mutex_unlock(&gate->mutex); }
-// release: seen by a writer that finds the slot free which the reader gives up after this.
+// release: pairs with the load in `note_holds`. A reader calls this before it unpins, so a writer that finds the reader's
+// slot free also sees the new hold.
 inline void gate_changed(Gate* gate) noexcept { gate->changes.fetch_add(1, std::memory_order_release); }
 
 // Where a thread starts searching for a free slot: usually the one that it had last.

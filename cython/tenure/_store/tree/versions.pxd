@@ -1,25 +1,26 @@
 """Versions: the states of a store that exist at once, their readers, and the reclamation of their memory.
 
-    head        the state that the writer makes: every atomic write increments `version`
+    head        the state that the writer is changing: every atomic write increments `version`
     sealed      states after entries of the log that are not committed yet; the head may go back to each of them
     published   the newest committed state; readers see it, and nothing else
 
-    floor: what was born at or after it belongs only to the head, so it is changed in place and freed at once.
-           Everything older is copied, and what the copy replaces is retired: kept until no state that has it can be read.
+A *block* is a node or an item, and its *birth* is the version that created it. A block that was born at or after the
+`floor` is *fresh*: it belongs only to the head, so it is changed in place and freed at once. An older block is copied, and
+the original is *retired*: kept until no state that contains it can be read.
 
-A reader *pins*: it writes the newest version into a slot and then takes the published root; nothing that this root or a
-later one has is freed meanwhile. Pins are short. A reader that takes longer *holds* a root that it has pinned: then what
-was retired and belongs to it is kept with the newest hold that has it, and later releases free it or hand it down to the
-next older one (as file systems do with the blocks of snapshots). Only committed states are pinned and held.
+A reader *pins*: it writes the newest version into a slot, and then loads the published root. Until the reader unpins, no
+block of this root or of a later one is freed. Pins are short. A reader that takes longer *holds* a root that it has pinned.
+A retired block is then kept by the newest hold that contains it. When that hold ends, the block is freed, or passed to the
+next older hold (as file systems do with the blocks of snapshots). Only committed states are pinned and held.
 
-Version numbers are the same on all members. A leader that forgets its head reuses them for other atomic writes, after
-freeing everything that the forgotten ones created.
+Version numbers are the same on all members. A leader that rolls its head back reuses the numbers for other atomic
+writes, after freeing everything that the undone writes created.
 
-One thread writes. Pins and holds are any thread's.
+One thread writes. Any thread may pin and hold.
 
-Freeing goes in steps, because a tree that was dropped, a slow reader and an old hold each leave any amount of it. A commit
-frees about as much as it has changed itself, so that what waits does not grow while others write; `versions_tidy` frees the
-rest, as much as its caller says.
+Freeing goes in steps, because a dropped tree, a slow reader or an old hold can leave any number of blocks to free. A commit
+frees about as many blocks as it has changed, so that the backlog does not grow under writes. `versions_tidy` frees the
+rest, up to a limit for each call.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
@@ -61,51 +62,52 @@ cdef extern from "tenure/_store/tree/versions.hpp" namespace "tenure" nogil:
 cdef struct Hold:
     Root root                   # the state; its trees may be read by any thread until `hold_end`
     BlockQueue[uint64_t] kept   # blocks that were retired since, and are still a part of this state
-    bint known                  # the writer knows it, and may have given it blocks to keep
+    bint known                  # the writer has seen this hold, and may have given it blocks to keep
     bint over
 
 cdef struct Sealed:
-    Root* record                # in the space: what readers will see
-    uint64_t retired_end        # of the ring, when it was sealed
+    Root* record                # the state's root, in the space: what readers will see after the commit
+    uint64_t retired_end        # the end position of `Versions.retired` when the state was sealed
 
 cdef struct Replaced:
-    uint32_t record             # a root that was published
-    uint64_t version            # of the one that took its place
+    uint32_t record             # the offset of a root that was published earlier
+    uint64_t version            # the record may be freed once no pin is below this version
 
 cdef struct Mark:
-    uint64_t version            # what was retired up to `retired_end` is no part of this version
+    uint64_t version            # the blocks in `Versions.retired` before `retired_end` are no part of this version
     uint64_t retired_end
 
 cdef struct ReclamationTask:
     uint64_t retired
-    uint64_t gone               # the version that no longer had it
-    uint64_t spare              # what was born up to here is left alone: it is a part of the head
+    uint64_t gone               # the first version that does not contain the block
+    uint64_t spare              # blocks that were born up to this version are not freed: they are a part of the head
 
 cdef struct Versions:
-    Space* space                # maybe shared with others
-    char* base                  # of the space
+    Space* space                # other Versions may use the same space
+    char* base                  # the space's first address
     Root head
     uint64_t floor
     Shared* shared              # in the space
     Gate* gate
-    Vec[Hold*] holds            # by version, under the gate
-    Vec[Hold*] seen             # the writer's copy
-    Vec[Hold*] ended            # no longer among them, and what they kept is still to be handed down or freed
+    Vec[Hold*] holds            # sorted by version; guarded by the gate's mutex
+    Vec[Hold*] seen             # the writer's copy of `holds`
+    Vec[Hold*] ended            # ended holds, whose kept blocks are still to be freed or passed to older holds
     uint32_t changes            # the holds' change counter at the writer's last check
-    Vec[Sealed] sealed          # from `sealed_from` on
+    Vec[Sealed] sealed          # the uncommitted states are those from index `sealed_from` on
     size_t sealed_from
     BlockQueue[uint64_t] retired
-    uint64_t retired_bytes      # of all nodes and items that were ever retired one by one, without what is in them
+    # the total size of all nodes and items that were ever retired singly, without their blobs and trees
+    uint64_t retired_bytes
     BlockQueue[Mark] marks
-    Vec[ReclamationTask] tasks  # a stack: trees that were dropped, and how far they are taken apart
+    Vec[ReclamationTask] tasks  # a stack of the parts of dropped trees that are still to be freed
     uint64_t committed          # version of the published root
-    uint64_t committed_retired  # its `retired_end`
+    uint64_t committed_retired  # `Sealed.retired_end` of the published root
     BlockQueue[Replaced] replaced
     uint64_t passed             # no pin was below this version at the last check
-    uint64_t counted            # at the last commit: changes until then (`changes_made`)
-    bint failed                 # memory ran out where it may not: the member must stop
-    # Null unless other processes read the space. Called after each commit and before anything is freed: it returns the oldest
-    # version that they have pinned, and brings their holds up to date.
+    uint64_t counted            # the value of `changes_made` at the last commit
+    bint failed                 # an allocation that must not fail has failed: the member must stop
+    # Null unless other processes read the space. Called after each commit and before anything is freed. Returns the oldest
+    # version that those processes have pinned, and brings their holds up to date.
     uint64_t (*pinned_elsewhere)(void* exporter) noexcept nogil
     void* exporter
 
@@ -115,47 +117,52 @@ cdef struct Savepoint:
     uint64_t retired_to
 
 
-cdef Versions* versions_new(Space* space) noexcept nogil       # an empty state, published; null without memory
-cdef void versions_free(Versions* v) noexcept nogil            # once there are no readers; the space stays
+cdef Versions* versions_new(Space* space) noexcept nogil       # publishes an empty state; null without memory
+cdef void versions_free(Versions* v) noexcept nogil            # call once there are no readers; does not free the space
 
 # ---- the writer
 
-# Whether there is room for a change of `bytes` and `steps` keys. If so, the change cannot fail.
+# Whether there is enough memory for a change that allocates `bytes` and touches `steps` keys. If so, the change cannot
+# fail.
 cdef bint versions_ready(Versions* v, uint64_t bytes, uint32_t steps) noexcept nogil
 cdef inline bint is_fresh(const Versions* v, uint64_t birth) noexcept nogil:
     return birth >= v.floor
-# Everything that was taken or retired so far: each commit frees as much as has come since the last one.
+# Counts the blocks that were allocated or retired so far. Each commit frees as many as were counted since the last commit.
 cdef inline uint64_t changes_made(const Versions* v) noexcept nogil:
     return v.space.taken + v.retired.end
-# Retires what the head no longer uses. For an item, `inside` also retires the contents of its trees.
+# These retire a node, an item or a whole tree that has left the head. `inside` also retires the trees of an item's
+# collection.
 cdef void retire_node(Versions* v, Node* node) noexcept nogil
 cdef void retire_item(Versions* v, Item* item, bint inside) noexcept nogil
 cdef void retire_tree(Versions* v, uint32_t root) noexcept nogil
-# Announces a new item of the head that has the birth of the item which it replaces, so that a rollback frees it all the same.
+# Registers a new item of the head that keeps the birth of the item which it replaces. A rollback frees by birth, and would
+# otherwise miss the copy.
 cdef void versions_note_copy(Versions* v, Item* copy) noexcept nogil
-# From here on the head can return to what it is now.
+# `versions_save` takes a savepoint of the head, and `versions_return` rolls the head back to it.
 cdef void versions_save(Versions* v, Savepoint* into) noexcept nogil
 cdef void versions_return(Versions* v, const Savepoint* to) noexcept nogil
-# Seals the head as the state after entry `index`. False without memory: nothing changed.
+# Seals the head as the state after entry `index`. Without memory, returns False and changes nothing.
 cdef bint versions_seal(Versions* v, uint64_t index) noexcept nogil
-# The sealed state of that index is committed: readers see it. False: none was sealed for it.
+# Commits the states that were sealed up to entry `index`, and publishes the newest to readers. False if there is none.
 cdef bint versions_commit(Versions* v, uint64_t index) noexcept nogil
 # Rolls the sealed states and the head back to entry `index`.
 cdef void versions_forget(Versions* v, uint64_t index) noexcept nogil
-# Frees up to `limit` nodes and items that no reader can reach. True if there are more.
+# Frees up to `limit` nodes and items that no reader can reach. Returns True if more are left to free.
 cdef bint versions_tidy(Versions* v, uint32_t limit) noexcept nogil
 
 # ---- readers, any thread
 
-# Pins the newest version in a free slot and returns its number. Load `published` afterwards, with seq_cst.
+# Pins the newest version in a free slot, and returns the slot's number. Load `published` afterwards, with seq_cst.
 cdef int32_t slots_take(Slots* slots, const Shared* shared) noexcept nogil
 cdef int32_t slots_try_take(Slots* slots, const Shared* shared) noexcept nogil      # -1 instead of waiting for a slot
-cdef uint64_t slots_oldest(const Slots* slots) noexcept nogil   # NO_VERSION or REVOKED if nothing is pinned
+# the oldest pinned version; NO_VERSION or REVOKED if nothing is pinned
+cdef uint64_t slots_oldest(const Slots* slots) noexcept nogil
 # Pins and returns the published state. It stays readable until versions_unpin is called with `slot`.
 cdef const Root* versions_pin(Versions* v, int32_t* slot) noexcept nogil
 cdef void versions_unpin(Versions* v, int32_t slot) noexcept nogil
-# Of a root that is pinned by the caller, or that the writer's own thread has just published. Null without memory.
+# Begins a hold on `root`. The caller must have pinned the root, or be the writer and have just published it. Returns null
+# without memory.
 cdef Hold* versions_hold(Versions* v, const Root* root) noexcept nogil
-cdef void hold_end(Versions* v, Hold* hold) noexcept nogil      # the caller does not touch it again
+cdef void hold_end(Versions* v, Hold* hold) noexcept nogil      # the caller must not use `hold` afterwards
 
 cdef Blob* blob_of_item(const char* base, const Item* item) noexcept nogil

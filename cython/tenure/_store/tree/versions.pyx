@@ -1,12 +1,13 @@
 """Frees the nodes and items of old versions once no reader needs them. `versions.pxd` defines the terms.
 
-Each node and item belongs to the newest state that has it; only when that state is replaced is it retired, by itself (what
-replaced it has its children now) or as a whole tree (nothing replaced it). So nothing is retired twice, and a tree is
-walked by one task alone.
+Each block (a node or an item) is owned by the newest state that contains it, and is retired only when that state is
+replaced. A block is retired singly if its replacement takes over its children, and as a whole tree if nothing replaces
+it. So nothing is retired twice, and only one task walks a tree.
 
-A retired thing of birth b that is gone from version g on is a part of the versions [b, g). It is disposed of once no pin
-is below g: then only holds can have it, and the newest hold below g decides. That may be late: a hold that begins
-meanwhile is of a newer version, and one that ends hands on whatever it was given.
+A retired block of birth b that is gone from version g on is a part of the versions [b, g). Once no pin is below g, only
+holds can need the block. The newest hold below g keeps the block if it contains it; otherwise the block is freed. This
+decision may safely be delayed: a hold that begins meanwhile is of a newer version, and a hold that ends passes on the
+blocks that it kept.
 """
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
@@ -35,18 +36,18 @@ cdef extern from "tenure/_store/tree/versions.hpp" namespace "tenure" nogil:
 
 
 cdef enum Kind:
-    # What a retired number means, above the 32 bits of its offset.
+    # The kind of a retired block. A retired block is recorded as one number: its kind, above the 32 bits of its offset.
     NODE = 0
     ITEM = 1
-    ITEM_INSIDE = 2             # and the trees in it
+    ITEM_INSIDE = 2             # an item together with the trees of its collection
     TREE = 3
-    COPY = 4                    # not retired: an item that is younger than its birth says
+    COPY = 4                    # not retired: a copied item that keeps an older birth (`versions_note_copy`)
 
 cdef enum:
     FREED_BESIDES = 64          # blocks that a commit frees in addition to as many as it changed
     RETIRED_PER_STEP = 160      # the most that a changed key retires: a path of 24 nodes, each copied, split and joined
-    STEP_BYTES = 1 << 18        # ... and the most that it allocates, besides the item itself
-    EMPTIED_AT_ONCE = 2         # slabs that go back to the machine in one step of tidying
+    STEP_BYTES = 1 << 18        # the most bytes that a changed key allocates, besides the item itself
+    EMPTIED_AT_ONCE = 2         # empty slabs that one call of `versions_tidy` returns to the system
 
 
 cdef inline uint64_t retired_of(const Versions* v, const void* at, uint64_t kind) noexcept nogil:
@@ -96,7 +97,7 @@ cdef void reclaim_inside_later(Versions* v, const Item* item, uint64_t gone, uin
 
 
 cdef Hold* keeper_of(const Versions* v, uint64_t gone) noexcept nogil:
-    """The newest hold below `gone`, or null."""
+    """Return the newest hold whose version is below `gone`, or null."""
     cdef size_t low = 0, high = v.seen.size, middle
     while low < high:
         middle = (low + high) // 2
@@ -108,7 +109,7 @@ cdef Hold* keeper_of(const Versions* v, uint64_t gone) noexcept nogil:
 
 
 cdef void open_tree(Versions* v, Node* n, uint64_t gone, uint64_t spare) noexcept nogil:
-    """Its parts become tasks, and the node is freed."""
+    """Free the root node of a dropped tree, and queue its children and items as reclamation tasks."""
     cdef uint32_t* items = node_items(n)
     cdef uint32_t* children
     cdef uint32_t i
@@ -125,12 +126,15 @@ cdef void open_tree(Versions* v, Node* n, uint64_t gone, uint64_t spare) noexcep
 
 
 cdef void dispose(Versions* v, uint64_t retired, uint64_t gone, uint64_t spare) noexcept nogil:
-    """Frees one node or item, or gives it to the hold that has it. What is inside becomes tasks."""
+    """Free one retired node or item, or give it to the hold that still needs it.
+
+    The contents of a tree or a collection are queued as reclamation tasks.
+    """
     cdef uint64_t kind = retired >> 32, birth
     cdef void* at = space_at(v.base, <uint32_t>retired)
     cdef Hold* keeper
     if at == v.base or kind == COPY:
-        return                  # an empty tree, or only a note
+        return                  # an empty tree, or the record of a copy, which only rollbacks use
     birth = (<uint64_t*>at)[0]
     if birth <= spare:
         return
@@ -153,7 +157,7 @@ cdef void run_task(Versions* v) noexcept nogil:
     cdef ReclamationTask task
     v.tasks.size -= 1
     task = v.tasks.data[v.tasks.size]
-    if v.tasks.size > 4:        # prefetch it: it is needed soon
+    if v.tasks.size > 4:        # prefetch the block of a task that runs soon
         fetch_to_write(space_at(v.base, <uint32_t>v.tasks.data[v.tasks.size - 4].retired))
     dispose(v, task.retired, task.gone, task.spare)
 
@@ -166,14 +170,18 @@ cdef void do_all_above(Versions* v, size_t floor) noexcept nogil:
 # --------------------------------------------------------------------------------------------------- freeing in steps
 
 cdef void note_holds(Versions* v) noexcept nogil:
-    """Update `seen`. The blocks that ended holds have kept are not touched here, because there may be many."""
+    """Update `seen`, the writer's copy of the holds, and move ended holds to `ended`.
+
+    The blocks that ended holds have kept are not freed here, because there may be many.
+    """
     cdef Hold* hold
     cdef size_t i, left = 0
-    # acquire: a hold that began before its reader unpinned is seen, since the slots were read before
+    # acquire: pairs with `gate_changed`. The caller has read the slots first, so if a reader has unpinned, a hold that it
+    # began before is seen here.
     if v.gate.changes.load(memory_order_acquire) == v.changes:
         return
     gate_enter(v.gate)
-    v.changes = v.gate.changes.load(memory_order_relaxed)       # relaxed: it changes under the gate alone
+    v.changes = v.gate.changes.load(memory_order_relaxed)       # relaxed: the counter changes only under the gate
     if v.seen.reserve(v.holds.size) and v.ended.reserve(v.ended.size + v.holds.size):
         v.seen.clear()
         for i in range(v.holds.size):
@@ -187,20 +195,25 @@ cdef void note_holds(Versions* v) noexcept nogil:
             left += 1
         v.holds.size = left
     else:
-        v.failed = True         # nothing is freed any more
+        v.failed = True         # without a current list of holds, nothing may be freed
     gate_leave(v.gate)
 
 
 cdef uint64_t slots_oldest(const Slots* slots) noexcept nogil:
     cdef uint64_t least = NO_VERSION
     cdef uint32_t i
-    for i in range(min(slots.used.load(memory_order_seq_cst), <uint32_t>READERS)):      # seq_cst: see slots_take
-        least = min(least, slots.readers[i].version.load(memory_order_acquire))         # acquire: the reader is done with it
+    # seq_cst: pairs with the update of `used` in take_free_slot, so that no taken slot is skipped
+    for i in range(min(slots.used.load(memory_order_seq_cst), <uint32_t>READERS)):
+        # acquire: pairs with the store in versions_unpin, so the reader's reads come before any freeing
+        least = min(least, slots.readers[i].version.load(memory_order_acquire))
     return least
 
 
 cdef void scan_readers(Versions* v) noexcept nogil:
-    """Find what readers have released, which can be freed from now on. Slots come first: see `note_holds`."""
+    """Update `passed` and `seen` from the current pins and holds.
+
+    The slots must be read before the holds, because a reader begins its hold before it unpins.
+    """
     v.passed = min(v.committed + 1, slots_oldest(&v.shared.slots))      # + 1: without pins, any replaced root may go
     if v.pinned_elsewhere != NULL:
         v.passed = min(v.passed, v.pinned_elsewhere(v.exporter))
@@ -208,12 +221,15 @@ cdef void scan_readers(Versions* v) noexcept nogil:
 
 
 cdef inline bint first_mark_has_passed(const Versions* v) noexcept nogil:
-    """A reader that comes now pins the committed version, so the marks of later ones must wait."""
+    """Whether the blocks up to the oldest mark are safe from all pins.
+
+    A new reader pins the committed version, so the marks of later versions must wait.
+    """
     return not v.marks.empty() and v.marks[v.marks.first].version <= min(v.passed, v.committed)
 
 
 cdef uint64_t free_retired(Versions* v, uint64_t limit) noexcept nogil:
-    """Free what only replaced states used. Returns what is left of `limit`, as the functions below do."""
+    """Free up to `limit` retired blocks that no pin protects. Returns the unused part of `limit`."""
     cdef uint64_t retired
     while limit and first_mark_has_passed(v) and not v.failed:
         if v.retired.first == v.marks[v.marks.first].retired_end:
@@ -242,7 +258,7 @@ cdef uint64_t free_replaced(Versions* v, uint64_t limit) noexcept nogil:
 
 
 cdef uint64_t free_kept(Versions* v, uint64_t limit) noexcept nogil:
-    """Free the blocks that ended holds had kept."""
+    """Free the blocks that ended holds have kept, or pass them to older holds. Returns the unused part of `limit`."""
     cdef Hold* over
     cdef uint64_t retired
     while limit and v.ended.size and not v.failed:
@@ -279,11 +295,11 @@ cdef bint anything_to_free(const Versions* v) noexcept nogil:
 
 
 cdef bint versions_tidy(Versions* v, uint32_t limit) noexcept nogil:
-    # relaxed: what is missed now is seen in the next pass
+    # relaxed: a change of the holds that this load misses is seen by the next call
     if not v.marks.empty() or not v.replaced.empty() or v.gate.changes.load(memory_order_relaxed) != v.changes:
         scan_readers(v)
     elif v.tasks.size == 0 and v.ended.size == 0 and v.space.emptied == 0:
-        return False            # the usual case: the loop asks in every pass
+        return False            # the usual case, since the main loop calls this in every pass
     free_some(v, limit)
     return space_tidy(v.space, EMPTIED_AT_ONCE) or anything_to_free(v)
 
@@ -291,7 +307,7 @@ cdef bint versions_tidy(Versions* v, uint32_t limit) noexcept nogil:
 # ---------------------------------------------------------------------------------------------------------- retiring
 
 cdef inline void retire(Versions* v, uint64_t retired) noexcept nogil:
-    v.retired.add(retired)      # there is room: versions_ready
+    v.retired.add(retired)      # `versions_ready` has reserved the capacity
 
 
 cdef void retire_node(Versions* v, Node* node) noexcept nogil:
@@ -304,7 +320,7 @@ cdef void retire_node(Versions* v, Node* node) noexcept nogil:
 
 cdef void retire_item(Versions* v, Item* item, bint inside) noexcept nogil:
     if inside and item.form == FORM_TREES:
-        retire(v, retired_of(v, item, ITEM_INSIDE))     # what is inside may be older than the item
+        retire(v, retired_of(v, item, ITEM_INSIDE))     # even a fresh item's trees may have older blocks
     elif is_fresh(v, item.birth):
         free_item(v, item)
     else:
@@ -338,14 +354,18 @@ cdef void versions_save(Versions* v, Savepoint* into) noexcept nogil:
 
 
 cdef void go_back(Versions* v, const Root* to, uint64_t retired_to) noexcept nogil:
-    """Frees what was born after `to`, at once: its numbers are used again, and what it refers to may be freed by
-    others later."""
+    """Roll the head back to `to`, and free the blocks that were born after it.
+
+    They must be freed at once: their version numbers are used again, and the blocks that they refer to may be freed later.
+    """
     cdef size_t floor = v.tasks.size
     cdef const Database* now
     cdef int32_t d
     cdef uint64_t i
     for i in range(retired_to, v.retired.end):
-        if v.retired[i] >> 32 == COPY:      # never fresh, so not freed yet; never published, so no reader sees this
+        # A copied item gets the head's version as its birth, so that it is freed below. The copy was never fresh, so it has
+        # not been freed yet. It was never published, so no reader sees the change.
+        if v.retired[i] >> 32 == COPY:
             (<Item*>space_at(v.base, <uint32_t>v.retired[i])).birth = v.head.version
     for d in range(KEYSPACES):
         now = &v.head.databases[d]
@@ -389,7 +409,8 @@ cdef bint versions_seal(Versions* v, uint64_t index) noexcept nogil:
 
 
 cdef void versions_forget(Versions* v, uint64_t index) noexcept nogil:
-    cdef const Root* to = <const Root*>space_at(v.base, v.shared.published.load(memory_order_relaxed))  # relaxed: our own word
+    # relaxed: only this thread stores `published`
+    cdef const Root* to = <const Root*>space_at(v.base, v.shared.published.load(memory_order_relaxed))
     cdef uint64_t retired_to = v.committed_retired
     while v.sealed.size > v.sealed_from and v.sealed.data[v.sealed.size - 1].record.index > index:
         v.sealed.size -= 1
@@ -404,12 +425,12 @@ cdef void versions_forget(Versions* v, uint64_t index) noexcept nogil:
 # -------------------------------------------------------------------------------------------------------- publishing
 
 cdef bint versions_commit(Versions* v, uint64_t index) noexcept nogil:
-    cdef uint32_t before = v.shared.published.load(memory_order_relaxed)    # relaxed: our own word
+    cdef uint32_t before = v.shared.published.load(memory_order_relaxed)    # relaxed: only this thread stores `published`
     cdef Root* record = NULL
     cdef Replaced replaced
     while v.sealed_from < v.sealed.size and v.sealed.data[v.sealed_from].record.index <= index:
         if record != NULL:
-            space_give(v.space, record, sizeof(Root))       # never published
+            space_give(v.space, record, sizeof(Root))       # superseded before it was published
         record = v.sealed.data[v.sealed_from].record
         v.committed_retired = v.sealed.data[v.sealed_from].retired_end
         v.sealed_from += 1
@@ -422,10 +443,12 @@ cdef bint versions_commit(Versions* v, uint64_t index) noexcept nogil:
     if record == NULL:
         return False
     v.committed = record.version
-    # release: a thread that reads the offset, or the version, sees the whole state
+    # release: pairs with the readers' loads of `published` and `newest`, so a reader that loads either sees the whole state
     v.shared.published.store(space_offset(v.base, record), memory_order_release)
     v.shared.newest.store(record.version, memory_order_release)
-    fence_all()                 # a reader that the slots do not show yet will find this root, or a later one
+    # Orders the stores above before the scan of the slots, and pairs with the swap in take_free_slot. A reader that the
+    # scan misses will find this root, or a later one.
+    fence_all()
     replaced.record = before
     # A loaded snapshot may have the version of the root that it replaces, and pins of that version still read the old record.
     replaced.version = max(record.version, (<const Root*>space_at(v.base, before)).version + 1)
@@ -441,14 +464,15 @@ cdef inline int32_t take_free_slot(Slots* slots, const Shared* shared) noexcept 
     cdef uint32_t number = reader_hint(), used, _tried
     cdef uint64_t pinned
     for _tried in range(<uint32_t>READERS):
-        # relaxed: a guess that the swap verifies
+        # relaxed: only a hint; the compare-and-swap below verifies that the slot is free
         pinned = slots.readers[number].version.load(memory_order_relaxed)
         if pinned == NO_VERSION:
-            used = slots.used.load(memory_order_relaxed)       # relaxed: it only grows
+            used = slots.used.load(memory_order_relaxed)       # relaxed: `used` only grows, so a stale value is safe
             while used <= number and not slots.used.compare_exchange_weak(used, number + 1, memory_order_seq_cst):
                 pass
-            # seq_cst: the writer publishes, then reads the slots; a reader takes a slot, then reads the root. One of them
-            # sees the other. acquire would do for the version: an older one than the newest only keeps more.
+            # seq_cst: pairs with the fence in versions_commit. The writer publishes, then reads the slots; a reader takes a
+            # slot, then reads the root. So at least one of them sees the other. acquire is enough for `newest`: pinning an
+            # older version only keeps more blocks.
             if slots.readers[number].version.compare_exchange_strong(
                     pinned, shared.newest.load(memory_order_acquire), memory_order_seq_cst):
                 return <int32_t>number
@@ -471,11 +495,12 @@ cdef int32_t slots_take(Slots* slots, const Shared* shared) noexcept nogil:
 
 cdef const Root* versions_pin(Versions* v, int32_t* slot) noexcept nogil:
     slot[0] = slots_take(&v.shared.slots, v.shared)
-    return <const Root*>space_at(v.base, v.shared.published.load(memory_order_seq_cst))     # seq_cst: see slots_take
+    # seq_cst: orders this load after taking the slot; pairs with the fence in versions_commit
+    return <const Root*>space_at(v.base, v.shared.published.load(memory_order_seq_cst))
 
 
 cdef void versions_unpin(Versions* v, int32_t slot) noexcept nogil:
-    # release: the reads happen before the slot is freed
+    # release: pairs with the load in slots_oldest, so this reader's reads finish before the writer frees anything
     v.shared.slots.readers[slot].version.store(NO_VERSION, memory_order_release)
 
 
@@ -498,7 +523,7 @@ cdef Hold* versions_hold(Versions* v, const Root* root) noexcept nogil:
 
 
 cdef void hold_end(Versions* v, Hold* hold) noexcept nogil:
-    """A hold that began and ended between two commits leaves no work for the writer."""
+    """End a hold. If the writer has not seen the hold yet, it is freed here, and leaves the writer no work."""
     cdef size_t at
     gate_enter(v.gate)
     hold.over = True
@@ -530,7 +555,8 @@ cdef Versions* versions_new(Space* space) noexcept nogil:
     v.shared = shared_begin(space_take(space, sizeof(Shared)))
     record = <Root*>space_take(space, sizeof(Root))
     memset(record, 0, sizeof(Root))
-    v.shared.published.store(space_offset(v.base, record), memory_order_release)    # release: as in versions_commit
+    # release: a reader that loads `published` sees the zeroed root
+    v.shared.published.store(space_offset(v.base, record), memory_order_release)
     v.floor = 1
     return v
 
@@ -550,7 +576,7 @@ cdef void free_blocks(Versions* v) noexcept nogil:
     gate_changed(v.gate)
     note_holds(v)
     while v.ended.size:
-        v.failed = False        # only the blocks that it had no memory for are leaked
+        v.failed = False        # go on after a failed allocation, so that only the blocks concerned are leaked
         free_kept(v, NO_VERSION)
     while not v.retired.empty():
         dispose(v, v.retired[v.retired.end - 1], NO_VERSION, 0)
@@ -572,7 +598,8 @@ cdef void versions_free(Versions* v) noexcept nogil:
         return
     if v.pinned_elsewhere == NULL:
         free_blocks(v)
-    else:                       # A8: other processes may still read; the kernel frees the memory with its last mapping
+    else:
+        # A8 (design 0012): other processes may still read. The kernel frees the memory with its last mapping.
         discard_holds(&v.holds)
         discard_holds(&v.ended)
     v.replaced.release()
