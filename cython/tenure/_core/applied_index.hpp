@@ -1,5 +1,6 @@
-// The layout of a published applied index, its lifetime, and the one load that a fence makes. Publishing and waiting are in
-// `applied_index.pyx`. The memory is reference-counted and outlives its readers.
+// A member's published applied index: its layout, its lifetime, and the one load that a fence (the check before a local
+// read, `fence.hpp`) makes. Publishing and waiting are in `applied_index.pyx`. The memory is reference-counted and outlives
+// its readers.
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -11,8 +12,10 @@ constexpr int64_t NO_WAITERS = INT64_MAX;
 
 struct AppliedWord {
     alignas(64) std::atomic<int64_t> index;           // a cache line of its own: every fence reads it
-    std::atomic<int64_t> received;                    // the end of the log, while the member holds a grant
-    alignas(64) std::atomic<int64_t> fresh_ns;        // `index` covers all that was committed before; 0 = unknown
+    // the last index of the log; kept up to date while the member holds a grant (a follower's lease)
+    std::atomic<int64_t> received;
+    // an instant of the lease clock: `index` includes every entry that was committed before that instant; 0 = unknown
+    alignas(64) std::atomic<int64_t> fresh_ns;
     alignas(64) std::atomic<int64_t> lowest_wanted;   // the smallest index that a waiter may be asleep for
     std::atomic<uint32_t> round;                      // the futex word; incremented by every wake-up
     std::atomic<int32_t> failure;                     // 0 while the member is running
@@ -39,7 +42,7 @@ inline void applied_release(AppliedWord* applied) noexcept {
 }
 
 inline int64_t applied_load(const AppliedWord* applied) noexcept {
-    // acquire: the effects of every entry up to the value are visible after the load
+    // acquire: pairs with the store in `applied_publish`, so the effects of all entries up to the index are visible
     return applied->index.load(std::memory_order_acquire);
 }
 

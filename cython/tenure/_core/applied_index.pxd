@@ -19,7 +19,7 @@ cdef extern from "tenure/_core/applied_index.hpp" namespace "tenure" nogil:
         atomic[uint32_t] round
         atomic[int32_t] failure
 
-    AppliedWord* applied_new() noexcept                  # null without memory; one reference; index 0
+    AppliedWord* applied_new() noexcept                  # starts at index 0 with one reference; null if out of memory
     AppliedWord* applied_retain(AppliedWord* applied) noexcept
     void applied_release(AppliedWord* applied) noexcept
     int64_t applied_load(const AppliedWord* applied) noexcept
@@ -32,14 +32,17 @@ cpdef enum WaitResult:
     WAIT_INTERRUPTED = 3                                  # a signal arrived; handle it and call again
 
 
-# The applying thread only. An index that is not above the published one is ignored.
+# Publishes `index` and wakes its waiters. Call it only on the applying thread. An index that is not above the published one
+# is ignored.
 cdef void applied_publish(AppliedWord* applied, int64_t index) noexcept nogil
 
-# Any thread. All current and future waiters get WAIT_FAILED unless their index was applied. The first code is kept.
+# Marks the member as failed, from any thread. All current and future waiters get WAIT_FAILED unless their index was
+# applied. Only the first code is kept.
 cdef void applied_fail(AppliedWord* applied, int32_t code) noexcept nogil
 cdef int32_t applied_failure(AppliedWord* applied) noexcept nogil
 
-# Any thread; never under the GIL. The deadline is an instant of CLOCK_MONOTONIC, negative for none.
+# Waits until `index` is applied. Any thread may call it, but never with the GIL held. The deadline is an instant of
+# CLOCK_MONOTONIC; a negative one means no timeout.
 cdef WaitResult applied_wait(AppliedWord* applied, int64_t index, int64_t deadline_ns) noexcept nogil
 
 
@@ -47,4 +50,4 @@ cdef class AppliedIndex:
     cdef AppliedWord* applied                            # one reference, set once
 
     @staticmethod
-    cdef AppliedIndex wrap(AppliedWord* applied)       # takes a reference of its own
+    cdef AppliedIndex wrap(AppliedWord* applied)       # the wrapper takes its own reference to `applied`

@@ -25,9 +25,9 @@ cdef int64_t SLICE_NS = 50_000_000                        # the main thread chec
 
 
 cdef void wake_all(AppliedWord* applied) noexcept nogil:
-    # seq_cst: step c of the argument above
+    # seq_cst: the reset is totally ordered with the registrations in `applied_wait` (step c in the module docstring)
     applied.lowest_wanted.exchange(NO_WAITERS, memory_order_seq_cst)
-    # release: a waiter that finds the new round also finds what was published before it
+    # release: pairs with the load of `round` in `applied_wait`, so a waiter that sees the new round sees the new index
     applied.round.fetch_add(1, memory_order_release)
     futex_wake_all(&applied.round)
 
@@ -36,22 +36,23 @@ cdef void applied_publish(AppliedWord* applied, int64_t index) noexcept nogil:
     # relaxed: this thread is the only writer
     if index <= applied.index.load(memory_order_relaxed):
         return
-    # seq_cst (and so release: the entry's effects come first): step a
+    # seq_cst: pairs with the load in `applied_wait` (step a in the module docstring). The store is also a release, so a
+    # reader that sees the index sees the entry's effects.
     applied.index.store(index, memory_order_seq_cst)
-    # seq_cst: step b
+    # seq_cst: either this load sees a waiter's registration, or that waiter sees the new index (step b)
     if index >= applied.lowest_wanted.load(memory_order_seq_cst):
         wake_all(applied)
 
 
 cdef void applied_fail(AppliedWord* applied, int32_t code) noexcept nogil:
     cdef int32_t alive = 0
-    # seq_cst: a waiter registers and then reads this, as it does the index
+    # seq_cst: pairs with the load of `failure` in `applied_wait`, so a waiter either sees the failure or is woken
     applied.failure.compare_exchange_strong(alive, code if code != 0 else -1, memory_order_seq_cst)
     wake_all(applied)
 
 
 cdef int32_t applied_failure(AppliedWord* applied) noexcept nogil:
-    # acquire: what the failing thread recorded before it is visible
+    # acquire: pairs with the swap in `applied_fail`, so what the failing thread wrote before that swap is visible
     return applied.failure.load(memory_order_acquire)
 
 
@@ -59,21 +60,22 @@ cdef WaitResult applied_wait(AppliedWord* applied, int64_t index, int64_t deadli
     cdef uint32_t round
     cdef int64_t lowest
     cdef int result
-    # acquire (inside): the effects of every entry up to the index are visible to the caller
+    # `applied_load` is an acquire, so the caller sees the effects of every entry up to the index
     if applied_load(applied) >= index:
         return WAIT_REACHED
     while True:
-        # acquire: pairs with the release in wake_all; step 1
+        # acquire: pairs with the increment of `round` in `wake_all` (step 1 in the module docstring)
         round = applied.round.load(memory_order_acquire)
-        # relaxed: a guess that the swap corrects
+        # relaxed: only a first guess, which the compare-and-swap below corrects
         lowest = applied.lowest_wanted.load(memory_order_relaxed)
-        # seq_cst: step 2. An unchanged value is still written, to take its place in the total order
+        # seq_cst: registers the awaited index for `applied_publish` to see (step 2). Even an unchanged value is written, so
+        # that the registration is part of the total order.
         while not applied.lowest_wanted.compare_exchange_weak(lowest, min(lowest, index), memory_order_seq_cst):
             pass
-        # seq_cst: step 3
+        # seq_cst: either this load sees the new index, or `applied_publish` sees the registration (step 3)
         if applied.index.load(memory_order_seq_cst) >= index:
             return WAIT_REACHED
-        # seq_cst: step 3 for failures
+        # seq_cst: pairs with the swap in `applied_fail`, so this thread either sees the failure or is woken
         if applied.failure.load(memory_order_seq_cst) != 0:
             return WAIT_FAILED
         result = futex_wait(&applied.round, round, deadline_ns)
@@ -114,15 +116,16 @@ cdef class AppliedIndex:
 
     @property
     def fresh_ns(self) -> int:
-        """An instant of the lease clock: `index` covers all that was committed before. 0 if none is known.
+        """An instant of the lease clock: `index` includes every entry committed before that instant. 0 if unknown.
 
         Only members whose state machine is written in Python publish it.
         """
-        return self.applied.fresh_ns.load(memory_order_acquire)     # acquire: that index was published before
+        # acquire: the applied index that belongs to this instant was published first, and is visible after the load
+        return self.applied.fresh_ns.load(memory_order_acquire)
 
     @property
     def failure(self) -> int:
-        """The code given to `fail`; 0 while none was."""
+        """The code that was passed to `fail`; 0 if `fail` has not been called."""
         return applied_failure(self.applied)
 
     def publish(self, int64_t index) -> None:
@@ -130,7 +133,7 @@ cdef class AppliedIndex:
         applied_publish(self.applied, index)
 
     def fail(self, int32_t code) -> None:
-        """End every wait, present and future, for an index that was not reached. The first code stays."""
+        """Make all current and future waits fail, unless their index is applied. Only the first `code` is kept."""
         applied_fail(self.applied, code)
 
     def wait(self, int64_t index, timeout_ns: int | None = None) -> WaitResult:
@@ -146,7 +149,8 @@ cdef class AppliedIndex:
         if timeout_ns is not None:
             now_ns = clock_monotonic_ns()
             deadline_ns = now_ns + min(max(timeout_ns, 0), INT64_MAX - now_ns)
-        # only the main thread runs signal handlers, and a signal may be delivered to any thread or just before the sleep
+        # The main thread sleeps in short slices and checks for signals in between. Only that thread runs Python's signal
+        # handlers, and a signal does not interrupt its sleep if it arrives just before, or on another thread.
         sliced = threading.get_ident() == threading.main_thread().ident
         while True:
             slice_end_ns = min(deadline_ns, clock_monotonic_ns() + SLICE_NS) if sliced else deadline_ns

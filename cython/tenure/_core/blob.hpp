@@ -16,7 +16,7 @@
 namespace tenure {
 
 struct Blob {
-    std::atomic<int32_t> references;  // with BLOB_IN_BLOCK, the 8 bytes before this hold its offset in the block
+    std::atomic<int32_t> references;  // if BLOB_IN_BLOCK is set, the 8 bytes before the blob hold its offset in the block
     uint32_t size;
     char* bytes() noexcept { return reinterpret_cast<char*>(this + 1); }
 };
@@ -42,7 +42,8 @@ inline Blob* blob_new(const char* bytes, size_t size) noexcept {
     return blob;
 }
 
-// Turns memory from malloc into a blob without copying: it has room for the header, and then the `size` bytes.
+// Turns memory from malloc into a blob without copying. `memory` must start with free space for the header, followed by the
+// `size` bytes of the payload.
 inline Blob* blob_adopt(char* memory, uint32_t size) noexcept {
     void* trimmed = std::realloc(memory, sizeof(Blob) + size);
     return new (trimmed != nullptr ? trimmed : memory) Blob{{1}, size};
@@ -54,13 +55,15 @@ inline Blob* blob_retain(Blob* blob) noexcept {
     return blob;
 }
 
-// A block for blobs of `capacity` bytes in all, BLOB_OVERHEAD_BYTES for each included; or null without memory.
+// Allocates a block for several blobs; null if out of memory. `capacity` must cover the size of each blob plus
+// BLOB_OVERHEAD_BYTES for each.
 inline BlobBlock* blob_block_new(size_t capacity) noexcept {
     void* memory = std::malloc(sizeof(BlobBlock) + capacity);
     return memory == nullptr ? nullptr : new (memory) BlobBlock{{1}, 0, sizeof(BlobBlock)};
 }
 
-// Only for the block's creator, before it shares the block or any of its blobs.
+// Copies `bytes` into a new blob in the block. Only the block's creator may call this, and only before it shares the block
+// or any of its blobs.
 inline Blob* blob_block_add(BlobBlock* block, const char* bytes, uint32_t size) noexcept {
     char* at = reinterpret_cast<char*>(block) + block->used + sizeof(uint64_t);
     const uint64_t distance = block->used + sizeof(uint64_t);
@@ -68,7 +71,7 @@ inline Blob* blob_block_add(BlobBlock* block, const char* bytes, uint32_t size) 
     Blob* blob = new (at) Blob{{BLOB_IN_BLOCK | 1}, size};
     std::memcpy(blob->bytes(), bytes, size);
     block->used = (distance + sizeof(Blob) + size + 7) & ~static_cast<size_t>(7);
-    // relaxed: not shared yet
+    // relaxed: no other thread can see the block yet
     block->references.store(block->references.load(std::memory_order_relaxed) + 1, std::memory_order_relaxed);
     return blob;
 }

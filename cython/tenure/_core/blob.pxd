@@ -12,11 +12,14 @@ cdef extern from "tenure/_core/blob.hpp" namespace "tenure" nogil:
 
     const size_t BLOB_HEADER_BYTES "sizeof(tenure::Blob)"
     Blob* blob_new(const char* bytes, size_t size) noexcept     # null: no memory, or a size beyond 32 bits
-    Blob* blob_copy(const Vec[char]* written) noexcept          # ... or the writer has failed
-    # A new blob whose bytes `out` borrows. Unless they were filled exactly, `blob_finish` frees it and returns null.
+    # copies `written`; null as for `blob_new`, or if `written.failed`
+    Blob* blob_copy(const Vec[char]* written) noexcept
+    # `blob_begin` allocates a blob of `size` bytes and points the writer `out` at them. `blob_finish` returns the blob if
+    # exactly `size` bytes were written; otherwise it frees the blob and returns null.
     Blob* blob_begin(Vec[char]* out, size_t size) noexcept
     Blob* blob_finish(Blob* blob, const Vec[char]* out) noexcept
-    Blob* blob_adopt(char* memory, uint32_t size) noexcept      # from malloc: BLOB_HEADER_BYTES, then the bytes
+    # Takes ownership of `memory`, which comes from malloc and holds BLOB_HEADER_BYTES of free space, then the payload.
+    Blob* blob_adopt(char* memory, uint32_t size) noexcept
     Blob* blob_retain(Blob* blob) noexcept
     void blob_release(Blob* blob) noexcept
 

@@ -34,7 +34,10 @@ cdef extern from "tenure/capi.hpp":
 
 
 cdef ReadHandle handle_of(object source):
-    """Stores, engines and coordinators are above this layer, so they hand out their handles themselves."""
+    """Return the read handle of a fence, store, engine or coordinator.
+
+    This layer cannot import stores, engines or coordinators, so they supply their handles through `_read_handle`.
+    """
     if isinstance(source, Fence):
         return ReadHandle(ReadSource(source))
     if isinstance(source, ClosableFence) and source.read_handle is not None:    # `coordinator.fence`

@@ -17,8 +17,8 @@ constexpr int LEASE_CLOCK = CLOCK_MONOTONIC;  // Darwin's CLOCK_MONOTONIC keeps 
 #error "no suspend-aware monotonic clock is known for this system"
 #endif
 
-// The test seam: the clock this extension module reads. An id the kernel does not know makes every reading fail for
-// real. Hidden visibility gives each extension module a seam of its own.
+// The id of the clock that this extension module reads as its lease clock; only tests change it. With an id that the kernel
+// does not know, every reading really fails. Symbols are hidden, so each extension module has its own copy.
 inline std::atomic<int> clock_source{LEASE_CLOCK};
 
 inline int64_t clock_read_ns(int source) noexcept {
@@ -29,14 +29,14 @@ inline int64_t clock_read_ns(int source) noexcept {
 
 // Nanoseconds of the lease clock; 0 when it cannot be read.
 inline int64_t clock_now_ns() noexcept {
-    // relaxed: the seam orders nothing; in production the value never changes
+    // relaxed: the clock id guards no other data, and only tests change it
     return clock_read_ns(clock_source.load(std::memory_order_relaxed));
 }
 
 // Nanoseconds of the clock that timeouts are measured by; futex and condition waits use the same one.
 inline int64_t clock_monotonic_ns() noexcept { return clock_read_ns(CLOCK_MONOTONIC); }
 
-// The same clock as of the kernel's last tick: at most a few milliseconds old, and five times cheaper to read.
+// CLOCK_MONOTONIC as of the kernel's last tick: at most a few milliseconds old, and five times cheaper to read.
 inline int64_t clock_monotonic_coarse_ns() noexcept {
 #if defined(__linux__)
     return clock_read_ns(CLOCK_MONOTONIC_COARSE);
@@ -45,17 +45,18 @@ inline int64_t clock_monotonic_coarse_ns() noexcept {
 #endif
 }
 
-// Milliseconds since 1970, for hybrid timestamps and people; never for a lease. 0 when it cannot be read.
+// The wall clock in milliseconds since 1970; 0 when it cannot be read. Use it for hybrid timestamps and for display, never
+// for a lease.
 inline int64_t clock_wall_ms() noexcept {
     timespec t;
     if (clock_gettime(CLOCK_REALTIME, &t) != 0) return 0;
     return static_cast<int64_t>(t.tv_sec) * 1000 + t.tv_nsec / 1000000;
 }
 
-// The step of the lease clock; 0 when it is unknown.
+// The resolution of the lease clock; 0 when it is unknown.
 inline int64_t clock_granularity_ns() noexcept {
     timespec t;
-    // relaxed: as in clock_now_ns
+    // relaxed: the clock id guards no other data
     if (clock_getres(static_cast<clockid_t>(clock_source.load(std::memory_order_relaxed)), &t) != 0) return 0;
     return static_cast<int64_t>(t.tv_sec) * 1000000000 + t.tv_nsec;
 }

@@ -19,11 +19,11 @@ def granularity_ns() -> int:
 
 
 def wall_ms() -> int:
-    """Milliseconds since 1970 by the wall clock, which may jump: for timestamps and people, never for a lease."""
+    """The wall clock in milliseconds since 1970. It may jump: use it for timestamps and display, never for a lease."""
     return clock_wall_ms()
 
 
 def _set_source(int clock_id) -> None:
     """Test seam: make this module read another clock. An id the kernel does not know makes every reading fail."""
-    # relaxed: the seam orders nothing
+    # relaxed: the clock id guards no other data
     clock_source.store(clock_id, memory_order_relaxed)

@@ -33,7 +33,7 @@ inline uint32_t crc32c_portable(uint32_t seed, const void* data, size_t size) no
     const unsigned char* at = static_cast<const unsigned char*>(data);
     uint32_t crc = ~seed;
     for (; size >= 8; at += 8, size -= 8) {
-        // byte by byte, so that the order of bytes in a word of this machine does not matter
+        // reads single bytes, so that the result does not depend on the machine's endianness
         crc = of[7][(crc ^ at[0]) & 255] ^ of[6][((crc >> 8) ^ at[1]) & 255] ^ of[5][((crc >> 16) ^ at[2]) & 255] ^
               of[4][((crc >> 24) ^ at[3]) & 255] ^ of[3][at[4]] ^ of[2][at[5]] ^ of[1][at[6]] ^ of[0][at[7]];
     }

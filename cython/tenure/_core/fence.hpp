@@ -1,8 +1,9 @@
-// The fence of a lease read: once it succeeds, data read by the same thread is at or past a legal point of the group's
-// history. Any thread, no lock, no call into Python. One check serves one call: never keep its answer for a later call.
+// The *fence* is the check before a read from local memory. Once it succeeds, what the same thread reads includes every
+// write that was acknowledged before the check. Any thread may call it; it takes no lock and never calls Python. One check
+// serves one call: never keep its answer for a later call.
 //
-// A `FenceHandle` ties the words of one member together, with a reference count, for callers that keep a fence
-// across threads.
+// A `FenceHandle` holds counted references to one member's lease, grant (a follower's lease) and applied index, for callers
+// that keep a fence across threads.
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -14,17 +15,19 @@
 
 namespace tenure {
 
-// The applied index under a valid lease, or -1: the caller then confirms with a quorum. The order matters: the word,
-// the clock, the comparison, and only then `applied`, so that index and lease belong to the same leadership.
+// Returns the applied index if the lease is valid. Otherwise returns -1, and the caller must confirm with a quorum. The
+// order matters: load the lease word, read the clock, compare them, and only then load `applied`, so that index and lease
+// belong to the same leadership.
 inline int64_t fence(LeaseWord* lease, AppliedWord* applied) noexcept {
-    const uint64_t word = lease_load(lease);         // acquire (inside): the loads below stay below
+    const uint64_t word = lease_load(lease);         // an acquire load: the later loads cannot move before it
     const int64_t now_ns = clock_now_ns();
     if (__builtin_expect(!lease_covers(word, now_ns), 0)) return -1;
-    return applied_load(applied);                    // acquire (inside): the reader sees what was applied
+    return applied_load(applied);                    // an acquire load: the reader sees what was applied
 }
 
-// What a lease or a grant allows now. A state at `applied` or later is linearizable if that is at least `received`.
-// Otherwise it is so only for the keys that the entries in between leave alone. `applied` is -1 without either.
+// Which local reads a lease or a grant allows now. If `applied >= received`, any read of a state at `applied` or later is
+// linearizable. Otherwise only reads of keys that the entries between the two indexes do not change are linearizable.
+// `applied` is -1 if neither a lease nor a grant is valid.
 struct Cover {
     int64_t applied;
     int64_t received;
@@ -32,15 +35,18 @@ struct Cover {
 
 constexpr bool is_whole(Cover cover) noexcept { return cover.applied >= cover.received; }
 
-// In the order of `fence`. A member that leads has no grant, and one that does not has cleared its lease.
+// Checks the lease, or else the grant. Like `fence`, it loads the word, reads the clock, and only then loads the indexes.
+// One word is enough: a leader has no grant, and any other member has cleared its lease.
 inline Cover cover_of(const LeaseWord* lease, const LeaseWord* grant, const std::atomic<int64_t>* applied,
                       const std::atomic<int64_t>* received) noexcept {
     uint64_t word = lease_load(lease);
     const bool leads = lease_expiry_of(word) != 0;
     if (!leads) word = lease_load(grant);
     if (__builtin_expect(!lease_covers(word, clock_now_ns()), 0)) return Cover{-1, 0};
-    const int64_t needed = leads ? 0 : received->load(std::memory_order_acquire);  // acquire: with what those entries touch
-    return Cover{applied->load(std::memory_order_acquire), needed};                // acquire: as in `fence`
+    // acquire: the keys that the entries up to `received` change were published first, and are visible after the load
+    const int64_t needed = leads ? 0 : received->load(std::memory_order_acquire);
+    // acquire: the reader sees what was applied
+    return Cover{applied->load(std::memory_order_acquire), needed};
 }
 
 inline Cover cover_here(const LeaseWord* lease, const LeaseWord* grant, const AppliedWord* applied) noexcept {
@@ -54,7 +60,7 @@ struct FenceHandle {
     std::atomic<int64_t> references;
 };
 
-// Takes references of its own to the words; null without memory.
+// Creates a handle, which takes its own references to the three arguments. Returns null if out of memory.
 inline FenceHandle* fence_new(LeaseWord* lease, LeaseWord* grant, AppliedWord* applied) noexcept {
     auto* handle = new (std::nothrow) FenceHandle{lease, grant, applied, {1}};
     if (handle == nullptr) return nullptr;

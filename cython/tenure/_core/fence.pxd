@@ -1,4 +1,7 @@
-"""The fence of a lease read: checks the lease or a grant, and returns the applied index. Any thread; see `fence.hpp`."""
+"""The fence, the check before a local read: tests the lease or a grant, and returns the applied index.
+
+Any thread may call it. See `fence.hpp`.
+"""
 
 from libc.stdint cimport int64_t, uint64_t
 from libcpp.atomic cimport atomic, memory_order_relaxed
@@ -22,7 +25,7 @@ cdef extern from "tenure/_core/fence.hpp" namespace "tenure" nogil:
         const LeaseWord* lease, const LeaseWord* grant, const atomic[int64_t]* applied,
         const atomic[int64_t]* received) noexcept
     Cover cover_here(const LeaseWord* lease, const LeaseWord* grant, const AppliedWord* applied) noexcept
-    int64_t fence(LeaseWord* lease, AppliedWord* applied) noexcept       # the applied index, or -1
+    int64_t fence(LeaseWord* lease, AppliedWord* applied) noexcept       # the applied index; -1 without a valid lease
     FenceHandle* fence_new(LeaseWord* lease, LeaseWord* grant, AppliedWord* applied) noexcept
     FenceHandle* fence_retain(FenceHandle* handle) noexcept
     void fence_release(FenceHandle* handle) noexcept
@@ -39,11 +42,11 @@ cdef extern from "tenure/_core/read_counts.hpp" namespace "tenure" nogil:
 
 
 cdef class Fence:
-    cdef LeaseWord* lease                                 # borrowed from the handle: saves a step on the hot path
+    cdef LeaseWord* lease                                 # borrowed from `handle`: saves an indirection on the hot path
     cdef LeaseWord* grant
     cdef AppliedWord* applied
     cdef FenceHandle* handle                              # one reference, set once
-    cdef ReadCounts counts                                # of Python's reads
+    cdef ReadCounts counts                                # hits and misses of the reads made from Python
 
     @staticmethod
     cdef Fence wrap(LeaseWord* lease, LeaseWord* grant, AppliedWord* applied)
@@ -57,7 +60,8 @@ cdef class FencedRead:
 cdef class ClosableFence:
     cdef Fence fence
     cdef atomic[bint] closed
-    cdef readonly object read_handle                      # the same user's `ReadHandle`, or None; set once
+    # the `ReadHandle` that is closed with this fence, or None; set once
+    cdef readonly object read_handle
 
 
 cdef inline Cover cover_unless_closed(ClosableFence closable) noexcept:

@@ -30,12 +30,12 @@ cdef class Fence:
     cdef Fence wrap(LeaseWord* lease, LeaseWord* grant, AppliedWord* applied):
         return Fence(Lease.wrap(lease), AppliedIndex.wrap(applied), Lease.wrap(grant))
 
-    @cython.annotation_typing(False)                      # else Cython checks the type of the result it has just built
+    @cython.annotation_typing(False)                      # avoids a run-time check of the result's type
     def try_lease_read(self) -> int | None:
         """The applied index when the lease covers this instant, else None. Never blocks.
 
-        What the calling thread reads afterwards is linearizable if it is at least as new as that index. One answer serves
-        the call it was made for, and no call that begins later.
+        What the calling thread reads afterwards is linearizable if it is at least as new as that index. The result holds
+        only for the read that made this check; a read that begins later must check again.
         """
         cdef int64_t index = fence(self.lease, self.applied)
         if index < 0:
@@ -43,15 +43,15 @@ cdef class Fence:
         count_hit(&self.counts)
         return index
 
-    @cython.annotation_typing(False)                      # as above
+    @cython.annotation_typing(False)                      # avoids a run-time check of the result's type
     def probe(self) -> int | None:
-        """`try_lease_read` for a test read, which the metrics do not count."""
+        """Like `try_lease_read`, but not counted in the metrics: for probing the lease."""
         cdef int64_t index = fence(self.lease, self.applied)
         return None if index < 0 else index
 
-    @cython.annotation_typing(False)                      # as above
+    @cython.annotation_typing(False)                      # avoids a run-time check of the result's type
     def try_local_read(self) -> int | None:
-        """Like `try_lease_read`, but a grant will do, too, if this member has applied all that it has received."""
+        """Like `try_lease_read`, but also accepts a grant (a follower's lease) if all received entries are applied."""
         cdef Cover cover = cover_here(self.lease, self.grant, self.applied)
         if not is_whole(cover):
             return None
@@ -63,7 +63,7 @@ cdef class Fence:
         count_miss(&self.counts)
 
     def read_counts(self) -> tuple:
-        """The hits and the misses so far."""
+        """Return (hits, misses): how many reads a lease or a grant has covered, and how many have asked a quorum."""
         return hits_of(&self.counts), misses_of(&self.counts)
 
 
@@ -79,7 +79,7 @@ cdef class FencedRead:
         self.fence = fence
         self.fall_back = fall_back
 
-    @cython.annotation_typing(False)                      # as above
+    @cython.annotation_typing(False)                      # avoids a run-time check of the result's type
     def lease_read(self, *, timeout=None) -> int:
         """Prepare a linearizable read of the state machine, and return the applied index.
 
@@ -99,8 +99,8 @@ cdef class FencedRead:
 
 
 def _set_clock_source(int clock_id) -> None:
-    """Test seam: the clock that fences made in Python read; an unknown id makes every reading fail."""
-    # relaxed: the seam orders nothing
+    """For tests: set the clock that this module's fences read. An unknown id makes every reading fail."""
+    # relaxed: the clock id guards no other data
     clock_source.store(clock_id, memory_order_relaxed)
 
 
@@ -115,6 +115,7 @@ cdef class ClosableFence:
 
     def close(self):
         """Close the fence permanently. May be called repeatedly."""
-        self.closed.store(True, memory_order_relaxed)         # relaxed: see `cover_unless_closed`
+        # relaxed: the flag guards no data, and a read that begins after `close` has returned is already ordered after it
+        self.closed.store(True, memory_order_relaxed)
         if self.read_handle is not None:
             self.read_handle.close()

@@ -1,5 +1,6 @@
-// Tells a process from its forked children by one load (A2, A3). The word is in a page that the kernel zeroes in a
-// child, which also covers clone() and _Fork(), where no fork handler runs.
+// Distinguishes a process from its forked children with one load (hazards A2 and A3 in
+// docs/internals/design/0012-attached-processes.md). Each process has a number, its *generation*. The number is in a page
+// that the kernel zeroes in a child. That also covers clone() and _Fork(), where no fork handler runs.
 #pragma once
 #include <pthread.h>
 #include <sys/mman.h>
@@ -11,9 +12,10 @@ namespace tenure {
 
 inline std::atomic<uint64_t>* generation_word = nullptr;
 
-// Once, at import. False without memory.
+// Maps the page of `generation_word`. Call it once, at import. Returns false if out of memory.
 inline bool generation_open() noexcept {
-    constexpr int WIPE_ON_FORK = 18;  // MADV_WIPEONFORK, which older headers lack; without it the handler does the work
+    // MADV_WIPEONFORK, which older headers lack. If the kernel lacks it too, the fork handler below zeroes the word.
+    constexpr int WIPE_ON_FORK = 18;
     void* page = mmap(nullptr, sizeof(uint64_t), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (page == MAP_FAILED) return false;
     generation_word = static_cast<std::atomic<uint64_t>*>(page);
@@ -21,7 +23,7 @@ inline bool generation_open() noexcept {
     return pthread_atfork(nullptr, nullptr, [] { generation_word->store(0); }) == 0;
 }
 
-// The number of this process: above 0, and above those of its ancestors, since a child inherits the counter.
+// Returns this process's generation. It is above 0, and above those of its ancestors, since a child inherits the counter.
 inline uint64_t generation_now() noexcept {
     static std::atomic<uint64_t> counter{0};
     uint64_t wiped = 0;

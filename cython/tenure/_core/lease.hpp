@@ -2,13 +2,14 @@
 //
 //     word = generation (24 bits, high) | expiry (40 bits, low, units of 2^20 ns, rounded down); expiry 0 = no lease
 //
-// Any thread may call anything here on a word that it holds a reference to. A reader needs one load; every change is one
-// compare-and-swap of the whole word (or one store of zero), so there is no state between two states and nothing to undo.
+// Any thread may call anything here on a word that it holds a reference to. A reader needs one load. Every change is one
+// compare-and-swap of the whole word (or one store of zero), so no thread can see a half-made change. Each invalidation
+// starts a new *generation*, and an extension succeeds only in the generation for which its quorum was asked.
 //
-// Closed is the value zero, for ever. Generation 0 is reserved for it: a new word starts at generation 1 and the
-// generation after 2^24 - 1 is 1. Hence "closed" needs no second field that a swap could miss: a thread that swaps has seen
-// the value it replaces, and no thread replaces zero. A generation recurs after 2^24 - 1 invalidations; a completion would have
-// to sleep through exactly that many of them to be mistaken for a current one.
+// A closed word is zero, and stays zero. Generation 0 is reserved for that: a new word starts at generation 1, and the
+// generation after 2^24 - 1 is 1. So "closed" needs no second field that a swap could miss: a thread that swaps has seen
+// the value it replaces, and no thread replaces zero. A generation recurs after 2^24 - 1 invalidations. A late extension
+// would have to be delayed by exactly that many to be mistaken for a current one.
 //
 // The memory is reference-counted and outlives the last reader. All live words are in a registry, through which a
 // forked child closes its copies before fork() returns there: a child is not the member whose promises back the lease.
@@ -33,7 +34,7 @@ struct LeaseRegistry;
 
 struct LeaseWord {
     alignas(64) std::atomic<uint64_t> word;         // a cache line of its own: readers share it, writers are rare
-    alignas(64) std::atomic<int64_t> references;    // what follows is touched only by owners
+    alignas(64) std::atomic<int64_t> references;    // readers never touch this field or the ones below
     LeaseRegistry* registry;
     LeaseWord* previous;                            // the list is guarded by registry->lock
     LeaseWord* next;
@@ -47,8 +48,8 @@ struct LeaseRegistry {
 
 inline LeaseRegistry* lease_registry_instance = nullptr;
 
-// fork() runs `prepare` before it copies the process and one of the other two after it, all on the forking thread. With
-// the lock held across the copy the child finds a whole list and a lock that it owns.
+// The fork handlers. fork() runs the first before it copies the process, and one of the other two afterwards, all on the
+// forking thread. The lock is held across the copy, so the child finds a consistent list and a lock that it owns.
 inline void lease_before_fork() { pthread_mutex_lock(&lease_registry_instance->lock); }
 inline void lease_after_fork_in_parent() { pthread_mutex_unlock(&lease_registry_instance->lock); }
 inline void lease_after_fork_in_child() {
@@ -66,13 +67,13 @@ inline LeaseRegistry* lease_registry_make() noexcept {
     return registry;
 }
 
-// Null when fork could not be guarded against; then no word is made either.
+// Returns this module's registry. Null if it or its fork handlers could not be set up; `lease_new` then fails, too.
 inline LeaseRegistry* lease_registry() noexcept {
     static LeaseRegistry* const registry = lease_registry_make();
     return registry;
 }
 
-// A word of generation 1 without a lease, with one reference; null without memory.
+// Allocates a word in generation 1, with no lease and one reference. Returns null if out of memory.
 inline LeaseWord* lease_new() noexcept {
     LeaseRegistry* registry = lease_registry();
     if (registry == nullptr) return nullptr;
@@ -114,7 +115,8 @@ constexpr uint32_t lease_generation_of(uint64_t word) noexcept { return static_c
 constexpr uint32_t lease_next_generation(uint32_t generation) noexcept {
     return generation == LEASE_LAST_GENERATION ? 1 : generation + 1;
 }
-// Rounded down, and cut to 40 bits: an end that comes too early is safe, one that comes too late is not.
+// Converts an instant to the word's expiry field, rounded down and clamped to 40 bits: an early expiry is safe, a late one
+// is not.
 constexpr uint64_t lease_expiry_units(int64_t until_ns) noexcept {
     const uint64_t units = until_ns <= 0 ? 0 : static_cast<uint64_t>(until_ns) >> LEASE_UNIT_SHIFT;
     return units > LEASE_EXPIRY_MASK ? LEASE_EXPIRY_MASK : units;
@@ -132,13 +134,14 @@ constexpr bool lease_covers(uint64_t word, int64_t now_ns) noexcept {
 #endif
 
 inline uint64_t lease_load(const LeaseWord* lease) noexcept {
-    // acquire: what the extender did before it published this lease (own-term entry applied) is visible after the load
+    // acquire: pairs with the swap in `lease_extend`. What the leader did before it extended the lease, such as applying an
+    // entry of its own term, is visible after the load.
     return lease->word.load(std::memory_order_acquire);
 }
 
 inline bool lease_valid(LeaseWord* lease, int64_t now_ns) noexcept { return lease_covers(lease_load(lease), now_ns); }
 
-// Sampled before the operation that will prove the quorum; 0 once closed.
+// Returns the current generation; 0 once closed. Read it before asking the quorum, and pass it to `lease_extend`.
 inline uint32_t lease_generation(LeaseWord* lease) noexcept { return lease_generation_of(lease_load(lease)); }
 
 // The lease's current expiry, rounded; 0 = no lease.
@@ -146,15 +149,16 @@ inline int64_t lease_expiry_ns(LeaseWord* lease) noexcept {
     return static_cast<int64_t>(lease_expiry_of(lease_load(lease)) << LEASE_UNIT_SHIFT);
 }
 
-// True when this call moved the end to `until_ns` (rounded down). False, and nothing changed, when the generation is no
-// longer `generation`, when the word is closed, or when the current end is at least as late.
+// Moves the expiry to `until_ns` (rounded down) and returns true. Changes nothing and returns false if the generation is
+// not `generation`, if the word is closed, or if the current expiry is at least as late.
 inline bool lease_extend(LeaseWord* lease, int64_t until_ns, uint32_t generation) noexcept {
     const uint64_t expiry = lease_expiry_units(until_ns);
-    if (generation == 0) return false;  // the closed word's generation: nothing can be proved under it
+    if (generation == 0) return false;  // generation 0 means closed, and a closed word is never extended
     // relaxed: only a guess; the swap below decides on the value it really replaces
     uint64_t seen = lease->word.load(std::memory_order_relaxed);
     while (lease_generation_of(seen) == generation && lease_expiry_of(seen) < expiry) {
-        // release: a thread that reads the word sees what made the lease true; relaxed on failure: the loop retries
+        // release: pairs with `lease_load`, so a reader that sees the new expiry sees all that was done before the
+        // extension. Relaxed on failure: the loop retries.
         if (lease->word.compare_exchange_weak(seen, lease_pack(generation, expiry), std::memory_order_release,
                                               std::memory_order_relaxed))
             return true;
@@ -162,9 +166,9 @@ inline bool lease_extend(LeaseWord* lease, int64_t until_ns, uint32_t generation
     return false;
 }
 
-// Starts the next generation, without a lease. A closed word stays closed.
+// Withdraws the lease by starting the next generation with no expiry. A closed word stays closed.
 inline void lease_invalidate(LeaseWord* lease) noexcept {
-    // relaxed: only a guess, as in lease_extend
+    // relaxed: only a first guess, which the compare-and-swap below verifies
     uint64_t seen = lease->word.load(std::memory_order_relaxed);
     while (seen != LEASE_CLOSED) {
         // acq_rel: a reader of the new generation sees what came before it; the role change and the replies that
@@ -176,7 +180,8 @@ inline void lease_invalidate(LeaseWord* lease) noexcept {
 }
 
 inline void lease_close(LeaseWord* lease) noexcept {
-    // acq_rel exchange: as an invalidation, and nothing ever replaces the zero it leaves
+    // acq_rel: as in `lease_invalidate`, a role change or a reply that follows cannot become visible before this exchange.
+    // Nothing ever replaces the zero.
     lease->word.exchange(LEASE_CLOSED, std::memory_order_acq_rel);
 }
 

@@ -12,7 +12,7 @@ cdef extern from "tenure/_core/lease.hpp" namespace "tenure" nogil:
     cdef cppclass LeaseWord:
         pass
 
-    LeaseWord* lease_new() noexcept                       # null without memory; one reference
+    LeaseWord* lease_new() noexcept                       # starts with one reference; null if out of memory
     LeaseWord* lease_retain(LeaseWord* word) noexcept
     void lease_release(LeaseWord* word) noexcept
     bint lease_valid(LeaseWord* word, int64_t now_ns) noexcept
@@ -27,4 +27,4 @@ cdef class Lease:
     cdef LeaseWord* word                                  # one reference, from __cinit__ to __dealloc__, never replaced
 
     @staticmethod
-    cdef Lease wrap(LeaseWord* word)                      # takes a reference of its own
+    cdef Lease wrap(LeaseWord* word)                      # the wrapper takes its own reference to `word`

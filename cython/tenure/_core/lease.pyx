@@ -37,11 +37,11 @@ cdef class Lease:
         return lease_valid(self.word, clock_now_ns())
 
     def valid_at(self, int64_t now_ns) -> bool:
-        """Whether the lease covers `now_ns` (nanoseconds of the lease clock). It ends strictly before its expiry."""
+        """Whether the lease covers `now_ns` (nanoseconds of the lease clock). The instant of the expiry is not covered."""
         return lease_valid(self.word, now_ns)
 
     def extend(self, int64_t until_ns, uint32_t generation) -> bool:
-        """Move the end to `until_ns` (nanoseconds, rounded down to 2^20 ns) and return True.
+        """Move the expiry to `until_ns` (nanoseconds, rounded down to 2^20 ns) and return True.
 
         Changes nothing and returns False when `generation` is no longer current, the lease is closed, or its expiry is
         already at least as late. Sample `generation` before the operation that proves the quorum.
@@ -53,7 +53,7 @@ cdef class Lease:
         lease_invalidate(self.word)
 
     def __call__(self) -> None:
-        """The same as `invalidate`: a lease can be registered as it is for the loss of leadership, with any engine."""
+        """Call `invalidate`, so that the lease itself can be any engine's callback for the loss of leadership."""
         lease_invalidate(self.word)
 
     def close(self) -> None:
@@ -83,5 +83,5 @@ cdef class Lease:
 
 def _set_clock_source(int clock_id) -> None:
     """Test seam: the clock that `Lease.valid` and `remaining_ns` read; an unknown id makes every reading fail."""
-    # relaxed: the seam orders nothing
+    # relaxed: the clock id guards no other data
     clock_source.store(clock_id, memory_order_relaxed)

@@ -40,8 +40,8 @@ inline void futex_wake(std::atomic<uint32_t>* word, int count) noexcept {
 
 inline void futex_wake_all(std::atomic<uint32_t>* word) noexcept { futex_wake(word, INT_MAX); }
 
-// How many descriptors this process may open. The soft limit is raised to the hard one first: it is there for programs that call
-// select(), whose sets end at 1024.
+// Returns how many descriptors this process may open, after raising the soft limit to the hard one. The lower soft limit
+// exists only for programs that call select(), whose sets end at 1024.
 inline uint64_t descriptor_limit() noexcept {
     rlimit limit;
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0) return 1024;
@@ -60,7 +60,7 @@ inline void cpu_pause() noexcept {
 #endif
 }
 
-// Starts a joinable thread. Every signal is blocked before it exists, so that signals reach the threads of Python.
+// Starts a joinable thread that has every signal blocked from its start, so that signals go to Python's threads.
 // `stack_bytes` 0 keeps the default; a name is cut to 15 characters. Returns 0 or an errno.
 inline int thread_start(pthread_t* thread, const char* name, size_t stack_bytes, void* (*body)(void*),
                         void* argument) noexcept {

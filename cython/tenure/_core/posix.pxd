@@ -5,7 +5,7 @@ from libcpp.atomic cimport atomic
 
 
 cdef enum:
-    STACK_BYTES = 4 << 20       # of threads that run scripts: some systems give 128 KiB
+    STACK_BYTES = 4 << 20       # the stack size of threads that run scripts; some systems default to only 128 KiB
 
 
 cdef extern from "<errno.h>" nogil:
@@ -62,7 +62,8 @@ cdef extern from "<sys/epoll.h>" nogil:
 cdef extern from "tenure/_core/posix.hpp" namespace "tenure" nogil:
     const int64_t WAIT_FOREVER                            # -1
 
-    # 0 woken, or EAGAIN, ETIMEDOUT, EINTR; the deadline is an instant of CLOCK_MONOTONIC, negative for none
+    # Sleeps while `word` is `expected`. Returns 0 if woken, or EAGAIN, ETIMEDOUT or EINTR. The deadline is an instant of
+    # CLOCK_MONOTONIC; a negative one means no timeout.
     int futex_wait(atomic[uint32_t]* word, uint32_t expected, int64_t deadline_ns) noexcept
     void futex_wake(atomic[uint32_t]* word, int count) noexcept
     void futex_wake_all(atomic[uint32_t]* word) noexcept
@@ -70,6 +71,6 @@ cdef extern from "tenure/_core/posix.hpp" namespace "tenure" nogil:
     # how many descriptors this process may open; raises the soft limit to the hard one
     uint64_t descriptor_limit() noexcept
 
-    # a joinable thread with every signal blocked; 0 or an errno; stack_bytes 0 keeps the default
+    # Starts a joinable thread with every signal blocked. Returns 0 or an errno. `stack_bytes` 0 keeps the default size.
     int thread_start(pthread_t* thread, const char* name, size_t stack_bytes, void* (*body)(void*) noexcept nogil,
                      void* argument) noexcept

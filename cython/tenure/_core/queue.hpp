@@ -8,20 +8,20 @@
 namespace tenure {
 
 struct QueueCell {
-    std::atomic<uint64_t> turn;   // position p: free for the push at position p; p + 1: filled by it
+    std::atomic<uint64_t> turn;   // p: the cell is free for the push at position p; p + 1: that push has filled it
     void* item;
 };
 
 struct Queue {
     alignas(64) std::atomic<uint64_t> tail;        // the next position to fill; the top bit says closed
     alignas(64) std::atomic<uint64_t> head;        // the next position to take; written by the consumer only
-    alignas(64) QueueCell* cells;                  // from here on nothing changes after queue_open
+    alignas(64) QueueCell* cells;                  // `cells` and `mask` are constant after queue_open
     uint64_t mask;
 };
 
 constexpr uint64_t QUEUE_CLOSED_BIT = uint64_t{1} << 63;
 
-// Capacity is rounded up to a power of two, at least 2. False without memory.
+// Allocates the cells. The capacity is rounded up to a power of two, at least 2. Returns false if out of memory.
 inline bool queue_open(Queue* queue, uint64_t capacity) noexcept {
     if (capacity > (uint64_t{1} << 32)) return false;
     uint64_t size = 2;

@@ -17,8 +17,9 @@ cdef extern from "tenure/_core/queue.hpp" namespace "tenure" nogil:
         QueueCell* cells
         uint64_t mask
 
-    bint queue_open(Queue* queue, uint64_t capacity) noexcept     # rounded up to a power of two; False without memory
-    void queue_free(Queue* queue) noexcept                        # once no thread uses it
+    # Allocates the cells; the capacity is rounded up to a power of two. Returns False if out of memory.
+    bint queue_open(Queue* queue, uint64_t capacity) noexcept
+    void queue_free(Queue* queue) noexcept                        # call it only when no thread uses the queue
 
 
 cdef enum PushResult:
@@ -27,19 +28,19 @@ cdef enum PushResult:
     PUSH_CLOSED = 2
 
 
-# Any thread. The item belongs to the consumer once PUSHED is returned, to the caller otherwise.
+# Appends an item, from any thread. After PUSHED the consumer owns the item; otherwise the caller still does.
 cdef PushResult queue_push(Queue* queue, void* item) noexcept nogil
 
-# The consumer. Takes up to `limit` items in order and returns how many; none from a queue that was never opened.
+# Consumer only. Takes up to `limit` items in order and returns their count, which is 0 if the queue was never opened.
 cdef size_t queue_pop_batch(Queue* queue, void** items, size_t limit) noexcept nogil
 
-# Any thread. Pushes that begin afterwards are refused; what was pushed can still be popped.
+# Closes the queue, from any thread. Pushes that begin afterwards are refused; items already pushed can still be popped.
 cdef void queue_close(Queue* queue) noexcept nogil
 
-# The consumer. True when the queue is closed and everything ever pushed was popped.
+# Consumer only. Whether the queue is closed and every item has been popped.
 cdef bint queue_drained(Queue* queue) noexcept nogil
 
-# Any thread: positions filled or being filled and not yet taken; exact when no thread pushes or pops.
+# Counts the items in the queue, including pushes under way. Any thread; exact only while no thread pushes or pops.
 cdef inline size_t queue_size(Queue* queue) noexcept nogil:
     # relaxed: statistics; an inconsistent pair of loads is clamped to the valid range
     cdef uint64_t head = queue.head.load(memory_order_relaxed)

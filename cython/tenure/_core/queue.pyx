@@ -1,4 +1,4 @@
-"""The bounded multi-producer, single-consumer queue: a ring of cells, each with the number of the turn it is in.
+"""The bounded multi-producer, single-consumer queue: a ring of cells, each with a sequence number, its `turn`.
 
 A producer claims a position by moving `tail` with one compare-and-swap, writes the item into the position's cell, and hands
 the cell over by advancing its turn. The consumer takes cells in order while their turn says filled, and returns each to
@@ -15,19 +15,19 @@ from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed, memory_or
 cdef PushResult queue_push(Queue* queue, void* item) noexcept nogil:
     cdef QueueCell* cell
     cdef uint64_t turn
-    # relaxed: a guess that the swap verifies; the cell's turn carries the order
+    # relaxed: the compare-and-swap verifies this guess, and the cell's `turn` orders the accesses to the item
     cdef uint64_t position = queue.tail.load(memory_order_relaxed)
     while True:
         if position & QUEUE_CLOSED_BIT:
             return PUSH_CLOSED
         cell = &queue.cells[position & queue.mask]
-        # acquire: the consumer's reading of the last lap's item comes before our writing over it
+        # acquire: pairs with the store in `queue_pop_batch`, so the consumer has read the old item before it is overwritten
         turn = cell.turn.load(memory_order_acquire)
         if turn == position:
             # relaxed: claiming a position publishes nothing
             if queue.tail.compare_exchange_weak(position, position + 1, memory_order_relaxed):
                 cell.item = item
-                # release: the item, and what it points to, are visible to the consumer
+                # release: pairs with the load in `queue_pop_batch`, so the consumer sees the item and what it points to
                 cell.turn.store(position + 1, memory_order_release)
                 return PUSHED
         elif <int64_t> (turn - position) < 0:
@@ -46,11 +46,11 @@ cdef size_t queue_pop_batch(Queue* queue, void** items, size_t limit) noexcept n
         return 0
     while count < limit:
         cell = &queue.cells[position & queue.mask]
-        # acquire: pairs with the producer's release
+        # acquire: pairs with the store of `turn` in `queue_push`, so the item is visible
         if cell.turn.load(memory_order_acquire) != position + 1:
             break
         items[count] = cell.item
-        # release: our reading of the item comes before the next lap's writing
+        # release: pairs with the load in `queue_push`, so the item is read before a producer overwrites it
         cell.turn.store(position + queue.mask + 1, memory_order_release)
         position += 1
         count += 1
@@ -60,7 +60,7 @@ cdef size_t queue_pop_batch(Queue* queue, void** items, size_t limit) noexcept n
 
 
 cdef void queue_close(Queue* queue) noexcept nogil:
-    # relaxed: claims and the closing bit are in one word, so every push falls on one side of it
+    # relaxed: producers claim positions in this same word, so each push is either before the close or refused
     queue.tail.fetch_or(QUEUE_CLOSED_BIT, memory_order_relaxed)
 
 

@@ -1,7 +1,9 @@
-// How many reads a lease or a grant has covered, and how many had to ask. Any thread. Zeroed memory is a valid state.
+// Counts the reads that a lease or a grant has covered (hits), and those that had to ask a quorum (misses). Any thread.
+// Zeroed memory is a valid state.
 //
-// A locked instruction would be a tenth of a read, so a hit is counted by a load and a store. Under the GIL that is exact. Without it,
-// each thread takes one of several cache lines, and two threads that share a line may lose a count.
+// An atomic increment would add a tenth to the cost of a read, so a hit is counted by a load and a store. Under the GIL
+// that is exact. Without the GIL, each thread counts in one of several cache lines (stripes), and two threads that share a
+// stripe may lose a count.
 #pragma once
 #include <Python.h>
 #include <sys/syscall.h>
@@ -33,7 +35,7 @@ struct ReadCounts {
     uint64_t misses;
 };
 
-// relaxed, all of them: statistics order nothing
+// All accesses below are relaxed: the counts are statistics, and guard no other data.
 inline void count_hit(ReadCounts* counts) noexcept {
     uint64_t* count = &counts->hits[hit_stripe()].count;
     __atomic_store_n(count, __atomic_load_n(count, __ATOMIC_RELAXED) + 1, __ATOMIC_RELAXED);

@@ -1,13 +1,13 @@
-// What a handle of the C interface reads from, and how that memory is taken away from under its readers.
+// The memory that the C interface (`tenure/capi.hpp`) reads, and how its owner frees that memory while readers run.
 //
 //     handle (one user; can be closed) -> source (one member, or one attached store) -> target (lease, index, keys)
 //
-// Handles and sources are reference-counted and small. A target is borrowed: its owner withdraws it before the memory
-// goes. So a handle that a server keeps for ever keeps no store alive.
+// Handles and sources are reference-counted and small. A target is borrowed: its owner withdraws the target before freeing
+// its memory. So a handle that a server never releases does not keep a store alive.
 //
-// A reader counts itself in, and then checks that the source is open. The owner closes the source, and then waits until
-// each counter has been zero. Both use seq_cst, so one of them sees the other. Readers never wait, and the owner waits
-// only for reads that have already begun.
+// A reader increments a counter, and then checks that the source is open. The owner closes the source, and then waits until
+// each counter has been zero. Both use seq_cst, so at least one of them sees the other's write. Readers never wait, and the
+// owner waits only for reads that have already begun.
 //
 // A source is open in one process only. A forked child finds it closed, and does not wait for its parent's readers.
 #pragma once
@@ -23,7 +23,7 @@
 
 namespace tenure {
 
-constexpr uint32_t READ_COUNTERS = 64;          // so many threads read without sharing a cache line
+constexpr uint32_t READ_COUNTERS = 64;          // this many threads can read without sharing a cache line
 constexpr uint64_t NO_PROCESS = ~uint64_t{0};   // neither a process's generation nor the zero of a wiped page
 
 struct ReadTarget {
@@ -31,10 +31,11 @@ struct ReadTarget {
     const LeaseWord* grant;
     const std::atomic<int64_t>* applied;
     const std::atomic<int64_t>* received;
-    bool (*is_alive)(const ReadTarget*);        // null if the member is in this process, where its end closes the lease
-    // As `tenure_fence_try_get`; null if the state machine has no keys.
+    // Whether the member's process still runs. Null if the member is in this process: it closes the lease when it stops.
+    bool (*is_alive)(const ReadTarget*);
+    // Reads a key's value, as `tenure_fence_try_get` in capi.hpp does. Null if the state machine has no keys.
     int64_t (*get)(const ReadTarget*, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity);
-    void* view;                                 // for these two functions
+    void* view;                                 // context for `is_alive` and `get`
 };
 
 inline ReadTarget fence_target(FenceHandle* fence) noexcept {
@@ -45,13 +46,15 @@ inline ReadTarget fence_target(FenceHandle* fence) noexcept {
 inline int64_t target_fence(const ReadTarget* target) noexcept {
     const uint64_t word = lease_load(target->lease);
     if (!lease_covers(word, clock_now_ns())) return -1;
-    if (target->is_alive != nullptr && !target->is_alive(target)) return -1;  // A1
+    // A1: a member that dies in another process leaves a lease word that still looks valid.
+    if (target->is_alive != nullptr && !target->is_alive(target)) return -1;
     return target->applied->load(std::memory_order_acquire);  // acquire: the reader sees what was applied
 }
 
 inline Cover target_cover(const ReadTarget* target) noexcept {
     const Cover cover = cover_of(target->lease, target->grant, target->applied, target->received);
-    return target->is_alive == nullptr || target->is_alive(target) ? cover : Cover{-1, 0};  // A1
+    // A1: a member that dies in another process leaves a lease or a grant that still looks valid.
+    return target->is_alive == nullptr || target->is_alive(target) ? cover : Cover{-1, 0};
 }
 
 struct alignas(64) ReadCounter {
@@ -62,7 +65,7 @@ struct Source {
     std::atomic<uint64_t> open_in{NO_PROCESS};  // the generation of the process that may read `target`
     ReadTarget target{};
     uint64_t counted_in = NO_PROCESS;           // the generation of the process whose threads the counters count
-    FenceHandle* fence = nullptr;               // keeps the words of a member in this process
+    FenceHandle* fence = nullptr;               // keeps the lease, grant and index of a member in this process alive
     std::atomic<int64_t> references{1};
     ReadCounter counters[READ_COUNTERS];
 };
@@ -81,12 +84,14 @@ inline Source* source_new(FenceHandle* fence) noexcept {
     return source;
 }
 
-// When this returns, no thread reads the target any more.
+// Closes the source and waits for its readers. When this returns, no thread reads the target.
 inline void source_withdraw(Source* source) noexcept {
-    source->open_in.store(NO_PROCESS, std::memory_order_seq_cst);  // seq_cst: see the top of this file
+    // seq_cst: pairs with `read_begin`. Either a reader sees the source closed, or the loop below sees that reader's count.
+    source->open_in.store(NO_PROCESS, std::memory_order_seq_cst);
     const uint64_t process = generation_now();
     for (ReadCounter& counter : source->counters) {
-        // relaxed: no thread of this process has counted itself yet, and opening publishes the zero
+        // In a forked child, the counts are those of the parent's threads, so they are reset. Relaxed: no thread of this
+        // process has incremented a counter yet, and the store in `source_open` publishes the zero.
         if (source->counted_in != process) counter.readers.store(0, std::memory_order_relaxed);
         while (counter.readers.load(std::memory_order_seq_cst) != 0) sched_yield();
     }
@@ -96,7 +101,8 @@ inline void source_withdraw(Source* source) noexcept {
 inline void source_open(Source* source, const ReadTarget* target) noexcept {
     source_withdraw(source);
     source->target = *target;
-    source->open_in.store(source->counted_in, std::memory_order_seq_cst);  // seq_cst: it also publishes the target
+    // seq_cst: pairs with the loads of `open_in` in `read_begin`, so a reader that finds the source open sees the target
+    source->open_in.store(source->counted_in, std::memory_order_seq_cst);
 }
 
 // ---- any thread
@@ -116,34 +122,36 @@ inline Handle* handle_new(Source* source) noexcept {
 }
 
 inline Handle* handle_retain(Handle* handle) noexcept {
-    if (handle != nullptr) handle->references.fetch_add(1, std::memory_order_relaxed);  // relaxed: as in handle_new
+    // relaxed: the caller already holds a reference, so nothing has to be ordered by taking another
+    if (handle != nullptr) handle->references.fetch_add(1, std::memory_order_relaxed);
     return handle;
 }
 
 inline void handle_release(Handle* handle) noexcept {
-    // acq_rel: as in source_release
+    // acq_rel: every use before any release happens before the memory is freed
     if (handle == nullptr || handle->references.fetch_sub(1, std::memory_order_acq_rel) != 1) return;
     source_release(handle->source);
     delete handle;
 }
 
-// release: the reads of the target happen before its owner sees the zero
+// Ends a read. Release: pairs with the load in `source_withdraw`, so the target is read before its owner sees the zero.
 inline void read_end(ReadCounter* counter) noexcept { counter->readers.fetch_sub(1, std::memory_order_release); }
 
 // Makes `handle->source->target` readable until `read_end` is called with the result. Null if there is no target.
 inline ReadCounter* read_begin(Handle* handle) noexcept {
     static std::atomic<uint32_t> threads{0};
-    // relaxed: any number will do
+    // relaxed: this only spreads threads over the counters, and any counter is correct
     thread_local const uint32_t mine = threads.fetch_add(1, std::memory_order_relaxed) % READ_COUNTERS;
     Source* source = handle->source;
     const uint64_t process = generation_word->load(std::memory_order_relaxed);  // relaxed: only a fork changes it
     // relaxed: a read that begins after `close` has returned is already ordered after it
     if (handle->closed.load(std::memory_order_relaxed)) return nullptr;
-    // Without this first look, a stream of readers could keep a counter above zero for ever.
-    // acquire: in a forked child, the counters were zeroed before the source was opened
+    // Check before incrementing: otherwise a stream of readers could keep a closed source's counter above zero for ever.
+    // Acquire: pairs with the store in `source_open`, so in a forked child the reset of the counters is visible.
     if (source->open_in.load(std::memory_order_acquire) != process) return nullptr;
     ReadCounter* counter = &source->counters[mine];
-    counter->readers.fetch_add(1, std::memory_order_seq_cst);  // seq_cst: see the top of this file
+    // seq_cst: pairs with `source_withdraw`. Either the owner sees this count, or the load below sees the source closed.
+    counter->readers.fetch_add(1, std::memory_order_seq_cst);
     if (source->open_in.load(std::memory_order_seq_cst) == process) return counter;
     read_end(counter);
     return nullptr;

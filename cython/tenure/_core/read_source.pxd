@@ -1,4 +1,4 @@
-"""What the handles of the C interface read from; `read_source.hpp` explains it."""
+"""The memory that handles of the C interface read from. `read_source.hpp` explains handles, sources and targets."""
 
 from libc.stdint cimport int64_t
 from libcpp cimport bool
@@ -26,7 +26,7 @@ cdef extern from "tenure/_core/read_source.hpp" namespace "tenure" nogil:
         Source* source
         atomic[bool] closed
 
-    int64_t target_fence(const ReadTarget* target) noexcept         # the applied index, or -1
+    int64_t target_fence(const ReadTarget* target) noexcept         # the applied index; -1 without a valid lease
     Cover target_cover(const ReadTarget* target) noexcept
 
 
@@ -34,15 +34,17 @@ cdef class ReadSource:
     cdef Source* source         # one reference, set once
     cdef object keeps           # owns the memory of the target
 
-    cdef ReadTarget own_target(self) noexcept                       # the words of the fence, without keys
-    cdef void point_at(self, const ReadTarget* target, object keeps) noexcept       # null: there is no target
+    cdef ReadTarget own_target(self) noexcept                       # a target with the fence's lease and index, but no keys
+    # Replaces the target, after waiting for its readers. A null `target` closes the source.
+    cdef void point_at(self, const ReadTarget* target, object keeps) noexcept
 
 
 cdef class ReadHandle:
     cdef Handle* handle         # one reference, set once
 
 
-# For the table of `capsule.pyx`. They are here because each module has a generation word of its own.
+# The functions behind the table of `capsule.pyx`. They must be compiled in this module, because each extension module has
+# its own copy of `generation_word` (generation.hpp), and this module initializes its copy.
 cdef Handle* retain(Handle* handle) noexcept nogil
 cdef void release(Handle* handle) noexcept nogil
 cdef int64_t try_lease_read(Handle* handle) noexcept nogil

@@ -35,9 +35,12 @@ if not generation_open():
 
 
 @cython.final
-@cython.no_gc                   # the collector must not drop `keeps` under a reader; it has no references back
+@cython.no_gc                   # the collector must not free `keeps` during a read; `keeps` forms no cycle with the source
 cdef class ReadSource:
-    """The lease of a fence, or nothing. `tenure._store.reads.native_reads` adds the keys of a store."""
+    """What handles of the C interface read: the lease and the applied index of `fence`, or nothing without a fence.
+
+    `tenure._store.reads.native_reads` adds the keys of a store.
+    """
 
     def __cinit__(self, Fence fence=None):
         cdef ReadTarget target
@@ -49,7 +52,8 @@ cdef class ReadSource:
             source_open(self.source, &target)
 
     def __dealloc__(self):
-        if self.keeps is not None:      # the words of a fence stay with the source, so its handles go on reading them
+        # Only a target in `keeps` is withdrawn. The source itself keeps a fence alive, so its handles can go on reading.
+        if self.keeps is not None:
             source_withdraw(self.source)
         source_release(self.source)
 
@@ -57,22 +61,23 @@ cdef class ReadSource:
         return fence_target(self.source.fence)
 
     cdef void point_at(self, const ReadTarget* target, object keeps) noexcept:
-        # The GIL stays: readers never ask for it, and it makes this one step for other owners.
+        # The GIL stays held while this waits for readers. Readers never need the GIL, and holding it makes the switch
+        # atomic for other Python threads.
         with cython.critical_section(self):
             if target == NULL:
                 source_withdraw(self.source)
             else:
                 source_open(self.source, target)
-            self.keeps, keeps = keeps, self.keeps   # the former one is freed outside the lock
+            self.keeps, keeps = keeps, self.keeps   # the previous owner is freed outside the critical section
 
     def close(self):
-        """From now on all handles of this source ask. May be called repeatedly."""
+        """Close the source: reads through all its handles return TENURE_ASK. May be called repeatedly."""
         self.point_at(NULL, None)
 
 
 @cython.final
 cdef class ReadHandle:
-    """One user's way to a source."""
+    """One user's reference to a `ReadSource`. It can be closed without affecting other users."""
 
     def __cinit__(self, ReadSource source not None):
         self.handle = handle_new(source.source)
@@ -83,8 +88,9 @@ cdef class ReadHandle:
         handle_release(self.handle)
 
     def close(self):
-        """From now on this handle asks, while others of its source go on. May be called repeatedly."""
-        self.handle.closed.store(True, memory_order_relaxed)    # relaxed: see `read_begin`
+        """Close this handle only: its reads return TENURE_ASK. May be called repeatedly."""
+        # relaxed: the flag guards no data, and a read that begins after `close` has returned is already ordered after it
+        self.handle.closed.store(True, memory_order_relaxed)
 
 
 cdef Handle* retain(Handle* handle) noexcept nogil:
@@ -117,7 +123,8 @@ cdef int64_t applied_index(Handle* handle) noexcept nogil:
     cdef ReadCounter* counter = read_begin(handle)
     if counter == NULL:
         return 0
-    cdef int64_t index = handle.source.target.applied.load(memory_order_acquire)    # acquire: as in `target_fence`
+    # acquire: the caller sees the effects of every entry up to the index
+    cdef int64_t index = handle.source.target.applied.load(memory_order_acquire)
     read_end(counter)
     return index
 

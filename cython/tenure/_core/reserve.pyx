@@ -1,7 +1,7 @@
 """Decides when a listener refuses a connection for lack of descriptors.
 
-The kernel gives the lowest number that is free. So the highest numbers stay free if no listener keeps one, and nothing needs
-to be counted. The less a connection matters, the earlier it is refused.
+The kernel assigns the lowest free descriptor number. So the highest numbers stay free if listeners close every connection
+that gets one, and nothing needs to be counted. The less a connection matters, the earlier it is refused.
 """
 
 from libc.stdint cimport uint64_t

@@ -13,12 +13,14 @@ cdef struct Sha256:
     uint8_t rest[64]                    # the bytes that do not fill a block yet
 
 cdef struct HmacKey:
-    Sha256 inner                        # copied for each message
+    Sha256 inner                        # the hash after the inner key block; each message starts from a copy
     Sha256 outer
 
 cdef void sha256_begin(Sha256* hash) noexcept nogil
 cdef void sha256_add(Sha256* hash, const char* bytes, size_t size) noexcept nogil
-cdef void sha256_end(Sha256* hash, char* into) noexcept nogil       # writes SHA256_LETTERS lower-case digits; final
+# Finishes the hash, and writes it as SHA256_LETTERS lower-case hex digits. Nothing may be added afterwards.
+cdef void sha256_end(Sha256* hash, char* into) noexcept nogil
 cdef void sha256_text(const char* bytes, size_t size, char* into) noexcept nogil        # begin, add and end in one call
-cdef void hmac_begin(HmacKey* key, const char* secret) noexcept nogil       # of SHA256_BYTES
-cdef void hmac_end(const HmacKey* key, Sha256* inner, char* into) noexcept nogil        # as sha256_end
+cdef void hmac_begin(HmacKey* key, const char* secret) noexcept nogil       # `secret` is SHA256_BYTES long
+# Writes the HMAC as hex digits, like `sha256_end`. `inner` is a copy of `key.inner` to which the message was added.
+cdef void hmac_end(const HmacKey* key, Sha256* inner, char* into) noexcept nogil

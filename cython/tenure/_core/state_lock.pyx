@@ -1,4 +1,4 @@
-"""`StateLock`: keeps the readers of a Python state machine apart from the thread that changes it.
+"""`StateLock`: a readers-writer lock between the readers of a Python state machine and the thread that applies to it.
 
     word = WRITER bit | number of readers inside
 
@@ -6,8 +6,9 @@ A reader enters only while the bit is clear. The apply thread sets the bit first
 zero, so readers cannot starve it. A reader never waits here: it gets `BUSY`, and waits in its own way, as a thread, a
 greenlet or a task.
 
-One compiled call enters, runs the reader's function and leaves. No signal handler can run between those steps, so
-nothing leaves the lock held. A caller that is inside already enters again without counting, even if the bit is set.
+One compiled call takes the lock, runs the reader's function and releases the lock. No signal handler can run between those
+steps, so nothing leaves the lock held. The lock is reentrant: a nested read is not counted, and proceeds even if the bit is
+set.
 """
 
 cimport cython
@@ -30,7 +31,7 @@ cdef extern from * nogil:
     cdef struct HeldLocks:
         int count
         void* locks[64]
-    HeldLocks held_locks        # the locks that this thread is reading under
+    HeldLocks held_locks        # the locks that this thread holds as a reader
 
 cdef enum:
     MAX_HELD = 64
@@ -51,7 +52,7 @@ cdef inline int position_of(const HeldLocks* held, const void* lock) noexcept no
 
 
 cdef object finished(object result):
-    """Return `result`, unless its code has yet to run: that would happen outside the lock."""
+    """Return `result`, but raise for a coroutine or a generator, whose code would run after the lock is released."""
     cdef object kind = type(result)
     if kind is coroutine_type:
         result.close()
@@ -70,16 +71,16 @@ cdef class StateLock:
 
     cdef atomic[uint32_t] word
     cdef atomic[int64_t] reached
-    cdef atomic[bint] is_overdue    # the apply thread has complained about the readers that are inside
+    cdef atomic[bint] is_overdue    # `drain` has timed out waiting for the current readers
     cdef object machine
     cdef object report_slow
     cdef object current_greenlet
-    cdef set greenlets              # that are inside
+    cdef set greenlets              # the greenlets that hold the lock as readers
 
     def __cinit__(self, machine, int64_t index, report_slow not None, current_greenlet=None):
         """
         Args:
-            report_slow: called with a reader's function, when that ends after `drain` has failed.
+            report_slow: called with a reader's function if that function returns after `drain` has timed out.
             current_greenlet: under gevent, returns the caller's greenlet. Greenlets of one thread are different readers.
         """
         self.word.store(0, memory_order_relaxed)            # relaxed, all three: not shared yet
@@ -93,26 +94,27 @@ cdef class StateLock:
     # ---- readers
 
     cdef inline bint enter(self, int64_t index) noexcept:
-        cdef uint32_t word = self.word.load(memory_order_relaxed)       # relaxed: the exchange checks it
+        cdef uint32_t word = self.word.load(memory_order_relaxed)       # relaxed: the compare-and-swap verifies it
         while not word & WRITER:
-            # acquire: the reader sees what was applied before `unlock`
+            # acquire: pairs with the release in `unlock`, so the reader sees what was applied before
             if self.word.compare_exchange_weak(word, word + 1, memory_order_acquire, memory_order_relaxed):
-                if self.reached.load(memory_order_acquire) >= index:    # acquire: as above
+                # acquire: pairs with the store of `reached` in `unlock`, so the state at that index is visible
+                if self.reached.load(memory_order_acquire) >= index:
                     return True
                 self.leave()
                 break
         return False
 
     cdef inline bint leave(self) noexcept:
-        """Returns whether this reader kept the apply thread waiting for too long."""
-        cdef bint was_overdue = self.is_overdue.load(memory_order_relaxed)  # relaxed: it only decides about a message
-        # release: the reader's loads come before the next command's stores
+        """Release the read lock. Returns whether this reader kept the apply thread waiting for too long."""
+        cdef bint was_overdue = self.is_overdue.load(memory_order_relaxed)  # relaxed: the flag only triggers a warning
+        # release: pairs with `lock` and `drain`, so the reader's loads come before the next command's stores
         if self.word.fetch_sub(1, memory_order_release) == WRITER + 1:
             futex_wake(&self.word, 1)
         return was_overdue
 
     cdef object call(self, object function, int64_t index):
-        """A negative `index` admits only a caller that is inside already."""
+        """Run `function(machine)` under the read lock, or return `BUSY`. A negative `index` admits only a nested call."""
         cdef HeldLocks* held = &held_locks
         cdef int position
         if self.current_greenlet is not None:
@@ -128,7 +130,8 @@ cdef class StateLock:
         try:
             return finished(function(self.machine))
         finally:
-            position = position_of(held, <void*>self)       # not the last one if the function has switched greenlets
+            # Search for the lock: it need not be the last in the list if the function has switched greenlets.
+            position = position_of(held, <void*>self)
             held.count -= 1
             held.locks[position] = held.locks[held.count]
             if self.leave():
@@ -149,7 +152,7 @@ cdef class StateLock:
                 self.report_slow(function)
 
     def try_call(self, function, int64_t index):
-        """Return `function(machine)` on a whole state that has reached `index`, or `BUSY` without calling it.
+        """Return `function(machine)`, or `BUSY` without calling it while the state is changing or is behind `index`.
 
         With a negative `index`, only a nested call succeeds.
         """
@@ -157,7 +160,7 @@ cdef class StateLock:
 
     def admits(self, int64_t index) -> bool:
         """Whether `try_call` would succeed now."""
-        # relaxed, both: `try_call` decides
+        # relaxed, both loads: the result is only a hint, and `try_call` checks again
         return not self.word.load(memory_order_relaxed) & WRITER and self.reached.load(memory_order_relaxed) >= index
 
     def is_reading(self) -> bool:
@@ -170,7 +173,8 @@ cdef class StateLock:
 
     def lock(self) -> bool:
         """Admit no more readers. Returns whether none is inside; otherwise `drain` must succeed before any change."""
-        # acquire: see `leave`; release: a reader that finds the bit never enters
+        # acquire: pairs with the release in `leave`, so finished reads come before the changes to the state. Release: a
+        # reader that finds the bit never enters.
         return self.word.fetch_or(WRITER, memory_order_acq_rel) & ~WRITER == 0
 
     def drain(self, int64_t limit_ns) -> bool:
@@ -179,16 +183,18 @@ cdef class StateLock:
         cdef uint32_t word
         with nogil:
             while True:
-                word = self.word.load(memory_order_acquire)             # acquire: see `leave`
+                # acquire: pairs with the release in `leave`, so finished reads come before the changes to the state
+                word = self.word.load(memory_order_acquire)
                 if word == WRITER or clock_monotonic_ns() >= deadline_ns:
                     break
                 futex_wait(&self.word, word, deadline_ns)
-        self.is_overdue.store(word != WRITER, memory_order_relaxed)     # relaxed: see `leave`
+        self.is_overdue.store(word != WRITER, memory_order_relaxed)     # relaxed: the flag only triggers a warning
         return word == WRITER
 
     def unlock(self, int64_t index) -> None:
-        """Admit readers to the state, which is whole and has reached `index`. The lock need not be held."""
-        self.reached.store(index, memory_order_release)                 # release, both: see `enter`
+        """Admit readers again: no command is half applied, and the state has reached `index`. The lock need not be held."""
+        # release, both writes: they pair with the acquires in `enter`, so a reader sees everything that was applied
+        self.reached.store(index, memory_order_release)
         self.word.fetch_and(~<uint32_t>WRITER, memory_order_release)
 
 

@@ -20,10 +20,12 @@ cdef enum MachineCode:
 
 cdef struct StateMachine:
     void* self
-    # One committed command. `result` (never null) receives a new blob or null; the caller releases it. Deterministic. False
-    # when the machine cannot go on (no memory): the member fails, and this entry counts as not applied.
+    # Applies one committed command, deterministically. `result` (never null) receives a new blob or null; the caller
+    # releases the blob. Returns False when the machine cannot go on (no memory): the member fails, and this entry counts as
+    # not applied.
     bint (*apply)(void* self, uint64_t index, uint64_t term, const char* command, uint32_t size, Blob** result) noexcept nogil
-    uint64_t (*hash)(void* self) noexcept nogil         # of everything applied so far; equal on all members at one index
+    # A hash of everything applied so far. It is equal on all members at the same index.
+    uint64_t (*hash)(void* self) noexcept nogil
     void (*release)(void* self) noexcept nogil
     # Optional. If set, the leader evaluates proposals as requests, and `apply` receives their effects.
     const Evaluation* evaluation
@@ -31,8 +33,8 @@ cdef struct StateMachine:
     # Begins a dump: the state between two entries, as bytes. It is unaffected by later entries, and keeps what it needs
     # alive. Null without memory, or while another dump of this machine is open.
     void* (*dump_begin)(void* self) noexcept nogil
-    # Appends about `goal_bytes` to `out`. A MachineCode; after any but MACHINE_OK the dump is over. `dump_read`,
-    # `dump_close` may run on any one thread, concurrently with apply.
+    # Appends about `goal_bytes` of the dump to `out`, and returns a MachineCode. After any code but MACHINE_OK the dump is
+    # over. `dump_read` and `dump_close` may run on any one thread, concurrently with `apply`.
     int (*dump_read)(void* dump, Vec[char]* out, size_t goal_bytes) noexcept nogil
     void (*dump_close)(void* dump) noexcept nogil
     # A load builds a dump's state separately from the machine, on any one thread. Chunks arrive in order and may be split
@@ -40,14 +42,15 @@ cdef struct StateMachine:
     void* (*load_begin)(void* self) noexcept nogil
     int (*load_feed)(void* load, const char* bytes, size_t size) noexcept nogil
     int (*load_end)(void* load) noexcept nogil          # checks that the dump is complete and valid; adopts nothing yet
-    # Replaces the machine's state, on the applying thread or before it starts. To bound the work, the old state may be
-    # left in the load and freed with it.
+    # Replaces the machine's state by the loaded one, on the applying thread or before that thread starts. To bound the
+    # work, the old state may be left in the load and freed by `load_close`.
     int (*load_adopt)(void* self, void* load) noexcept nogil
-    void (*load_close)(void* load) noexcept nogil       # on any one thread; may take long
+    void (*load_close)(void* load) noexcept nogil       # frees the load, on any one thread; may take long
 
 
 cdef class NativeMachine:
-    """A compiled state machine on its way into a host; see `state_machine.pyx`."""
-    cdef StateMachine machine       # self null once a host has taken it over
+    """Holds a compiled state machine until a host takes ownership of it; see `state_machine.pyx`."""
+    cdef StateMachine machine       # `machine.self` is null once a host has taken the machine
     cdef bint is_taken(self) noexcept
-    cdef StateMachine take(self)    # the caller must release it; `self` is null if it was already taken
+    # Transfers ownership to the caller, who must release the machine. The result's `self` is null if it was already taken.
+    cdef StateMachine take(self)

@@ -1,8 +1,8 @@
 """`NativeMachine`: carries a compiled state machine from Python, which creates it, to the host that runs it.
 
-A subclass fills in `machine`; a host takes the functions and what they own, once. The object may live on as the Python
-edge of its state, but it no longer runs or releases anything. Any Python thread; `take` belongs to the host's constructor, and
-of two hosts that want the same machine one gets it, with or without a GIL.
+A subclass fills in `machine`. A host's constructor calls `take` to get ownership of the functions and their state. The
+object may live on as the Python interface to that state, but it runs and releases nothing afterwards. Any Python thread may
+use it. If two hosts try to take the same machine, only one gets it, with or without a GIL.
 """
 
 cimport cython

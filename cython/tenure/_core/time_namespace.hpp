@@ -1,4 +1,5 @@
-// Processes of one boot read the same lease clock only if their time namespaces shift it alike. Any thread.
+// Reads the lease clock's offset in this process's time namespace. Two processes on one machine see the same lease clock
+// only if their offsets are equal. Any thread.
 #pragma once
 #include <cstdint>
 #include <cstdio>

@@ -31,7 +31,7 @@ namespace tenure {
 
 template <class T>
 struct Vec {
-    // Up to 1 KiB, malloc serves a block from the thread's own cache.
+    // The first allocation is kept small, because malloc serves up to 1 KiB from the thread's own cache.
     static constexpr std::size_t FIRST_CAPACITY = sizeof(T) <= 128 ? 8 : 2;
     static constexpr std::size_t MAX_CAPACITY = static_cast<std::size_t>(-1) / 2 / sizeof(T);
 
@@ -41,7 +41,7 @@ struct Vec {
     bool failed;           // a `put` was dropped since the last `clear`
     bool borrowed;         // `data` is the caller's memory: it neither grows nor is freed
 #ifdef TENURE_POISONS
-    std::size_t poisoned;  // elements at the end of the capacity
+    std::size_t poisoned;  // how many elements at the end of the capacity are poisoned for AddressSanitizer
 #endif
 
     T& operator[](std::size_t i) noexcept { return data[i]; }
@@ -84,7 +84,8 @@ struct Vec {
     }
 
     void release() noexcept {
-        if (data != nullptr && !borrowed) std::free(static_cast<void*>(data));  // most are empty, and then there is no call
+        // Most arrays never allocate, and the check for null saves them the call to free.
+        if (data != nullptr && !borrowed) std::free(static_cast<void*>(data));
         *this = Vec{};
     }
 
@@ -165,7 +166,7 @@ struct Vec {
 
     void poison_from(std::size_t first) noexcept {
 #ifdef TENURE_POISONS
-        if (borrowed) return;  // the poison would outlive this array
+        if (borrowed) return;  // borrowed memory would stay poisoned after this array is gone
         const std::size_t before = capacity - poisoned;
         if (first > before) __asan_unpoison_memory_region(data + before, (first - before) * sizeof(T));
         if (first < before) __asan_poison_memory_region(data + first, (before - first) * sizeof(T));

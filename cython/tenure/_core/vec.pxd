@@ -11,7 +11,8 @@ cdef extern from "tenure/_core/vec.hpp" namespace "tenure" nogil:
         size_t capacity
         bint failed             # a `put` was dropped since the last `clear`, so the contents must not be used
         T& operator[](size_t index) noexcept
-        bint reserve(size_t wanted) noexcept        # in total; it holds until the next `reserve` or `clear`
+        # Reserves capacity for `wanted` elements in total. The reservation lasts until the next `reserve` or `clear`.
+        bint reserve(size_t wanted) noexcept
         bint push(const T& value) noexcept
         bint insert(size_t at, const T& value) noexcept
         void remove(size_t at) noexcept
@@ -21,13 +22,14 @@ cdef extern from "tenure/_core/vec.hpp" namespace "tenure" nogil:
 
         # Initializes an empty array in the caller's memory. It cannot grow, and needs no `release`.
         void borrow(T* memory, size_t count) noexcept
-        bint is_filled() noexcept                   # exactly the borrowed memory was written
+        bint is_filled() noexcept                   # whether the writes filled the borrowed memory exactly
 
-        # These allocate. False or null: no memory, and nothing was added. `elements` must lie outside the array.
+        # The next three allocate as needed. False or null means out of memory, and nothing was added. `elements` must not
+        # point into the array.
         bint append(const void* elements, size_t count) noexcept
         bint assign(const void* elements, size_t count) noexcept    # afterwards `data` is not null
         T* extend(size_t count) noexcept            # adds elements that the caller fills in
 
-        # These append to reserved or borrowed memory.
+        # The next two append to memory that was reserved or borrowed. They set `failed` if they have to drop a write.
         void put(const void* elements, size_t count) noexcept
         void put_byte(char byte) noexcept

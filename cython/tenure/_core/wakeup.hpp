@@ -1,5 +1,5 @@
-// The layouts of the two wakeups of `wakeup.pyx`. Plain members of their owner, which is made by `new`; the descriptor of a
-// LoopWakeup is opened by `loop_wakeup_open`, and closing one that was not is harmless.
+// The layouts of the two wakeups of `wakeup.pyx`. Each is embedded in an owner that is allocated with `new`.
+// `loop_wakeup_open` opens the descriptor of a LoopWakeup; closing a LoopWakeup that was never opened is harmless.
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -11,7 +11,8 @@ struct Wakeup {
 };
 
 struct LoopWakeup {
-    alignas(64) std::atomic<uint32_t> armed;   // 1 = the loop is about to sleep or sleeps: a notifier must write
+    // 1 = the loop sleeps or is about to, so a notifier must write to the eventfd
+    alignas(64) std::atomic<uint32_t> armed;
     int descriptor = -1;                       // set once by loop_wakeup_open
 };
 

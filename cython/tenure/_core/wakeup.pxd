@@ -17,24 +17,24 @@ cdef extern from "tenure/_core/wakeup.hpp" namespace "tenure" nogil:
         int descriptor
 
 
-# Any thread.
+# Wakes the owning thread, or makes its next wait return at once. Any thread may call this.
 cdef void wakeup_notify(Wakeup* wakeup) noexcept nogil
 
-# The owner. Returns True when it was notified (the notification is used up), False when the deadline, an instant of
-# CLOCK_MONOTONIC (negative: none), passed first. Signals do not end the wait.
+# Sleeps until a notification arrives, consumes it, and returns True. Returns False if the deadline passes first; that is an
+# instant of CLOCK_MONOTONIC, negative for none. Signals do not end the wait. Only the owning thread may call this.
 cdef bint wakeup_wait(Wakeup* wakeup, int64_t deadline_ns) noexcept nogil
 
 
-# The owner. 0, or an errno. The descriptor goes into epoll for EPOLLIN.
+# Opens the eventfd, and returns 0 or an errno. The owning thread calls this, and adds the descriptor to epoll for EPOLLIN.
 cdef int loop_wakeup_open(LoopWakeup* wakeup) noexcept nogil
 cdef void loop_wakeup_close(LoopWakeup* wakeup) noexcept nogil
 
-# The owner, in this order: arm; check the queues once more; sleep only if they are empty; disarm.
+# To sleep, the owning thread must arm the wakeup, check its queues once more, sleep only if they are empty, and disarm.
 cdef void loop_wakeup_arm(LoopWakeup* wakeup) noexcept nogil
 cdef void loop_wakeup_disarm(LoopWakeup* wakeup) noexcept nogil
 
-# The owner, when epoll reports the descriptor: empties it.
+# Empties the eventfd. The owning thread calls this when epoll reports the descriptor as readable.
 cdef void loop_wakeup_drain(LoopWakeup* wakeup) noexcept nogil
 
-# Any thread, after it put its work into a queue. Returns True when it had to write.
+# Wakes the loop if it is armed. Any thread calls this after it has queued work. Returns whether it wrote to the eventfd.
 cdef bint loop_wakeup_notify(LoopWakeup* wakeup) noexcept nogil

@@ -28,16 +28,16 @@ cdef void wakeup_notify(Wakeup* wakeup) noexcept nogil:
 cdef bint wakeup_wait(Wakeup* wakeup, int64_t deadline_ns) noexcept nogil:
     cdef uint32_t seen = QUIET
     cdef bint timed_out = False
-    # acquire: pairs with the notifier's release, on success (asleep) and on failure (notified)
+    # acquire: pairs with the exchange in `wakeup_notify`, both if the swap succeeds and if it finds a notification
     if not wakeup.state.compare_exchange_strong(seen, ASLEEP, memory_order_acquire):
-        # acquire: the notification is taken, with everything that came before it
+        # acquire: consumes the notification, and makes the notifier's earlier writes visible
         return wakeup.state.exchange(QUIET, memory_order_acquire) == TOLD
     while not timed_out:
         timed_out = futex_wait(&wakeup.state, ASLEEP, deadline_ns) == ETIMEDOUT
-        # acquire: pairs with the notifier's release
+        # acquire: pairs with the exchange in `wakeup_notify`
         if wakeup.state.load(memory_order_acquire) == TOLD:
             break
-    # acquire: takes the notification, also one that came together with the deadline
+    # acquire: consumes the notification with the notifier's earlier writes, even if the deadline has passed as well
     return wakeup.state.exchange(QUIET, memory_order_acquire) == TOLD
 
 
@@ -55,7 +55,8 @@ cdef void loop_wakeup_close(LoopWakeup* wakeup) noexcept nogil:
 
 
 cdef void loop_wakeup_arm(LoopWakeup* wakeup) noexcept nogil:
-    # acq_rel: after it, the work of every notifier that found the loop unarmed is visible
+    # acq_rel: pairs with the exchange in `loop_wakeup_notify`, so the work of every notifier that found the loop unarmed is
+    # visible
     wakeup.armed.exchange(1, memory_order_acq_rel)
 
 
