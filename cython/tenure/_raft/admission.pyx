@@ -4,15 +4,15 @@ Founding. While the log is empty, only the founder with the lowest id asks for v
 for the same list. A member that has entries refuses and ignores the request's term. Voters echo the request's nonce, so
 that a vote for an earlier incarnation of the candidate is not counted.
 
-Another group. Once a member has an entry, all its messages carry its group's nonce. A different nonce means a separately
-founded group of the same name, whose messages must not touch this log.
+Another group. Once a member has an entry, all its messages carry its group's *nonce*, a random id. A different nonce means
+a separately founded group of the same name, whose messages must not touch this log.
 
-A lost disk. Founders have voted, and all other voters were learners first. So a blank voter has forgotten its promises,
-votes and entries. It reports and records that. Under this id it takes no further part, in this group or in founding
-another.
+A lost disk. A member is *blank* if it has stored neither a vote nor an entry. Founders have voted, and all other voters
+were learners first. So a blank voter has forgotten its promises, votes and entries. It reports and records the loss. Under
+this id it takes no further part, in this group or in founding another.
 
-A lost acknowledgement. Votes and heartbeats tell their receiver what the sender remembers it acknowledging, so a member
-learns when it has less than that.
+A lost acknowledgement. Votes and heartbeats carry the last entry that the receiver has acknowledged, as the sender
+remembers it (`word_term`, `word_index`). So a member notices when its log has lost that entry.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -106,7 +106,10 @@ cdef bint expects_a_voter(const Raft* r, const Message* m) noexcept nogil:
 
 
 cdef void note_lost_disk(Raft* r) noexcept nogil:
-    """Record that the group had entries, so that members that lose their disks in turn cannot found it again."""
+    """Record that this member lost its disk while the group had entries.
+
+    The record keeps members that lose their disks one after another from founding the group again.
+    """
     r.founders = FOUNDERS_LOST_DISK
     if r.role != FOLLOWER:
         become_follower(r, r.term, NO_MEMBER)
@@ -126,7 +129,7 @@ cdef void report_lost_disk(Raft* r, const Message* m) noexcept nogil:
         type = MSG_PRE_VOTE_RESP
     reply = outbox(r, type, m.from_)
     if reply != NULL:
-        reply.term = m.term - (type == MSG_PRE_VOTE_RESP)   # a pre-candidate still is in the term before
+        reply.term = m.term - (type == MSG_PRE_VOTE_RESP)   # a pre-candidate's own term is one below the term it asks for
         reply.reject = True
         reply.refusal = REFUSED_LOST_DISK
 
@@ -154,7 +157,7 @@ cdef int admission_check(Raft* r, const Message* m, bint* done) noexcept nogil:
         if is_vote_reply and not m.reject and is_founding(r) and m.nonce != r.config.nonce:
             return OK   # meant for an earlier incarnation of this member
         if m.refusal == REFUSED_LOST_DISK and r.role == LEADER:
-            return OK   # the reply does not count
+            return OK   # a member that lost its disk counts towards no quorum
         if m.refusal == REFUSED_HAS_ENTRIES and raft_is_blank(r) and guard_on(r.config.guards_off, GUARD_LOST_DISK):
             note_lost_disk(r)
     elif raft_is_blank(r) and expects_a_voter(r, m) and guard_on(r.config.guards_off, GUARD_LOST_DISK):
@@ -167,7 +170,7 @@ cdef int admission_check(Raft* r, const Message* m, bint* done) noexcept nogil:
     return r.failed
 
 
-# ---- forgotten words
+# ---- lost acknowledgements
 
 cdef void note_word(Raft* r, uint64_t term, uint64_t index) noexcept nogil:
     if term == 0 or not ends_before(r, term, index) or not guard_on(r.config.guards_off, GUARD_WORD):

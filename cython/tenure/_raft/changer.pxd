@@ -1,4 +1,4 @@
-"""Changes of a configuration, as arithmetic: no log, no clock, no progress."""
+"""Computes the configuration that results from a change of membership. Touches no log, clock or progress."""
 
 from libc.stdint cimport int32_t, uint64_t
 
@@ -13,8 +13,10 @@ cdef struct Changed:
 cdef bint configuration_is_sane(const Configuration* c) noexcept nogil
 cdef bint is_joint(const Configuration* c) noexcept nogil
 cdef bint ids_contain(const uint64_t* ids, int32_t count, uint64_t id) noexcept nogil
-cdef bint is_tracked(const Configuration* c, uint64_t id) noexcept nogil      # voter of either half, or learner
-# Each returns a Code and fills `into` when it is OK; `c` must be sane. Changes of member 0 are ignored.
+# whether `id` is a voter (incoming or outgoing) or a learner
+cdef bint is_tracked(const Configuration* c, uint64_t id) noexcept nogil
+# The functions below return a Code, and fill `into` if it is OK. `c` must pass `configuration_is_sane`. Changes of member 0
+# are ignored.
 cdef int change_simple(
     const Configuration* c, const MemberChange* changes, int32_t count, Changed* into) noexcept nogil
 cdef int change_enter_joint(

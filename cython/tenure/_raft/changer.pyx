@@ -1,7 +1,8 @@
 """How one configuration becomes the next (Ongaro's dissertation, section 4; etcd/raft's confchange).
 
-A simple change moves at most one voter, so that every majority of the old configuration meets every majority of the new one.
-Anything else goes through a joint configuration, in which a decision needs both halves:
+A simple change adds or removes at most one voter, so that every old majority shares a member with every new majority.
+Any other change goes through a joint configuration. There a decision needs a majority of both *halves*, the incoming voters
+(B) and the outgoing voters (A):
 
     (A)  --enter joint-->  (B, A)  --leave joint-->  (B)
 
@@ -43,7 +44,7 @@ from tenure._raft.types cimport (
 # ------------------------------------------------------------------------------------------------------- sets of members
 
 cdef int32_t position(const uint64_t* ids, int32_t count, uint64_t id) noexcept nogil:
-    """Where `id` is or belongs."""
+    """The position of `id` in the sorted array, or the position at which to insert it."""
     cdef int32_t at = 0
     while at < count and ids[at] < id:
         at += 1
@@ -56,7 +57,7 @@ cdef bint ids_contain(const uint64_t* ids, int32_t count, uint64_t id) noexcept 
 
 
 cdef bint put(uint64_t* ids, int32_t* count, uint64_t id) noexcept nogil:
-    """False when there is no room for one more."""
+    """Insert `id` into the sorted array, unless it is present. Returns False if the array is full."""
     cdef int32_t at = position(ids, count[0], id)
     if at < count[0] and ids[at] == id:
         return True
@@ -125,7 +126,7 @@ cdef bint configuration_is_sane(const Configuration* c) noexcept nogil:
 
 
 cdef int32_t voters_moved(const Configuration* a, const Configuration* b) noexcept nogil:
-    """Voters (of the incoming halves) that are in one of the two and not in the other."""
+    """Count the incoming voters that are in only one of the two configurations."""
     cdef int32_t i, moved = 0
     for i in range(a.voters_count):
         moved += not ids_contain(b.voters, b.voters_count, a.voters[i])
@@ -195,7 +196,7 @@ cdef int work_through(Changed* into, const MemberChange* changes, int32_t count)
             return ERR_BAD_CHANGE
         if not enough:
             return ERR_TOO_MANY_MEMBERS
-    # The members in `learners_next` must find room when the joint configuration is left.
+    # The members in `learners_next` must fit into `learners` when the joint configuration is left.
     if into.configuration.learners_count + into.configuration.learners_next_count > MAX_MEMBERS:
         return ERR_TOO_MANY_MEMBERS
     return ERR_NO_VOTERS if into.configuration.voters_count == 0 else OK

@@ -3,9 +3,9 @@
     change   version u8 = 1 | transition u8 | count u16 | count times:
              id u64 | kind u8 | 0 u8 | context_bytes u16 | context
 
-An empty payload (of kind ENTRY_CONF_CHANGE_V2) leaves the joint configuration: it can never be refused for its size.
-Decoding trusts nothing and allocates nothing. Every member must read the same change out of the same bytes, so what a member
-cannot read (a later version, a damaged payload) fails it: it must not guess, and must not skip it.
+An empty payload (of kind ENTRY_CONF_CHANGE_V2) means "leave the joint configuration", so that step can never be refused for
+its size. Decoding validates everything and allocates nothing. Every member must decode the same change from the same bytes.
+So a member that cannot decode a change (a later version, a damaged payload) fails: it must neither guess nor skip.
 """
 
 from libc.stdint cimport int32_t, uint8_t, uint32_t, uint64_t

@@ -7,7 +7,8 @@ from tenure._raft.types cimport Message
 
 cdef void become_follower(Raft* r, uint64_t term, uint64_t lead) noexcept nogil
 cdef void hup(Raft* r, uint64_t release_term) noexcept nogil
-# A candidate asks this voter again, since the request or its answer may be lost. Otherwise it would wait for its timeout.
+# Repeats a candidate's vote request to voter `id`, in case the request or its answer was lost. Otherwise the candidate
+# would wait for its election timeout.
 cdef void raft_repeat_vote_request(Raft* r, uint64_t id) noexcept nogil
 cdef bint promotable(Raft* r) noexcept nogil
 cdef void re_elect_self(Raft* r) noexcept nogil

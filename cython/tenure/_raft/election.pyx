@@ -1,8 +1,9 @@
 """Elections (Raft, section 5.2; pre-vote: Ongaro's dissertation, section 9.6; check-quorum and stickiness: section 6.2).
 
-Every change of role goes through `reset`, whose first act on a leader is to withdraw its lease: word, then role, then any vote
-or reply (lease rule 8). A promise overrides everything here: until it has passed this member grants no vote and no
-pre-vote and starts no campaign, whatever asked for it, and the refusal changes neither term nor timer.
+Every change of role goes through `reset`, which first withdraws a leader's lease. The order is: clear the lease word,
+change the role, and only then send a vote or a reply (lease rule 8). A promise to a leader (promise.pyx) overrides
+everything here. Until the promise has expired, this member grants no vote or pre-vote and starts no campaign, for whatever
+reason. Such a refusal changes neither the term nor the election timer.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -54,11 +55,11 @@ from tenure._raft.types cimport (
 )
 
 cdef enum:
-    CONSENT_ROUNDS = 3      # a founder's consent stays fresh for this many rounds of asking
+    CONSENT_ROUNDS = 3      # a founder's consent counts as recent for this many rounds of pre-votes
 
 
 cdef uint64_t next_random(Raft* r) noexcept nogil:
-    """SplitMix64 (Steele, Lea, Flood 2014): small, and the same everywhere."""
+    """Return the next random number. SplitMix64 (Steele, Lea, Flood 2014) is small, and the same on every platform."""
     cdef uint64_t z
     r.random += 0x9E3779B97F4A7C15ULL
     z = r.random
@@ -107,7 +108,7 @@ cdef void become_follower(Raft* r, uint64_t term, uint64_t lead) noexcept nogil:
 
 
 cdef void become_pre_candidate(Raft* r) noexcept nogil:
-    # Neither term nor vote changes: nothing of it has to be durable.
+    # Neither the term nor the vote changes, so nothing has to be written to disk.
     holding_end(r)
     r.votes.clear()
     r.lead = NO_MEMBER
@@ -127,7 +128,10 @@ cdef void become_candidate(Raft* r) noexcept nogil:
 
 
 cdef bint found_group(Raft* r) noexcept nogil:
-    """Append the founding entry, which lists the founders. A recovered group has entries but no nonce, and gets one."""
+    """If the log is empty, append the founding entry, which lists the founders. Returns whether the log was empty.
+
+    A recovered group has entries but no nonce (the group's random id), and gets its nonce here.
+    """
     cdef Blob* founding
     if r.group_nonce == 0:
         r.group_nonce = r.config.nonce
@@ -167,7 +171,7 @@ cdef bint promotable(Raft* r) noexcept nogil:
 
 
 cdef bint has_unapplied_change(const Raft* r) noexcept nogil:
-    """A member with a committed, unapplied change of membership does not know whose votes count."""
+    """Whether a change of membership is committed but not applied. If so, this member does not know whose votes count."""
     cdef uint64_t index = max(r.log.applied, r.log.offset) + 1
     if not guard_on(r.config.guards_off, GUARD_ONE_CHANGE):
         return False
@@ -182,7 +186,8 @@ cdef void request_votes(Raft* r, uint64_t id, bint pre) noexcept nogil:
     cdef bint founding = is_founding(r)
     cdef Message* m
     if id == r.config.id:
-        m = outbox(r, MSG_PRE_VOTE_RESP if pre else MSG_VOTE_RESP, id)  # counted once the vote is durable
+        # this member's vote for itself counts only once it is durable
+        m = outbox(r, MSG_PRE_VOTE_RESP if pre else MSG_VOTE_RESP, id)
         if m != NULL:
             m.term = r.term + pre
             if founding:
@@ -219,7 +224,10 @@ cdef void campaign(Raft* r, bint pre, uint64_t release_term) noexcept nogil:
 
 
 cdef void hup(Raft* r, uint64_t release_term) noexcept nogil:
-    """Campaign, unless something forbids it. `release_term` != 0: asked to by the leader of that term."""
+    """Start an election, unless something forbids it.
+
+    A `release_term` other than 0 means that the leader of that term has asked this member to take over.
+    """
     if r.role == LEADER or r.abstains or not promotable(r) or has_unapplied_change(r):
         return
     if raft_is_behind(r) or (is_founding(r) and not is_first_founder(r)) or r.founders == FOUNDERS_LOST_DISK:
@@ -232,7 +240,8 @@ cdef void hup(Raft* r, uint64_t release_term) noexcept nogil:
 cdef void step_down(Raft* r) noexcept nogil:
     """Withdraw the lease for this term, release the promises to the best active voter, and become a follower.
 
-    While grants stand, it only recalls them. It is called again until they have ended.
+    While grants (leases of followers) are outstanding, this function only withdraws the lease and recalls the grants. It is
+    called again until they have ended.
     """
     cdef Progress* best = NULL
     cdef Progress* p
@@ -257,9 +266,10 @@ cdef void step_down(Raft* r) noexcept nogil:
 
 
 cdef void re_elect_self(Raft* r) noexcept nogil:
-    """The transferee did not take over in time: open the next term under this term's own release (H03).
+    """Campaign for the next term, because the target of a transfer did not take over in time (H03).
 
-    The lease of this term is gone for good, and a TimeoutNow still on its way will be of a lower term.
+    This term's lease is withdrawn for good, so the campaign may release this term's promises. A TimeoutNow that is still in
+    flight will be of a lower term, and is ignored.
     """
     cdef uint64_t term = r.term
     if not promotable(r) or has_unapplied_change(r):
@@ -271,8 +281,9 @@ cdef void re_elect_self(Raft* r) noexcept nogil:
 cdef void refuse(const Raft* r, Message* reply) noexcept nogil:
     """Refuse a vote and report what is committed, because the candidate may be using an outdated configuration.
 
-    Otherwise a removed member with the longer log could block, for ever, candidates that need its vote only because they
-    do not know of the removal. Every leader with a lease has applied what is applied here (lease rule 6).
+    Otherwise a removed member with the longer log could block, for ever, candidates that need its vote only because they do
+    not know of the removal. Only an applied index is reported. That is safe, because a leader with a lease has applied
+    whatever any member has applied (lease rule 6).
     """
     cdef uint64_t index = min(r.log.committed, r.log.applied)
     reply.reject = True
@@ -299,7 +310,10 @@ cdef void on_timeout_now(Raft* r, uint64_t release_term) noexcept nogil:
 
 
 cdef bint vote_is_forbidden(Raft* r, const Message* m) noexcept nogil:
-    """Refuse what a promise forbids, before term or timer could change; tell a pre-candidate when to ask again."""
+    """Whether a promise forbids this vote. If so, a pre-candidate gets a refusal that says when to ask again.
+
+    Call this before the request can change the term or the election timer.
+    """
     cdef int64_t remaining = promise_remaining(r, m.from_, m.term, m.release_term)
     cdef Message* refusal
     if remaining == 0:
@@ -313,7 +327,7 @@ cdef bint vote_is_forbidden(Raft* r, const Message* m) noexcept nogil:
 
 
 cdef void on_vote_request(Raft* r, const Message* m) noexcept nogil:
-    """A (pre-)vote at this member's term, or a pre-vote for a later one."""
+    """Answer a vote or pre-vote request of this member's term, or a pre-vote request for a later term."""
     cdef bint pre = m.type == MSG_PRE_VOTE
     cdef bint may_vote = (
         r.vote == m.from_
@@ -378,8 +392,8 @@ cdef void on_vote_reply(Raft* r, const Message* m) noexcept nogil:
     if not m.reject and m.from_ != r.config.id and log_last_index(&r.log) == 0:
         progress_of(r, m.from_).agreed = CONSENT_ROUNDS
     if m.reject and m.remaining_ns > 0 and m.remaining_ns <= MAX_PROMISE_NS and r.now_ns > 0:
-        # Ask again when the promise has passed, not one whole timeout later; spread, so that two members told the same
-        # do not split the vote.
+        # Ask again when the voter's promise has expired, not a whole timeout later. Add jitter, so that two members that
+        # got the same answer do not split the vote.
         spread = <int64_t>(next_random(r) % <uint64_t>(m.remaining_ns // 8 + 20000000))
         r.campaign_at_ns = max(r.campaign_at_ns, r.now_ns + m.remaining_ns + spread)
     result = tally(r)

@@ -5,7 +5,8 @@ from libc.stdint cimport int64_t, uint64_t
 from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport Message
 
-# Nothing above `index` was committed when this process read `clock_ns`. A host calls it for a confirmed ReadIndex read.
+# Records that nothing above `index` was committed when this process's clock showed `clock_ns`. A host calls this for a
+# confirmed ReadIndex read.
 cdef void freshness_note(Raft* r, int64_t clock_ns, uint64_t index) noexcept nogil
 cdef void freshness_on_applied(Raft* r) noexcept nogil
 cdef void freshness_on_leader_message(Raft* r, const Message* m) noexcept nogil

@@ -31,7 +31,7 @@ cdef void add_reading(WaitingReadings* waiting, int64_t clock_ns, uint64_t needs
 
 
 cdef int64_t take_reading(WaitingReadings* waiting, uint64_t reached) noexcept nogil:
-    """Remove the readings that need no more than `reached`. Returns the latest of them, or 0."""
+    """Remove the readings whose `needs` is at most `reached`. Returns the latest of those readings, or 0."""
     cdef int64_t clock_ns = 0
     while waiting.oldest.clock_ns != 0 and waiting.oldest.needs <= reached:
         clock_ns = waiting.oldest.clock_ns
@@ -54,7 +54,8 @@ cdef void freshness_on_applied(Raft* r) noexcept nogil:
 
 
 cdef void freshness_on_leader_message(Raft* r, const Message* m) noexcept nogil:
-    # A reading of an earlier process may be from before a reboot, which resets the clock.
+    # Accept only this process's own readings. One of an earlier process may be from before a reboot, which resets the
+    # clock.
     if m.instance == r.config.nonce and 0 < m.fresh_ns <= r.now_ns:
         freshness_note(r, m.fresh_ns, m.fresh_index)
 
@@ -62,7 +63,7 @@ cdef void freshness_on_leader_message(Raft* r, const Message* m) noexcept nogil:
 # ---------------------------------------------------------------------------------------------------------- the leader
 
 cdef int64_t stamp_answered_by(Raft* r, const uint64_t* voters, int32_t count) noexcept nogil:
-    """The latest stamp that a majority of these voters has answered."""
+    """The latest stamp (the leader's clock when it sent a message) that a majority of these voters has answered."""
     cdef int64_t stamps[MAX_MEMBERS]
     cdef Progress* p
     cdef int32_t i
@@ -84,7 +85,7 @@ cdef int64_t last_known_to_lead(Raft* r) noexcept nogil:
         stamp_answered_by(r, r.configuration.voters, r.configuration.voters_count),
         stamp_answered_by(r, r.configuration.outgoing, r.configuration.outgoing_count),
     )
-    # Two equal readings do not say which came first, so a stamp only covers earlier ones.
+    # Subtract 1: equal clock readings do not show which came first, so a stamp proves leadership only for earlier readings.
     return min(r.now_ns, stamp_ns - 1)
 
 

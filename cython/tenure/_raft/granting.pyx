@@ -3,9 +3,10 @@
     holder     report: its clock reading c, and its last entry  ---->   leader   reads its clock, and is bound for G from then
     holder     reads until c + G (1 - r) / (1 + r) - g          <----   leader   grant: c and G
 
-While a grant stands, the leader commits no entry that its holder has not reported. So the holder has received whatever any
-member can apply, store as committed, or name in a quorum read. A grant ends within the lease, and its giver neither votes nor
-releases promises until then. So no other leader can commit anything meanwhile.
+A grant *stands* until it has ended by the leader's clock. Meanwhile the leader commits no entry that the holder has not
+reported. So the holder has received whatever any member can apply, store as committed, or name in a quorum read. A grant
+ends within the lease, and its giver neither votes nor releases promises until then. So no other leader can commit anything
+meanwhile. G is the grant's length, r the bound on the error of clock rates, and g the clock's resolution.
 
 A member that lacks committed entries is first given time to catch up: commits wait for it, but it has no grant yet.
 """
@@ -31,11 +32,13 @@ from tenure._raft.state cimport REPLICATE, Given, Progress, Raft, grant_stands
 from tenure._raft.types cimport ERR_MEMORY, MSG_GRANT, NO_MEMBER, Message
 
 cdef enum:
-    BEATS = 3                   # in a grant
-    LATE_PART = 10              # a holder may delay commits by this part of a heartbeat, on average
-    LATE_SAMPLES = 16           # in that average. One of them counts for at most four times the limit
-    TIMELY_SAMPLES = 256        # ... while it falls: many quick commits fit between two stalls that take most of the time
-    FIRST_PAUSE_BEATS = 10      # without a grant, for a member that has delayed commits
+    BEATS = 3                   # the length of a grant, in heartbeats
+    LATE_PART = 10              # on average, a holder may delay commits by a heartbeat divided by this number
+    LATE_SAMPLES = 16           # samples in the moving average of the delay while it rises; each is capped at 4 x the limit
+    # Samples in that average while it falls. It must fall slowly, because many quick commits fit between two stalls that
+    # take up most of the time.
+    TIMELY_SAMPLES = 256
+    FIRST_PAUSE_BEATS = 10      # heartbeats for which a member gets no grant after it first delays commits
     LONGEST_PAUSE_BEATS = 640
 
 
@@ -56,7 +59,7 @@ cdef inline bint is_changing(const Raft* r) noexcept nogil:
 
 
 cdef inline bint all_must_end(const Raft* r) noexcept nogil:
-    """Rule 16: a grant rests on promises that are about to be released, or on voters that are about to change."""
+    """Whether all grants must end (rule 16): the promises behind them will be released, or the voters will change."""
     return r.lease_cleared or r.transferee != NO_MEMBER or is_changing(r)
 
 
@@ -101,7 +104,7 @@ cdef void end(Given* g) noexcept nogil:
 
 
 cdef void pause(Raft* r, Given* g) noexcept nogil:
-    """Rule 17: this member has delayed commits. It waits for its next grant, twice as long each time."""
+    """Give a holder that has delayed commits no grants for a while (rule 17). Repeated pauses double, up to a limit."""
     cdef int64_t longest_ns = LONGEST_PAUSE_BEATS * beat_ns(r)
     if r.now_ns < g.paused_until_ns or not guard_on(r.config.guards_off, GUARD_GRANT_PAUSE):
         return
@@ -121,10 +124,10 @@ cdef void review(Raft* r, Given* g) noexcept nogil:
         if g.awaited_index != 0:
             pause(r, g)
         end(g)
-    elif progress_of(r, g.id) == NULL:      # proof build, H44 off
+    elif progress_of(r, g.id) == NULL:      # the holder was removed: only in the proof build, with the guard of H44 off
         end(g)
     elif not g.recalled and (all_must_end(r) or r.now_ns < g.paused_until_ns):
-        g.recalled = True       # once is enough: the grant runs out if the message is lost
+        g.recalled = True       # one recall is enough: if the message is lost, the grant expires
         send_grant(r, g, 0, 0)
 
 
@@ -155,7 +158,7 @@ cdef void note_received(Raft* r, Given* g, uint64_t index) noexcept nogil:
 
 
 cdef int64_t length_now(Raft* r, const Progress* p, const Given* g) noexcept nogil:
-    """Rule 13: how long a grant this member may get now. Not positive: none."""
+    """The length of the grant that the peer may get now (rule 13). Zero or less means no grant."""
     cdef int64_t left_ns
     if r.config.grant_ns == 0 or r.lease == NULL or r.now_ns <= 0 or p.rate_refused or all_must_end(r):
         return 0
@@ -172,7 +175,10 @@ cdef int64_t length_now(Raft* r, const Progress* p, const Given* g) noexcept nog
 
 
 cdef Given* begin(Raft* r, Given* g, const Message* m) noexcept nogil:
-    """Commits wait for this process from now on, for a heartbeat unless it gets a grant. Null without memory."""
+    """Make commits wait for the sender of `m`, so that it can catch up. Returns its record, or null if out of memory.
+
+    The wait ends after one heartbeat, unless the sender gets a grant.
+    """
     cdef Given new
     if g == NULL:
         memset(&new, 0, sizeof(new))
@@ -195,7 +201,8 @@ cdef void on_request(Raft* r, Progress* p, Given* g, const Message* m) noexcept 
     if length_ns <= 0 or m.peer_clock_ns <= 0:
         return
     if not stands:
-        if p.state != REPLICATE or p.next <= r.log.committed:   # it would need more than one round trip to catch up
+        # The peer is too far behind: it would need more than one round trip to catch up.
+        if p.state != REPLICATE or p.next <= r.log.committed:
             return
         g = begin(r, g, m)
     if g == NULL or (g.received < r.log.committed and guard_on(r.config.guards_off, GUARD_GRANT_RECEIVED)):
@@ -216,7 +223,8 @@ cdef void grants_on_report(Raft* r, const Message* m) noexcept nogil:
         return
     if g != NULL:
         review(r, g)
-        # A report comes before the sync, so it speaks only for its own process. A former one's grant runs out.
+        # A report is sent before the entries are synced, so it holds only for the process that sent it. If the holder has
+        # restarted, ignore its reports until the old process's grant has expired.
         if g.until_ns != 0 and g.instance != m.instance:
             return
     if not guard_on(r.config.guards_off, GUARD_GRANT_SYNC):

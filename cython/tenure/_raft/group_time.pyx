@@ -1,4 +1,4 @@
-"""The group's time runs with the leader's suspend-aware clock, one second a second, and no wall clock touches it.
+"""The group's time: a clock for TTLs and timeouts. It follows the leader's suspend-aware clock, and no wall clock.
 
     time = this member's clock + ahead         date = time + offset, and the offset is part of the replicated state
 
@@ -7,13 +7,14 @@ continues from what it last heard. If it has heard nothing since its machine boo
 If no member knows it, all machines were off. The time is then the median of the voters' wall clocks minus the offset, so
 the outage counts. A leader never starts before the time in the log.
 
-A message may have waited in a socket while its receiver stood still, and then its time is old. Within one term the leader's
-time and the receiver's clock differ only by their rates. So a message of the same term sets the time back by no more than two
-clocks can have drifted apart since the last one:
+A message may have waited in a socket while its receiver was paused, and then carries an old time. Within one term, the
+leader's time and the receiver's clock differ only by their rates. So a message of the same term may set the time back only
+by as much as two clocks can have drifted apart since the previous message (r bounds the error of a clock's rate):
 
     ahead = max(told - now, ahead before - 2r/(1-r) * elapsed)
 
-The wall clocks come with the voters' replies, votes among them: a leader knows those of a majority as soon as it is elected.
+Every reply, also to a vote request, carries its sender's wall clock. So a leader knows the wall clocks of a majority as
+soon as it is elected.
 """
 
 from libc.stdint cimport int32_t, int64_t
@@ -63,7 +64,7 @@ cdef void time_heard(Raft* r, const Message* m) noexcept nogil:
     cdef GroupTime* t = &r.time
     cdef int64_t ahead_ns, drift_ns, elapsed_ns
     if not is_possible(m.time_ns) or r.now_ns <= 0:
-        return              # the leader does not know it yet, or its build does not send it
+        return              # no usable time: for example, the leader does not know it yet or runs an older build
     ahead_ns = m.time_ns - r.now_ns
     if t.known and t.term == m.term and t.heard_ns <= r.now_ns:
         elapsed_ns = r.now_ns - t.heard_ns
@@ -86,7 +87,10 @@ cdef void wall_heard(Raft* r, Progress* p, const Message* m) noexcept nogil:
 
 
 cdef bint time_of_others(const Raft* r, int64_t now_ns, int64_t* ahead_ns) noexcept nogil:
-    """The group's time according to the voters. The greatest value is best, because delays only make it smaller."""
+    """Set `ahead_ns` from the group's time that peers have recently reported. Returns False if none has.
+
+    The greatest value is best, because delays only make a value smaller.
+    """
     cdef const Progress* p
     cdef bint known = False
     cdef size_t i
@@ -100,7 +104,7 @@ cdef bint time_of_others(const Raft* r, int64_t now_ns, int64_t* ahead_ns) noexc
 
 
 cdef int32_t walls_known(const Raft* r, int64_t now_ns, int64_t* ahead_ns) noexcept nogil:
-    """How far the voters' wall clocks are ahead of this member's clock, in ascending order; returns how many are known."""
+    """Fill `ahead_ns` with each known voter's wall clock minus the local clock, in ascending order. Returns the count."""
     cdef const Progress* p
     cdef int64_t one_ns
     cdef int32_t count = 0, i, at

@@ -1,5 +1,6 @@
-// Guard switches of the proof build. In production a guard is a constant and costs nothing; compiled with TENURE_PROOF it
-// can be switched off per member, so that the simulator can show what its absence breaks.
+// A *guard* is a safety check that prevents one hazard (guards.pxd). In production every guard is on, as a constant that
+// costs nothing. In the *proof build*, compiled with TENURE_PROOF, each guard can be switched off per member, so that the
+// simulator can show what breaks without it.
 #pragma once
 #include <cstdint>
 

@@ -1,7 +1,8 @@
 """The holder's side of grants (rules 13 and 15 to 17 in docs/internals/lease-safety.md).
 
-A host that wants grants gives the member a word for them. Before the messages of a Ready leave, it tells its readers the last
-index of the log. A reader that finds the word valid may then read a state that has everything up to that index.
+A grant is a follower's lease. A host that wants grants gives the member a lease word (_core/lease.hpp) to hold them. Before
+the host sends the messages of a Ready, it publishes the last index of the log to its readers. A reader that finds the word
+valid may then read a state that has everything up to that index.
 """
 
 from libc.stdint cimport int64_t
@@ -10,11 +11,13 @@ from tenure._core.lease cimport LeaseWord
 from tenure._raft.state cimport Raft
 from tenure._raft.types cimport Message
 
-# The word is extended by each grant, and cleared with it. The host keeps it alive. A member has room for two.
+# Registers a lease word, which each grant extends and the end of a grant clears. The host keeps the word alive. A member
+# takes at most two words.
 cdef void raft_add_grant_word(Raft* r, LeaseWord* word) noexcept nogil
-# Ask for grants for this long from now on. 0: give the present one back.
+# Makes the member ask for grants during the next `for_ns`. 0 releases the current grant.
 cdef void raft_want_grants(Raft* r, int64_t for_ns, int64_t now_ns) noexcept nogil
 
-cdef void holding_on_leader_message(Raft* r, const Message* m) noexcept nogil   # after the log has taken it
+cdef void holding_on_leader_message(Raft* r, const Message* m) noexcept nogil   # call it after the log has processed `m`
 cdef void holding_on_grant(Raft* r, const Message* m) noexcept nogil
-cdef void holding_end(Raft* r) noexcept nogil           # this member no longer follows the same leader
+# ends the grant; call it when this member stops following its leader
+cdef void holding_end(Raft* r) noexcept nogil

@@ -1,11 +1,12 @@
 """A follower asks for grants, and holds them. `granting.pyx` shows the exchange.
 
-A report asks for a grant and says what the log has. It leaves before the sync, so that writes do not wait for this disk.
-A member reports only to a leader that offers grants, since older builds do not know that message.
+A *report* asks for a grant and carries the last index of the log. It is sent before the sync, so that writes do not wait
+for this disk. A member reports only to a leader that offers grants, since older builds do not know that message. A grant
+returns the clock reading of a report, and counts only if
 
     cleared_ns < the reading that a grant answers <= asked_ns
 
-So a grant that arrives after the word was cleared, or that was meant for an earlier process, extends nothing.
+So a grant that was requested before the lease word was last cleared, or by an earlier process, extends nothing.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -19,7 +20,7 @@ from tenure._raft.state cimport Holding, Raft
 from tenure._raft.types cimport FOLLOWER, MAX_PROMISE_NS, MSG_GRANT_REPORT, NO_MEMBER, OK, Message
 
 cdef enum:
-    REPORTS = 6     # in the length of a grant, at most, while the log does not grow
+    REPORTS = 6     # at most this many reports per grant length, while the log does not grow
 
 
 cdef void raft_add_grant_word(Raft* r, LeaseWord* word) noexcept nogil:
@@ -27,7 +28,10 @@ cdef void raft_add_grant_word(Raft* r, LeaseWord* word) noexcept nogil:
 
 
 cdef bint may_hold(const Raft* r) noexcept nogil:
-    """An entry of the present term shows that the whole log is this leader's."""
+    """Whether this member wants a grant and may hold one.
+
+    The last entry must be of the current term: that shows that the whole log matches the leader's.
+    """
     return (
         0 < r.now_ns < r.holding.wanted_until_ns
         and r.holding.offered_ns > 0
@@ -43,7 +47,7 @@ cdef bint may_hold(const Raft* r) noexcept nogil:
 
 
 cdef void give_back(Raft* r) noexcept nogil:
-    """Rule 16: first the word is cleared, and then the leader is told."""
+    """Release the grant: first clear the lease words, and only then notify the leader (rule 16)."""
     cdef Message* m
     grant_clear(r)
     r.holding.is_asking = False
@@ -54,7 +58,7 @@ cdef void give_back(Raft* r) noexcept nogil:
 
 
 cdef Message* unsent_report(Raft* r) noexcept nogil:
-    """One report serves all appends of a pass."""
+    """Return the last queued message if it is a report, else null. Updating it lets one report cover several appends."""
     if r.messages.size == 0:
         return NULL
     cdef Message* last = &r.messages.data[r.messages.size - 1]

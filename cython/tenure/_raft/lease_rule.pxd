@@ -6,17 +6,19 @@ from tenure._raft.types cimport Configuration, Message
 
 cdef bint is_sole_voter(const Raft* r) noexcept nogil
 cdef void lease_open(Raft* r) noexcept nogil            # a new term of leadership begins, without a lease
-cdef void lease_withdraw(Raft* r) noexcept nogil        # for the rest of the term
-cdef void lease_suspend(Raft* r) noexcept nogil         # until `lease_suspended` is cleared, in any term
-# Adds a lease word that is withdrawn whenever this member's lease is. It is withdrawn at once unless this member leads
-# and has not withdrawn its lease. Holds a reference until it is dropped. False: no memory.
+cdef void lease_withdraw(Raft* r) noexcept nogil        # ends the lease for the rest of the term
+# ends lease and grant until `lease_suspended` is cleared, in any term
+cdef void lease_suspend(Raft* r) noexcept nogil
+# Adds a lease word that is withdrawn whenever this member's lease is. The word is withdrawn at once, unless this member
+# leads and has not withdrawn its lease. Keeps a reference until `lease_drop_dependent`. Returns False if out of memory.
 cdef bint lease_add_dependent(Raft* r, LeaseWord* word) noexcept nogil
-cdef void lease_drop_dependent(Raft* r, LeaseWord* word) noexcept nogil     # undoes one addition, if any
-cdef void lease_close_dependents(Raft* r) noexcept nogil                    # for good, all of them
+# undoes one `lease_add_dependent` of `word`, if any
+cdef void lease_drop_dependent(Raft* r, LeaseWord* word) noexcept nogil
+cdef void lease_close_dependents(Raft* r) noexcept nogil                    # closes and releases all dependent words
 cdef void lease_on_reply(Raft* r, Progress* p, const Message* m) noexcept nogil
-cdef void lease_on_vote(Raft* r, Progress* p) noexcept nogil       # proof build, H27 off
+cdef void lease_on_vote(Raft* r, Progress* p) noexcept nogil       # only for the proof build, with the guard of H27 off
 cdef void lease_update(Raft* r) noexcept nogil
 # Call before switching to `to`, because the lease was computed for the old voters. Call `lease_update` afterwards.
 cdef void lease_before_switch(Raft* r, const Configuration* to) noexcept nogil
-cdef void grant_clear(Raft* r) noexcept nogil           # this member's own grant ends, and all that it has asked for
+cdef void grant_clear(Raft* r) noexcept nogil           # ends this member's own grant, and voids its pending requests
 cdef void fail(Raft* r, int code) noexcept nogil        # the member stops; its lease and its grant are gone

@@ -1,17 +1,18 @@
 """The leader's lease, derived from the promises of a majority.
 
-Each reply of this term says which of the leader's own clock readings (`stamp`) it answers and for how long, from a later
-instant, its sender promised to vote for no other member (`promised`). With r the bound on any clock's rate error and g
-the granularity of a stamp, that promise holds, on the leader's clock, at least until
+Each reply of this term carries two values. `stamp` is the leader's clock reading when it sent the request. `promised` is
+how long the sender promised to vote for no other member, counted from an instant after the stamp. With r the bound on any
+clock's rate error and g the granularity of a stamp, that promise holds, on the leader's clock, at least until
 
     until_p = stamp + promised (1 - r) / (1 + r) - g
 
-The lease ends at the greatest instant that a majority of the configuration reaches (of both halves when joint), the leader
-counting itself as now + D where it is a voter. The word is extended to it only while this member leads, has applied an entry
-of its own term, and has not withdrawn in this term. Withdrawing comes before the role change, vote or reply it announces.
+The lease ends at the latest instant that a majority of the voters reaches (of both halves of a joint configuration). A
+leader that is a voter counts itself as now + D, where D is the promise that it asks for. The lease word (_core/lease.hpp)
+is extended only while this member leads, has applied an entry of its own term, and has not withdrawn its lease in this
+term. The lease is withdrawn before the role changes, and before any vote or reply that follows from the change.
 
-A host may make other lease words depend on this leadership. Each withdrawal clears them in the same step. So does a
-configuration switch, since one of them may be the copy of the lease that attached processes read.
+A host may make other lease words depend on this leadership. Each withdrawal clears those words in the same step. So does a
+switch of configuration, since one of the words may be the copy of the lease that attached processes read.
 
 The only state outside `Raft` are the lease words, which reader threads load at any time.
 """
@@ -45,13 +46,13 @@ from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport LEADER, MAX_MEMBERS, MAX_PROMISE_NS, OK, Configuration, Message
 
 cdef enum:
-    LAST_GENERATION = 0xFFFFFF          # of the lease word; 1 follows it
+    LAST_GENERATION = 0xFFFFFF          # the highest generation of a lease word; it wraps to 1
     RATE_WINDOW_NS = 5000000000
     MAX_ELAPSED_NS = 0x10000000000000
 
 
 cdef bint is_sole_voter(const Raft* r) noexcept nogil:
-    """Self is a voter, there is no other voter and no outgoing half."""
+    """Whether this member is the only voter, in a configuration that is not joint."""
     if r.configuration.voters_count != 1:
         return False
     if not guard_on(r.config.guards_off, GUARD_SOLE_VOTER):
@@ -61,7 +62,8 @@ cdef bint is_sole_voter(const Raft* r) noexcept nogil:
 
 cdef void lease_open(Raft* r) noexcept nogil:
     r.lease_cleared = False
-    # Sampled before any reply of this term can arrive: a thread that invalidates the word from now on ends the term's lease.
+    # Read the generation before any reply of this term can arrive. Extensions need this generation, so a thread that
+    # invalidates the word later ends the lease for the whole term.
     r.lease_generation = 0 if r.lease == NULL else lease_generation(r.lease)
 
 
@@ -142,8 +144,9 @@ cdef void fail(Raft* r, int code) noexcept nogil:
 cdef void check_rate(Raft* r, Progress* p, const Message* m) noexcept nogil:
     """Compare the peer's clock with ours over windows of 5 s (H10).
 
-    The peer read its clock between our sending of the stamp and our receipt of the reply, so its elapsed time lies between
-    two bounds of ours; outside of them, widened by the bound on rates, one of the two clocks breaks the assumption.
+    The peer read its clock after we sent the stamp and before we received the reply. So our clock gives a lower and an
+    upper bound for the time between two of the peer's readings. If the peer's elapsed time is outside these bounds, widened
+    by the allowed rate error, one of the two clocks runs too fast or too slow. The peer is then marked `rate_refused`.
     """
     cdef int64_t peer_elapsed, at_least, at_most
     cdef int64_t slow = r.config.rate_denominator - r.config.rate_numerator
@@ -151,7 +154,7 @@ cdef void check_rate(Raft* r, Progress* p, const Message* m) noexcept nogil:
     cdef bint refused
     if m.peer_clock_ns <= 0 or r.now_ns <= 0:
         return
-    # A clock that went backwards was rebooted, so start measuring its rate again.
+    # If the peer's clock went backwards, its machine has rebooted: skip the comparison and start a new window.
     if p.rate_stamp_ns != 0 and m.peer_clock_ns >= p.rate_peer_ns:
         at_least = m.stamp_ns - p.rate_received_ns
         if at_least < RATE_WINDOW_NS:
@@ -197,7 +200,7 @@ cdef void lease_on_reply(Raft* r, Progress* p, const Message* m) noexcept nogil:
 
 
 cdef void lease_on_vote(Raft* r, Progress* p) noexcept nogil:
-    """The proof build alone: takes a vote for a promise (H27 off)."""
+    """Count a vote as a promise, which is unsafe. Only the proof build calls this, with the guard of H27 off."""
     if r.config.promise_ns == 0 or r.now_ns <= 0:
         return
     p.lease_until_ns = max(
@@ -232,7 +235,7 @@ cdef int64_t reached(Raft* r, const uint64_t* voters, int32_t count) noexcept no
 
 
 cdef void lease_update(Raft* r) noexcept nogil:
-    """Extend the word to what the promises known so far allow."""
+    """Extend the lease as far as the promises received so far allow."""
     cdef int64_t until
     if r.lease == NULL or r.role != LEADER or r.lease_cleared or r.config.promise_ns == 0 or r.now_ns <= 0:
         return
@@ -263,9 +266,9 @@ cdef bint contains_self(const Raft* r, const Configuration* c) noexcept nogil:
 
 
 cdef void lease_before_switch(Raft* r, const Configuration* to) noexcept nogil:
-    """A lease computed for one set of voters is not valid for another: start a new generation without one (H16).
+    """End the lease if the voters change, because a lease computed for one set of voters is invalid for another (H16).
 
-    A leader that will not be a voter has had its last lease of this term (H15).
+    A leader that is not a voter in `to` gets no further lease in this term (H15).
     """
     if r.role != LEADER:
         return

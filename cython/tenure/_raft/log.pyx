@@ -46,9 +46,9 @@ cdef bint log_up_to_date(const RaftLog* log, uint64_t index, uint64_t term) noex
 
 
 cdef uint64_t log_conflict_by_term(const RaftLog* log, uint64_t index, uint64_t term, uint64_t* found_term) noexcept nogil:
-    """The highest position at or below `index` whose term is at most `term`: where two logs can still agree.
+    """The highest index at or below `index` whose term is at most `term`: the last point where two logs may agree.
 
-    `found_term` is 0 where this log no longer knows the term.
+    `found_term` receives that entry's term, or 0 if this log does not have the entry.
     """
     cdef uint64_t here
     while index > 0:

@@ -8,8 +8,8 @@ from tenure._raft.types cimport ConfChange, Entry
 # The contracts are those of `raft_propose_conf_change` and `raft_apply_conf_change`; the caller checked role and clock.
 cdef int propose_change(Raft* r, const ConfChange* change, uint64_t* index, int32_t* refused) noexcept nogil
 cdef int apply_change(Raft* r, const Entry* entry) noexcept nogil
-# A blank member (membership_status.pxd) takes a new id, forgets its configuration and waits for the log. ERR_BAD_TARGET:
-# it is not blank, and keeps its id.
+# Gives a blank member (one with no vote and no entry stored) a new id. The member forgets its configuration and waits for
+# the log. Returns ERR_BAD_TARGET, and keeps the id, if the member is not blank.
 cdef int raft_rename(Raft* r, uint64_t id, int64_t now_ns) noexcept nogil
 cdef void membership_on_start(Raft* r) noexcept nogil
 cdef void membership_on_reply(Raft* r) noexcept nogil

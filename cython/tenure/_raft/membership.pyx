@@ -9,8 +9,8 @@ change apart, and a majority of one meets a majority of the other. Three rules k
                                       or the leader has applied every change that it knows to be committed (`hup`)
     no campaign while                 applied < change <= committed
 
-A commit index does not survive a crash, but the log does, and the first rule can be read backwards: of several changes in it,
-every one but the last was applied by the leader that proposed its successor, hence is committed.
+A crash can lose the commit index, but not the log. The first rule lets a member recover part of it: every change in the log
+but the last was applied by the leader that proposed the next change, and so is committed.
 
 A switch updates, in this order: the lease word, the configuration, all members' progress, and then what depends on the
 new quorum (commits, reads, the new lease). A leader that is no longer a voter has no lease for the rest of its term
@@ -67,7 +67,7 @@ from tenure._raft.types cimport (
 # ------------------------------------------------------------------------------------------------------------ proposing
 
 cdef int32_t refusal(const Raft* r, const ConfChange* change) noexcept nogil:
-    """Why the change cannot follow what is in the log, or OK."""
+    """Return the Code that forbids proposing this change now, or OK."""
     if r.config.disable_change_validation:
         return OK
     if r.pending_change_index > r.log.applied and guard_on(r.config.guards_off, GUARD_ONE_CHANGE):
@@ -88,7 +88,10 @@ cdef int append_change(Raft* r, Blob* payload, bint is_v1) noexcept nogil:
 
 
 cdef bint voters_have_learned(Raft* r, const Configuration* to) noexcept nogil:
-    """A voter without entries is taken to have lost its disk (lease rule 10), so new voters must have entries."""
+    """Whether every new voter in `to` has stored entries as a learner.
+
+    A voter without entries would be taken to have lost its disk (lease rule 10).
+    """
     cdef const Progress* p
     cdef int32_t i
     if not r.config.found_by_all or not guard_on(r.config.guards_off, GUARD_LOST_DISK):
@@ -129,7 +132,7 @@ cdef int propose_change(Raft* r, const ConfChange* change, uint64_t* index, int3
 # ------------------------------------------------------------------------------------------------------------ switching
 
 cdef void note_departed(Raft* r, const Changed* to) noexcept nogil:
-    """Remember removed members until they have been told."""
+    """Remember the members that `to` removes, until `tell_departed` has notified them."""
     cdef Departed gone
     cdef Progress* p
     cdef size_t i
@@ -175,13 +178,13 @@ cdef bint is_demoted(const Raft* r) noexcept nogil:
 
 
 cdef void abort_transfer(Raft* r) noexcept nogil:
-    """The transferee is no longer a voter. If TimeoutNow was already sent, only a new term cancels it (H03)."""
+    """Cancel a transfer whose target has stopped being a voter. Once TimeoutNow is sent, only a new term can (H03)."""
     if r.transferee != NO_MEMBER and not is_voter(r, r.transferee) and not r.transfer_sent:
         r.transferee = NO_MEMBER
 
 
 cdef void append_to_all(Raft* r) noexcept nogil:
-    """There is no reason to let a newcomer wait for the next heartbeat or proposal."""
+    """Send pending entries to all peers, so that a new member need not wait for the next heartbeat or proposal."""
     cdef size_t i
     for i in range(r.progress.size):
         if r.progress.data[i].id != r.config.id:
@@ -229,7 +232,7 @@ cdef int apply_change(Raft* r, const Entry* entry) noexcept nogil:
     if entry.kind == ENTRY_FOUNDING:
         if founding_decode(entry, NULL, &founders) != OK:
             fail(r, ERR_INVARIANT)
-        r.configuration_index = entry.index     # followed since it was stored
+        r.configuration_index = entry.index     # its configuration was adopted when the entry was stored
         return r.failed
     if entry.index > r.log.applying or conf_change_decode(entry, &change) != OK:
         fail(r, ERR_INVARIANT)
@@ -252,8 +255,8 @@ cdef void leave_joint(Raft* r) noexcept nogil:
 cdef void hand_over(Raft* r) noexcept nogil:
     """Step down once a quorum of the remaining members knows that the change is committed.
 
-    Until then they may need this member's vote, which it may refuse if its log is longer. The lease word was cleared when
-    the change was applied.
+    Until then they may need this member's vote, which it may refuse if its log is longer. The lease was withdrawn when the
+    change that removed this leader was applied.
     """
     if r.log.applied < r.leaving_index or quorum_stored(r) < r.leaving_index:
         return
@@ -287,7 +290,11 @@ cdef int raft_rename(Raft* r, uint64_t id, int64_t now_ns) noexcept nogil:
 
 
 cdef void membership_on_start(Raft* r) noexcept nogil:
-    """What this log proves to be committed, although the commit index was lost."""
+    """After a restart, raise the commit index to the second-to-last change of membership in the log.
+
+    The stored commit index may be stale. A leader proposes a change only after applying the previous one, so every change
+    but the last is committed.
+    """
     cdef uint64_t index = log_last_index(&r.log)
     cdef bint successor = False
     if r.config.disable_change_validation or not guard_on(r.config.guards_off, GUARD_ONE_CHANGE):

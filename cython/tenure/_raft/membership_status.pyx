@@ -1,8 +1,9 @@
 """A member's membership status (lease rules 9 to 11), and the founding entry that begins every log.
 
-A *founder* is listed as a voter and has no entry yet. It is *blank* if it has not voted either. A founding vote stores
-the digest of its list, which outlasts the term. A member's *word* is the last entry that a peer remembers it
-acknowledging. It is *behind* if its log ends before that entry, compared as in votes: by term, then index.
+A *founder* is listed as a voter and has no entry yet. A member is *blank* if it has neither an entry nor a founding vote. A
+founding vote stores a digest of the list of founders, and that digest outlasts the term. `word_term` and `word_index` name
+the last entry that a member has acknowledged, as a peer remembers it. The member is *behind* if its log ends before that
+entry, compared as in votes: by term, then index.
 
     founding entry   nonce u64 | voters u16 | learners u16 | their ids, u64 each       little-endian
 
@@ -101,7 +102,7 @@ cdef bint raft_acknowledged_by(const Raft* r, uint64_t id, uint64_t* term, uint6
     return True
 
 
-# ---- words
+# ---- lost acknowledgements
 
 cdef bint ends_before(const Raft* r, uint64_t term, uint64_t index) noexcept nogil:
     cdef uint64_t last_term = log_last_term(&r.log)
@@ -109,9 +110,12 @@ cdef bint ends_before(const Raft* r, uint64_t term, uint64_t index) noexcept nog
 
 
 cdef void lost_ack_note(Raft* r, uint64_t term, uint64_t index) noexcept nogil:
-    """Along with the entries, the member may have lost a vote and a promise to the leader of that time."""
+    """Record that the log has lost the acknowledged entry (term, index).
+
+    Along with the entries, the member may have lost a vote and a promise to the leader of that time.
+    """
     if r.term == term and r.vote == NO_MEMBER:
-        r.vote = r.config.id    # the vote may already have been cast
+        r.vote = r.config.id    # use up this term's vote, which may have been cast and forgotten
     if r.word_term == 0:
         promise_forgotten(r)
     if term > r.word_term or (term == r.word_term and index > r.word_index):
@@ -129,14 +133,16 @@ cdef void ack_remember(Raft* r, Progress* p) noexcept nogil:
 
 
 cdef void lost_ack_clear(Raft* r) noexcept nogil:
-    """An entry of the current leader's term implies all entries committed before its election, including those that no
-    peer remembers this member acknowledging.
+    """Let the member vote again, once its log has reached the lost entry and ends with an entry of the current term.
+
+    An entry of the current leader's term implies all entries committed before its election, including those that no peer
+    remembers this member acknowledging.
     """
     if r.word_term == 0 or ends_before(r, r.word_term, r.word_index) or log_last_term(&r.log) != r.term:
         return
     r.word_term = r.word_index = 0
     if r.vote == NO_MEMBER:
-        r.vote = r.lead             # its vote in this term may be among what it forgot
+        r.vote = r.lead             # use up this term's vote, which may have been cast and forgotten
 
 
 # ---- the founding entry

@@ -1,8 +1,9 @@
 """How messages leave the state machine: what may go at once, what waits for the disk, what every message carries.
 
-A message of a leader carries its clock reading and the promise it asks for; the reading was taken before this input was
-handled, hence before the message can be handed to the transport (lease rule 1). Votes and append acknowledgements
-wait until what they promise is durable. The pointer returned is valid until the next call.
+A leader's message carries its clock reading (the *stamp*) and the promise that it asks for. The reading was taken before
+the current input was handled, hence before the message can reach the transport (lease rule 1). Votes and append
+acknowledgements wait until what they vouch for is durable. `outbox` queues a message and returns a pointer to it, which is
+valid until the next call.
 """
 
 from libc.stdint cimport uint64_t
@@ -35,7 +36,7 @@ from tenure._raft.types cimport (
 cdef void identify(Raft* r, Message* message) noexcept nogil:
     """Fill in the sender's group, and what this member remembers of the receiver (lease rules 9 to 12).
 
-    A leader uses the acknowledgements of this term, which cannot have been overwritten.
+    A leader reports only what the receiver acknowledged in this term, because those entries cannot have been overwritten.
     """
     cdef const Progress* p = progress_of(r, message.to)
     message.nonce = r.group_nonce
@@ -69,7 +70,7 @@ cdef Message* outbox(Raft* r, MessageType type, uint64_t to) noexcept nogil:
         identify(r, &message)
     if type == MSG_APP or type == MSG_HEARTBEAT or type == MSG_SNAP:
         if r.config.promise_ns != 0 or r.config.found_by_all:
-            message.stamp_ns = r.now_ns     # without leases it tells in which order messages were sent
+            message.stamp_ns = r.now_ns     # even without leases, the stamp shows the order of messages
         if r.now_ns > 0 and not r.lease_cleared:
             message.promise_ns = r.config.promise_ns
         message.grant_ns = r.config.grant_ns
@@ -86,7 +87,7 @@ cdef Message* outbox(Raft* r, MessageType type, uint64_t to) noexcept nogil:
 
 
 cdef Message* outbox_reply(Raft* r, MessageType type, const Message* request) noexcept nogil:
-    """A reply of the request's own term: it carries the stamp it answers and this member's clock."""
+    """Queue a reply to a request of the current term. The reply carries the request's stamp and this member's clock."""
     cdef Message* reply = outbox(r, type, request.from_)
     if reply != NULL:
         reply.stamp_ns = request.stamp_ns
@@ -97,7 +98,7 @@ cdef Message* outbox_reply(Raft* r, MessageType type, const Message* request) no
 
 
 cdef uint64_t commit_to_tell(const Raft* r) noexcept nogil:
-    """With leases on, no member learns of a commit that the leader has not applied (rule 6)."""
+    """The commit index that messages may carry. With leases on, it never exceeds the leader's applied index (rule 6)."""
     if tells_applied_only(r) and guard_on(r.config.guards_off, GUARD_NONE_AHEAD):
         return min(r.log.committed, r.log.applied)
     return r.log.committed

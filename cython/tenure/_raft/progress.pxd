@@ -6,7 +6,7 @@ from tenure._core.vec cimport Vec
 from tenure._raft.changer cimport Changed
 from tenure._raft.state cimport Progress, Raft
 
-# Null: not a member
+# Returns the progress of member `id`, or null if `id` is not in the configuration.
 cdef inline Progress* progress_of(Raft* r, uint64_t id) noexcept nogil:
     cdef size_t i
     for i in range(r.progress.size):

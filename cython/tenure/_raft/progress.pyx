@@ -1,7 +1,7 @@
 """Progress of one member as its leader sees it (etcd/raft's tracker; Ongaro's dissertation, section 10.2.1).
 
-A member is probed (one append at a time) until an append is accepted, then replicated to in a stream bounded by a window of
-appends in flight, by count and by bytes; it waits silently while a snapshot is on its way.
+The leader first probes a member, one append at a time, until an append is accepted. Then it streams appends, within a
+*window* that bounds the count and the bytes of appends in flight. While a snapshot is on its way, it sends no appends.
 
     match < next      PROBE: at most one append in flight      REPLICATE: window_count <= max_inflight_messages
 """
@@ -72,7 +72,7 @@ cdef bint progress_follow(Vec[Progress]* all, const Changed* to, uint64_t next, 
 
 
 cdef void progress_reset(Progress* p, uint64_t last_index, bint is_self) noexcept nogil:
-    """Forget everything of an earlier term, replies that carried promises included."""
+    """Reset the progress for a new term or role. The member's promises are forgotten, too."""
     cdef Progress before = p[0]
     memset(p, 0, sizeof(Progress))
     p.id = before.id
@@ -168,7 +168,7 @@ cdef void progress_begin_anew(Progress* p, uint64_t last_index) noexcept nogil:
 
 
 cdef bint progress_matched(Progress* p, uint64_t index) noexcept nogil:
-    """An append up to `index` was acknowledged. False when that says nothing new."""
+    """Record that the member acknowledged the log up to `index`. Returns False if that was known already."""
     if index <= p.match:
         return False
     p.match = index

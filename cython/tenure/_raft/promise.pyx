@@ -1,14 +1,15 @@
 """This member's promise: until `promise_until_ns` of its own clock it grants no vote and starts no campaign.
 
 Every member keeps its promise, learners included. No change of role, term, leader or configuration affects it. There are
-two exceptions. The member may vote for the promise's holder. And the holder may release it for one term. The leader of
-`release_term` cleared its lease word before sending the release, and its election proves that no older lease is left. So
-promises made up to that term do not bind in release_term + 1.
+two exceptions. The member may vote for the promise's *holder*, the leader to which it was made. And the holder may
+*release* the promise for one term. The leader of `release_term` withdrew its lease before sending the release, and its
+election proves that no older lease is left. So promises made up to that term do not bind in release_term + 1.
 
-A member that restarts has forgotten what it promised, so it waits out the longest promise it ever made. That bound is hard
-state: a promise is never longer than the bound that is already durable; a leader that asks for more gets less until then.
+A member that restarts has forgotten what it promised, so it waits for the longest promise that it may have made. That
+length, the *bound*, is part of the hard state. A promise is never longer than the bound that is already durable, so a
+leader that asks for more gets less until the higher bound is on disk.
 
-A grant binds its giver like a promise to nobody, which no release ends (rule 14).
+A grant (granting.pyx) binds the member that gave it like a promise, but without the two exceptions (rule 14).
 """
 
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
@@ -19,7 +20,7 @@ from tenure._raft.types cimport MAX_PROMISE_NS, NO_MEMBER, Message
 
 
 cdef void grow_or_shrink_bound(Raft* r, int64_t asked) noexcept nogil:
-    """The bound follows what is asked: up at once, down only when every longer promise has passed."""
+    """Move the promise bound to the length `asked`: up at once, but down only when every longer promise has expired."""
     if asked >= r.promise_bound_ns:
         r.promise_bound_ns = asked
         r.bound_shrink_at_ns = 0
@@ -28,7 +29,7 @@ cdef void grow_or_shrink_bound(Raft* r, int64_t asked) noexcept nogil:
         r.bound_shrink_to_ns = asked
     else:
         r.bound_shrink_to_ns = max(r.bound_shrink_to_ns, asked)
-        # What was promised since then lasts no longer than `bound_shrink_to_ns`.
+        # No promise made since the shrinking was scheduled is longer than `bound_shrink_to_ns`.
         if r.now_ns >= r.bound_shrink_at_ns:
             r.promise_bound_ns = r.bound_shrink_to_ns
             r.bound_shrink_at_ns = 0
@@ -49,7 +50,7 @@ cdef bint promise_covers(Raft* r, int64_t length_ns) noexcept nogil:
 
 
 cdef int64_t promise_make(Raft* r, const Message* m) noexcept nogil:
-    """Promise to the sender of an accepted leader message, from this input's clock reading on."""
+    """Make the promise that a leader's message asks for, counted from `now_ns`. Returns the length promised, or 0."""
     cdef int64_t promised
     if m.promise_ns <= 0 or m.promise_ns > MAX_PROMISE_NS or r.now_ns <= 0:
         return 0
@@ -90,7 +91,7 @@ cdef void promise_on_start(Raft* r) noexcept nogil:
 
 
 cdef void promise_on_clock(Raft* r) noexcept nogil:
-    """A wait that began without a clock starts to run at the first reading."""
+    """Start the wait after a restart, as soon as the clock can be read."""
     if r.restart_wait_ns != 0 and r.now_ns > 0:
         r.promise_until_ns = max(r.promise_until_ns, r.now_ns + r.restart_wait_ns)
         r.restart_wait_ns = 0

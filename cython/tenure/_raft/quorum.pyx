@@ -1,7 +1,8 @@
 """Quorum arithmetic (Raft, section 5.3 and, for joint configurations, section 6).
 
-A majority is more than half of a half's voters; a joint decision needs both halves. Indexes, ReadIndex rounds and lease ends
-are all selections: the greatest value that a quorum reaches. Pure functions, no state, any thread.
+A joint configuration has two *halves*, the incoming and the outgoing voters, and a decision needs a majority of each. The
+commit index, the confirmed ReadIndex round and the lease's expiry are all computed alike: as the greatest value that a
+quorum reaches. Pure functions, no state, any thread.
 """
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t

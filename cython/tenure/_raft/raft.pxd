@@ -1,7 +1,8 @@
 """The pure Raft state machine: what a host calls.
 
-One thread at a time. No thread, lock, clock, socket or file inside: every input brings the clock reading `now_ns` that its
-caller took (0 = the clock could not be read), every output is in the Ready. The same inputs give the same outputs.
+One thread at a time. There is no thread, lock, clock, socket or file inside. Every input brings the clock reading `now_ns`
+that its caller took (0 = the clock could not be read). Every output is in a *Ready*, a batch of things to write, send and
+apply (types.pxd). The same inputs give the same outputs.
 
 Order of a host's pass: inputs (`raft_step`, `raft_tick`, `raft_propose`, ...), then `raft_has_ready` / `raft_ready`; send
 `messages`; write `hard`, `snapshot`, `entries`; when durable, `raft_appended(number)` and then send `after_append` of every
@@ -28,30 +29,31 @@ from tenure._raft.types cimport ConfChange, Configuration, Entry, HardState, Mes
 
 cdef void raft_default_config(RaftConfig* config) noexcept nogil
 
-# `snapshot` (may be null) and `entries` are what storage recovered, `applied` what the state machine already contains.
-# The configuration is the one at `applied`. Takes its own reference to `lease` (may be null). Null without memory or with
-# state that contradicts itself. A member whose hard state holds a promise bound neither votes nor campaigns until that
-# bound has passed (H04).
+# Creates a member. `snapshot` (may be null) and `entries` are what storage recovered. `applied` is the last index that the
+# state machine contains, and `configuration` is the one at that index. Takes its own reference to `lease` (may be null).
+# Returns null if out of memory, or if the arguments contradict each other. A member whose hard state holds a promise bound
+# neither votes nor campaigns until that bound has passed (H04).
 cdef Raft* raft_new(
     const RaftConfig* config, const HardState* hard, const Configuration* configuration, const Snapshot* snapshot,
     const Vec[Entry]* entries, uint64_t applied, LeaseWord* lease, int64_t now_ns) noexcept nogil
 cdef void raft_free(Raft* r) noexcept nogil            # clears the lease word, releases everything
 
-# Keeps references of its own. ERR_UNKNOWN_PEER: a reply from a member outside the configuration, ignored.
+# Handles a message from a peer, and takes its own references to the payloads. Returns ERR_UNKNOWN_PEER, and ignores the
+# message, if it is a reply from a member outside the configuration.
 cdef int raft_step(Raft* r, const Message* message, int64_t now_ns) noexcept nogil
 cdef int raft_tick(Raft* r, int64_t now_ns) noexcept nogil
-# A lower bound, at least 1, on the ticks up to and including the next one that does more than count. The caller may sleep
-# that long and then catch up. Any input may shorten it.
+# How many ticks the caller may sleep for, and then deliver at once: a lower bound on the ticks up to and including the next
+# one that does more than count. The result is at least 1. Any input may shorten it.
 cdef int32_t raft_rest_ticks(const Raft* r) noexcept nogil
-# Whether one of the next `ticks` sends heartbeats because their time has come.
+# Whether heartbeats become due within the next `ticks` ticks.
 cdef bint raft_beats(const Raft* r, int32_t ticks) noexcept nogil
-# Other groups are sending heartbeats: send this group's at the next tick if they are half due, so that a host with many
-# groups wakes each peer only once.
+# Call this when other groups send heartbeats. If half of this group's interval has passed, its heartbeats go out at the
+# next tick, so that a host with many groups wakes each peer only once.
 cdef void raft_beat_along(Raft* r) noexcept nogil
 cdef int raft_campaign(Raft* r, int64_t now_ns) noexcept nogil
-# Appends entries; takes references of its own. `first_index` (may be null) is where they were put.
+# Appends one entry per payload, and takes its own references. `first_index` (may be null) receives the first entry's index.
 cdef int raft_propose(Raft* r, Blob** payloads, size_t count, int64_t now_ns, uint64_t* first_index) noexcept nogil
-# Appends an entry of kind ENTRY_HOST, whatever waits to be committed or applied; takes a reference of its own.
+# Appends an entry of kind ENTRY_HOST, which is exempt from `max_uncommitted_bytes`. Takes its own reference to `payload`.
 cdef int raft_propose_host(Raft* r, Blob* payload, int64_t now_ns) noexcept nogil
 # Proposes a change of membership. OK: an entry was appended at `index`; it carries the change if `refused` is OK. Otherwise it
 # is an empty entry in the change's place, and `refused` says why: ERR_CHANGE_PENDING (a change may be unapplied here: try again
@@ -61,16 +63,18 @@ cdef int raft_propose_host(Raft* r, Blob* payload, int64_t now_ns) noexcept nogi
 # not be applied to this configuration). Contexts are copied.
 cdef int raft_propose_conf_change(
     Raft* r, const ConfChange* change, int64_t now_ns, uint64_t* index, int32_t* refused) noexcept nogil
-# Answered by a ReadState with this id, OK or not, unless a forwarded request is lost. No other read ever has its id.
+# Starts a quorum read. A later Ready has a ReadState with this id and the outcome, unless the request is forwarded to the
+# leader and lost. The caller must never reuse a `read_id`.
 cdef int raft_read_index(Raft* r, uint64_t read_id, int64_t now_ns) noexcept nogil
 cdef int raft_transfer(Raft* r, uint64_t target, int64_t now_ns) noexcept nogil
-# Clears the word for the term, releases the promises to the best follower, steps down: graceful stop, stalled disk.
-# With grants, the member leads until they have ended, and refuses proposals.
+# Withdraws the lease for the rest of the term, releases the promises to the best follower, and steps down. Used for a
+# graceful stop or a stalled disk. If grants are outstanding, the member leads until they have ended, and refuses proposals.
 cdef int raft_step_down(Raft* r, int64_t now_ns) noexcept nogil
-# The state machine is rolling back below `applied`: there is no lease until it has caught up.
+# Call this when the state machine rolls back below `applied`. There is no lease until `raft_resume_lease` reports that it
+# has caught up.
 cdef void raft_suspend_lease(Raft* r, int64_t now_ns) noexcept nogil
 cdef void raft_resume_lease(Raft* r, int64_t now_ns) noexcept nogil
-cdef void raft_forget_leader(Raft* r) noexcept nogil   # refused while leases are on
+cdef void raft_forget_leader(Raft* r) noexcept nogil   # does nothing while leases are on
 cdef void raft_report_unreachable(Raft* r, uint64_t id) noexcept nogil
 cdef int raft_report_snapshot(Raft* r, uint64_t id, bint delivered, int64_t now_ns) noexcept nogil
 
@@ -86,7 +90,8 @@ cdef int raft_applied(Raft* r, uint64_t index, int64_t now_ns) noexcept nogil
 # as everywhere, and changes nothing (only without validation, in `disable_change_validation`). ERR_INVARIANT: it cannot
 # be read (a later version, damage); the member has failed.
 cdef int raft_apply_conf_change(Raft* r, const Entry* entry, int64_t now_ns) noexcept nogil
-# A snapshot of the state machine at `index` <= applied is durable; from now on it is what lagging members are sent.
+# Reports a durable snapshot of the state machine at `index` <= applied. Lagging members are sent this snapshot from here
+# on.
 # `configuration` is the one at `index`; null = the current one (ERR_UNAVAILABLE when that is of a later index).
 cdef int raft_note_snapshot(Raft* r, uint64_t index, const Configuration* configuration) noexcept nogil
 # Drops the entries up to and including `index`, which must not exceed the latest snapshot's.
@@ -95,5 +100,6 @@ cdef int raft_compact(Raft* r, uint64_t index) noexcept nogil
 cdef inline uint64_t raft_last_index(const Raft* r) noexcept nogil:
     return log_last_index(&r.log)
 
-# Fails the member from outside (storage, state machine): word cleared, pending reads answered in the next Ready.
+# Fails the member after an error of its storage or state machine. The lease is withdrawn, and the next Ready fails all
+# pending reads.
 cdef void raft_fail(Raft* r, int code) noexcept nogil

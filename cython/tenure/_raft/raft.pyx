@@ -275,8 +275,8 @@ cdef void on_lower_term(Raft* r, const Message* m) noexcept nogil:
     """Handle a message of an older term. Its sender may need to learn the new term; no stamp is echoed."""
     cdef Message* reply
     if (r.config.check_quorum or r.config.pre_vote) and (m.type == MSG_HEARTBEAT or m.type == MSG_APP):
-        # Without this a deposed leader, or a candidate whose term ran ahead in a partition, might never learn of each
-        # other: the higher term makes the leader step down.
+        # Reply with the higher term, which makes the sender step down. Otherwise a deposed leader, and a member whose term
+        # ran ahead in a partition, might never learn of each other.
         outbox(r, MSG_APP_RESP, m.from_)
     elif m.type == MSG_PRE_VOTE:
         reply = outbox(r, MSG_PRE_VOTE_RESP, m.from_)
@@ -322,7 +322,8 @@ cdef int raft_step(Raft* r, const Message* m, int64_t now_ns) noexcept nogil:
         if m.term > r.term and sticky and not released:
             return OK
     if m.term > r.term:
-        # A pre-vote never changes the term, and its grant answers at the term that was asked about.
+        # A pre-vote request never changes the term. Nor does a granted pre-vote, which carries the future term that was
+        # asked about.
         if m.type != MSG_PRE_VOTE and (m.type != MSG_PRE_VOTE_RESP or m.reject):
             become_follower(r, m.term, m.from_ if is_leader_message(m.type) else NO_MEMBER)
     if m.type == MSG_VOTE or m.type == MSG_PRE_VOTE:
@@ -358,7 +359,10 @@ cdef void step_leader(Raft* r, const Message* m) noexcept nogil:
 
 
 cdef void resume_after_grants(Raft* r) noexcept nogil:
-    """Do what has waited for a holder. A leader that gives grants announces a commit once it has applied it."""
+    """Retry what waits for the holders of grants: a commit, stepping down, or a transfer.
+
+    The commit is not broadcast here, because a leader that gives grants announces a commit only after applying it.
+    """
     if r.given.size == 0 and not r.is_stepping_down:
         return
     maybe_commit(r)
@@ -404,7 +408,8 @@ cdef void step_other(Raft* r, const Message* m) noexcept nogil:
         refuse_remote_read(r, m)
     elif m.type == MSG_READ_INDEX_RESP:
         if not m.reject and m.from_ == r.lead and m.term == r.term:
-            time_heard(r, m)    # the heartbeat of the read's round carries it too, but a full queue may drop that
+            # The heartbeat of the read's round carries the group's time too, but a full queue may drop that heartbeat.
+            time_heard(r, m)
         read_answer_here(r, m.read_id, m.index, ERR_STEPPED_DOWN if m.reject else OK)
 
 
@@ -431,7 +436,7 @@ cdef int32_t raft_rest_ticks(const Raft* r) noexcept nogil:
         left = min(
             r.config.heartbeat_ticks - r.heartbeat_elapsed, r.config.election_ticks - r.election_elapsed)
     elif r.campaign_at_ns != 0 or r.lease_late_clear:
-        left = 1    # an instant, not a number of ticks
+        left = 1    # the deadline is a clock reading, so check it at every tick
     elif takes_turns(r) and not is_alone(r):
         left = ticks_until_turn(r)
     else:
@@ -449,7 +454,7 @@ cdef void raft_beat_along(Raft* r) noexcept nogil:
 
 
 cdef bint is_alone(const Raft* r) noexcept nogil:
-    """There is no other voter, and no change in this log may have added one, so there is no leader to wait for."""
+    """Whether this member is the only voter, and no change in its log may add one. Then it need not wait for a leader."""
     cdef const Configuration* c = &r.configuration
     cdef const Entry* entry
     cdef uint64_t index = max(r.log.applied, r.log.offset, r.configuration_index) + 1
@@ -467,9 +472,9 @@ cdef bint is_alone(const Raft* r) noexcept nogil:
 cdef int32_t campaign_timeout(const Raft* r) noexcept nogil:
     """How many ticks without a leader are enough to campaign.
 
-    Only one founder campaigns, so votes cannot split. It asks at the heartbeat rate, so that the group starts as soon as
-    the last founder is up. A real vote gets longer, because it waits for disks. A sole voter never waits, even after a
-    restart.
+    While a group is being founded, only one founder campaigns, so votes cannot split. That founder asks at the heartbeat
+    rate, so that the group starts as soon as the last founder is up. A candidate gets the full timeout, because real votes
+    wait for disks. A sole voter never waits, even after a restart.
     """
     if r.role == CANDIDATE or not r.config.found_by_all:
         return r.election_timeout
@@ -490,7 +495,9 @@ cdef void tick_other(Raft* r) noexcept nogil:
     elif takes_turns(r) and not is_alone(r):
         if ticks_until_turn(r) == 0:
             hup(r, 0)
-            if r.lead == NO_MEMBER:     # else it has not campaigned, and must not begin to ignore other candidates
+            # Restart the timer only if a campaign began. With a leader still set, a restarted timer would make this member
+            # ignore other candidates.
+            if r.lead == NO_MEMBER:
                 r.election_elapsed = 0
     elif r.election_elapsed >= campaign_timeout(r):
         r.election_elapsed = 0
@@ -516,8 +523,8 @@ cdef void tick_leader(Raft* r) noexcept nogil:
             r.transfer_sent = False
     if r.heartbeat_elapsed >= r.config.heartbeat_ticks:
         r.heartbeat_elapsed = 0
-        # Heartbeats repeat the latest round: a lost heartbeat of it delays its reads by one interval at most. It may be
-        # repeated because it was started earlier, but a read that joins later needs a later round.
+        # Heartbeats repeat the latest ReadIndex round, so a lost heartbeat delays that round's reads by one interval at
+        # most. Repeating is safe for the reads already in the round. A read that arrives later needs a new round.
         broadcast_heartbeat(r, r.round)
         freshness_confirm(r)    # a sole voter gets no replies
     lease_update(r)
@@ -706,7 +713,10 @@ cdef bint hard_changed(const Raft* r) noexcept nogil:
 
 
 cdef uint64_t last_to_apply(const Raft* r) noexcept nogil:
-    """Committed and, with asynchronous storage, durable here as well; nothing while a snapshot is being installed."""
+    """The last index that may be applied: committed and, with asynchronous storage, also durable on this member.
+
+    No further entry may be applied while a snapshot is being installed.
+    """
     if r.log.pending_snapshot != NULL or r.log.installing != 0:
         return r.log.applying
     return min(r.log.committed, r.log.stable) if r.config.async_storage else r.log.committed
@@ -729,7 +739,10 @@ cdef bint raft_has_ready(const Raft* r) noexcept nogil:
 
 
 cdef int take_after_append(Raft* r, Ready* ready) noexcept nogil:
-    """Messages to others wait in the Ready; this member's own acknowledgements wait here."""
+    """Distribute the messages that must wait for the disk.
+
+    Messages to peers go into the Ready. This member's messages to itself stay in `self_messages` until `raft_appended`.
+    """
     cdef SelfMessage own
     cdef size_t i
     for i in range(r.after_append.size):
@@ -819,7 +832,8 @@ cdef int raft_appended(Raft* r, uint64_t number, int64_t now_ns) noexcept nogil:
         return r.failed
     take_clock(r, now_ns)
     while done < r.writes.size and r.writes.data[done].number <= number:
-        # A write of an earlier term may have been overwritten since. The first write of this term acknowledges it too.
+        # The entries of a write from an earlier term may have been overwritten since, so that write does not advance
+        # `stable`. The first write of this term covers the entries that remain.
         if r.writes.data[done].term == r.term:
             r.log.stable = max(r.log.stable, r.writes.data[done].last)
         r.promise_bound_durable_ns = r.writes.data[done].promise_bound_ns
@@ -832,7 +846,8 @@ cdef int raft_appended(Raft* r, uint64_t number, int64_t now_ns) noexcept nogil:
         done += 1
     if done:
         r.writes.remove(0, done)
-    # Stepping them may queue further ones, never of a Ready that is durable already.
+    # Deliver this member's messages to itself whose Ready is durable. Handling them may queue more, but only for later
+    # Readys.
     done = 0
     while done < r.self_messages.size and r.self_messages.data[done].number <= number:
         done += 1

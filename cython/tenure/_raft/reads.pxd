@@ -6,7 +6,7 @@ from tenure._raft.state cimport Progress, Raft
 
 cdef bint own_term_committed(const Raft* r) noexcept nogil
 cdef int reads_add(Raft* r, uint64_t read_id, uint64_t from_) noexcept nogil
-cdef void reads_new_round(Raft* r) noexcept nogil       # even while one is open
+cdef void reads_new_round(Raft* r) noexcept nogil       # starts a new round, even if the last one has not been sent
 cdef uint64_t reads_confirmed_round(Raft* r) noexcept nogil
 cdef void reads_on_own_term_commit(Raft* r) noexcept nogil
 cdef void reads_on_ack(Raft* r, Progress* p, uint64_t round) noexcept nogil

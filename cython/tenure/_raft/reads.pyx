@@ -1,16 +1,16 @@
 """ReadIndex (Ongaro's dissertation, section 6.4), with rounds numbered by the leader.
 
-A read notes the commit index at its receipt and the round that will confirm it. A round is a broadcast of heartbeats that
-carry its number; an acknowledgement of round n proves that its sender had not followed a later leader when it answered, which
-was after the heartbeats of n, and of every round before, had been handed out. So
+A read records the commit index at its arrival, and the round that will confirm it. A *round* is a broadcast of heartbeats
+that carry the round's number. An acknowledgement of round n proves that its sender followed no later leader when it
+answered. That was after the heartbeats of round n, and of all earlier rounds, had been handed to the host. So
 
     confirmed = the greatest round that a quorum acknowledged;  a read of round <= confirmed may be answered
 
-and a read may join an open round only until its heartbeats leave (H23). Rounds grow monotonically within a term and a
-read's id is never given to another read, so a late acknowledgement cannot confirm a later one (H22). A leader that has not
-committed an entry of its own term does not know what its predecessor acknowledged: reads wait for that, bounded in number
-(H13). With leases on, a remote read is answered only when this leader has applied its index, so that no member reads what the
-lease holder cannot (H12).
+and a read may join a round only until its heartbeats leave (H23). Round numbers rise within a term, and a read's id is
+never reused, so a late acknowledgement cannot confirm a later read (H22). A leader that has not committed an entry of its
+own term does not know what its predecessor acknowledged. Reads wait for that commit, and their number is bounded (H13).
+With leases on, another member's read is answered only when this leader has applied the read's index, so that no member
+reads what the lease holder cannot (H12).
 """
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
@@ -65,7 +65,7 @@ cdef void reads_new_round(Raft* r) noexcept nogil:
 
 
 cdef bint another_read_waits(const Raft* r) noexcept nogil:
-    """For the proof build: the last round is on its way, and not confirmed yet."""
+    """Whether a read still waits for the latest round to be confirmed. Only the proof build needs this."""
     return r.reads.size > 0 and r.reads.data[r.reads.size - 1].round == r.round and not r.reads.data[r.reads.size - 1].confirmed
 
 
@@ -84,7 +84,7 @@ cdef bint may_answer(const Raft* r, const PendingRead* read) noexcept nogil:
 
 
 cdef void answer_confirmed(Raft* r) noexcept nogil:
-    """Answer what is confirmed and may be shown; keep the rest in order."""
+    """Answer the confirmed reads that `may_answer` allows, and keep the others in order."""
     cdef size_t i, kept = 0
     for i in range(r.reads.size):
         if r.reads.data[i].confirmed and may_answer(r, &r.reads.data[i]):
@@ -185,7 +185,7 @@ cdef void reads_on_applied(Raft* r) noexcept nogil:
 
 
 cdef void reads_fail(Raft* r) noexcept nogil:
-    """Leadership is over: every pending read is told so, none is left to wait for a later term."""
+    """Fail every pending read with ERR_STEPPED_DOWN, so that none waits into a later term."""
     cdef size_t i
     for i in range(r.reads.size):
         answer(r, &r.reads.data[i], ERR_STEPPED_DOWN)

@@ -18,7 +18,7 @@ cdef void on_heartbeat(Raft* r, const Message* m) noexcept nogil
 cdef void on_heartbeat_reply(Raft* r, Progress* p, const Message* m) noexcept nogil
 cdef void on_snapshot(Raft* r, const Message* m) noexcept nogil
 cdef void join_group(Raft* r, uint64_t nonce) noexcept nogil
-cdef bint may_release(const Raft* r) noexcept nogil     # the promises to this leader
+cdef bint may_release(const Raft* r) noexcept nogil     # whether this leader may release the promises made to it
 cdef bint maybe_commit(Raft* r) noexcept nogil
 cdef uint64_t quorum_stored(Raft* r) noexcept nogil     # the greatest index that a quorum has stored
 cdef bint adopt(Raft* r, const Configuration* c, uint64_t index) noexcept nogil

@@ -1,9 +1,10 @@
 """Log replication (Raft, section 5.3; pipelining as in Ongaro's dissertation, section 10.2.1).
 
-The leader appends, streams to each member within its window, and commits what a quorum has made durable in the leader's
-own term. A follower appends what follows an entry it shares with the leader and otherwise says where the logs may agree.
-What the leader tells of commits is `commit_to_tell`: with leases on never above its own applied index. The leader's own
-acknowledgement comes, like every member's, only after its write is durable.
+The leader appends entries, streams them to each member within a window of appends in flight, and commits an entry of its
+own term once a quorum has made it durable. A follower accepts entries that follow an entry it shares with the leader.
+Otherwise it replies with a hint of where the logs may agree. Messages carry the commit index from `commit_to_tell`, which
+with leases on never exceeds the leader's applied index. The leader's own acknowledgement counts, like every member's, only
+after its write is durable.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
@@ -103,9 +104,9 @@ cdef int append_entries(Raft* r, Blob** payloads, size_t count, uint8_t kind) no
             if payloads[i].size > r.config.max_entry_bytes:
                 return ERR_TOO_LARGE
             size += payloads[i].size
-    # An empty payload is always accepted: the entry that opens a term must never be refused. Neither may the first
-    # entry of an empty window, however large: it could never be accepted otherwise. Nor may a host's own entry, which
-    # the window may be waiting for.
+    # Three cases are exempt from `max_uncommitted_bytes`. An empty payload: the entry that opens a term must never be
+    # refused. Any proposal while no bytes are outstanding: a large one could otherwise never be accepted. And a host's own
+    # entry, which the outstanding entries may be waiting for.
     if size and kind != ENTRY_HOST and r.uncommitted_bytes and r.uncommitted_bytes + size > r.config.max_uncommitted_bytes:
         return ERR_OVERLOADED
     for i in range(count):
@@ -127,7 +128,7 @@ cdef int append_entries(Raft* r, Blob** payloads, size_t count, uint8_t kind) no
 
 
 cdef bint send_snapshot(Raft* r, Progress* p) noexcept nogil:
-    """What the member needs is compacted away: send it the latest snapshot instead."""
+    """Send the latest snapshot to a member that needs compacted entries. Returns whether it was sent."""
     cdef Snapshot* snapshot
     cdef Message* message
     if not p.recent_active:
@@ -156,8 +157,8 @@ cdef bint maybe_send_append(Raft* r, Progress* p, bint even_if_empty) noexcept n
         return False
     if not log_term(&r.log, previous, &previous_term):
         return send_snapshot(r, p)
-    # Only an empty append is sent into a full window: if every append in it was lost, this one is rejected or
-    # acknowledged and either frees the window.
+    # If the window is full, only an empty append is sent. Should all appends in the window be lost, the reply to the empty
+    # one frees the window, whether it accepts or rejects.
     last = previous
     if p.state != REPLICATE or not window_full(p, r.config.max_inflight_messages, r.config.max_inflight_bytes):
         last = log_last_index(&r.log)
@@ -202,7 +203,7 @@ cdef void broadcast_append(Raft* r) noexcept nogil:
 
 
 cdef bint can_bump_commit(const Raft* r, const Progress* p) noexcept nogil:
-    """An append sent for its commit index alone is worth it only if it says more than what is already on its way."""
+    """Whether an empty append would give the member a higher usable commit index than the messages already sent."""
     return commit_to_tell(r) > p.sent_commit and p.sent_commit < p.next - 1
 
 
@@ -246,14 +247,14 @@ cdef bint maybe_commit(Raft* r) noexcept nogil:
 
 
 cdef bint may_release(const Raft* r) noexcept nogil:
-    """Grants rest on the promises (rule 16)."""
+    """Whether this leader may release the promises made to it. Grants rest on them, and must end first (rule 16)."""
     return grants_remaining_ns(r) == 0 or not guard_on(r.config.guards_off, GUARD_GRANT_RELEASE)
 
 
 cdef bint hand_over_if_caught_up(Raft* r) noexcept nogil:
     """Queue TimeoutNow once the transferee has everything and is alive (H03).
 
-    The word is cleared in this very step, before the message that allows another leader exists.
+    The lease is withdrawn in this same step, before the message that allows another leader exists.
     """
     cdef Progress* p = progress_of(r, r.transferee)
     cdef Message* message
@@ -271,7 +272,7 @@ cdef bint hand_over_if_caught_up(Raft* r) noexcept nogil:
 
 
 cdef bint begins_anew(Raft* r, Progress* p, const Message* m) noexcept nogil:
-    """The member says that its log ends before what it acknowledged."""
+    """If the reply says that the member lost acknowledged entries, reset its progress, probe it, and return True."""
     if m.refusal != REFUSED_BEHIND:
         return False
     p.silent_ticks = 0
@@ -316,7 +317,7 @@ cdef void on_append_reply(Raft* r, Progress* p, const Message* m) noexcept nogil
         if not tells_applied_only(r):
             broadcast_append(r)
         else:
-            tell_commit(r)  # what is applied here already; the rest follows when it is
+            tell_commit(r)  # announces only what is applied here; `raft_applied` announces the rest
     elif id != r.config.id and can_bump_commit(r, p):
         maybe_send_append(r, p, True)
     if id != r.config.id:
@@ -329,8 +330,9 @@ cdef void on_append_reply(Raft* r, Progress* p, const Message* m) noexcept nogil
 cdef bint may_be_in_flight(const Raft* r, Progress* p, const Message* m) noexcept nogil:
     """Whether the probe that this member is paused for, or its answer, may still be in flight, given this reply.
 
-    Messages come in their order, but over a slow link a large append takes many heartbeats, whose replies do not wait for the
-    disk. So it is lost only when a heartbeat is answered that was sent after another one had overtaken it.
+    Messages arrive in order. But over a slow link a large append takes many heartbeat intervals, and replies to heartbeats
+    do not wait for the disk. So the first reply to a later heartbeat proves nothing, and only sets `overtaken_ns`. The
+    probe counts as lost when a heartbeat sent after that instant is answered.
     """
     if p.state != PROBE or not p.paused or p.probed_ns == 0 or m.stamp_ns == 0:
         return False
@@ -359,7 +361,7 @@ cdef void on_heartbeat_reply(Raft* r, Progress* p, const Message* m) noexcept no
 # -------------------------------------------------------------------------------------------------------- the follower
 
 cdef void truncate(Raft* r, uint64_t last) noexcept nogil:
-    """Drop a conflicting tail; writes of it that are still on their way to the disk acknowledge nothing any more."""
+    """Drop the entries after `last`, which conflict with the leader's log. Pending writes must not mark them durable."""
     cdef size_t i
     cdef int code = log_truncate(&r.log, last)
     if code != OK:
@@ -370,7 +372,10 @@ cdef void truncate(Raft* r, uint64_t last) noexcept nogil:
 
 
 cdef bint admit_gap(Raft* r, const Message* m) noexcept nogil:
-    """The leader remembers an acknowledgement of more than this log holds: say so, and promise and confirm nothing."""
+    """Reject the message if this log lacks an entry that the leader remembers as acknowledged. Returns whether it did.
+
+    The rejection reports the loss. It makes no promise and confirms no read.
+    """
     cdef Message* reply
     if m.word_term == 0 or not ends_before(r, m.word_term, m.word_index):
         return False
@@ -387,8 +392,7 @@ cdef bint admit_gap(Raft* r, const Message* m) noexcept nogil:
 
 
 cdef void join_group(Raft* r, uint64_t nonce) noexcept nogil:
-    """This log now has entries from the leader, so this member belongs to its group and has the founders'
-    configuration.
+    """Adopt the group's nonce and the founders' configuration, once this log has entries from the leader.
     """
     cdef Configuration founders
     if not r.config.found_by_all:
@@ -402,7 +406,7 @@ cdef void join_group(Raft* r, uint64_t nonce) noexcept nogil:
 
 
 cdef bint well_formed(const Message* m) noexcept nogil:
-    """Entries follow `index` without a gap, and no term goes down or above the message's."""
+    """Whether the entries follow `m.index` without a gap, and their terms never fall or exceed the message's term."""
     cdef uint64_t term = m.log_term
     cdef size_t i
     for i in range(m.entries.size):
@@ -471,7 +475,7 @@ cdef void on_heartbeat(Raft* r, const Message* m) noexcept nogil:
     if admit_gap(r, m):
         return
     if r.config.found_by_all:
-        # Sent to a removed member, whose disk may have been replaced by now.
+        # The last heartbeat to a removed member may name entries that it lacks, if its disk was replaced meanwhile.
         commit = min(commit, log_last_index(&r.log))
     if log_commit_to(&r.log, commit) != OK:
         fail(r, ERR_INVARIANT)
@@ -492,7 +496,7 @@ cdef bint adopt(Raft* r, const Configuration* c, uint64_t index) noexcept nogil:
     memcpy(&r.configuration, c, sizeof(Configuration))
     r.configuration_index = index
     if c.voters_count == 0 and r.founders == FOUNDERS_LOST_DISK:
-        r.founders = 0      # a newcomer, whichever member had this directory before
+        r.founders = 0      # no configuration means a new member, so the old member's lost disk is forgotten
     progress_release(&r.progress)
     for i in range(c.voters_count):
         enough = enough and progress_add(&r.progress, c.voters[i], False, next)
@@ -507,10 +511,10 @@ cdef bint adopt(Raft* r, const Configuration* c, uint64_t index) noexcept nogil:
 
 
 cdef bint restore(Raft* r, const Snapshot* s) noexcept nogil:
-    """Take over a snapshot that is ahead of the log. False when there is nothing to take over.
+    """Replace the log by a snapshot that is ahead of it. Returns False if there is nothing to install.
 
-    Its configuration need not contain this member: the change that adds it may follow in the log, so any snapshot can
-    serve a new member. Until it applies that change, it neither votes nor campaigns.
+    The snapshot's configuration need not contain this member: the change that adds the member may follow in the log, so any
+    snapshot can serve a new member. Until the member applies that change, it neither votes nor campaigns.
     """
     cdef Snapshot* copy
     cdef size_t i

@@ -1,4 +1,4 @@
-"""The state of one member of one group. Every module of the package works on this struct; none of them keeps more.
+"""The state of one member of one group. Every module of the package works on `Raft`, and has no state of its own.
 
     offset <= applied <= applying <= committed <= last          stable <= persisting <= last
     commit index sent to any peer <= applied here                 (while leases are asked for)
@@ -19,58 +19,60 @@ cdef enum ProgressState:
 cdef enum OnRemoval:
     # What a leader does after applying its own removal or demotion.
     REMOVAL_STAY = 0        # it keeps leading, without a lease or proposals, until another member takes over
-    REMOVAL_STEP_DOWN = 1   # it follows at once; others may need its vote to learn that it was removed
-    REMOVAL_HAND_OVER = 2   # it follows once a quorum knows, and names a successor
+    REMOVAL_STEP_DOWN = 1   # it steps down at once, although others may need its vote to learn of the removal
+    REMOVAL_HAND_OVER = 2   # it steps down once a quorum knows of the removal, and names a successor
 
 cdef struct Inflight:
     uint64_t last           # index of the last entry of an append in flight
     uint64_t bytes
 
 cdef struct Reading:
-    int64_t clock_ns        # 0 = none
+    int64_t clock_ns        # a reading of a member's clock (freshness.pyx); 0 = none
     uint64_t needs          # the index or the instant that must be reached before the reading counts
 
 cdef struct WaitingReadings:
-    # Readings between these two are dropped. The oldest one stays, so that a steady stream of newer ones cannot starve it.
+    # Clock readings that do not count yet. Only the oldest and the newest are kept. The oldest stays, so that a steady
+    # stream of newer readings cannot starve it.
     Reading oldest
     Reading newest
 
 cdef struct Progress:
     # What the leader knows of one member, itself included.
     uint64_t id
-    uint64_t match          # highest index known to be durable there
+    uint64_t match          # highest index known to be durable on the member
     uint64_t next           # first index that the next append carries;  match < next
     uint64_t sent_commit    # highest commit index in flight or delivered
     uint64_t pending_snapshot
     uint8_t state           # ProgressState
-    bint paused             # no append until a reply or a heartbeat's reply
-    int64_t probed_ns       # while probed: when the append in flight was sent; 0 = there is none
-    int64_t overtaken_ns    # when a later heartbeat was answered before it; 0 = not yet
+    bint paused             # send no append until the member answers an append or a heartbeat
+    int64_t probed_ns       # in state PROBE: when the append in flight was sent; 0 = there is none
+    int64_t overtaken_ns    # when the reply to a later heartbeat overtook the reply to that append; 0 = not yet
     bint recent_active      # replied since the last check of the quorum
     bint is_learner
     uint64_t acked_round    # highest ReadIndex round confirmed in this term
-    int32_t silent_ticks    # since the last reply
-    int64_t lease_until_ns  # own clock: until then the member's promises bind it (lease rule 5); 0 = none
-    # freshness.pyx
-    int64_t acked_stamp_ns  # the latest stamp that the member answered in this term
-    uint64_t instance       # the process whose clock readings follow
-    WaitingReadings unconfirmed     # each needs proof that this member still led when the reading arrived
-    int64_t fresh_ns        # as in Message
+    int32_t silent_ticks    # ticks since the member's last reply
+    int64_t lease_until_ns  # the member's promises last until this instant of the leader's clock (lease rule 5); 0 = none
+    # for reads with `max_age` (freshness.pyx)
+    int64_t acked_stamp_ns  # the latest stamp (the leader's clock at sending) that the member answered in this term
+    uint64_t instance       # identifies the member's process, which took the clock readings below
+    # the member's clock readings that wait for proof that this leader still led when they arrived
+    WaitingReadings unconfirmed
+    int64_t fresh_ns        # the member's latest confirmed clock reading; sent as `Message.fresh_ns`
     uint64_t fresh_index
-    # H10: base of the comparison of clock rates
+    # H10: the stamp, the member's clock and the arrival time of the reply from which the member's clock rate is measured
     int64_t rate_stamp_ns
     int64_t rate_peer_ns
     int64_t rate_received_ns
     bint rate_refused
     # These fields describe the member, not this leadership, so they outlast the term.
-    uint64_t word_term      # the last entry that it acknowledged to this process, compared like votes; 0 = none
+    uint64_t word_term      # the last entry that the member acknowledged to this process (rule 11); 0 = none
     uint64_t word_index
-    uint8_t refusal         # Refusal: what its last reply said
-    bint is_hung            # it has reported that its state machine hangs, so another voter is a better successor
-    uint8_t agreed          # founding: rounds left in which its last consent counts as fresh
-    int64_t wall_ahead_ns   # its wall clock minus this member's clock, when it was heard (own clock); 0 = never
-    int64_t wall_heard_ns
-    int64_t time_ahead_ns   # the same of the group's time, as it knows it
+    uint8_t refusal         # Refusal: the reason given in the member's last reply
+    bint is_hung            # the member reported that its state machine hangs, so other voters are better successors
+    uint8_t agreed          # while founding: for how many more rounds of pre-votes the member's consent counts as recent
+    int64_t wall_ahead_ns   # the member's wall clock minus the local clock
+    int64_t wall_heard_ns   # when `wall_ahead_ns` was measured, by the local clock; 0 = never
+    int64_t time_ahead_ns   # the group's time, as the member knows it, minus the local clock
     int64_t time_heard_ns
     # ring of appends in flight
     Vec[Inflight] window
@@ -79,47 +81,49 @@ cdef struct Progress:
     uint64_t window_bytes
 
 cdef struct Given:
-    # The grants to one member (granting.pyx). No change of role or term touches this; instants are by the own clock.
+    # The grants (leases for followers, granting.pyx) that this member gave to one peer, the *holder*. No change of role or
+    # term touches this struct. Instants are by the local clock, except `clock_ns`.
     uint64_t id
-    uint64_t instance       # the process that has them
-    int64_t until_ns        # commits wait for it until then; 0 = they do not
-    uint64_t received       # what it has reported
-    int64_t clock_ns        # its latest reading that a grant has answered; 0 = it is still catching up
+    uint64_t instance       # the holder's process
+    int64_t until_ns        # commits wait for the holder until this instant; 0 = they do not wait
+    uint64_t received       # the last log index that the holder has reported
+    int64_t clock_ns        # the holder's latest clock reading that a grant has answered; 0 = it is still catching up
     int64_t given_ns
     bint recalled
-    uint64_t awaited_index  # a quorum has stored this, and it has not reported it; 0 = nothing waits for it
+    uint64_t awaited_index  # an index that a quorum has stored but the holder has not reported; 0 = none
     int64_t awaited_ns
-    int64_t late_ns         # by how much it delays a commit, on average
-    int64_t pause_ns        # for which it was last refused grants
+    int64_t late_ns         # by how much the holder delays a commit, on average
+    int64_t pause_ns        # the length of the latest pause, during which the holder gets no grants (rule 17)
     int64_t paused_until_ns
 
 cdef struct Holding:
     # This member's own grant (holding.pyx).
-    LeaseWord* words[2]     # for readers in this process and in attached ones; null = none
+    LeaseWord* words[2]     # the grant's lease words, for readers in this process and in attached ones; null = none
     int64_t wanted_until_ns
-    int64_t offered_ns      # as `Message.grant_ns` of the present leader
-    bint is_asking          # the leader may be waiting for this member
+    int64_t offered_ns      # the longest grant that the current leader offers (`Message.grant_ns`)
+    bint is_asking          # this member has asked for a grant, so the leader's commits may be waiting for it
     uint64_t reported
-    int64_t asked_ns        # the latest reading that a report has carried
-    int64_t cleared_ns      # ... when the word was last cleared
+    int64_t asked_ns        # the latest clock reading that this member has sent in a report
+    int64_t cleared_ns      # the value of `asked_ns` when the grant was last cleared
 
 cdef struct PendingRead:
     uint64_t read_id
     uint64_t from_          # member that asked
     uint64_t index          # commit index at receipt
     uint64_t round          # confirmed by acknowledgements of this round or a later one; 0 = not asked yet
-    bint confirmed          # waits only for this member to apply `index`
+    bint confirmed          # a quorum has confirmed the read; it waits only for this member to apply `index`
 
 cdef struct Write:
-    # A Ready that storage has not acknowledged yet.
+    # A Ready (a batch of output, see types.pxd) that storage has not acknowledged yet.
     uint64_t number
-    uint64_t term           # of the member when it was handed out; of a later term it acknowledges no entries
-    uint64_t last           # acknowledges entries up to here, lowered when they are truncated
+    # the member's term when the Ready was handed out; once the term has changed, the write acknowledges no entries
+    uint64_t term
+    uint64_t last           # the write acknowledges entries up to this index; lowered when the log is truncated
     uint64_t snapshot_index # acknowledges the installation of this snapshot; 0 = none
     int64_t promise_bound_ns
 
 cdef struct SelfMessage:
-    uint64_t number         # of the Ready that must be durable first
+    uint64_t number         # the number of the Ready that must be durable before this member receives the message
     uint64_t behind         # how many of that Ready's messages to peers were queued before it
     Message message
 
@@ -128,7 +132,7 @@ cdef struct Departed:
     uint64_t id
     uint64_t match
     bint told               # a last heartbeat has announced its removal
-    int64_t lease_until_ns  # kept for the proof build alone (H18 off)
+    int64_t lease_until_ns  # used only by the proof build (guards.pxd), with the guard of H18 off
     uint64_t acked_round
 
 cdef struct Vote:
@@ -139,8 +143,8 @@ cdef struct GroupTime:
     # See group_time.pyx.
     bint known
     int64_t ahead_ns        # the group's time minus this member's clock
-    uint64_t term           # of the leader that told it last; 0 = none did
-    int64_t heard_ns        # ... by this member's clock
+    uint64_t term           # the term of the leader that last sent the time; 0 = none did
+    int64_t heard_ns        # when that leader's message arrived, by this member's clock
     bint wall_known
     int64_t wall_ahead_ns   # this machine's wall clock minus this member's clock
 
@@ -150,57 +154,58 @@ cdef struct RaftConfig:
     int32_t heartbeat_ticks
     bint check_quorum
     bint pre_vote
-    bint has_turns          # see turns.pyx; off: as etcd/raft
-    uint64_t group          # its number on the host
+    bint has_turns          # voters stand for election in a fixed order (turns.pyx); off: random timeouts, as in etcd/raft
+    uint64_t group          # the group's number on the host
     bint async_storage      # committed entries are handed out only once durable here
     uint8_t on_removal      # OnRemoval
-    bint commit_in_votes    # a refused vote says what is known to be committed
+    bint commit_in_votes    # the refusal of a vote carries the voter's commit index
     bint leader_applies_first       # never announce a commit that the leader has not applied, even without leases
-    bint found_by_all       # lease rules 9 to 11: how a group begins, and how a member comes back; off: as etcd/raft
+    bint found_by_all       # enables lease rules 9 to 11, on founding and lost disks (admission.pyx); off: as in etcd/raft
     uint64_t nonce          # identifies this process, and the group if this process founds it; 0 = drawn from `seed`
     bint disable_change_validation  # changes of membership enter the log unchecked; switches leases off (H17)
     uint64_t max_message_bytes
-    uint64_t max_entry_bytes    # of a command; one that is larger than a message travels alone; 0 = as max_message_bytes
+    # the largest command; one that exceeds `max_message_bytes` is sent alone; 0 = `max_message_bytes`
+    uint64_t max_entry_bytes
     uint64_t max_committed_bytes
     int32_t max_inflight_messages
     uint64_t max_inflight_bytes
     uint64_t max_uncommitted_bytes
     int32_t max_pending_reads
-    int64_t promise_ns      # D, asked of every peer; 0 = no leases, every read is a ReadIndex round
-    int64_t grant_ns        # G, three heartbeats; 0 = this member gives no grants
+    int64_t promise_ns      # D, the promise asked of every peer; 0 = no leases, so every read is a ReadIndex round
+    int64_t grant_ns        # G, the length of a grant: three heartbeats; 0 = this member gives no grants
     int64_t rate_numerator      # r, bound on the rate error of any member's clock, as a fraction
     int64_t rate_denominator
-    int64_t granularity_ns  # g
+    int64_t granularity_ns  # g, the resolution of the clock
     uint64_t seed
-    uint64_t guards_off     # proof build only
+    uint64_t guards_off     # one bit per disabled guard (guards.pxd); only the proof build reads it
 
 cdef struct RaftLog:
     Vec[Entry] entries      # entries[i].index == offset + 1 + i
-    uint64_t offset         # everything at or below it is in a snapshot
+    uint64_t offset         # entries up to this index are compacted into a snapshot
     uint64_t offset_term
     uint64_t committed
-    uint64_t applying       # handed out in a Ready
+    uint64_t applying       # the last index handed out in a Ready to be applied
     uint64_t applied
-    uint64_t persisting     # handed out for writing
-    uint64_t stable         # durable here
+    uint64_t persisting     # the last index handed out in a Ready to be written
+    uint64_t stable         # the last index that is durable on this member
     Snapshot latest_snapshot        # what a member that is too far behind is sent; offset <= latest_snapshot.index
     Snapshot* pending_snapshot      # received, not yet handed out for installing
     uint64_t installing             # index of a snapshot handed out and not yet durable; 0 = none
 
 cdef struct Raft:
     RaftConfig config
-    int32_t failed          # Code; nothing but release is allowed when not OK
-    int64_t now_ns          # reading handed in with the current input; 0 = the clock could not be read
+    int32_t failed          # a Code; unless it is OK, the member has failed and can only be freed
+    int64_t now_ns          # the clock reading passed with the current input; 0 = the clock could not be read
 
     # durable
     uint64_t term
     uint64_t vote
     RaftLog log
-    Configuration configuration     # the one at `configuration_index`
-    uint64_t configuration_index    # of the change applied last, or of the snapshot that brought the configuration
+    Configuration configuration     # the configuration as of `configuration_index`
+    uint64_t configuration_index    # index of the change applied last, or of the snapshot that brought the configuration
     uint64_t change_handed          # index of the last change handed out to be applied
 
-    uint64_t founders       # as in HardState
+    uint64_t founders       # this field and the next three are explained in HardState (types.pxd)
     uint64_t group_nonce
     uint64_t word_term
     uint64_t word_index
@@ -209,61 +214,66 @@ cdef struct Raft:
     uint8_t role
     uint64_t lead
     Vec[Progress] progress  # sorted by id, every member of the configuration
-    Vec[Vote] votes         # in order of arrival, one a member
-    Vec[Departed] departed  # as leader: dropped members that have not been told
+    Vec[Vote] votes         # in order of arrival, one per member
+    Vec[Departed] departed  # as leader: removed members that have not been notified of their removal
     uint64_t leaving_index  # as leader that hands over: index of the change that removed it; 0 = none
-    uint64_t leaving_round  # acknowledged by members that know this change to be committed; 0 = not started yet
+    # the heartbeat round whose replies prove that members know of that change's commit; 0 = not started yet
+    uint64_t leaving_round
     uint64_t pending_change_index   # as leader: no change may be proposed before everything up to here is applied
     uint64_t transferee
     bint transfer_sent      # TimeoutNow was queued in this term
-    uint64_t delayed_release        # TimeoutNow came before a committed change was applied: its release_term
-    uint64_t release_term   # of the own campaign, 0 = none
+    # the `release_term` of a TimeoutNow that waits for a committed change of membership to be applied; 0 = none
+    uint64_t delayed_release
+    uint64_t release_term   # the term whose leader released its promises for this member's campaign; 0 = none
     int32_t election_elapsed
     int32_t heartbeat_elapsed
     int32_t election_timeout        # randomised, election_ticks <= x < 2 election_ticks
-    uint64_t heard_leader   # of this term; unlike `lead`, it outlasts a pre-vote
-    int64_t leader_silent_ticks     # since its last message
-    int64_t campaign_at_ns  # a refused pre-vote said when to ask again; 0 = no
+    uint64_t heard_leader   # the leader heard in this term; unlike `lead`, a pre-vote does not clear it
+    int64_t leader_silent_ticks     # ticks since the leader's last message
+    int64_t campaign_at_ns  # when to campaign again, as a refused pre-vote advised; 0 = not scheduled
     uint64_t uncommitted_bytes
     uint64_t random
 
-    # this member's promise (lease rules 2 and 4): fields of their own, no change of role, term or leader touches them
+    # This member's promise not to vote (promise.pyx; lease rules 2 and 4). It has fields of its own, which no change of
+    # role, term or leader touches.
     int64_t promise_until_ns
     uint64_t promise_holder
     uint64_t promise_term
     int64_t promise_bound_ns
     int64_t promise_bound_durable_ns
-    int64_t bound_shrink_at_ns      # the old, longer bound has passed then
+    # when all promises under the old, longer bound have expired, so that the bound may shrink
+    int64_t bound_shrink_at_ns
     int64_t bound_shrink_to_ns
-    int64_t restart_wait_ns         # started without a clock: the wait begins with the first reading
+    # a wait after a restart that has not begun yet, because it needs a clock reading; 0 = none
+    int64_t restart_wait_ns
 
     GroupTime time          # outlives terms and roles
 
-    # freshness.pyx; these outlive terms and roles, too
-    int64_t fresh_ns        # own clock: everything that was committed before this reading is applied here; 0 = unknown
+    # For reads with `max_age` (freshness.pyx). These fields outlive terms and roles, too.
+    int64_t fresh_ns        # everything committed before this reading of the local clock is applied here; 0 = unknown
     WaitingReadings unapplied       # later readings; each needs an index to be applied
 
     # this member's lease, as leader
     LeaseWord* lease        # shared with readers; may be null
     uint64_t own_term_index # index of the empty entry that opened the term
     int64_t lease_generation
-    Vec[LeaseWord*] dependents      # leases of others that rest on this leadership; one reference each
-    bint lease_cleared      # for the rest of the term
+    Vec[LeaseWord*] dependents      # other lease words that are withdrawn with this lease; one reference each
+    bint lease_cleared      # the lease is withdrawn for the rest of the term
     bint lease_suspended    # the state machine is behind `applied` for a while: no lease covers a read of it
     bint abstains           # its state machine hangs, so it does not stand for election
-    bint lease_late_clear   # proof build, H19 off
+    bint lease_late_clear   # proof build with the guard of H19 off: withdraw the lease only at the next tick
     uint64_t told_commit    # highest commit index any message carried in this term
-    uint64_t rate_alarms    # peers newly refused for their clock's rate, ever
+    uint64_t rate_alarms    # counts how often a peer began to be ignored because of its clock's rate (H10)
 
     # grants
     Vec[Given] given
-    bint is_stepping_down   # as soon as all grants have ended
-    uint64_t grant_pauses   # members that were refused grants for delaying commits, ever
+    bint is_stepping_down   # this leader steps down as soon as all its grants have ended
+    uint64_t grant_pauses   # counts how often a member's grants were paused for delaying commits
     Holding holding
 
     # ReadIndex
     uint64_t round          # the latest round of this term
-    bint round_open         # its heartbeats have not left yet
+    bint round_open         # the heartbeats of `round` have not left yet, so reads may still join it
     Vec[PendingRead] reads
 
     # output
@@ -279,12 +289,12 @@ cdef struct Raft:
 
 
 cdef inline bint grant_stands(const Raft* r, const Given* g) noexcept nogil:
-    """Without a clock, it must be assumed to stand."""
+    """Whether commits must still wait for this holder. If the clock cannot be read, they must."""
     return g.until_ns != 0 and (r.now_ns < g.until_ns or not guard_on(r.config.guards_off, GUARD_GRANT_ENDS))
 
 
 cdef inline int64_t grants_remaining_ns(const Raft* r) noexcept nogil:
-    """How long the grants that this member gave still bind it; 0 = none does."""
+    """How much longer the grants that this member gave bind it; 0 if all have ended."""
     cdef int64_t remaining_ns = 0
     cdef size_t i
     for i in range(r.given.size):

@@ -1,7 +1,7 @@
 """Turns (rule 21 in docs/internals/lease-safety.md): voters that lose their leader stand for election one after another.
 
-Random timeouts cost a third of the election timeout T on average, only to keep candidates apart. The voters know each
-other, so an order does that for nothing:
+Random timeouts add a third of the election timeout T to a failover on average, only to keep candidates apart. The voters
+know each other, so a fixed order can keep them apart without that delay:
 
     order       the voters without the leader, by id, rotated by term + group
     first turn  T + MARGIN_TICKS + position x T / 10 of silence
@@ -10,8 +10,8 @@ other, so an order does that for nothing:
 A turn only asks for pre-votes, which spends no term. So a voter that is behind or dead costs one turn (H61). Promises, votes
 and the comparison of logs are untouched (H59). The rotation keeps one host from inheriting all groups.
 
-Over slow links, turns overlap, and two pre-candidates would split the vote every time. So one that grants a pre-vote to an
-earlier voter gives up its turns (H62).
+Over slow links, turns overlap, and two pre-candidates would split the vote every time. So a pre-candidate that grants a
+pre-vote to an earlier voter gives up its own turns (H62).
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -20,7 +20,7 @@ from tenure._raft.state cimport Raft
 from tenure._raft.types cimport NO_MEMBER
 
 cdef enum:
-    MARGIN_TICKS = 2        # a voter whose ticks lag would still ignore the request (H60)
+    MARGIN_TICKS = 2        # without this margin, a voter whose ticks lag would ignore the first pre-vote (H60)
     TURNS_PER_TIMEOUT = 10
 
 
@@ -44,7 +44,7 @@ cdef int64_t position_of(const Raft* r, uint64_t id, int64_t* count) noexcept no
         voter = r.configuration.voters[i]
         count[0] += voter != r.heard_leader
         rank += voter != r.heard_leader and voter < id
-    count[0] = max(1, count[0])     # for a learner of a group of one
+    count[0] = max(1, count[0])     # avoids a division by zero when the leader is the only voter
     return (rank + count[0] - <int64_t>((r.term + r.config.group) % <uint64_t>count[0])) % count[0]
 
 

@@ -16,7 +16,7 @@ cdef enum:
     MAX_MEMBERS = 32            # of each kind: incoming voters, outgoing voters, learners
     ENTRY_OVERHEAD_BYTES = 64   # a message holds at most `max_message_bytes` / this many entries, but at least one
     MAX_CHANGES = 64            # in one change of membership
-    MAX_CHANGE_CONTEXT_BYTES = 1024     # of each of them
+    MAX_CHANGE_CONTEXT_BYTES = 1024     # per MemberChange
 
 cdef enum:
     MAX_PROMISE_NS = 10000000000    # no promise lasts longer than 10 s
@@ -25,7 +25,7 @@ cdef enum Code:
     OK = 0
     ERR_MEMORY = 1          # an allocation failed; the member has failed
     ERR_INVARIANT = 2       # a peer or the caller broke an invariant of the protocol; the member has failed
-    ERR_NOT_LEADER = 3      # propose, read or transfer needs the leader and this member is not
+    ERR_NOT_LEADER = 3      # a proposal, read or transfer needs the leader, and this member does not lead
     ERR_NO_LEADER = 4       # a follower knows no leader to forward to
     ERR_OVERLOADED = 5      # uncommitted bytes or pending reads are at their limit; try again
     ERR_TRANSFER = 6        # leadership is being handed over; try again
@@ -46,7 +46,8 @@ cdef enum Code:
     ERR_JOINT_WITHOUT_VOTERS = 20   # a configuration without voters cannot become joint
     ERR_TOO_MANY_MEMBERS = 21       # more than MAX_MEMBERS of a kind
     ERR_BAD_CHANGE = 22             # the change itself is malformed: kind, member, size, version
-    ERR_LEARNER_FIRST = 23          # a new voter must be a learner with entries: a blank voter means a lost disk
+    # a new voter must first be a learner with entries: an empty voter looks like a lost disk
+    ERR_LEARNER_FIRST = 23
     ERR_OTHER_GROUP = 24            # a message of another group with the same name; ignored
 
 cdef enum Role:
@@ -87,16 +88,17 @@ cdef enum MessageType:
     MSG_READ_INDEX = 11
     MSG_READ_INDEX_RESP = 12
     # Only between members that know grants (granting.pyx).
-    MSG_GRANT_REPORT = 13   # has the log up to `index`, and asks for a grant; with `reject`: has cleared its word
-    MSG_GRANT = 14          # for `grant_ns` from the receiver's reading `peer_clock_ns`; 0: give the grant back
+    MSG_GRANT_REPORT = 13   # the sender has the log up to `index` and asks for a grant; with `reject`: it gave its grant up
+    # a grant of `grant_ns`, counted from the receiver's clock reading `peer_clock_ns`; `grant_ns` 0 recalls the grant
+    MSG_GRANT = 14
 
 cdef enum Refusal:
     # Reasons for a refusal, beyond Raft's own rules and promises, that an operator should know about.
     REFUSED_NOT = 0
-    REFUSED_OTHER_FOUNDERS = 1      # it was given another list of founders
-    REFUSED_HAS_ENTRIES = 2         # it has entries of an existing group, so it will not found another
-    REFUSED_LOST_DISK = 3           # it is counted as a voter, but has neither voted nor stored anything
-    # Its log ends before what it once acknowledged: its directory was restored from a copy.
+    REFUSED_OTHER_FOUNDERS = 1      # the member was configured with a different list of founders
+    REFUSED_HAS_ENTRIES = 2         # the member has entries of an existing group, so it will not found another
+    REFUSED_LOST_DISK = 3           # the member is counted as a voter, but has neither voted nor stored anything
+    # The member's log ends before what it once acknowledged: its directory was restored from a copy.
     REFUSED_BEHIND = 4
 
 cdef enum VoteResult:
@@ -125,7 +127,7 @@ cdef struct ConfChange:
 
 cdef struct Configuration:
     # Sorted, without duplicates. Joint while `outgoing_count` > 0.  learners & (voters | outgoing) = 0
-    # learners_next: voters of the outgoing half that become learners when it is left.  learners_next <= outgoing - voters
+    # learners_next: outgoing voters that become learners when the joint state ends.  learners_next <= outgoing - voters
     uint64_t voters[MAX_MEMBERS]
     uint64_t outgoing[MAX_MEMBERS]
     uint64_t learners[MAX_MEMBERS]
@@ -143,23 +145,24 @@ cdef struct Snapshot:
     Configuration configuration
 
 cdef enum:
-    FOUNDERS_LOST_DISK = 1      # instead of a digest: this member found its group with entries while it had none
+    # a value of `HardState.founders`: this member was empty when it met its group, which had entries
+    FOUNDERS_LOST_DISK = 1
 
 cdef struct HardState:
-    # Durable before any message that `Ready.after_append` holds may leave.
+    # The state that survives a restart. It must be durable before any message in `Ready.after_append` is sent.
     uint64_t term
     uint64_t vote
     uint64_t commit
-    int64_t promise_bound_ns    # the longest promise made since it was last known to have passed (H04)
+    int64_t promise_bound_ns    # no promise that may still be running is longer; a restart waits this long to vote (H04)
     uint64_t founders       # digest of the list for which this member gave its founding vote; 0 = it never did
-    uint64_t group_nonce    # of the group whose entries are here; 0 = none yet
+    uint64_t group_nonce    # the random id of the group whose entries this member has; 0 = none yet
     uint64_t word_term      # the last entry that this member acknowledged, while its log ends before it (rule 11); 0 = none
     uint64_t word_index
 
 cdef struct Message:
     uint8_t type            # MessageType
-    bint reject             # of a *_RESP
-    uint8_t refusal         # Refusal, of a rejected one
+    bint reject             # *_RESP: the request is refused
+    uint8_t refusal         # a Refusal: the reason for `reject`
     bint to_voter           # APP, HEARTBEAT, SNAP: the sender counts the receiver among the voters
     uint64_t from_
     uint64_t to
@@ -170,8 +173,12 @@ cdef struct Message:
     uint64_t reject_hint
     uint64_t round          # HEARTBEAT and its RESP: ReadIndex round it confirms; 0 = none
     uint64_t read_id        # READ_INDEX and its RESP
-    uint64_t release_term   # TIMEOUT_NOW, VOTE: the leader of this term released every promise up to it, for term + 1
-    uint64_t nonce          # of the sender's group, 0 = none yet; founding vote: of the one to come, echoed by the grant
+    # TIMEOUT_NOW, VOTE: the leader of `release_term` has given up its lease, so promises made up to that term do not bind
+    # in the election for the next term
+    uint64_t release_term
+    # the random id of the sender's group; 0 = none yet. In a founding vote: the id of the future group, which a voter that
+    # agrees sends back.
+    uint64_t nonce
     uint64_t founders       # founding vote: digest of the candidate's list
     uint64_t word_term      # what the sender remembers as the last entry that the receiver acknowledged; 0 = nothing
     uint64_t word_index
@@ -195,8 +202,8 @@ cdef struct ReadState:
     int32_t code            # OK, or why there will be no answer
 
 cdef struct Ready:
-    # What the state machine wants done. `messages` may leave at once; `after_append` only after this Ready's hard state,
-    # entries and snapshot, and those of every Ready before it, are durable.
+    # One batch of output: what the Raft core asks its host to write, send and apply. `messages` may be sent at once.
+    # `after_append` may be sent only when the hard state, entries and snapshot of this and every earlier Ready are durable.
     uint64_t number
     bint soft_changed
     uint64_t lead
@@ -204,7 +211,7 @@ cdef struct Ready:
     bint hard_changed
     bint must_sync
     HardState hard
-    Vec[Entry] entries      # to be written; entries at or above entries[0].index written earlier are void
+    Vec[Entry] entries      # to be written; they replace all stored entries from entries[0].index on
     Vec[Entry] committed    # to be applied, in order
     Vec[Message] messages
     Vec[Message] after_append
@@ -217,7 +224,8 @@ cdef inline bint is_change(const Entry* entry) noexcept nogil:
 
 
 cdef inline bint is_reply(uint8_t type) noexcept nogil:
-    # A read's answer is not one of them: it may come from a leader that this member's configuration does not know yet.
+    # MSG_READ_INDEX_RESP is left out, because replies from unknown members are dropped. The answer to a read may come from
+    # a leader that is not in this member's configuration yet.
     return type == MSG_APP_RESP or type == MSG_HEARTBEAT_RESP or type == MSG_VOTE_RESP or type == MSG_PRE_VOTE_RESP
 
 
@@ -233,7 +241,7 @@ cdef inline void entries_release(Vec[Entry]* entries) noexcept nogil:
 
 
 cdef inline bint entries_push(Vec[Entry]* entries, const Entry* entry) noexcept nogil:
-    """Append a copy that shares the payload. False without memory."""
+    """Append a copy of `entry` that shares its payload. Returns False if out of memory."""
     if not entries.push(entry[0]):
         return False
     blob_retain(entry.data)
