@@ -1,13 +1,13 @@
 """The leader's table of requests that block until a key changes, such as BLPOP.
 
-A waiter is a host's ticket plus the keys that it waits for in one database. A write that changes such a key *touches* it.
-Its waiters are then retried (*named*) one at a time in order of arrival, because the first may leave nothing for the
-next. None of this is replicated: a blocked request has changed nothing, and is sent to the next leader when leadership
-changes.
+A *waiter* is a request's *ticket* (the increasing number that the host gave it) plus the keys that it waits for in one
+database. A write that changes such a key *touches* the key. The key's waiters are then retried (*named*) one at a time in
+order of arrival, because the first may leave nothing for the next. None of this is replicated: a blocked request has
+changed nothing, and is sent to the next leader when leadership changes.
 
-    signal     a touched key, and the last ticket that was named for it: the next one is the first above it
+    signal     a touched key, and the last ticket that was named for that key; the next higher ticket is retried next
 
-One thread.
+Only the store's writer uses the table.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -21,11 +21,11 @@ cdef enum:
 
 cdef struct Waiter:
     uint64_t ticket
-    int64_t until_ms            # of the group's time; INT64_MAX: for ever
+    int64_t until_ms            # the deadline, in the group's time; INT64_MAX: none
     bint even_gone              # also retried when a key is deleted
     uint32_t database
     uint32_t count
-    Key* keys                   # allocated after the struct, with their bytes and the note
+    Key* keys                   # stored after the struct, in one allocation with the keys' bytes and the note
     Key note                    # the command's data for its retry
     uint64_t id                 # the id of its request, see `blocked_identify`; 0: none
 
@@ -33,20 +33,20 @@ cdef struct WaitedKey:
     uint64_t digest
     uint64_t ticket
     Waiter* waiter
-    uint32_t which              # which of its keys; BY_ID: its id instead of a key
+    uint32_t which              # an index into the waiter's keys; BY_ID: this entry stands for the waiter's id
 
 cdef struct Signal:
     uint64_t digest
     uint64_t named
 
 cdef struct BlockedRequests:
-    Vec[Waiter*] waiters        # by ticket
-    Vec[WaitedKey] keys         # by digest, then ticket
+    Vec[Waiter*] waiters        # sorted by ticket
+    Vec[WaitedKey] keys         # sorted by the key's digest, then by ticket
     Vec[Signal] signals
     int64_t earliest_ms         # no waiter times out before this
     uint32_t even_gone          # the number of waiters with `even_gone`
-    Waiter* named               # the waiter that is being retried; owned
-    bint over                   # that waiter has timed out
+    Waiter* named               # the waiter that is being retried; the table frees it
+    bint over                   # `named` has timed out
 
 # Adds a waiter, and keeps `note` for its retry. False without memory.
 cdef bint blocked_add(
@@ -59,12 +59,14 @@ cdef void blocked_forget(BlockedRequests* w, uint64_t ticket) noexcept nogil
 cdef void blocked_withdraw(BlockedRequests* w, uint32_t database, Key key, Key note) noexcept nogil
 cdef void blocked_clear(BlockedRequests* w) noexcept nogil         # drops all waiters and frees all memory
 
-# A key was changed. / Any key of a database may have been.
+# `blocked_touch` reports that a key was changed, and `blocked_touch_database` that any key of a database may have been.
+# `blocked_signal` takes a key's digest, or a waiter's id.
 cdef void blocked_touch(BlockedRequests* w, uint32_t database, Key key) noexcept nogil
 cdef void blocked_touch_database(BlockedRequests* w, uint32_t database) noexcept nogil
 cdef void blocked_signal(BlockedRequests* w, uint64_t digest) noexcept nogil
 
-# The next signalled waiter and its key; null if none. The caller then retries it, skips it, or drops the signal.
+# Returns the next signalled waiter with its key; null if none. The caller then retries the waiter (`blocked_name`), skips
+# the waiter (`blocked_pass`), or drops the signal and so skips all the key's waiters (`blocked_drop`).
 cdef const WaitedKey* blocked_signalled(BlockedRequests* w) noexcept nogil
 cdef uint64_t blocked_name(BlockedRequests* w, const WaitedKey* key) noexcept nogil
 cdef void blocked_pass(BlockedRequests* w, const WaitedKey* key) noexcept nogil

@@ -16,10 +16,11 @@ cdef extern from "<algorithm>" namespace "std" nogil:
     void inplace_merge(WaitedKey* begin, WaitedKey* middle, WaitedKey* end, Order before) noexcept
 
 cdef enum:
-    FEW_KEYS = 32               # of one waiter are inserted and removed one by one, which moves the table each time
-    RECENT_SIGNALS = 32         # are searched for an equal one; a repeated signal only costs a retry
+    FEW_KEYS = 32  # Up to this many keys of a waiter are inserted and removed one by one, which shifts the table each time.
+    # This many of the latest signals are searched for a duplicate. A missed duplicate only costs a retry.
+    RECENT_SIGNALS = 32
 
-cdef uint64_t DONE = UINT64_MAX     # as `named` of a signal: it has no more waiters. Such signals come first.
+cdef uint64_t DONE = UINT64_MAX     # in `Signal.named`: no waiter is left to retry. Such signals come first.
 
 
 cdef bint precedes(WaitedKey a, WaitedKey b) noexcept nogil:
@@ -189,7 +190,7 @@ cdef void blocked_clear(BlockedRequests* w) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------- signals
 
 cdef Signal* first_signal(BlockedRequests* w) noexcept nogil:
-    """The first that is not DONE. There is one unless the array is empty."""
+    """Return the first signal that is not DONE. There is one unless the array is empty."""
     cdef size_t low = 0, high = w.signals.size - 1, middle
     while low < high:
         middle = (low + high) // 2

@@ -28,7 +28,7 @@ cdef void take_change(Reader* r, Change* c) noexcept nogil:
     c.kind = <uint32_t>min(take_number(r), <uint64_t>EFFECT_KINDS)
     c.value = c.second = NOTHING
     if c.kind == EFFECT_MORE and before == EFFECT_ELEMENT:
-        c.kind = EFFECT_ELEMENT         # database, key and type are those of the one before
+        c.kind = EFFECT_ELEMENT         # database, key and type stay those of the previous effect
         take_element(r, c)
         return
     if c.kind == EFFECT_LOSE_MORE and before == EFFECT_LOSE:

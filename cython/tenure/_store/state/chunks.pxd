@@ -1,12 +1,12 @@
-"""Dumps for Python, a chunk at a time. See `chunks.pyx`."""
+"""Python classes that read and load a store's dump, a chunk at a time. See `chunks.pyx`."""
 
 from tenure._store.state.dump cimport Dump, Load
 from tenure._store.state.store cimport Store
 
 
 cdef class OfStore:
-    cdef Store* store           # one holder
-    cdef int pid                # a forked child does not have the store's memory
+    cdef Store* store           # a counted reference (`store_retain`)
+    cdef int pid                # the creating process; a forked child lacks the store's memory, and must not free it
 
 
 cdef class Chunks(OfStore):

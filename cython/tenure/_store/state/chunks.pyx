@@ -25,7 +25,7 @@ cdef class OfStore:
 
 @cython.final
 cdef class Chunks(OfStore):
-    """An iterator of bytes, for one thread at a time."""
+    """An iterator over the chunks of a dump, as bytes. Only one thread at a time may use it."""
 
     def __dealloc__(self):
         if self.pid == getpid():
@@ -71,14 +71,17 @@ cdef int check(int code, str otherwise) except -1:
 
 @cython.final
 cdef class Loading(OfStore):
-    """A state that no reader sees until the store's owner adopts it. The calls raise ValueError for an invalid dump."""
+    """A state that is being built from a dump.
+
+    No reader sees the state until the store's owner adopts it. The methods raise ValueError for an invalid dump.
+    """
 
     def __dealloc__(self):
         if self.pid == getpid():
             load_free(self.load)
 
     def feed(self, bytes chunk not None) -> None:
-        """Take the next bytes."""
+        """Load the next chunk of the dump."""
         cdef const char* data = chunk
         cdef size_t size = len(chunk)
         cdef int code

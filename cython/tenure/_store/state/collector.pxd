@@ -1,7 +1,7 @@
-"""Removes expired keys and fields in bounded steps, on the leader. No command waits for it: they skip what has expired.
+"""Removes expired keys and fields in bounded steps, on the leader. Commands do not wait for that: they skip expired data.
 
-A step is bounded in items and in bytes. All keyspaces with expired items get an equal share of it, so a cache's backlog delays
-neither the handover of an expired lock nor the events of another database.
+A step is bounded in items and in bytes. All keyspaces with expired items get an equal share of a step, so a cache's backlog
+delays neither the handover of an expired lock nor another database's events.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -9,12 +9,12 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from tenure._store.state.store cimport Store
 from tenure._store.tree.node cimport Key
 
-# One step, in the current atomic write. True: another step would remove more.
+# Does one step of removal, in the current atomic write. Returns True if another step would remove more.
 cdef bint collect_expired(Store* store) noexcept nogil
-# Steps until the head takes at most `goal_bytes`: a few, and more after a write of `written` bytes. True: that was not enough,
-# and further steps would remove more.
+# Does steps until the head takes at most `goal_bytes`. The number of steps is small, and grows with `written`, the size of
+# the preceding write. Returns True if the goal was not met and further steps would remove more.
 cdef bint collect_for_room(Store* store, uint64_t goal_bytes, uint64_t written) noexcept nogil
-# One step for the fields of one hash.
+# Does one step of removal for the expired fields of one hash.
 cdef void collect_fields_of(Store* store, uint32_t database, Key key) noexcept nogil
-# When the first key or field expires; INT64_MAX: none does.
+# Returns the earliest expiry of any key or field; INT64_MAX if none has a TTL.
 cdef int64_t first_expiry_ms(const Store* store) noexcept nogil

@@ -15,16 +15,16 @@ from tenure._store.tree.tree cimport tree_select
 cdef enum:
     STEP_ITEMS = 200
     STEP_BYTES = 256 << 10
-    ROOM_STEPS = 4              # of one call when the store is full: about a millisecond
+    ROOM_STEPS = 4              # steps of one `collect_for_room` call: about a millisecond
     MAX_ROOM_STEPS = 48
-    BYTES_PER_STEP = 4096       # a large write adds steps, since it may need the memory of very many small keys
-    EFFECT_BYTES = 48           # of a removal or an event, besides its names
-    NAME_BYTES = 60 << 10       # what the log accepts beyond the largest value
+    BYTES_PER_STEP = 4096  # written bytes per extra step: a large write may need the memory of many small keys
+    EFFECT_BYTES = 48           # the logged size of a removal or an event, without its key and field
+    NAME_BYTES = 60 << 10       # bytes that the log accepts in an entry beyond the largest value
 
 cdef enum Result:
     REMOVED
-    POSTPONED                   # the entry is large enough
-    IMPOSSIBLE                  # without memory, or `max_unit_bytes` was lowered below the size of the name
+    POSTPONED                   # the entry is full; the removal waits for the next one
+    IMPOSSIBLE                  # no memory, or `max_unit_bytes` was lowered below the size of the key and field
 
 
 cdef inline const Item* expiring_at(const Store* s, uint32_t keyspace, uint64_t rank) noexcept nogil:
@@ -46,7 +46,10 @@ cdef inline bint fits_step(const Store* s, uint64_t bytes, uint64_t max_entry_by
 
 
 cdef Result check_size(const Store* s, Key key, uint64_t field_size, uint64_t max_entry_bytes) noexcept nogil:
-    """REMOVED: it may be. A removal that is larger than a step gets an entry of its own."""
+    """Check whether the removal of a key or field fits into the entry.
+
+    Returns REMOVED if the caller may go ahead. A removal that is larger than a step gets an entry of its own.
+    """
     cdef uint64_t bytes = key.size + field_size + EFFECT_BYTES
     if bytes > s.head.max_value_size + min(s.head.max_value_size // 2, <uint64_t>NAME_BYTES):
         return IMPOSSIBLE
@@ -59,7 +62,7 @@ cdef Result remove_key(Store* s, uint32_t database, Key key, uint64_t max_entry_
 
 
 cdef uint64_t fields_that_fit(const Store* s, Key key, Walk* w, uint64_t limit, uint64_t max_entry_bytes) noexcept nogil:
-    """At least one."""
+    """Count the fields from `w` on whose removal fits into the entry: at least one, and at most `limit`."""
     cdef uint64_t count, bytes = key.size + events_bytes(s, key)
     cdef Element member
     for count in range(limit):
@@ -91,7 +94,7 @@ cdef Result remove_fields(
 
 
 cdef bint collect_keyspace(Store* s, uint32_t keyspace, uint64_t share, uint64_t max_entry_bytes) noexcept nogil:
-    """True: another step would remove more."""
+    """Remove up to `share` expired keys or fields of one keyspace. Returns True if another step would remove more."""
     cdef uint64_t skipped = 0, steps
     cdef const Item* item = expired_at(s, keyspace, 0)
     cdef Result result
@@ -122,7 +125,8 @@ cdef bint collect_step(Store* s, uint64_t max_entry_bytes) noexcept nogil:
         count += expired_at(s, due[count], 0) != NULL
     for i in range(count):
         more = collect_keyspace(s, due[i], STEP_ITEMS // count, max_entry_bytes) or more
-    s.collects_first = due[0] + 1 if more else 0       # long names in the first keyspace may have filled the entry
+    # Rotate the starting keyspace: long keys in the first one may have filled the entry, and would starve the others.
+    s.collects_first = due[0] + 1 if more else 0
     return more
 
 

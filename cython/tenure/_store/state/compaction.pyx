@@ -8,13 +8,14 @@ from tenure._store.tree.space cimport Space, space_block_bytes, space_next_parti
 from tenure._store.tree.versions cimport NO_VERSION, changes_made
 
 cdef enum:
-    SWEEP_BUDGET = 32768        # of one step; a block of a swept slab costs 1
+    SWEEP_BUDGET = 32768        # the cost that one step of sweeping may have; each block of a swept slab costs 1
     SLAB_COST = 16
-    PAGE_COST = 64              # of returning one
-    MIN_VISITS = 256            # of one step of relocation
+    PAGE_COST = 64              # the cost of returning one page to the system
+    MIN_VISITS = 256            # the fewest items that one step of relocation may visit, unless memory is short
     MAX_VISITS = 65536
-    VISITS_PER_CHANGE = 16      # a walk must end before writes have replaced much of the store
-    BYTES_PER_VISIT = 64        # that relocation may copy in place of one
+    # more visits for each change, since a walk must end before writes have replaced much of the store
+    VISITS_PER_CHANGE = 16
+    BYTES_PER_VISIT = 64        # copying this many bytes costs as much as one visit
 
 
 cdef inline uint64_t free_bytes(const Space* s) noexcept nogil:
@@ -26,7 +27,7 @@ cdef inline uint64_t free_bytes_in(const Slab* slab) noexcept nogil:
 
 
 cdef inline uint64_t tolerance(const Space* s) noexcept nogil:
-    """So much free memory is not worth any work."""
+    """The amount of free memory that is too small to be worth compacting."""
     return max(s.in_use // 16, <uint64_t>SLAB_BYTES)
 
 
@@ -46,7 +47,7 @@ cdef bint is_sweep_due(Compaction* c, const Versions* v, uint64_t limit_bytes) n
 
 
 cdef uint64_t sweep_slab(Compaction* c, Space* s, uint32_t number) noexcept nogil:
-    """Returns the cost."""
+    """Sweep one slab: return its free pages, or in the second sweep mark it as draining if sparse. Returns the cost."""
     cdef const Slab* slab = &s.slabs[number]
     cdef uint64_t cost = SLAB_COST, before = s.resident
     if c.drains:
@@ -58,7 +59,8 @@ cdef uint64_t sweep_slab(Compaction* c, Space* s, uint32_t number) noexcept nogi
         space_return_pages(s, number)
         cost += (before - s.resident) // PAGE_BYTES * PAGE_COST
     if slab.draining and not c.relocates:
-        space_set_draining(s, number, False)    # it does not count as sparse, or what cannot move would cause walk after walk
+        # Do not count this slab as sparse. Its remaining blocks could not be moved, and would cause walk after walk.
+        space_set_draining(s, number, False)
     elif is_sparse(slab):
         c.sparse_bytes += free_bytes_in(slab)
     return cost
@@ -93,7 +95,10 @@ cdef bint compaction_sweep(Compaction* c, Versions* v, uint64_t limit_bytes) noe
 
 
 cdef uint64_t movable_bytes(Compaction* c, const Versions* v, uint64_t full_bytes) noexcept nogil:
-    """For the next step. A hold keeps the originals, so all steps share this amount while the same one stays open."""
+    """Return how many bytes the next step of relocation may move.
+
+    A hold keeps the originals in memory, so all steps share one allowance while the same hold stays the oldest.
+    """
     cdef uint64_t in_use = v.space.in_use, margin = tolerance(v.space)
     cdef bint is_about_full = in_use - min(margin, in_use) < full_bytes < in_use + 2 * margin
     if oldest_hold(v) != c.oldest_hold or v.seen.size == 0:
@@ -105,7 +110,7 @@ cdef void compaction_relocate(Compaction* c, Versions* v, uint64_t full_bytes) n
     cdef uint64_t changes = changes_made(v) - min(c.changes, changes_made(v))      # a rollback lowers the count
     cdef uint64_t visits = min(MIN_VISITS + VISITS_PER_CHANGE * changes, <uint64_t>MAX_VISITS)
     if v.head.version == (v.sealed.data[v.sealed.size - 1].record.version if v.sealed.size > v.sealed_from else v.committed):
-        return                  # readers of this version must keep finding the originals
+        return  # the entry made no new version, and readers of the current one must keep finding the originals
     visits = min(visits, movable_bytes(c, v, full_bytes) // BYTES_PER_VISIT)
     if visits and relocation_step(&c.relocation, v, <int64_t>visits):
         relocation_reset(&c.relocation)

@@ -1,16 +1,17 @@
 """Dumps: the store's state as bytes, for snapshots, lagging members and restarts.
 
-A dump reads a held state on any one thread while the writer continues. A load builds a state concurrently, in its own
-space within the same address range, and the writer adopts it in a few steps.
+A dump reads a held state (`tree/versions.pxd`) on any one thread while the writer continues. A load builds a state
+concurrently, in its own space within the same address range. The writer then adopts that state in a few steps.
 
-    dump     "tenureDB", format u8 = 1, then numbers (codec.pxd): version, index, time
+    dump     "tenureDB", format u8 = 1 or 2, then numbers (tree/codec.pxd): version, index, time;
+             in format 2, the date's offset follows
              key*: database + 1, type, version of the key, expiry, key; a string: value
                                                             a collection: count, then for each element its key and its
                                                             value
              0, digest of the state u64
 
-The TTLs of hash fields follow the databases, as the keys of their own keyspaces (`field_ends.pxd`). A state without them has
-the dump that all releases read.
+The TTLs of hash fields follow the databases, as the keys of their own keyspaces (`field_ends.pxd`). A state without field
+TTLs has the dump that all releases read.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
@@ -24,7 +25,7 @@ from tenure._store.tree.tree cimport Cursor
 from tenure._store.tree.versions cimport Hold, Versions
 
 cdef enum DumpCode:
-    # As the state machine's codes: _core/state_machine.pxd
+    # These have the values of the state machine's codes in _core/state_machine.pxd.
     DUMP_MORE = 0
     DUMP_END = 1
     DUMP_NO_MEMORY = 2
@@ -42,28 +43,29 @@ cdef struct Dump:
 
 cdef struct Load:
     Space* space                # a separate space in the same address range
-    Head head                   # ... and the state that is built there
+    Head head                   # the state that is being built in that space
     Vec[char] waiting           # buffered bytes of an incomplete record
-    uint64_t version            # of the whole
+    uint64_t version            # the version of the dumped state
     uint64_t index
-    uint32_t database           # of the current key
-    uint64_t birth              # ... the version that last changed it
+    uint32_t database           # the database of the current key
+    uint64_t birth              # the version that last changed the current key
     uint32_t type               # of the collection that is being loaded
     Vec[char] key
-    int64_t end_ms              # its expiry, which is set after the elements are loaded
+    int64_t end_ms              # the collection's expiry, which is set after the elements are loaded
     uint64_t elements           # elements still to come
-    uint8_t stage               # 0 head, 1 keys, 2 over
+    uint8_t stage               # what comes next: 0 = the header, 1 = keys, 2 = nothing
     bint bad
 
-cdef Dump* dump_new(Versions* v) noexcept nogil                     # of the published state; null without memory
-# Appends about `goal_bytes`; returns a DumpCode.
+cdef Dump* dump_new(Versions* v) noexcept nogil                     # dumps the published state; null without memory
+# Appends about `goal_bytes` more of the dump to `out`. Returns a DumpCode.
 cdef int dump_read(Dump* d, Vec[char]* out, size_t goal_bytes) noexcept nogil
 cdef void dump_free(Dump* d) noexcept nogil
 
 cdef Load* load_new(Versions* target) noexcept nogil                # null without memory
-cdef int load_feed(Load* load, const char* bytes, size_t size) noexcept nogil          # DumpCode
+cdef int load_feed(Load* load, const char* bytes, size_t size) noexcept nogil          # returns a DumpCode
 cdef int load_end(Load* load) noexcept nogil                           # checks that the dump is complete and valid
-# Publishes the loaded state. Only on the writer's thread, and not while evaluating. The old state is freed later. False:
-# no memory, and nothing changed.
+# Publishes the loaded state. Call it only on the writer's thread, and not while evaluating. The old state is freed later.
+# Returns False without memory, or if the loaded state is older than the committed one. Nothing has changed then, unless
+# `v.failed` is set.
 cdef bint load_adopt(Load* load, Versions* v) noexcept nogil
-cdef void load_free(Load* load) noexcept nogil                         # adopted or not
+cdef void load_free(Load* load) noexcept nogil                         # call it whether or not the state was adopted

@@ -1,7 +1,7 @@
 """Serialises a held state, and builds a state from such bytes. `dump.pxd` has the format.
 
 A load makes the same changes that applying would, key after key in order, and compares the digest at the end. Bytes come
-in chunks that are cut anywhere: an incomplete record waits for the next.
+in chunks that are cut anywhere: an incomplete record is buffered until the next chunk.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t, uint8_t
@@ -30,7 +30,7 @@ cdef enum:
     FORMAT = 1
     FORMAT_WITH_DATE = 2                # the date's offset follows the time
     MAGIC_BYTES = 8
-    FIELDS_BYTES = 8 * NUMBER_BYTES     # more than the numbers of a record take
+    FIELDS_BYTES = 8 * NUMBER_BYTES     # an upper bound on the encoded numbers of one record
 
 cdef const char* MAGIC = b"tenureDB"
 
@@ -188,7 +188,7 @@ cdef int take_head(Load* load, Reader* r) noexcept nogil:
     load.bad = (format != FORMAT and format != FORMAT_WITH_DATE and not r.bad) or load.bad
     load.version = take_number(r)
     load.head.versions.head.version = load.version
-    load.head.begun = True          # all of it is one version
+    load.head.begun = True          # the whole load is one atomic write, with the dump's version
     load.index = take_number(r)
     load.head.versions.head.time_ms = take_number(r)
     if format == FORMAT_WITH_DATE:
@@ -210,7 +210,7 @@ cdef int take_end(Load* load, Reader* r) noexcept nogil:
 
 
 cdef bint is_field_end(const Load* load, Element member) noexcept nogil:
-    """Whether a member of a keyspace of field TTLs names a field of its hash, and an instant."""
+    """Validate a loaded field TTL: `member` must name an existing field of the hash, and have an expiry."""
     cdef const char* base = load.head.versions.base
     cdef const Item* item = key_find(base, &load.head.versions.head, load.database - DATABASES, key_of(load))
     cdef Element field
@@ -237,7 +237,7 @@ cdef int take_element(Load* load, Reader* r) noexcept nogil:
 
 
 cdef int take_key(Load* load, Reader* r) noexcept nogil:
-    """A key with its string, or the head of a collection; or the end."""
+    """Load one record: a key with its string, the header of a collection, or the end of the dump."""
     cdef uint64_t database = take_number(r), type, birth, end
     cdef Key key, value
     if database == 0 and not r.bad:
@@ -290,7 +290,10 @@ cdef bint put_empty(Load* load) noexcept nogil:
 
 
 cdef void set_birth(Load* load, Key key) noexcept nogil:
-    """Keys keep their versions. All nodes get the dump's version, so no node is older than a key in it."""
+    """Restore the version that a loaded key has in the dump.
+
+    All nodes get the dump's version, so no node is older than a key in it.
+    """
     key_find(load.head.versions.base, &load.head.versions.head, load.database, key).birth = load.birth
 
 
@@ -328,7 +331,7 @@ cdef int load_feed(Load* load, const char* bytes, size_t size) noexcept nogil:
     while code == DUMP_MORE and not load.bad and r.at < r.end:
         stage = load.stage
         code = take_one(load, &r)
-        if r.bad:               # the rest of it is still to come
+        if r.bad:               # the record is incomplete: wait for the next chunk
             load.stage = stage
             break
         whole = r.at
@@ -349,7 +352,7 @@ cdef bint load_adopt(Load* load, Versions* v) noexcept nogil:
     versions_forget(v, v.head.index)
     if load.version < v.committed or not versions_ready(v, 0, 1):
         return False
-    if load.version > v.committed:         # otherwise it is the same state, after a later entry that changed nothing
+    if load.version > v.committed:         # an equal version is the same state, after later entries that changed nothing
         for i in range(<uint32_t>KEYSPACES):
             retire_tree(v, v.head.databases[i].ends)
             retire_tree(v, v.head.databases[i].keys)
@@ -363,7 +366,7 @@ cdef bint load_adopt(Load* load, Versions* v) noexcept nogil:
         v.failed = True                 # the state is half replaced: the member stops
         return False
     versions_commit(v, load.index)
-    versions_free(load.head.versions)      # little is left to free: its trees have a new owner
+    versions_free(load.head.versions)      # little is left to free: the loaded trees belong to `v`
     load.head.versions = NULL
     space_merge(v.space, load.space)
     load.space = NULL

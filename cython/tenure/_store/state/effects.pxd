@@ -1,14 +1,15 @@
 """Effects: the changes that a group agrees on, with nothing left to decide.
 
-Each function here changes the store's head and, on a leader, records what it did. A follower reads the record and calls
-the same function, so the two cannot diverge. An impossible effect, such as dropping a missing key, changes nothing and is
-not recorded.
+Each function here changes the store's *head*, its newest state, and on a leader records the change for the log. A follower
+reads the record and calls the same function, so the two cannot diverge. An impossible effect, such as dropping a missing
+key, changes nothing and is not recorded. In the names here, a key's *end* is its expiry.
 
     entry      format u8 = 1, and ENTRY_TELLS if there are messages in it; effects until the end
-    effect     kind u8, then what its kind needs; the first is an EFFECT_ATOMIC_WRITE
+    effect     kind u8, then the fields of that kind (changes.pxd); the first is an EFFECT_ATOMIC_WRITE
 
 An atomic write increments the version, and everything that it changes gets that version. Every function returns False if
-there is no room. The caller must then roll back (`versions_save`) to undo the rest of the atomic write.
+memory runs out or a size limit is exceeded (`Head.too_large`). The caller must then undo the whole atomic write, by
+returning to a savepoint (`versions_save`).
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -23,7 +24,7 @@ cdef enum:
     ENTRY_FORMAT = 1
     ENTRY_TELLS = 0x40
     NEVER = 0                   # the expiry of a key without a TTL
-    WHOLE_WRITE = 1              # see Head.too_large
+    WHOLE_WRITE = 1              # in Head.too_large: the entry as a whole is too large
     MAX_BESIDES = 1 << 20      # bytes that an entry may have beyond one value of the largest size
 
 cdef enum EffectCode:
@@ -33,22 +34,23 @@ cdef enum EffectCode:
 
 cdef struct Head:
     Versions* versions
-    Vec[char]* written          # null: effects are not recorded
+    Vec[char]* written          # the log entry that effects are recorded in; null: they are not recorded
     bint begun                  # the current atomic write has changed something
-    int64_t now_ms              # ... at this instant of the group's time
-    Vec[char] packed            # scratch
-    BlockedRequests blocked     # told of every key that is changed while evaluating
-    Uses* uses                  # told of every key that is written or removed; null: no database is tracked
+    int64_t now_ms              # the group's time of the current atomic write
+    Vec[char] packed            # a scratch buffer
+    BlockedRequests blocked     # notified of every key that is changed while evaluating
+    Uses* uses                  # notified of every key that is written or removed; null: no database is tracked
     uint32_t event_flags        # which keyspace events to emit (keyspace_events.pxd); 0: none
-    Vec[char] changed           # changes without an event yet: effect, whether the key existed, database, key
+    Vec[char] changed  # changes that await their keyspace event; each is: effect, whether the key existed, database, key
     # The largest value that evaluation may create; a larger one makes the effect return False. Logged effects always
     # apply.
     uint64_t max_value_size
-    uint64_t too_large          # why an effect was refused: the bytes that a value would have; WHOLE_WRITE; 0: there is no room
+    # Why an effect was refused: the size that a value would have had, or WHOLE_WRITE, or 0 for lack of memory.
+    uint64_t too_large
     uint32_t kinds              # the highest kind of effect that may be written (level.pxd); 0: those that all builds know
-    # The element that was written last, in `written`: another one of its collection needs no key.
-    size_t element_end          # 0: none in this atomic write
-    size_t element_key          # where its key begins, with the size in front
+    # The last effect on an element in `written`. If the next effect is on the same collection, it can omit the key.
+    size_t element_end          # the offset of that effect's end; 0: there is none in this atomic write
+    size_t element_key          # the offset of the collection's key, which begins with its size
     uint32_t element_database
     uint32_t element_type       # TYPE_NONE: the element was removed
 
@@ -61,7 +63,8 @@ cdef Item* key_find(const char* base, const Root* root, uint32_t database, Key k
 
 cdef void head_release(Head* h) noexcept nogil
 
-# Whether a value of `before` bytes may become `size` bytes. One that is already too large may stay so, or shrink.
+# Whether the size limits allow a value of `before` bytes to become `size` bytes. A value that is already too large may keep
+# its size, or shrink. If not allowed, sets `Head.too_large`.
 cdef bint may_have(Head* h, uint32_t database, uint64_t size, uint64_t before) noexcept nogil
 
 cdef bint put_string(Head* h, uint32_t database, Key key, int64_t end_ms, Key value) noexcept nogil
@@ -74,11 +77,12 @@ cdef bint splice_string(Head* h, uint32_t database, Key key, uint64_t at, uint64
 cdef bint put_element(Head* h, uint32_t database, Key key, uint32_t type, Key element, Key value) noexcept nogil
 # Removes an element by its key without the sort prefix. An emptied collection is deleted, unless it is a stream.
 cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcept nogil
-# Removes `count` elements from the rank `first` on; not of a hash. An emptied collection is deleted, unless it is a stream.
-# Until every member knows EFFECT_LOSE_RANGE, each element is logged. After False, some of them may be gone.
+# Removes `count` elements from the rank `first` on. Does nothing to a hash. An emptied collection is deleted, unless it is
+# a stream. Until every member knows EFFECT_LOSE_RANGE, each removal is logged singly. After a failure, some of the elements
+# may be gone.
 cdef bint drop_range(Head* h, uint32_t database, Key key, uint64_t first, uint64_t count) noexcept nogil
-# Sets when an existing field of a hash expires; NEVER removes its TTL. The TTL ends with the field, and follows a hash that is
-# moved or copied. A first TTL is allowed only once every member knows EFFECT_FIELD_END.
+# Sets the expiry of an existing field of a hash; NEVER removes its TTL. The TTL is removed with the field, and follows a
+# hash that is moved or copied. A first TTL is allowed only once every member knows EFFECT_FIELD_END.
 cdef bint set_field_end(Head* h, uint32_t database, Key key, Key field, int64_t end_ms) noexcept nogil
 cdef bint move_key(Head* h, uint32_t database, Key key, uint32_t to_database, Key to) noexcept nogil
 cdef bint copy_key(Head* h, uint32_t database, Key key, uint32_t to_database, Key to) noexcept nogil
@@ -99,12 +103,13 @@ cdef inline int64_t offset_of(uint64_t number) noexcept nogil:
 # Publishes a message to a channel's subscribers on every member, once it and this batch's earlier changes commit.
 cdef bint put_message(Head* h, uint32_t kind, Key channel, Key text) noexcept nogil
 
-# The next message of an entry that was applied; `at` begins at its first byte. False: there is no other.
+# Finds the next message in an applied entry. `at` is a cursor, and starts at 0. Returns False if there is no further
+# message.
 cdef bint next_message(const char* entry, uint64_t size, uint64_t* at, uint32_t* kind, Key* channel, Key* text) noexcept nogil
 
 # Whether an entry is complete and has only effects that this build knows. Changes nothing.
 cdef bint effects_check(const char* bytes, uint64_t size) noexcept nogil
-# The effects of an entry, in order. The caller seals, or forgets the head after a failure.
+# Applies the effects of an entry to the head, in order. The caller then seals the head, or rolls it back after a failure.
 cdef EffectCode effects_apply(Head* h, const char* bytes, uint64_t size) noexcept nogil
-# Of the published or any held state: equal on all members at one index.
+# The digest of the published state or of a held one. It is equal on all members at the same log index.
 cdef uint64_t state_digest(const Root* root) noexcept nogil

@@ -33,9 +33,11 @@ from tenure._store.tree.versions cimport blob_of_item, is_fresh, retire_item, re
 
 cdef enum:
     PLAIN_BYTES = 1024          # longer values are blobs
-    CUTS_PER_COPY = 8           # a short element is copied while about this many are cut out of their trees
-    FIELD_ENDS_STEPS = 2        # any effect that replaces or removes a hash also removes the TTLs of its fields
-    WITH_FIELD_ENDS = 64        # steps of an effect that changes those TTLs by further effects, which then find their room
+    CUTS_PER_COPY = 8           # copying one short element takes about as long as cutting this many out of their trees
+    FIELD_ENDS_STEPS = 2        # extra steps for `versions_ready`: replacing or removing a hash also removes its field TTLs
+    # Steps for an effect that changes field TTLs by nested effects. Reserving them up front leaves memory for the nested
+    # ones.
+    WITH_FIELD_ENDS = 64
 
 cdef Key NOTHING
 NOTHING.bytes = b""
@@ -49,7 +51,10 @@ cdef inline bint reserve_entry(Head* h, uint64_t bytes) noexcept nogil:
 
 
 cdef void begin_atomic_write(Head* h) noexcept nogil:
-    """Called at an atomic write's first change when evaluating, and where the entry marks one when applying."""
+    """Begin an atomic write: increment the version, and record the marker and the time.
+
+    Evaluation calls this at the write's first change, and applying calls it at the entry's marker.
+    """
     h.begun = True
     h.element_end = 0
     h.versions.head.version += 1
@@ -78,7 +83,7 @@ cdef bint may_have(Head* h, uint32_t database, uint64_t size, uint64_t before) n
 
 
 cdef inline bint ready(Head* h, uint64_t bytes, uint32_t steps) noexcept nogil:
-    """Reserve room in the store and in the entry, so that the effect cannot fail afterwards."""
+    """Reserve memory in the store and in the entry, so that the effect cannot fail afterwards."""
     if not versions_ready(h.versions, bytes + 4096, steps + FIELD_ENDS_STEPS) or not reserve_entry(h, bytes):
         return False
     if not h.begun:
@@ -87,7 +92,10 @@ cdef inline bint ready(Head* h, uint64_t bytes, uint32_t steps) noexcept nogil:
 
 
 cdef inline void note_change(Head* h, uint32_t kind, uint32_t database, Key key) noexcept nogil:
-    """Call before the key is changed. Without memory, the change has no keyspace event."""
+    """Signal the requests that are blocked on a key, and note the change for a keyspace event.
+
+    Call this before the key is changed. Without memory, the change has no keyspace event.
+    """
     if h.blocked.waiters.size:
         blocked_touch(&h.blocked, database, key)
     if h.event_flags and database != OWN_DATABASE and h.changed.reserve(h.changed.size + key.size + 4 * NUMBER_BYTES):
@@ -140,7 +148,7 @@ cdef uint64_t digest_of_key(const char* base, const Item* item) noexcept nogil:
 
 
 cdef inline void count_item(Versions* v, uint32_t database, const Item* item, int64_t sign) noexcept nogil:
-    """Adds an item's memory to that of its database, or subtracts it."""
+    """Add an item's memory to its database's totals, or with a `sign` of -1 subtract it."""
     cdef int64_t bytes = sign * <int64_t>weight(v.base, item)
     v.head.databases[database].bytes += bytes
     if database < DATABASES:
@@ -152,7 +160,10 @@ cdef inline bint is_tracked(const Head* h, uint32_t database) noexcept nogil:
 
 
 cdef inline uint32_t tracked_hash(const Head* h, uint32_t database, Key key, bint may_be_new) noexcept nogil:
-    """0 if the key is not tracked. Its slot is fetched while the tree is changed."""
+    """Return the key's hash for the table of uses (`uses.pxd`), or 0 if its database is not tracked.
+
+    The table's slot is prefetched, so that it arrives while the caller changes the tree.
+    """
     cdef uint32_t hash = 0
     if is_tracked(h, database):
         hash = use_hash(database, key)
@@ -174,7 +185,7 @@ cdef Blob* blob_new(Versions* v, uint64_t size) noexcept nogil:
 
 cdef Item* item_new(
         Versions* v, const char* front, Key key, uint32_t type, uint32_t form, const char* value, uint32_t size) noexcept nogil:
-    """`front`: the 8-byte sort prefix, or null. `value`: null if the caller fills it in."""
+    """Allocate an item. `front` is its 8-byte sort prefix, or null. `value` is null if the caller fills it in."""
     cdef uint32_t cut = FRONT_BYTES if front != NULL else 0
     cdef Item* item = <Item*>space_take(v.space, sizeof(Item) + cut + <uint64_t>key.size + size)
     item.birth = v.head.version
@@ -412,7 +423,7 @@ cdef Trees unpacked(Head* h, const Item* item) noexcept nogil:
 
 
 cdef inline bint is_element_before(const Head* h, uint32_t database, Key key, uint32_t type) noexcept nogil:
-    """Whether the effect that was written last did the same to an element of the same collection."""
+    """Whether the last recorded effect was also a put (or, with TYPE_NONE, a removal) of an element of this collection."""
     cdef Reader r
     if h.element_end == 0 or h.element_end != h.written.size or h.element_database != database or h.element_type != type:
         return False
@@ -426,7 +437,7 @@ cdef void write_collection(Head* h, uint32_t database, Key key, uint32_t type) n
     cdef uint32_t short_kind = EFFECT_LOSE_MORE if type == TYPE_NONE else EFFECT_MORE
     if h.kinds >= short_kind and is_element_before(h, database, key, type):
         put_number(h.written, short_kind)
-        if h.changed.size == 0:                 # else the last of those changes stands for this one too
+        if h.changed.size == 0:                 # otherwise the last record in `changed` covers this change too
             note_change(h, kind, database, key)
         return
     h.element_key = h.written.size + 2          # the kind and the database take a byte each
@@ -531,14 +542,17 @@ cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcep
 
 
 cdef bint copy_elements(Head* h, const Item* item, uint64_t first, uint64_t end, Trees* into) noexcept nogil:
-    """Those with first <= rank < end. After False, the caller still stores the trees, so that the rollback frees them."""
+    """Copy the elements of `item` with first <= rank < end into the trees `into`.
+
+    Returns False without memory. The caller must still store the trees then, so that the rollback frees them.
+    """
     cdef Element element
     cdef uint64_t _rank
     cdef Walk w
     walk_select(&w, h.versions.base, item, first)
     for _rank in range(first, end):
         walk_element(&w, &element)
-        # It includes the key, for the item that will have these trees.
+        # The reservation includes the collection's key, for the item that the caller will create for these trees.
         if not versions_ready(h.versions, 2 * (<uint64_t>item.key_size + element.key.size) + element.value.size + 4096, 8):
             return False
         tree_put_element(h, into, item.type, element.key, element.value)
@@ -590,7 +604,8 @@ cdef bint drop_range(Head* h, uint32_t database, Key key, uint64_t first, uint64
         done = copy_elements(h, item, 0, first, &trees) and copy_elements(h, item, first + count, all, &trees)
         put_trees(h, database, key, item, &trees)
         return done
-    # The key is copied first, while its memory is reserved. The second call then changes that copy in place.
+    # The key's item is copied first, while memory for it is reserved. The second `put_collection` changes that copy in
+    # place.
     put_collection(h, database, key, item, item.type, <char*>&trees, sizeof(trees), FORM_TREES)
     item = find(h, database, key)
     done = cut_range(h.versions, &trees, first, count)
@@ -599,10 +614,10 @@ cdef bint drop_range(Head* h, uint32_t database, Key key, uint64_t first, uint64
 
 
 # ----------------------------------------------------------------------------------------------------- TTLs of fields
-# Changes of their keyspaces follow from other effects on every member, so they are not recorded.
+# Every member derives the changes to the keyspaces of field TTLs from other effects, so those changes are not recorded.
 
 cdef bint keep_field_end(Head* h, uint32_t database, Key key, Key field, int64_t end_ms) noexcept nogil:
-    """Change a field's member in the sorted set of its hash, and that set's expiry."""
+    """Set or remove a field's expiry in the hash's sorted set of TTLs (`field_ends.pxd`), and update that set's expiry."""
     cdef Vec[char]* written = h.written
     cdef uint64_t front = swapped64(<uint64_t>end_ms)
     cdef const Item* ends
@@ -638,19 +653,19 @@ cdef bint set_field_end(Head* h, uint32_t database, Key key, Key field, int64_t 
     if h.written != NULL:
         put_number(h.written, <uint64_t>end_ms)
         put_bytes(h.written, field)
-    if item.birth != v.head.version:        # WATCH must notice it
+    if item.birth != v.head.version:        # give the hash a new version, so that WATCH notices the change
         put_item(h, database, moved_item(v, item, end_in_item(item), key), False)
     return keep_field_end(h, database, key, field, end_ms)
 
 
 cdef bint carry_field_ends(Head* h, uint32_t database, Key key, uint32_t to_database, Key to, bint copies) noexcept nogil:
-    """After a key was moved or copied."""
+    """Move or copy the field TTLs of a hash that was just moved or copied."""
     cdef Vec[char]* written = h.written
     cdef bint fits
     if database >= OWN_DATABASE or field_ends_find(h.versions.base, &h.versions.head, database, key) == NULL:
         return True
     h.written = NULL
-    if to_database == OWN_DATABASE:         # its fields have no TTLs
+    if to_database == OWN_DATABASE:         # the group's own database has no field TTLs
         fits = copies or drop_key(h, field_ends_of(database), key)
     elif copies:
         fits = copy_key(h, field_ends_of(database), key, field_ends_of(to_database), to)
@@ -693,7 +708,7 @@ cdef bint copy_key(Head* h, uint32_t database, Key key, uint32_t to_database, Ke
     if item.form != FORM_TREES:
         put_item(h, to_database, moved_item(v, item, end_in_item(item), to), True)
         return carry_field_ends(h, database, key, to_database, to, True)
-    # trees belong to one key: the elements are copied
+    # Trees cannot be shared between keys, so the elements are copied.
     memset(&trees, 0, sizeof(trees))
     cdef bint fits = copy_elements(h, item, 0, elements_count(v.base, item), &trees)
     put_trees(h, to_database, to, item, &trees)
@@ -774,7 +789,11 @@ cdef bint put_message(Head* h, uint32_t kind, Key channel, Key text) noexcept no
 # ----------------------------------------------------------------------------------------------------------- applying
 
 cdef bint fits_what_is_there(Head* h, const Change* c) noexcept nogil:
-    """A well-formed entry may still not fit this state. A value of another type is never overwritten."""
+    """Whether the effect suits the type of the key's current value.
+
+    A well-formed entry may still not fit this state, and a splice or a new element never overwrites a value of another
+    type.
+    """
     cdef Item* item
     if c.kind != EFFECT_ELEMENT and c.kind != EFFECT_SPLICE:
         return True
@@ -878,7 +897,7 @@ cdef uint64_t state_digest(const Root* root) noexcept nogil:
     for i in range(<uint32_t>DATABASES):
         digest = digest_bytes(<const char*>&root.databases[i].digest, 8, digest)
     for i in range(<uint32_t>DATABASES, <uint32_t>KEYSPACES):
-        if root.databases[i].keys:      # empty ones are left out, for the same reason as below
+        if root.databases[i].keys:      # empty keyspaces are left out, so that members of older builds get the same digest
             digest = digest_bytes(<const char*>&root.databases[i].digest, 8, digest + i)
     if root.offset_ms:      # a zero offset is left out, so that members of older builds get the same digest
         digest = digest_bytes(<const char*>&root.offset_ms, 8, digest)

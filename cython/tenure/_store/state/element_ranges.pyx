@@ -1,4 +1,4 @@
-"""Cuts a range of elements out of a collection. It visits each of them, since the collection's digest is their sum."""
+"""Cuts a range of elements out of a collection. Each is visited, to subtract its digest from the collection's."""
 
 from tenure._store.tree.item_sums cimport digest_bytes, digest_of_value, tree_bytes, weight
 from tenure._store.tree.node cimport BY_ALL, BY_KEY, Item, Key, item_content, item_key
@@ -9,10 +9,10 @@ from tenure._store.tree.tree cimport (
 from tenure._store.tree.versions cimport retire_item, versions_ready
 
 cdef enum:
-    VISITS_PER_REMOVAL = 16     # a pass over a tree visits about this many items while one is removed by its key
+    VISITS_PER_REMOVAL = 16     # removing one item by its key costs about as much as visiting this many in a full pass
 
 cdef struct Bounds:
-    # Of a range in a sorted set, with their scores. Both belong to it.
+    # The first and last member of a range in a sorted set, both inclusive. The keys include the scores.
     Key first
     Key last
 
@@ -27,7 +27,7 @@ cdef bint is_within(void* context, Item* item) noexcept nogil:
 
 
 cdef bint remove_members(Versions* v, Trees* trees, uint64_t first, uint64_t count) noexcept nogil:
-    """Take a sorted set's range out of its tree of members, where the items are scattered."""
+    """Remove a range by score from a sorted set's tree by member, where the range's items are scattered."""
     cdef uint64_t all = tree_count(v.base, trees.root), _i
     cdef Bounds bounds
     cdef Cursor c
@@ -51,7 +51,8 @@ cdef bint retire_element(void* context, Item* item) noexcept nogil:
     trees.digest -= digest_bytes(item_content(item), item.key_size, digest_of_value(v.base, item))
     trees.bytes -= weight(v.base, item)
     retire_item(v, item, False)
-    trees.bytes -= tree_bytes(v) - before       # `cut_range` takes every change of that number for one of nodes
+    # `cut_range` counts the whole change of `tree_bytes` as nodes, so cancel what retiring the item contributed.
+    trees.bytes -= tree_bytes(v) - before
     return True
 
 

@@ -1,8 +1,8 @@
 """The elements of a collection, whichever way it is kept: packed into one value, or in trees of its own.
 
 An element has a key and a value. The key may have an 8-byte *sort prefix* (`front`), such as the score of a sorted set's
-member. Each data type gives them its own meaning; here they are ordered bytes. Any thread may read a held state, and all
-returned pointers point into it.
+member. Each data type gives keys and values its own meaning; here they are ordered bytes. Any thread may read a held
+state (`tree/versions.pxd`), and all returned pointers point into that state.
 """
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
@@ -26,10 +26,10 @@ cdef struct Element:
 
 cdef struct Walk:
     const char* base
-    const char* packed          # null: `cursor` walks
+    const char* packed          # the packed value; null: the collection is in trees, and `cursor` has the position
     ElementSpan spans[MAX_PACKED + 1]
     int32_t count
-    int32_t at                  # outside of 0 .. count - 1: past an end
+    int32_t at                  # the position in `spans`; outside of 0 .. count - 1: past either end
     Cursor cursor
 
 cdef inline uint32_t front_bytes(uint32_t type) noexcept nogil:
@@ -54,6 +54,6 @@ cdef void walk_first(Walk* w, const char* base, const Item* item) noexcept nogil
 cdef void walk_last(Walk* w, const char* base, const Item* item) noexcept nogil
 cdef void walk_seek(Walk* w, const char* base, const Item* item, Key key) noexcept nogil
 cdef void walk_select(Walk* w, const char* base, const Item* item, uint64_t rank) noexcept nogil
-cdef bint walk_element(const Walk* w, Element* element) noexcept nogil        # False past an end
+cdef bint walk_element(const Walk* w, Element* element) noexcept nogil        # False past either end
 cdef void walk_next(Walk* w) noexcept nogil
 cdef void walk_back(Walk* w) noexcept nogil

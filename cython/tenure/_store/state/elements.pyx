@@ -32,7 +32,7 @@ cdef inline Trees trees_of(const Item* item) noexcept nogil:
 
 
 cdef inline uint32_t ordered(const Item* item) noexcept nogil:
-    """The tree whose order is that of whole keys."""
+    """Return the collection's tree that is ordered by whole keys, including any sort prefix."""
     cdef Trees trees = trees_of(item)
     return trees.by_front if trees.by_front else trees.root
 
@@ -87,7 +87,7 @@ cdef uint64_t elements_below(const char* base, const Item* item, Key key) noexce
 # ------------------------------------------------------------------------------------------------------------ walking
 
 cdef bint gather(Walk* w, const char* base, const Item* item) noexcept nogil:
-    """Find the offsets of all elements of a packed collection."""
+    """Begin a walk. For a packed collection, find the offsets of all elements and return True."""
     cdef uint32_t at = PACKED_HEAD
     cdef int32_t i
     w.base = base

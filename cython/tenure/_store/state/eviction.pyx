@@ -1,6 +1,6 @@
 """Chooses the keys to evict: each round samples keys at random, and removes those that the policy ranks worst.
 
-Samples are short runs of neighbours, which share a descent and the copies of their nodes.
+Keys are sampled in short runs of neighbours, which share one descent of the tree and the node copies of their removal.
 """
 
 from libc.stdint cimport UINT32_MAX, UINT64_MAX, uint32_t
@@ -24,16 +24,17 @@ from tenure._store.tree.space cimport fetch
 from tenure._store.tree.tree cimport Cursor, cursor_item, cursor_next, cursor_select, tree_count, tree_rank
 
 cdef enum:
-    RUN = 8                     # neighbours in a sample
-    SAMPLES = 256               # keys of one round
-    VICTIMS = 48                # of these, at most: about one in five, as with Redis's default
-    MAX_RUNS = 512              # of one round, if most keys turn out to be protected
-    ROUNDS = 24                 # of one call: about a millisecond
+    RUN = 8                     # neighbouring keys in one run
+    SAMPLES = 256               # keys that one round samples
+    VICTIMS = 48                # the most keys that one round evicts: about one in five, as with Redis's default
+    MAX_RUNS = 512              # the most runs that one round tries, in case most keys are protected
+    ROUNDS = 24                 # rounds of one `make_room` call: about a millisecond
     MAX_ROUNDS = 192
-    BYTES_PER_ROUND = 2048      # a large write adds rounds, since it may displace very many small keys
-    MAX_LOGGED_BYTES = 64 << 10     # of one call, and one more removal: keys may be long
+    BYTES_PER_ROUND = 2048      # written bytes per extra round: a large write may displace many small keys
+    # One call stops once it has logged this many bytes, since keys may be long. Its last removal may exceed the bound.
+    MAX_LOGGED_BYTES = 64 << 10
     MAX_MARGIN_BYTES = 256 << 10
-    EFFECT_BYTES = 128          # more than a removal and its events take, besides the key
+    EFFECT_BYTES = 128          # an upper bound on the logged size of a removal and its events, without the key
 
 cdef struct Sample:
     uint64_t badness
@@ -42,13 +43,13 @@ cdef struct Sample:
     uint32_t hash
 
 cdef struct Candidates:
-    # The keys of one database that may be evicted: the ranks of a tree, except for a gap.
+    # The keys of one database that may be evicted: all ranks of a tree, except for a gap with the reserved "tenure:" keys.
     uint32_t tree
     uint64_t count
     uint64_t gap_at
     uint64_t gap
-    bint has_protected          # keys that no gap leaves out, since the tree has another order
-    bint has_settings           # keys that settings objects follow
+    bint has_protected          # reserved keys may be anywhere, because the tree is ordered by expiry
+    bint has_settings           # some keys may be in use by settings objects (settings_in_use.pxd)
 
 cdef extern from *:
     """
@@ -65,7 +66,7 @@ cdef extern from * nogil:
     const int RELAXED "__ATOMIC_RELAXED"
     void store_word "__atomic_store_n"(uint64_t* word, uint64_t value, int order) noexcept
 
-# Rate limits, schedules and the checkpoint of an import have their keys in database 0, between these two.
+# Rate limits, schedules and the checkpoint of an import have their keys in database 0, between these two bounds.
 cdef Key OWN_RECORDS = Key(b"tenure:", 7)
 cdef Key BEHIND_OWN_RECORDS = Key(b"tenure;", 7)
 
@@ -78,7 +79,7 @@ cdef inline bint is_above_limit(const Store* s) noexcept nogil:
 
 
 cdef inline uint64_t goal_bytes(const Store* s) noexcept nogil:
-    """Removal stops a little below the limit, so that the next writes need none."""
+    """Return the size at which eviction stops: a little below the limit, so that the next writes need no eviction."""
     return store_limit(s) - min(store_limit(s) // 64, <uint64_t>MAX_MARGIN_BYTES)
 
 
@@ -97,7 +98,10 @@ cdef double evictable_share(const Root* root, uint32_t database, bint needs_ttl)
 
 
 cdef uint64_t evictable_bytes(const Root* root, Eviction eviction) noexcept nogil:
-    """The items' memory is known exactly. Nodes and the TTLs of fields count in the same proportion."""
+    """Estimate how many bytes of a state could be evicted.
+
+    The evictable share of the items is known exactly. Nodes and field TTLs are assumed to have the same share.
+    """
     cdef double bytes = 0
     cdef uint32_t i
     for i in range(<uint32_t>OWN_DATABASE):
@@ -150,7 +154,7 @@ cdef uint32_t sample_run(
 
 
 cdef uint32_t sample(Store* s, Sample* into) noexcept nogil:
-    """Up to SAMPLES keys. No run is taken twice, and in a small store all are."""
+    """Sample up to SAMPLES keys, and return their number. No run is taken twice; in a small store all runs are taken."""
     cdef Candidates candidates[<int>OWN_DATABASE]
     cdef uint64_t runs = 0, run, first, step
     cdef uint32_t database, count = 0, _tried
@@ -174,7 +178,8 @@ cdef uint32_t sample(Store* s, Sample* into) noexcept nogil:
 
 
 cdef uint64_t coprime_step(uint64_t runs, uint64_t random) noexcept nogil:
-    """A step that visits all runs before it repeats one, and spreads a few of them over the whole range."""
+    """Return a stride that visits every run before it repeats one, and that spreads even a few visits over the whole range.
+    """
     cdef uint64_t step = runs // 32 + random % (runs // 64 + 1), a = 0, b
     while a != 1:
         step += 1
@@ -185,7 +190,10 @@ cdef uint64_t coprime_step(uint64_t runs, uint64_t random) noexcept nogil:
 
 
 cdef inline uint64_t badness_by_use(const Store* s, const Sample* one) noexcept nogil:
-    """The frequency decides, if it counts; then the idle time; then the age of the last write."""
+    """Score a key for eviction; the highest score is evicted first.
+
+    A low frequency counts most, under an LFU policy; then the idle time; then the age of the last write.
+    """
     cdef uint32_t frequency
     cdef uint64_t idle = min(<uint64_t>uses_idle_ms(&s.uses, one.hash, &frequency) // 10, <uint64_t>UINT32_MAX)
     return <uint64_t>(MAX_FREQUENCY - frequency) << 56 | idle << 24 | min(
@@ -211,7 +219,7 @@ cdef void rank_samples(Store* s, Sample* samples, uint32_t count) noexcept nogil
 # ----------------------------------------------------------------------------------------------------------- evicting
 
 cdef bint remove_victims(Store* s, const Sample* victims, uint32_t count, uint64_t max_entry_bytes) noexcept nogil:
-    """False: this entry can take no more."""
+    """Evict the victims in order, until the goal is met. Returns False if the log entry can take no more removals."""
     cdef uint64_t goal = goal_bytes(s)
     cdef uint64_t bytes = head_bytes(s.versions), before
     cdef const Database* all = s.versions.head.databases
@@ -259,7 +267,7 @@ cdef bint make_room(Store* s, int64_t now_ms) noexcept nogil:
         victims = max(count * VICTIMS // SAMPLES, <uint32_t>1)
         worst_first(samples, samples + victims, samples + count)
         goes_on = remove_victims(s, samples, victims, max_entry_bytes)
-        s.head.changed.clear()      # these changes already have their events
+        s.head.changed.clear()      # `remove_victims` has already emitted the events of these changes
         if not is_above_limit(s):
             return False
         if not goes_on:
@@ -280,4 +288,5 @@ cdef void take_reads(Store* s, int64_t now_ms) noexcept nogil:
         uses_look_up(&s.uses, s.reads, 0)
         read_log_drain(s.reads, take_read, &s.unshared_reads)
         uses_read(&s.uses, s.unshared_reads.data + before, s.unshared_reads.size - before)
-        s.unshared_reads.size = min(s.unshared_reads.size, <size_t>READ_SLOTS)     # the host takes them often
+        # Bound the records that wait to be sent to other members. The host takes them often, so few are lost.
+        s.unshared_reads.size = min(s.unshared_reads.size, <size_t>READ_SLOTS)

@@ -14,5 +14,6 @@ cdef inline bint is_expired(const Item* item, int64_t time_ms) noexcept nogil:
 cdef uint64_t expired_count(const char* base, const Root* root, uint32_t keyspace, int64_t time_ms) noexcept nogil
 # The number of keys with first <= key < end (null: no upper bound), including expired ones.
 cdef uint64_t stored_between(const char* base, const Root* root, uint32_t database, Key first, const Key* end) noexcept nogil
-# The same without the keys that have expired by the state's time. It visits the range or the expired keys, whichever are fewer.
+# Like `stored_between`, but without the keys that have expired by the state's time. Visits the range or the expired keys,
+# whichever are fewer.
 cdef uint64_t live_between(const char* base, const Root* root, uint32_t database, Key first, const Key* end) noexcept nogil

@@ -1,9 +1,9 @@
-"""The TTLs of hash fields. Any thread may read a held state.
+"""The TTLs of hash fields; a field's *end* is its expiry. Any thread may read a held state (`tree/versions.pxd`).
 
-They are kept beside the hashes, so a hash without them costs nothing. Each database has a second keyspace for them
+TTLs are kept beside the hashes, so a hash without TTLs pays nothing. Each database has a second keyspace for them
 (`field_ends_of`). There, under the hash's own key, is a sorted set: the fields that have a TTL, ordered by their expiry.
-That key expires with its first field, so the keyspace's expiry tree finds the next field of all. `effects.pyx` keeps these
-invariants:
+That key expires with its first field, so the keyspace's expiry tree finds the next field to expire in any hash.
+`effects.pyx` keeps these invariants:
 
     a sorted set there belongs to a hash, and each of its members is a field of that hash;
     its key's expiry is that of its first member.
@@ -17,14 +17,14 @@ from tenure._store.tree.tree cimport tree_find
 
 
 cdef inline const Item* field_ends_find(const char* base, const Root* root, uint32_t database, Key key) noexcept nogil:
-    """The sorted set of a hash in a client's database; null: none of its fields has a TTL."""
+    """Return the sorted set of field TTLs for a hash in a client database; null if none of its fields has a TTL."""
     cdef uint32_t tree = root.databases[field_ends_of(database)].keys
     return tree_find(base, tree, key) if tree else NULL
 
 
-# A field's expiry in milliseconds; 0: it has none. `ends` may be null.
+# Returns a field's expiry in milliseconds, or 0 if it has none. `ends` is the result of `field_ends_find`, and may be null.
 cdef int64_t field_end(const char* base, const Item* ends, Key field) noexcept nogil
-# The field that expires first, and when.
+# Returns the earliest expiry in `ends`, and sets `field` to the field that has it.
 cdef int64_t first_field_end(const char* base, const Item* ends, Key* field) noexcept nogil
 cdef int64_t end_of_member(const Element* member) noexcept nogil
 # How many fields have expired by `time_ms`. They are the first members of `ends`, which may be null.

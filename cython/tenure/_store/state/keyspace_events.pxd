@@ -1,7 +1,7 @@
 """Keyspace events: messages about a key, which the leader puts into the log along with the change itself.
 
-The setting `notify-keyspace-events` selects them by Redis's letters, and is stored in the group's own database. While it is
-empty, changes are not recorded. `_redis/keyspace_events.pyx` names the events of Redis commands.
+The setting `notify-keyspace-events` selects events by Redis's letters, and is stored in the group's own database. While the
+setting is empty, `Head.changed` is not filled. `_redis/keyspace_events.pyx` names the events of Redis commands.
 """
 
 from libc.stdint cimport uint32_t
@@ -10,9 +10,9 @@ from tenure._store.state.effects cimport Head
 from tenure._store.tree.node cimport Key, Root
 
 cdef enum EventFlag:
-    # Bits, in the order of LETTERS.
-    NOTIFY_BY_KEY = 1 << 0      # K: to a channel of the key's name
-    NOTIFY_BY_EVENT = 1 << 1    # E: to a channel of the event's name
+    # Bits, in the order of LETTERS in keyspace_events.pyx.
+    NOTIFY_BY_KEY = 1 << 0      # K: publish to a channel that is named after the key
+    NOTIFY_BY_EVENT = 1 << 1    # E: publish to a channel that is named after the event
     NOTIFY_GENERIC = 1 << 2
     NOTIFY_STRING = 1 << 3
     NOTIFY_LIST = 1 << 4
@@ -22,18 +22,18 @@ cdef enum EventFlag:
     NOTIFY_EXPIRED = 1 << 8
     NOTIFY_EVICTED = 1 << 9
     NOTIFY_STREAM = 1 << 10
-    NOTIFY_MODULE = 1 << 11     # never happens
+    NOTIFY_MODULE = 1 << 11     # accepted in the setting, but never emitted
     NOTIFY_MISS = 1 << 12
     NOTIFY_NEW = 1 << 13
 
-# Parses the setting. False: a letter is unknown.
+# Parses the setting's letters into flags. Returns False if a letter is unknown.
 cdef bint event_flags_read(Key letters, uint32_t* event_flags) noexcept nogil
 # The flags that a state has stored, for `Head.event_flags`; 0: none.
 cdef uint32_t event_flags_in(const char* base, const Root* root) noexcept nogil
 cdef Key event_flags_letters(const char* base, const Root* root) noexcept nogil
-cdef bint event_flags_set(Head* h, Key letters) noexcept nogil         # as an effect; False: there is no room
-# Adds an event to the current atomic write, if the setting selects it. False: there is no room.
+cdef bint event_flags_set(Head* h, Key letters) noexcept nogil  # stores the setting as an effect; False if that fails
+# Adds an event to the current atomic write, if the setting selects it. False if the effect fails (effects.pxd).
 cdef bint put_event(Head* h, uint32_t event_class, const char* event, uint32_t database, Key key) noexcept nogil
 # Adds `event` for each key in `Head.changed`, with the events that Redis sends around it: `new`, `del`, and `expire` after
-# `set`. Empties `Head.changed`. False: there is no room.
+# `set`. Empties `Head.changed`. False if an effect fails.
 cdef bint put_change_events(Head* h, uint32_t event_class, const char* event) noexcept nogil

@@ -12,7 +12,7 @@ from tenure._store.tree.node cimport OWN_DATABASE, Item
 from tenure._store.tree.tree cimport keys_equal
 
 cdef const char* LETTERS = b"KEg$lshzxetdmn"
-cdef const char* ALL = b"g$lshztxe"                       # A
+cdef const char* ALL = b"g$lshztxe"                       # the classes that the letter A stands for
 cdef Key SETTING_KEY
 SETTING_KEY.bytes = b"notices"
 SETTING_KEY.size = 7
@@ -91,7 +91,7 @@ cdef struct KeyChange:
 
 
 cdef bint put_key_events(Head* h, uint32_t event_class, const char* event, const KeyChange* first) noexcept nogil:
-    """`first`: the first of the changes that a command made to the key."""
+    """Emit the events for one key that a command changed. `first` is the command's first change to that key."""
     cdef const Item* item = key_find(h.versions.base, &h.versions.head, first.database, first.key)
     cdef bint expires = item != NULL and end_of(item) != NEVER and strcmp(event, b"set") == 0
     cdef bint is_new = not first.existed or strcmp(event, b"restore") == 0      # RESTORE deletes the key that it replaces
@@ -106,7 +106,7 @@ cdef bint put_key_events(Head* h, uint32_t event_class, const char* event, const
 
 
 cdef inline bint continues(const KeyChange* change, const KeyChange* previous) noexcept nogil:
-    """Whether two changes share one event. A key that MSET names twice has two."""
+    """Whether two consecutive changes share one event. A key that MSET names twice gets two events."""
     return change.database == previous.database and keys_equal(change.key, previous.key) and not (
         change.effect == EFFECT_STRING and previous.effect == EFFECT_STRING)
 

@@ -1,19 +1,20 @@
 """The *level* of a group: the highest kind of effect that its leaders may write. Leader only.
 
-Builds differ in the kinds that they know, and a member stops at one that it does not know. So:
+Builds differ in the kinds of effects that they know, and a member stops at an effect of an unknown kind. So:
 
     a new group begins at the level of its founders;
-    the level rises when all members have known a higher one for the *trial*, during which each can be downgraded;
-    a member of a lower level lowers it, and ends a trial. A member that is silent changes nothing.
+    the level rises when all members have known a higher one for the *trial*, during which any member can be downgraded;
+    a member of a lower level lowers the group's level, and ends a trial. A silent member changes nothing.
 
 The level and the trial are part of the state, so restarts and new leaders continue them. Their record joins the next atomic
-write, so opening a store changes neither its version nor its hash. Only an idle leader writes it alone, after a while.
+write, so opening a store changes neither its version nor its hash. Only an idle leader writes the record in an atomic
+write of its own, after a while.
 
-Older builds keep the record like any other key, but do not update it. So during a trial every entry writes it again. If the
-state is newer than the record, the group was downgraded meanwhile, and the trial begins again.
+Older builds keep the record like any other key, but do not update it. So during a trial every entry rewrites the record.
+If the state is newer than the record, the group was downgraded meanwhile, and the trial begins again.
 
-    state      of the group's own database: key: a zero byte and "level"; its value: numbers (codec.pxd): the level, the
-               level on trial (0: none), the group's time when that trial began
+    state      of the group's own database: key: a zero byte and "level"; its value: numbers (tree/codec.pxd): the level,
+               the level on trial (0: none), the group's time when that trial began
 """
 
 from libc.stdint cimport int64_t, uint32_t
@@ -21,11 +22,12 @@ from libc.stdint cimport int64_t, uint32_t
 from tenure._core.evaluation cimport Builds
 from tenure._store.state.store cimport Store
 
-# A term begins: takes the level from the state.
+# Reads the level from the state. Call it when this member begins to lead.
 cdef void level_load(Store* store) noexcept nogil
-# Between entries: advances the level, and sets `Head.kinds`.
+# Updates the level from the members' builds, and sets `Head.kinds`. Call it between entries.
 cdef void level_follow(Store* store, const Builds* builds, int64_t now_ms) noexcept nogil
 # Records a level without a trial, in an atomic write of its own. For a state that no group has led.
 cdef void level_set(Store* store, uint32_t reached) noexcept nogil
-# Before an entry is closed: adds the record to its last atomic write, if that is due.
+# Adds the level's record to the entry's last atomic write, if the record is outdated or a trial is running. Call it before
+# the entry is closed.
 cdef void level_record(Store* store) noexcept nogil

@@ -19,7 +19,10 @@ LEVEL_KEY.bytes, LEVEL_KEY.size = b"\0level", 6
 
 
 cdef Level recorded(const Store* s) noexcept nogil:
-    """All zeros without a record."""
+    """Return the level that is recorded in the head, or all zeros without a record.
+
+    A recorded trial counts only if no write came after the record.
+    """
     cdef const Item* item = key_find(s.versions.base, &s.versions.head, OWN_DATABASE, LEVEL_KEY)
     cdef Level level
     cdef Reader r
@@ -36,7 +39,7 @@ cdef Level recorded(const Store* s) noexcept nogil:
 
 
 cdef void write(Store* s) noexcept nogil:
-    """Without room, the next tick finds the record outdated again."""
+    """Write the level's record. If that fails, the next `level_follow` finds the record outdated again."""
     cdef char bytes[3 * NUMBER_BYTES]
     cdef Vec[char] out
     cdef Key value
@@ -96,5 +99,5 @@ cdef void level_set(Store* s, uint32_t reached) noexcept nogil:
 
 cdef void level_record(Store* s) noexcept nogil:
     if s.entry.size != 0 and (s.level_differs or s.level.tried != 0):
-        s.head.begun = True         # the entry ends in an atomic write, and this continues it
+        s.head.begun = True         # continue the entry's last atomic write, instead of beginning a new one
         write(s)

@@ -1,13 +1,14 @@
 """The memory limit, the eviction policy and the evictable databases: as a member was started, and as the group changed them.
 
-A change is stored with the value that the leader was started with, and holds only for members that were started with that
-value. So it survives restarts and new leaders, and an operator who starts the members with another value still gets it.
+A change is stored with the value that the leader was started with, and applies only to members that were started with that
+value. So a change survives restarts and new leaders, but an operator can override it by starting with another value.
 
-    state      of the group's own database: key: a zero byte and "memory"; its value: numbers (codec.pxd): a bit for each
-               setting that was changed, the marked databases, then for each setting its value at the start and its new one
+    state      of the group's own database: key: a zero byte and "memory"; its value: numbers (tree/codec.pxd): a bit for
+               each changed setting, the marked databases, then for each setting its value at the start and its new one
 
-Only release 01a181e4 added marks to that record, and they count as chosen databases, so they confine a policy. Its leaders
-rewrite the record with the fields that they know. So what caches say of their databases has a key of its own:
+A cache *marks* its database as evictable, or protects it. Only release 01a181e4 stored marks in the record above. Those
+marks count as chosen databases, so they confine a policy to the marked databases. Leaders of that release rewrite the
+record with only the fields that they know. So marks and protections have a key of their own:
 
     state      key: a zero byte and "caches"; its value: 16 bits for the marked databases, 16 for the protected; low byte first
 """
@@ -30,33 +31,34 @@ cdef enum MemorySetting:
 
 cdef enum CacheMark:
     MARK_BY_DEFAULT = 0         # evictable, unless it is protected
-    MARK_EVICTABLE = 1          # ends a protection
+    MARK_EVICTABLE = 1          # evictable; also ends a protection
     MARK_PROTECTED = 2
 
 cdef struct Marks:
     uint32_t evictable          # a bit for each database that may be evicted besides the chosen ones
-    uint32_t never              # ... that is protected, whatever else is said
+    uint32_t never              # a bit for each protected database, which no other setting can make evictable
 
 cdef struct MemorySettings:
     uint64_t values[3]          # by MemorySetting
     Marks marks
-    bint is_hosted              # a host has set them. Any other store ignores the group's changes, and evicts nothing.
+    bint is_hosted  # A host has set these settings. A store without a host ignores the group's changes, and evicts nothing.
 
 cdef struct Eviction:
-    # What follows from the settings.
+    # The policy and the databases that are in force, derived from the settings.
     Policy policy
     uint32_t databases          # a bit for each database whose keys may be evicted
 
 
 cdef const char* policy_name(uint64_t policy) noexcept nogil
-# The settings in force in a state. Any thread. Returns False if the state has changes that do not hold for this member.
+# Sets `current` to the settings in force in a state. Any thread may call it. Returns False if the state has changes that do
+# not apply to this member, because it was started with other values.
 cdef bint memory_settings_in(
     const char* base, const Root* root, const MemorySettings* started, MemorySettings* current) noexcept nogil
 cdef Eviction eviction_of(const MemorySettings* settings) noexcept nogil
-# The list that clients are shown. It is empty if a policy applies to all databases.
+# The evictable databases as clients are shown them, a bit for each. The result is 0 if a policy applies to all databases.
 cdef uint32_t listed_databases(const MemorySettings* settings) noexcept nogil
 
-# As effects. False: there is no room.
+# These change the stored settings through effects (effects.pxd), and return False if an effect fails.
 cdef bint change_memory_setting(Head* h, const MemorySettings* started, MemorySetting which, uint64_t value) noexcept nogil
 cdef bint mark_database(Head* h, const MemorySettings* started, uint32_t database, CacheMark mark) noexcept nogil
 cdef bint drop_outdated_changes(Head* h, const MemorySettings* started) noexcept nogil

@@ -34,7 +34,10 @@ cdef const char* policy_name(uint64_t policy) noexcept nogil:
 
 
 cdef bint read_record(const char* base, const Root* root, const MemorySettings* started, Record* record) noexcept nogil:
-    """Leaves out the changes that do not hold for this member, and returns False if there were any."""
+    """Read the stored changes into `record`.
+
+    Changes that do not apply to this member are left out. Returns False if there were any such changes.
+    """
     cdef const Item* item = key_find(base, root, OWN_DATABASE, RECORD_KEY)
     cdef uint64_t changed, before, value
     cdef uint32_t i
@@ -101,7 +104,10 @@ cdef bint memory_settings_in(
 
 
 cdef uint32_t allowed_databases(const MemorySettings* settings) noexcept nogil:
-    """Protection comes last, so that it cannot empty the list and thereby extend a policy to all databases."""
+    """Return a bit for each database that the settings allow to be evicted.
+
+    Protections are applied last, so that they cannot empty the chosen list and thereby extend a policy to all databases.
+    """
     cdef uint32_t chosen = <uint32_t>settings.values[<int>SETTING_DATABASES]
     if chosen == 0 and settings.values[<int>SETTING_POLICY] != NO_EVICTION:
         chosen = CLIENTS_DATABASES
@@ -143,7 +149,10 @@ cdef bint change_memory_setting(Head* h, const MemorySettings* started, MemorySe
 
 
 cdef bint drop_earlier_mark(Head* h, const MemorySettings* started, uint32_t bit) noexcept nogil:
-    """So that a leader of 01a181e4 spares the database, too. The last such mark stays, because it confines the policy."""
+    """Remove a mark that release 01a181e4 stored, so that a leader of that release spares the database too.
+
+    The last such mark stays: without any, the policy would apply to all databases.
+    """
     cdef Record record
     read_record(h.versions.base, &h.versions.head, started, &record)
     if not record.marked & bit or record.marked == bit:
@@ -163,6 +172,9 @@ cdef bint mark_database(Head* h, const MemorySettings* started, uint32_t databas
 
 
 cdef bint drop_outdated_changes(Head* h, const MemorySettings* started) noexcept nogil:
-    """Otherwise a forgotten change would hold again if the members returned to their earlier setting."""
+    """Delete the stored changes that do not apply to this member.
+
+    Otherwise a forgotten change would apply again if the members were restarted with their earlier setting.
+    """
     cdef Record record
     return read_record(h.versions.base, &h.versions.head, started, &record) or write_record(h, &record)

@@ -12,8 +12,8 @@ from tenure._store.tree.tree cimport Cursor, cursor_item, cursor_next, cursor_se
 
 cdef enum:
     IDLE_MS = 600000
-    IDLE_WHEN_FULL_MS = 10000       # a repetition after a failover comes sooner
-    SMALL_ANSWER_BYTES = 64         # such an answer takes less room than its session, and is not dropped
+    IDLE_WHEN_FULL_MS = 10000       # still longer than a client takes to repeat a request after a failover
+    SMALL_ANSWER_BYTES = 64         # an answer up to this size takes less memory than its session, and is not dropped
     SWEPT = 200                     # sessions per step
     PREFIX_BYTES = 4
 
@@ -42,7 +42,7 @@ cdef void drop_answers(Store* s, Key session) noexcept nogil:
             memcpy(below, one.value.bytes + one.value.size - sizeof(below), sizeof(below))
             if not put_element(&s.head, OWN_DATABASE, session, TYPE_HASH, name, value):
                 return
-            walk_seek(&w, s.versions.base, session_of(s, session), name)    # the change has moved the elements
+            walk_seek(&w, s.versions.base, session_of(s, session), name)    # the change has invalidated the walk
         walk_next(&w)
 
 

@@ -1,4 +1,4 @@
-// The words of a read log; `read_log.pxd` explains them. Zeroed memory is an empty log that records nothing.
+// The memory layout of a read log; `read_log.pxd` explains it. Zeroed memory is an empty log that records nothing.
 #pragma once
 #include <atomic>
 #include <cstdint>

@@ -1,8 +1,8 @@
 """A read log: which keys the threads of one process have read since the member's loop last emptied it.
 
-It is a small hash set of *records*, each the hash of a key in the upper half and a count in the lower. Readers never wait
-and use no atomic read-modify-write. So a race or a crowded bucket may lose a record or count it twice, which only makes
-eviction a little less exact. For the same reason, every access is relaxed.
+The log is a small hash set of 64-bit *records*: the hash of a key in the upper half, and a count of reads in the lower.
+Readers never wait and use no atomic read-modify-write. So a race or a crowded bucket may lose a record or count it twice,
+which only makes eviction a little less exact. Since such errors are harmless, every access is relaxed.
 """
 
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
@@ -24,11 +24,13 @@ cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
 
 cdef enum:
     READ_BUCKET = 4             # slots that one hash may take
-    MAX_READS = 4095            # of a record. From then on readers of a hot key share its cache line without writing it.
+    # A record stops counting at this many reads. From then on, readers of a hot key share its cache line without writing
+    # it.
+    MAX_READS = 4095
 
 
 cdef inline uint32_t use_hash(uint32_t database, Key key) noexcept nogil:
-    """The same on all members, and never 0."""
+    """Return the hash that identifies a key in read logs and the table of uses. It is equal on all members, and never 0."""
     return max(<uint32_t>(key_digest(key.bytes, key.size, database) >> 32), <uint32_t>1)
 
 
@@ -37,26 +39,27 @@ cdef inline void read_log_add(ReadLog* log, uint32_t hash, uint32_t count) noexc
     cdef atomic[uint8_t]* written = &log.written[first // (READ_SLOTS // READ_REGIONS)]
     cdef uint64_t record
     for i in range(first, first + READ_BUCKET):
-        record = log.slots[i].load(memory_order_relaxed)        # relaxed: see above
+        record = log.slots[i].load(memory_order_relaxed)        # relaxed: a stale record only miscounts reads
         if record == 0 or record >> 32 == hash:
             at = i
             before = <uint32_t>record
             break
     if before < MAX_READS:
-        log.slots[at].store(<uint64_t>hash << 32 | (before + count), memory_order_relaxed)      # relaxed: see above
-    if not written.load(memory_order_relaxed):                  # relaxed: see above
+        # relaxed: a race only miscounts reads
+        log.slots[at].store(<uint64_t>hash << 32 | (before + count), memory_order_relaxed)
+    if not written.load(memory_order_relaxed):                  # relaxed: a race only delays or loses a record
         written.store(1, memory_order_relaxed)
 
 
 cdef inline void note_read(ReadLog* log, uint32_t database, Key key) noexcept nogil:
-    """Any thread, after it has found a key."""
-    if log.databases.load(memory_order_relaxed) >> database & 1:        # relaxed: see above
+    """Record a read, if the key's database is tracked. Any thread calls this after it has found a key."""
+    if log.databases.load(memory_order_relaxed) >> database & 1:        # relaxed: a stale mask only miscounts reads
         read_log_add(log, use_hash(database, key), 1)
 
 
-cdef ReadLog* read_log_new() noexcept nogil     # it takes memory only once it records; null without addresses
+cdef ReadLog* read_log_new() noexcept nogil     # the log takes memory only once it records; null if mmap fails
 cdef void read_log_free(ReadLog* log) noexcept nogil
-cdef void read_log_follow(ReadLog* log, uint32_t databases) noexcept nogil      # which databases it records from now on
+cdef void read_log_follow(ReadLog* log, uint32_t databases) noexcept nogil      # sets which databases' reads are recorded
 # Empties the log, and passes each record to `take`. One thread only.
 cdef void read_log_drain(
     ReadLog* log, void (*take)(void* context, uint32_t hash, uint32_t count) noexcept nogil, void* context) noexcept nogil

@@ -14,7 +14,8 @@ cdef void read_log_free(ReadLog* log) noexcept nogil:
 
 
 cdef void read_log_follow(ReadLog* log, uint32_t databases) noexcept nogil:
-    # relaxed: see read_log.pxd. A needless store would take the cache line away from every reader.
+    # relaxed: a reader with a stale mask only miscounts reads. The test avoids a needless store, which would take the cache
+    # line away from every reader.
     if log.databases.load(memory_order_relaxed) != databases:
         log.databases.store(databases, memory_order_relaxed)
 
@@ -24,7 +25,8 @@ cdef void read_log_drain(
     cdef uint32_t size = READ_SLOTS // READ_REGIONS, region, i
     cdef uint64_t record
     for region in range(READ_REGIONS):
-        if not log.written[region].load(memory_order_relaxed):      # relaxed, here and below: see read_log.pxd
+        # relaxed, in this whole loop: a race with a reader only loses a record or counts it twice
+        if not log.written[region].load(memory_order_relaxed):
             continue
         log.written[region].store(0, memory_order_relaxed)
         for i in range(region * size, (region + 1) * size):

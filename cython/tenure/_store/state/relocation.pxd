@@ -1,7 +1,10 @@
-"""Relocation: a walk over the head that copies every node, item and blob out of the draining slabs. The writer only.
+"""Relocation: a walk over the head that copies every node, item and blob out of the draining slabs.
 
-Each member does this by itself, and logs nothing. The copies become a part of an entry's state just before it is sealed,
+*Draining* slabs are the sparse ones that compaction wants emptied (`compaction.pxd`). Only the store's writer relocates.
+Each member does so by itself, and logs nothing. The copies become a part of an entry's state just before it is sealed,
 and the originals are retired like anything else that this entry replaced. So readers, holds and rollbacks need no new rule.
+
+`tree/versions.pxd` defines holds, births and fresh nodes. The invariants are:
 
     a copy has the size of its original         so the counted memory of databases and collections stays right
     a copied item keeps its birth               so no WATCH and no transaction notices it
@@ -14,19 +17,20 @@ from tenure._core.vec cimport Vec
 from tenure._store.tree.versions cimport Versions
 
 cdef struct Bookmark:
-    # Where a walk continues. It is a key, since ranks and addresses change between two steps.
+    # Where a walk continues. The position is a key, since ranks and addresses change between two steps.
     Vec[char] key
-    bint in_second_tree         # the tree by expiry or by score, which borrows the items of the first
+    bint in_second_tree         # the walk is in the tree by expiry or by score, which borrows the items of the first tree
 
 cdef struct Relocation:
     uint32_t keyspace
     Bookmark among_keys
-    Bookmark among_elements     # of the collection at `among_keys`
-    int64_t budget              # of the current step; a visit of an item costs 1
-    uint64_t moved_bytes        # by all walks
+    Bookmark among_elements     # the position within the collection whose key is `among_keys`
+    int64_t budget              # the work left in the current step; a visit of an item costs 1
+    uint64_t moved_bytes        # the bytes that all walks have copied so far
 
 
-# Continues the walk. True: it is complete. The head must be newer than every sealed state, and no savepoint may be open.
+# Continues the walk, and returns True if it is complete. The head must be newer than every sealed state, and no savepoint
+# may be open.
 cdef bint relocation_step(Relocation* r, Versions* v, int64_t budget) noexcept nogil
 # Frees the bookmarks. The next step begins a new walk.
 cdef void relocation_reset(Relocation* r) noexcept nogil

@@ -13,9 +13,9 @@ from tenure._store.tree.tree cimport Cursor, cursor_item, cursor_next, cursor_se
 from tenure._store.tree.versions cimport blob_of_item, is_fresh, retire_item, retire_node, versions_note_copy, versions_ready
 
 cdef enum:
-    COPY_COST = 4               # of the budget, for each block
+    COPY_COST = 4               # the budget that copying a block costs, in addition to its bytes
     BYTES_PER_COST = 64
-    PATHS = 4                   # that one move changes: two to an element, and two to its collection
+    PATHS = 4                   # tree paths that one move can change: two to an element, and two to its collection
 
 
 # ------------------------------------------------------------------------------------------------------------ copying
@@ -27,7 +27,10 @@ cdef void* copy_block(Relocation* r, Versions* v, const void* block, uint64_t by
 
 
 cdef inline bint has_blob_to_move(const Versions* v, const Item* item) noexcept nogil:
-    """A blob that several items share stays, since each of them would get a copy of its own."""
+    """Whether the item has an unshared blob in a draining slab.
+
+    A shared blob is not moved, since each of its items would get a copy of its own.
+    """
     cdef const Blob* blob = blob_of_item(v.base, item) if item.form == FORM_BLOB else NULL
     return blob != NULL and space_is_draining(v.space, blob) and blob.references == 1
 
@@ -51,7 +54,10 @@ cdef inline uint32_t* item_link(const Cursor* c, int32_t depth) noexcept nogil:
 
 
 cdef void renew_path(Relocation* r, Versions* v, uint32_t* link, Cursor* c) noexcept nogil:
-    """Afterwards the cursor's nodes may be changed, and none is in a draining slab. `link`: the tree's root."""
+    """Make the nodes on the cursor's path writable, by copying those that are shared or in a draining slab.
+
+    `link` points to the tree's root.
+    """
     cdef Node* node
     cdef int32_t depth
     for depth in range(c.depth):
@@ -105,7 +111,7 @@ cdef inline Key key_of(const Bookmark* mark) noexcept nogil:
 
 
 cdef void remember(Bookmark* mark, const Cursor* c) noexcept nogil:
-    """Without memory, the walk of this tree begins again."""
+    """Save the cursor's key in the bookmark. Without memory, the walk of this tree begins again."""
     cdef Key key = item_key(cursor_item(c), c.nodes[0].shape)
     mark.key.clear()
     mark.key.append(key.bytes, key.size)
@@ -117,12 +123,15 @@ cdef inline void rewind(Bookmark* mark, bint in_second_tree) noexcept nogil:
 
 
 cdef bint visit_item(Relocation* r, Versions* v, uint32_t* first, uint32_t* second, Cursor* c) noexcept nogil:
-    """False: the item is a collection, and the step ended inside it."""
+    """Move the cursor's item and its contents out of draining slabs.
+
+    Returns False if the item is a collection and the step ended inside it.
+    """
     cdef const Item* item = cursor_item(c)
     cdef Trees before, trees
     cdef bint is_done
     if item_bytes(item) > LARGEST_SHARED:
-        return True             # so long a key is not worth a copy in each step
+        return True             # a key this long is not worth copying in each step
     if item.form != FORM_TREES:
         if space_is_draining(v.space, item) or has_blob_to_move(v, item):
             move_item(r, v, first, second, c)
@@ -138,7 +147,7 @@ cdef bint visit_item(Relocation* r, Versions* v, uint32_t* first, uint32_t* seco
 
 
 cdef bint walk_tree(Relocation* r, Versions* v, uint32_t* first, uint32_t* second, Bookmark* mark) noexcept nogil:
-    """Walks the tree that the bookmark is in. True: to its end."""
+    """Continue the walk of the tree that the bookmark is in. Returns True if the walk reached the tree's end."""
     cdef uint32_t* root = second if mark.in_second_tree else first
     cdef bint is_new_leaf = True, is_in_both
     cdef Cursor c
@@ -162,7 +171,10 @@ cdef bint walk_tree(Relocation* r, Versions* v, uint32_t* first, uint32_t* secon
 
 
 cdef bint walk_both(Relocation* r, Versions* v, uint32_t* first, uint32_t* second, Bookmark* mark) noexcept nogil:
-    """Walks the two trees of a database or of a collection. True: to their end, and the bookmark is at the beginning."""
+    """Continue the walk of the two trees of a database or a collection.
+
+    Returns True if both are done. The bookmark is then back at the beginning.
+    """
     while walk_tree(r, v, first, second, mark):
         rewind(mark, not mark.in_second_tree)
         if not mark.in_second_tree:
@@ -173,7 +185,7 @@ cdef bint walk_both(Relocation* r, Versions* v, uint32_t* first, uint32_t* secon
 cdef bint relocation_step(Relocation* r, Versions* v, int64_t budget) noexcept nogil:
     cdef Database* d
     r.budget = budget
-    v.floor = min(v.floor, v.head.version)      # a savepoint of a request that changed nothing may have raised it
+    v.floor = min(v.floor, v.head.version)      # a savepoint of a request that changed nothing may have raised the floor
     while r.keyspace < KEYSPACES:
         d = &v.head.databases[r.keyspace]
         if not walk_both(r, v, &d.keys, &d.ends, &r.among_keys):

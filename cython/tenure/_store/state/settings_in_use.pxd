@@ -1,7 +1,8 @@
-"""Which keys of database 0 a settings object follows, in any process. They are not evicted. The store's writer only.
+"""Finds the keys of database 0 that a settings object in any process follows, so that eviction spares them.
 
-Such an object reads its own copy, so its keys look unused. But its process keeps a notice for each field
-(`_api/settings/catalog.py`), which is a lock (`locks.pxd`) and expires some minutes after the last process.
+A settings object reads its own copy of the values, so its keys look unused. But its process keeps a *notice* for each field
+(`_api/settings/catalog.py`). A notice is a lock (`locks.pxd`) that is named after the key, and expires some minutes after
+the last such process ends. Only the store's writer calls these functions.
 """
 
 from libc.stdint cimport uint32_t

@@ -16,5 +16,8 @@ cdef inline uint64_t state_bytes(const Root* root) noexcept nogil:
 
 
 cdef inline uint64_t head_bytes(const Versions* v) noexcept nogil:
-    """What the store will use once no reader needs an older state. Removing keys cannot free what readers keep."""
-    return min(state_bytes(&v.head), v.space.in_use)       # copies of a key count their shared value twice
+    """Return the memory that the store will use once no reader needs an older state.
+
+    Eviction goes by this number, because removing keys cannot free what readers keep.
+    """
+    return min(state_bytes(&v.head), v.space.in_use)  # `state_bytes` counts a value that copies share once for each copy

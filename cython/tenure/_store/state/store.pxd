@@ -2,11 +2,12 @@
 
     committed ... sealed entries, in the log ... the entry that is being written ... head
 
-A follower applies entries. A leader *evaluates* atomic writes against the head (`store_lead`) and collects their effects
-as an entry (`store_entry`). When that entry is committed, it publishes the state that it already has. Changes that the
-log refuses, or that another leader overwrites, are forgotten.
+The *head* is the newest state; `tree/versions.pxd` defines the others. A follower applies entries. A leader *evaluates*
+atomic writes against the head (`store_lead`) and collects their effects as an entry (`store_entry`). When that entry is
+committed, the leader publishes the state that it already has. Changes that the log refuses, or that another leader
+overwrites, are rolled back.
 
-One thread changes a store. `term` 0: it does not evaluate.
+One thread changes a store. While `Store.term` is 0, the store does not evaluate.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
@@ -26,30 +27,32 @@ from tenure._store.tree.versions cimport Savepoint, Shared, Versions
 cdef struct Listener:
     # A listener for messages, called on the thread that changes the store.
     void* self
-    void (*tell)(void* self, uint32_t kind, Key channel, Key text) noexcept nogil      # as entries are applied
-    uint64_t (*count)(void* self, uint32_t kind, Key channel) noexcept nogil    # how many will hear it, as far as is known
-    # Whether it wants to hear which keys an entry has changed; NULL: never.
+    # Delivers a message, as its entry is applied.
+    void (*tell)(void* self, uint32_t kind, Key channel, Key text) noexcept nogil
+    # Returns how many subscribers a message to this channel will reach, as far as is known.
+    uint64_t (*count)(void* self, uint32_t kind, Key channel) noexcept nogil
+    # Whether the listener wants `touch` calls for the keys that an entry has changed; NULL: never.
     bint (*wants_keys)(void* self) noexcept nogil
     void (*touch)(void* self, Key key, bint all) noexcept nogil
 
 cdef struct Deduplication:
     # The current request, if it is deduplicated; see deduplication.pxd.
-    char name[12]               # the key of its session
+    char name[12]               # the key of the request's session
     uint64_t number
     uint64_t below
     Savepoint before
-    uint8_t paused_language     # of the request inside
-    uint8_t repeated            # it is marked as a repetition
+    uint8_t paused_language     # the language of the wrapped request, if that is paused
+    uint8_t repeated            # the request is marked as a repetition
 
 cdef struct Sweep:
-    # The search for answers that nobody needs; see old_answers.pxd.
+    # The progress of the search for stored answers that no client needs; see old_answers.pxd.
     uint64_t version            # a session that has not changed since this version is idle
-    int64_t marked_ms           # when that was the newest; 0: not in this term
+    int64_t marked_ms           # when `version` was the head's version; 0: not set yet in this term
     char session[12]            # the key that was visited last, or a key before all sessions
     bint has_begun
 
 cdef struct Level:
-    # See level.pxd.
+    # The highest kind of effect that leaders may write, and a higher one that is on trial; see level.pxd.
     uint64_t reached
     uint64_t tried              # 0: there is no trial
     uint64_t since_ms
@@ -57,42 +60,43 @@ cdef struct Level:
 cdef struct Share:
     # The slots that a group of a larger store owns; see `_redis/ownership.pxd`.
     uint32_t group
-    uint32_t count              # of groups; 0: this store owns every key
+    uint32_t count              # the number of groups; 0: this store owns every key
 
 cdef struct Store:
     Space* space
     Versions* versions
     Head head
-    Vec[char] entry             # the effects of this pass's atomic writes, if any, behind room for a blob's header
-    MemorySettings started      # constant once the store is in use
+    # The log entry that is being written: space for a blob's header, then the effects. Empty if nothing has changed.
+    Vec[char] entry
+    MemorySettings started      # the settings that this member was started with; constant once the store is in use
     uint64_t max_bytes          # the limit in force; see `store_is_full`
-    Eviction eviction           # in force
-    bint can_evict              # when eviction last ran, it met the limit or had keys left
+    Eviction eviction           # the eviction policy and databases in force
+    bint can_evict              # when eviction last ran, it met the limit or still had keys to evict
     uint64_t former_bytes       # the store's size when the limit took effect; it shrinks with the memory in use
-    ReadLog* reads              # of this process
-    Vec[uint64_t] unshared_reads    # its records that the other members have not been sent
-    uint64_t term               # in which this member evaluates; 0 = it does not
-    uint64_t last_index         # of the last entry that the log took from here
-    size_t write_begins_at      # where the current atomic write begins in it
-    size_t request_begins_at    # ... and the current request
+    ReadLog* reads              # the keys that this process has read, for eviction
+    Vec[uint64_t] unshared_reads    # records from `reads` that have not been sent to the other members yet
+    uint64_t term               # the term in which this member evaluates; 0 = it does not evaluate
+    uint64_t last_index         # the index of the last entry that the log accepted from this store
+    size_t write_begins_at      # where the current atomic write begins in `entry`
+    size_t request_begins_at    # where the current request begins in `entry`
     bint can_withdraw           # the head can return to `before_request`
     uint32_t collects_first     # the keyspace at which the next removal of expired keys begins
-    uint8_t paused_language     # of the paused request (machine.pyx); 0 = none
-    void* paused                # ... and its state, which that language owns
+    uint8_t paused_language     # the language of the paused request (machine.pyx); 0 = no request is paused
+    void* paused                # the paused request's state, which its language owns
     Deduplication dedup
     Sweep sweep
-    Level level                 # as this leader sees it
-    bint level_differs          # ... from its record in the head
-    int64_t level_differs_ms    # since when
+    Level level                 # the group's level as this leader sees it
+    bint level_differs          # `level` differs from its record in the head
+    int64_t level_differs_ms    # since when `level_differs` has been set
     Vec[Listener] listeners
-    uint32_t holders            # references: the host's and the readers'
-    int64_t differs_ms          # since when, by the group's time, wall clocks have said another date; 0 = they do not
+    uint32_t holders            # the reference count: the host and the readers
+    int64_t differs_ms          # since when (group's time) the wall clocks have disagreed with the date; 0 = they agree
     # Statistics of what this member evaluated as a leader.
     uint64_t keys_found
     uint64_t keys_absent
     uint64_t expired_keys
     uint64_t expired_fields
-    uint64_t evicted_keys       # any thread reads it
+    uint64_t evicted_keys       # any thread may read this counter
     Uses uses
     Compaction compaction
     Savepoint before_request
@@ -104,56 +108,60 @@ cdef enum ApplyCode:
     # An effect that this build does not know, or damage: the member stops, its data stays intact.
     APPLY_UNKNOWN = 2
 
-cdef Store* store_new(uint64_t limit_bytes) noexcept nogil         # with one holder; null without memory
-cdef Store* store_retain(Store* store) noexcept nogil              # any thread that holds it
-cdef void store_release(Store* store) noexcept nogil               # any thread; the last one frees it
+cdef Store* store_new(uint64_t limit_bytes) noexcept nogil         # returns one reference; null without memory
+cdef Store* store_retain(Store* store) noexcept nogil              # adds a reference; any thread that already has one
+cdef void store_release(Store* store) noexcept nogil               # any thread; the last reference frees the store
 
 # ---- any member
 
-# A committed entry, in order. One that was evaluated here, in this term, is only published.
+# Applies a committed entry. Call it in log order. An entry that this store evaluated in the current term is only published.
 cdef ApplyCode store_apply(Store* store, uint64_t index, uint64_t term, const char* entry, uint64_t size) noexcept nogil
-# See `Evaluation.apply_together`. `versions` receives the version after each entry that was applied.
+# Applies consecutive entries, and publishes only the last state; see `Evaluation.apply_together`. Returns how many entries
+# were applied. `versions` receives the version after each of them.
 cdef size_t store_apply_together(
     Store* store, const Committed* entries, size_t count, int64_t deadline_ns, uint64_t* versions) noexcept nogil
-cdef uint64_t store_digest(const Store* store) noexcept nogil      # of everything applied so far
+cdef uint64_t store_digest(const Store* store) noexcept nogil      # the digest of the state after all applied entries
 
-# The group's time, by which a reader may find that a key has expired before the state says so. Any thread.
+# Returns the group's time, by which a reader may find that a key has expired before the state says so. Any thread may call
+# it.
 cdef int64_t store_time_ms(const Store* store) noexcept nogil
-cdef int64_t group_time_ms(const Shared* shared) noexcept nogil    # the same in any process that maps the store
+cdef int64_t group_time_ms(const Shared* shared) noexcept nogil  # like `store_time_ms`, in any process that maps the store
 # Sets the group's time to the lease clock plus `ahead_ns`.
 cdef void store_set_clock(Store* store, int64_t ahead_ns) noexcept nogil
-# The date at that instant: Unix time as the group sees it.
+# Converts the group's time `time_ms` to the date: Unix time as the group sees it.
 cdef inline int64_t date_of(const Root* root, int64_t time_ms) noexcept nogil:
     return time_ms + root.offset_ms
 
-# Takes the memory settings in force from the head. False: it has changes that do not hold for this member.
+# Updates the memory settings in force from the head. Returns False if the head has changes of the settings that do not
+# apply to this member (memory_settings.pxd).
 cdef bint store_follow_settings(Store* store) noexcept nogil
 
-# The limit in force, or less where large values would exhaust the addresses first: they take up to twice their size of those.
+# Returns the memory limit in force, or less if large values would exhaust the address space first. A large value takes up
+# to twice its size in addresses.
 cdef inline uint64_t reachable_limit(uint64_t max_bytes, uint64_t addresses, uint64_t unusable) noexcept nogil:
     return min(max_bytes, max(max_bytes, addresses // 8 * 7, unusable + 1) - unusable)
 
 cdef inline uint64_t store_limit(const Store* s) noexcept nogil:
     return reachable_limit(s.max_bytes, s.space.addresses, s.space.unusable)
 
-# Beyond this much memory in use, the old states that readers keep make even an evicting store full.
+# Returns the memory in use beyond which even an evicting store is full. This bounds the old states that readers keep.
 cdef uint64_t kept_states_limit(uint64_t max_bytes, uint64_t former_bytes) noexcept nogil
-# A bounded step of freeing and of returning memory to the system. True: there is more to do.
+# Does a bounded step of freeing, and of returning memory to the system. Returns True if there is more to do.
 cdef bint store_tidy(Store* store, uint32_t limit) noexcept nogil
 
 cdef bint store_listen(Store* store, const Listener* listener) noexcept nogil
 cdef void store_listen_no_more(Store* store, const void* self) noexcept nogil
-# Tells the listeners that a snapshot replaced the state, so that any key may have changed.
+# Notifies the listeners that a snapshot replaced the state, so that any key may have changed.
 cdef void store_replaced(Store* store) noexcept nogil
 
 # ---- a leader
 
 # Begins evaluation. All inherited entries must be applied.
 cdef void store_lead(Store* store, uint64_t term, uint64_t applied) noexcept nogil
-# Ends evaluation when leadership is lost or handed over, and forgets the head.
+# Ends evaluation when leadership is lost or handed over, and rolls the head back to the committed state.
 cdef void store_follow(Store* store) noexcept nogil
-# The voters' wall clocks say `wall_ms` at this instant of the group's time. When that has differed from the date for long
-# enough, the date is moved, by a separate atomic write.
+# Lets the date follow the voters' wall clocks, which show `wall_ms` at the group's time `now_ms`. Once they have differed
+# from the date for long enough, a separate atomic write moves the date.
 cdef void store_follow_date(Store* store, int64_t now_ms, int64_t wall_ms) noexcept nogil
 # Begins an atomic write at the group's time. Its changes are logged together, and `store_undo` reverts all of them.
 cdef void store_atomic_write(Store* store, int64_t now_ms, Savepoint* into) noexcept nogil
@@ -162,23 +170,25 @@ cdef void store_undo(Store* store, const Savepoint* to) noexcept nogil
 cdef bint store_changed(const Store* store) noexcept nogil
 # Whether writes that could make the store larger are refused.
 cdef bint store_is_full(const Store* store) noexcept nogil
-# A live key of the head, or null. It removes an expired key, and a hash whose fields have all expired; `ok` is False if
-# there is no memory for that. A hash that it returns may have expired fields.
+# Returns the head's item for a key, or null if the key is absent or has expired. Removes an expired key, and a hash whose
+# fields have all expired; `ok` is False if there is no memory for that. A returned hash may have expired fields.
 cdef Item* store_key(Store* store, unsigned int database, Key key, bint* ok) noexcept nogil
-# Removes an expired key and emits its event. `key` may point into the item. False: there is no room.
+# Removes an expired key and emits its event. `key` may point into the item. False if an effect fails (effects.pxd).
 cdef bint store_expire(Store* store, uint32_t database, Key key) noexcept nogil
-# The same for one expired field of a hash. Neither name may point into the state.
+# Removes one expired field of a hash and emits its event. Neither `key` nor `field` may point into the state.
 cdef bint store_expire_field(Store* store, uint32_t database, Key key, Key field) noexcept nogil
-# The same for the first `count` fields that have expired. If these are all its fields, that takes one step.
+# Removes the first `count` expired fields of a hash and emits their event. If these are all its fields, the key is dropped
+# with one effect.
 cdef bint store_expire_fields(Store* store, uint32_t database, Key key, uint64_t count) noexcept nogil
 # Logs the time if a key of the database has expired since the logged time, so that the head alone says which keys are live.
 cdef bint store_confirm_expiries(Store* store, uint32_t database) noexcept nogil
-# Undoes the last request if it has made an entry too large that earlier requests had begun. Returns whether it did.
+# Undoes the last request if it made the entry too large, and the entry also has earlier requests. Returns whether it did.
 cdef bint store_withdraw(Store* store) noexcept nogil
-# What was changed since the last entry, for the log; null when that is nothing (`failed` False) or without memory.
-# Call it once, and then `store_logged` or `store_refused`.
+# Returns the effects since the last entry, as an entry for the log. Returns null if nothing has changed (`failed` is
+# False), or without memory (`failed` is True). Call it once, and then `store_logged` or `store_refused`.
 cdef Blob* store_entry(Store* store, bint* failed) noexcept nogil
 cdef uint64_t store_entry_bytes(const Store* store) noexcept nogil
-# The log accepted the entry at this index. / It refused: all atomic writes since the last accepted entry are undone.
+# `store_logged`: the log accepted the entry at `index`, so the head is sealed. `store_refused`: the log refused the entry,
+# so all atomic writes since the last accepted entry are undone.
 cdef bint store_logged(Store* store, uint64_t index) noexcept nogil
 cdef void store_refused(Store* store) noexcept nogil

@@ -42,10 +42,10 @@ from tenure._store.tree.versions cimport (
 cdef extern from *:
     """
     static inline void hold(uint32_t* holders) {
-        __atomic_fetch_add(holders, 1, __ATOMIC_RELAXED);  // relaxed: the caller holds it already
+        __atomic_fetch_add(holders, 1, __ATOMIC_RELAXED);  // relaxed: the caller already has a reference
     }
     static inline bool let_go(uint32_t* holders) {
-        return __atomic_sub_fetch(holders, 1, __ATOMIC_ACQ_REL) == 0;  // acq_rel: every use comes before the end
+        return __atomic_sub_fetch(holders, 1, __ATOMIC_ACQ_REL) == 0;  // acq_rel: all uses come before the store is freed
     }
     static inline void set_limit(uint64_t* word, uint64_t value) {
         __atomic_store_n(word, value, __ATOMIC_RELAXED);  // relaxed: other threads read it as a statistic
@@ -56,15 +56,16 @@ cdef extern from *:
     bint let_go(uint32_t* holders) noexcept nogil
 
 cdef enum:
-    LARGE_ENTRY_BYTES = 65536   # a smaller entry is copied faster than a new buffer grows
+    # From this size on, an entry's buffer is handed to the log; a smaller entry is faster to copy.
+    LARGE_ENTRY_BYTES = 65536
     DATE_TOLERANCE_MS = 200     # how far the median wall clock may differ before the date follows it
-    DATE_TIMEOUT_MS = 60000     # ... and for how long, so that a clock that is soon corrected moves nothing
-    # `kept_states_limit` is this many times the limit, and these bytes.
+    DATE_TIMEOUT_MS = 60000     # how long the clocks must differ, so that a clock that is soon corrected moves nothing
+    # `kept_states_limit` is KEPT_STATES times the memory limit, plus KEPT_BYTES.
     KEPT_STATES = 3
     KEPT_BYTES = 128 << 20
-    SHORT_BACKLOG = 800         # expired keys that one request removes
+    SHORT_BACKLOG = 800         # about as many expired keys as are removed along with one request
     EXPIRED_SAMPLES = 16
-    NODE_BYTES_PER_KEY = 32     # about, in both trees
+    NODE_BYTES_PER_KEY = 32     # an estimate of the node memory for one key, in the key tree and the expiry tree together
 
 
 cdef Store* store_new(uint64_t limit_bytes) noexcept nogil:
@@ -82,7 +83,7 @@ cdef Store* store_new(uint64_t limit_bytes) noexcept nogil:
     if s.versions == NULL or s.reads == NULL:
         store_release(s)
         return NULL
-    store_set_clock(s, clock_wall_ms() * 1000000 - clock_now_ns())      # until a host knows better
+    store_set_clock(s, clock_wall_ms() * 1000000 - clock_now_ns())  # Use the wall clock until a host sets the group's time.
     return s
 
 
@@ -138,9 +139,12 @@ cdef uint64_t estimate_expired_bytes(const Store* s, uint32_t database, uint64_t
 
 
 cdef bint will_have_room(const Store* s) noexcept nogil:
-    """Whether expired keys hold the excess memory, or removed keys that no snapshot keeps. The next passes free both.
+    """Whether the memory above the limit will soon be freed without eviction.
 
-    Very large writes outrun the removal of small keys. So a long backlog excuses only as much as it holds.
+    That is so if it belongs to expired keys, or to removed keys that no snapshot keeps. The next passes free both.
+
+    Very large writes outrun the removal of small keys. So a long backlog of expired keys excuses only as much
+    memory as those keys are estimated to take.
     """
     cdef uint64_t count, expired = 0, bytes = 0
     cdef uint32_t keyspace
@@ -183,11 +187,12 @@ cdef int64_t store_time_ms(const Store* s) noexcept nogil:
 
 
 cdef int64_t group_time_ms(const Shared* shared) noexcept nogil:
-    return (clock_now_ns() + shared.ahead_ns.load(memory_order_relaxed)) // 1000000     # relaxed: a clock orders nothing
+    # relaxed: the offset publishes no other data
+    return (clock_now_ns() + shared.ahead_ns.load(memory_order_relaxed)) // 1000000
 
 
 cdef void store_set_clock(Store* s, int64_t ahead_ns) noexcept nogil:
-    s.versions.shared.ahead_ns.store(ahead_ns, memory_order_relaxed)    # relaxed: as above
+    s.versions.shared.ahead_ns.store(ahead_ns, memory_order_relaxed)    # relaxed: the offset publishes no other data
 
 
 cdef void store_follow_date(Store* s, int64_t now_ms, int64_t wall_ms) noexcept nogil:
@@ -242,7 +247,10 @@ cdef inline bint changes_key(uint32_t kind) noexcept nogil:
 
 
 cdef void tell_keys_and_messages(const Listener* listener, const char* entry, uint64_t size) noexcept nogil:
-    """In the order of the entry. Consecutive changes of one key are reported once."""
+    """Report an entry's changed keys and messages to a listener, in the entry's order.
+
+    Consecutive changes of one key are reported once.
+    """
     cdef Reader r = reader_of(entry + 1, size - 1)
     cdef Change c
     cdef Key none, last
@@ -293,13 +301,13 @@ cdef ApplyCode store_apply(Store* s, uint64_t index, uint64_t term, const char* 
 
 cdef size_t store_apply_together(
         Store* s, const Committed* entries, size_t count, int64_t deadline_ns, uint64_t* versions) noexcept nogil:
-    """No state between the entries is kept, so a node that several of them change is copied only once."""
+    """Apply several entries and publish only the last state, so that a node that several change is copied only once."""
     cdef size_t done = 0, i
     cdef bint whole = True
     if s.term != 0:
         return 0                # a leader has these states already
     while whole and done < count and (done == 0 or clock_monotonic_coarse_ns() <= deadline_ns):
-        if done + 2 < count:    # a backlog has left the caches
+        if done + 2 < count:    # prefetch: the entries of a backlog are not in the processor's caches
             fetch(entries[done + 2].bytes)
             fetch(entries[done + 2].bytes + entries[done + 2].size - 1)
         whole = effects_apply(&s.head, entries[done].bytes, entries[done].size) == EFFECTS_DONE
@@ -315,7 +323,7 @@ cdef size_t store_apply_together(
 
 
 cdef uint64_t store_digest(const Store* s) noexcept nogil:
-    # relaxed: the writer's own word
+    # relaxed: only this thread stores `published`
     return state_digest(<const Root*>space_at(s.versions.base, s.versions.shared.published.load(memory_order_relaxed)))
 
 
@@ -349,7 +357,8 @@ cdef void store_atomic_write(Store* s, int64_t now_ms, Savepoint* into) noexcept
     s.write_begins_at = s.entry.size
     if into != NULL:
         versions_save(s.versions, into)
-        # Only a request with a savepoint can log much more than its own size. Sharing that one spares the others the cost.
+        # Keep the request's savepoint for `store_withdraw`. Only a request with a savepoint can log much more than its own
+        # size, so reusing that savepoint spares all other requests the cost of taking one.
         if s.entry.size and s.entry.size == s.request_begins_at and not s.can_withdraw:
             s.before_request = into[0]
             s.can_withdraw = True
@@ -359,7 +368,8 @@ cdef void store_undo(Store* s, const Savepoint* to) noexcept nogil:
     if s.term == 0:
         return                  # the head was forgotten while the request was paused
     versions_return(s.versions, to)
-    s.can_withdraw = s.can_withdraw and to.floor > s.before_request.root.version    # else that state may change in place
+    # If the floor falls to the version of `before_request`, that state may be changed in place, and cannot be restored.
+    s.can_withdraw = s.can_withdraw and to.floor > s.before_request.root.version
     s.entry.size = s.write_begins_at
     s.head.begun = False
     s.head.changed.clear()
@@ -410,7 +420,10 @@ cdef inline bint copy_into(Vec[char]* copy, Key* bytes) noexcept nogil:
 
 cdef inline bint put_expiry_event(
         Store* s, uint32_t event_class, const char* event, uint32_t database, Key key, uint32_t field_size) noexcept nogil:
-    """An expiry has up to four events that repeat its key. Leave them out if the log would refuse the removal with them."""
+    """Emit an event of an expiry, unless the log would refuse the removal together with its events.
+
+    An expiry has up to four events, and each repeats the key.
+    """
     return 5 * <uint64_t>key.size + field_size > s.head.max_value_size or put_event(&s.head, event_class, event, database, key)
 
 
@@ -427,7 +440,7 @@ cdef bint store_expire_fields(Store* s, uint32_t database, Key key, uint64_t cou
     cdef const char* base = s.versions.base
     cdef size_t noted = s.head.changed.size
     cdef uint64_t left = count
-    cdef Vec[char] key_copy, field_copy     # each removal may free the items that they are in
+    cdef Vec[char] key_copy, field_copy     # copies, since each removal may free the items that the names point into
     cdef Key field = Key(NULL, 0)
     cdef bint is_whole = count == elements_count(base, key_find(base, &s.versions.head, database, key))
     if not is_whole:
@@ -450,7 +463,7 @@ cdef bint store_expire_fields(Store* s, uint32_t database, Key key, uint64_t cou
 
 
 cdef void dismiss_waiters(Store* s, Key key) noexcept nogil:
-    """If this key is a lock, take the requests of its holder's process out of its queue; see locks.pxd."""
+    """If this expiring key is a lock, withdraw the waiting requests of its holder's process; see locks.pxd."""
     cdef uint32_t note_offset = 24
     if key.size < 4 or memcmp(key.bytes, b"lock", 4) != 0:
         return
@@ -478,7 +491,7 @@ cdef Blob* store_entry(Store* s, bint* failed) noexcept nogil:
     cdef Blob* entry = NULL
     cdef uint64_t size = store_entry_bytes(s)
     if s.entry.failed or size > <uint64_t>UINT32_MAX - BLOB_HEADER_BYTES:
-        pass                    # a cut entry would stop every member
+        pass                    # a truncated entry would stop every member
     elif size >= LARGE_ENTRY_BYTES:
         entry = blob_adopt(s.entry.data, <uint32_t>size)
         memset(&s.entry, 0, sizeof(s.entry))

@@ -27,7 +27,7 @@ cdef inline bint record_swap(Head* h, uint32_t database) noexcept nogil:
 
 
 cdef inline uint64_t swap_version(const char* base, const Root* root, uint32_t database) noexcept nogil:
-    """0: the database was never swapped."""
+    """Return the version at which a database was last swapped, or 0 if it never was."""
     cdef char name[SWAP_KEY_BYTES]
     cdef const Item* item = key_find(base, root, OWN_DATABASE, swap_key(name, database))
     return 0 if item == NULL else item.birth

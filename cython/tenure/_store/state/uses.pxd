@@ -1,11 +1,12 @@
-"""How recently, or how often, each key of the evictable databases was used. The store's writer only.
+"""How recently, or how often, each key of the evictable databases was used: the data for LRU and LFU eviction.
 
-It is no part of the replicated state. Each member keeps its own table, so that a new leader knows what is hot. The table
-learns of writes as they are applied, and of reads from read logs (`read_log.pxd`).
+This *table of uses* is no part of the replicated state. Each member keeps its own, so that a new leader knows what is hot.
+The table learns of writes as they are applied, and of reads from read logs (`read_log.pxd`). Only the store's writer
+uses the table.
 
-Keys are known by a 32-bit hash. A hash is stored within a few slots of its home; if all are taken, it replaces the one that
-was used longest ago. So the hashes of flushed keys need no removal. A key that is not in the table counts as last used
-when the table was begun. The table has shards that grow one at a time, which keeps each pause short.
+Keys are known by a 32-bit hash. A hash is stored within a few slots of its *home* slot. If all of them are taken, it
+replaces the hash that was used longest ago. So the hashes of flushed keys need no removal. A key that is not in the table
+counts as last used when the table was begun. The table has shards that grow one at a time, which keeps each pause short.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -19,7 +20,9 @@ cdef enum:
 
 cdef struct Use:
     uint32_t hash               # 0: the slot is free
-    uint32_t stamp              # hundredths of a second; `by_frequency`: seconds, and the frequency in the lowest byte
+    # The time of the last use, in hundredths of a second. With `by_frequency`: in seconds, above a low byte with the
+    # frequency.
+    uint32_t stamp
 
 cdef struct UseShard:
     Use* slots
@@ -29,18 +32,18 @@ cdef struct UseShard:
 cdef struct Uses:
     uint32_t databases          # a bit for each database that is tracked
     bint by_frequency
-    const Versions* versions    # whose number of keys bounds the table
+    const Versions* versions    # the store's states; the head's number of keys bounds the table's size
     int64_t now_ms              # the group's time
-    int64_t begun_ms            # 0: at the first time that it learns
+    int64_t begun_ms            # when the table was begun; 0: the next `uses_set_clock` sets it
     uint64_t random
-    uint32_t written            # the hash that was written last
-    uint64_t written_version    # ... and by which atomic write, whose further changes of that key do not count
+    uint32_t written            # the hash of the key that was written last
+    uint64_t written_version    # the version of that write; further changes of the key in the same version do not count
     uint32_t looked_up          # a hash that a writing command has found and not changed so far; 0: none
     UseShard shards[USE_SHARDS]
 
 
 cdef inline uint64_t next_random(uint64_t* state) noexcept nogil:
-    """Only the upper bits of a linear congruential generator are good."""
+    """Return a pseudo-random number. Only the upper bits of a linear congruential generator are good, so it uses those."""
     state[0] = state[0] * 6364136223846793005ULL + 1442695040888963407ULL
     return state[0] >> 24
 
@@ -52,22 +55,28 @@ cdef inline void uses_set_clock(Uses* u, int64_t now_ms) noexcept nogil:
 
 
 cdef inline void uses_look_up(Uses* u, ReadLog* reads, uint32_t hash) noexcept nogil:
-    """A lookup by a writing command counts as a read, unless the key is written before the next call. 0: no further key."""
+    """Note that a writing command looked up the key with this hash; 0 notes no key.
+
+    The lookup counts as a read at the next call, unless the key is written before then.
+    """
     if u.looked_up:
         read_log_add(reads, u.looked_up, 1)
     u.looked_up = hash
 
 
-# Chooses what is tracked. The table begins anew if its stamps get another meaning.
+# Sets which databases are tracked, and whether by frequency. The table is cleared if tracking starts or stops, or if the
+# stamps change their meaning.
 cdef void uses_track(Uses* u, uint32_t databases, bint by_frequency) noexcept nogil
 cdef void uses_release(Uses* u) noexcept nogil
 
-cdef void uses_read(Uses* u, const uint64_t* records, size_t count) noexcept nogil      # of read logs; they may be anything
+# counts records from read logs; any bit pattern is safe
+cdef void uses_read(Uses* u, const uint64_t* records, size_t count) noexcept nogil
 cdef void uses_written(Uses* u, uint32_t hash, bint is_new) noexcept nogil
 cdef void uses_forget(Uses* u, uint32_t hash) noexcept nogil
 cdef void uses_set(Uses* u, uint32_t hash, int64_t idle_ms, uint32_t frequency) noexcept nogil
 
-# Prefetches a hash's home; with `whole`, all slots that it may take, as a search for a new hash reads them.
+# Prefetches a hash's home slot. With `whole`, prefetches all slots that the hash may take, since inserting a new hash reads
+# them all.
 cdef void uses_prefetch(const Uses* u, uint32_t hash, bint whole) noexcept nogil
-# The time since the last use. `frequency` is Redis's logarithmic counter, and means something only `by_frequency`.
+# Returns the time since a key's last use. `frequency` receives Redis's logarithmic counter, or 0 without `by_frequency`.
 cdef int64_t uses_idle_ms(const Uses* u, uint32_t hash, uint32_t* frequency) noexcept nogil

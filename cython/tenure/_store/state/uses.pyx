@@ -9,12 +9,12 @@ from tenure._store.tree.space cimport fetch
 from tenure._store.tree.tree cimport tree_count
 
 cdef enum:
-    WINDOW = 16                 # slots from a hash's home on
-    LINE_SLOTS = 8              # in a cache line
-    FETCHED_AHEAD = 8           # records
+    WINDOW = 16                 # the slots that a hash may take, from its home slot on
+    LINE_SLOTS = 8              # slots in a cache line
+    FETCHED_AHEAD = 8           # how many records ahead `uses_read` prefetches
     FIRST_CAPACITY = 64
-    HOME_BITS = 26              # the bits above choose the shard
-    FIRST_FREQUENCY = 5         # of a new key, so that it outlives keys that have not been used for minutes
+    HOME_BITS = 26              # the low bits of a hash choose its home slot, and the bits above them its shard
+    FIRST_FREQUENCY = 5         # a new key's frequency, so that it outlives keys that have not been used for minutes
     LOG_FACTOR = 10
     MAX_CORRECTION_MS = 86400000
 
@@ -26,7 +26,10 @@ cdef inline uint32_t stamp_of(const Uses* u, int64_t at_ms, uint32_t frequency) 
 
 
 cdef inline int64_t idle_ms_of(const Uses* u, uint32_t stamp) noexcept nogil:
-    """Stamps wrap around after 194 days or more. One from the near future means that the clock was corrected."""
+    """Return the time since a stamp.
+
+    Stamps wrap around after 194 days or more. A stamp from the near future means that the clock was corrected, and gives 0.
+    """
     cdef uint32_t since = stamp_of(u, u.now_ms + MAX_CORRECTION_MS, MAX_FREQUENCY) - stamp
     return max((<int64_t>(since >> 8) * 1000 if u.by_frequency else <int64_t>since * 10) - MAX_CORRECTION_MS, <int64_t>0)
 
@@ -36,7 +39,7 @@ cdef inline uint32_t decayed(const Uses* u, uint32_t frequency, int64_t idle_ms)
 
 
 cdef uint32_t raised(Uses* u, uint32_t frequency, uint32_t count) noexcept nogil:
-    """The counter after `count` more uses. Each step takes more of them than the one before."""
+    """Return the frequency counter after `count` more uses. Each increment takes more uses than the one before."""
     cdef uint32_t step
     while count and frequency < MAX_FREQUENCY:
         step = (frequency - FIRST_FREQUENCY) * LOG_FACTOR + 1 if frequency > FIRST_FREQUENCY else 1
@@ -85,7 +88,7 @@ cdef void insert(const Uses* u, UseShard* shard, Use use) noexcept nogil:
 
 
 cdef bint may_grow(const Uses* u, const UseShard* shard) noexcept nogil:
-    """Not if most of its hashes belong to keys that are gone."""
+    """Whether a shard may grow. It may not if most of its hashes must belong to keys that are gone."""
     cdef uint64_t keys = 0
     cdef uint32_t database
     for database in range(<uint32_t>OWN_DATABASE):
@@ -95,7 +98,7 @@ cdef bint may_grow(const Uses* u, const UseShard* shard) noexcept nogil:
 
 
 cdef void grow(const Uses* u, UseShard* shard) noexcept nogil:
-    """Without memory, the shard stays as it is and forgets more."""
+    """Double a shard's capacity. Without memory, the shard keeps its size and forgets more keys."""
     cdef UseShard old = shard[0]
     cdef uint32_t capacity = max(2 * old.capacity, <uint32_t>FIRST_CAPACITY), i
     cdef Use* slots = <Use*>calloc(capacity, sizeof(Use))
@@ -109,7 +112,7 @@ cdef void grow(const Uses* u, UseShard* shard) noexcept nogil:
 
 
 cdef void put(Uses* u, Use* slot, uint32_t hash, uint32_t stamp) noexcept nogil:
-    """`slot`: what `find` returned."""
+    """Store a hash's stamp. `slot` is what `find` returned for the hash; if it is null, the hash is inserted."""
     cdef UseShard* shard = &u.shards[hash >> HOME_BITS]
     if slot != NULL:
         slot.stamp = stamp
