@@ -4,9 +4,11 @@ from libc.stdint cimport int64_t, uint64_t
 
 from tenure._host.member_state cimport Applied, Member
 
-# The Python thread applied everything up to `index`; one result an entry, in order. Takes the values over.
+# Records that the Python thread has applied all entries up to `index`, and answers their callers. `results` has one result
+# for each entry, in log order. Takes ownership of the results' values.
 cdef void member_applied(Member* m, uint64_t index, Applied* results, size_t count, int64_t now_ns) noexcept nogil
-# Handles every Ready and applies until `deadline_ns` (CLOCK_MONOTONIC); True when something is left to do.
+# Handles each Ready (a batch of work from the Raft core), and applies entries until `deadline_ns` (CLOCK_MONOTONIC).
+# Returns whether work is left.
 cdef bint member_process(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept nogil
 # Hands the waiting messages to the transport, unless there are entries to write or apply. Returns whether it did.
 # `member_process` must follow.

@@ -42,7 +42,10 @@ cdef enum:
 # ---------------------------------------------------------------------------------------------------------- outcomes
 
 cdef void fail_proposals_of_older_terms(Member* m, const Entry* entry) noexcept nogil:
-    """The first entry of a term is committed. Terms never decrease along a log, so no older entry can follow it."""
+    """Fail the proposals of older terms at indexes after `entry`, the first committed entry of its term.
+
+    Terms never decrease along a log, so those proposals can never commit.
+    """
     cdef size_t i, kept = m.proposals_head
     cdef PendingProposal pending
     m.applied_term = entry.term
@@ -57,7 +60,9 @@ cdef void fail_proposals_of_older_terms(Member* m, const Entry* entry) noexcept 
 
 
 cdef void resolve_proposals(Member* m, const Entry* entry, int32_t code, Blob* value) noexcept nogil:
-    """Decide the proposals up to an applied entry. The answer to its own waits until the applied index is published."""
+    """Decide the proposals up to an applied entry. Success is reported only after the applied index is published. waits
+    until the applied index is published.
+    """
     cdef PendingProposal* pending
     cdef Answer answer
     while m.proposals_head < m.proposals.size and m.proposals.data[m.proposals_head].index <= entry.index:
@@ -112,7 +117,7 @@ cdef void drop_applied(Member* m) noexcept nogil:
 
 
 cdef bint follow_change(Member* m, const Entry* entry, int64_t now_ns) noexcept nogil:
-    """A change of membership was committed. False when the member has failed because of it.
+    """Apply a committed change of membership. Returns False if the change has made this member fail.
 
     A change that is impossible changes nothing, on any member; its proposer learns only that its entry was applied.
     """
@@ -122,7 +127,7 @@ cdef bint follow_change(Member* m, const Entry* entry, int64_t now_ns) noexcept 
 
 
 cdef inline void finish_entry(Member* m, int32_t code, Blob* value) noexcept nogil:
-    """The next entry was applied, with this result. Takes over `value`."""
+    """Record the next entry as applied, with this result. Takes ownership of `value`."""
     cdef Entry* entry = &m.to_apply.data[m.apply_head]
     m.apply_head += 1
     m.unapplied_bytes -= entry_bytes(entry)
@@ -138,7 +143,7 @@ cdef inline bint is_command(const Entry* entry) noexcept nogil:
 
 
 cdef size_t apply_batch(Member* m, int64_t deadline_ns) noexcept nogil:
-    """Offer the machine the next commands in one call. Returns how many it applied; 0: it wants them one by one."""
+    """Offer the machine the next commands in one call. Returns how many it applied; 0 means: apply them one by one."""
     cdef Committed batch[MAX_TOGETHER]
     cdef const Entry* waiting = &m.to_apply.data[m.apply_head]
     cdef size_t count = 0, limit = min(m.to_apply.size - m.apply_head, <size_t>MAX_TOGETHER), i
@@ -171,13 +176,16 @@ cdef inline int apply_entry(Member* m, int64_t now_ns) noexcept nogil:
 
 
 cdef inline bint is_understood(const Member* m, const Entry* entry) noexcept nogil:
-    """False: a newer build has written this command."""
+    """Whether this build can read the command. If not, a newer build has written it."""
     return m.machine.evaluation == NULL or m.machine.evaluation.understands(
         m.machine.self, entry.data.bytes(), entry.data.size)
 
 
 cdef inline bint is_past_deadline(int64_t deadline_ns, bint exactly) noexcept nogil:
-    """The coarse clock is cheap enough to read after every entry, and one command may take as long as thousands."""
+    """Whether the deadline has passed. Reads the precise clock only if `exactly` is set.
+
+    The coarse clock is cheap enough to read after every entry, and one command may take as long as thousands of others.
+    """
     return clock_monotonic_coarse_ns() > deadline_ns or (exactly and clock_monotonic_ns() > deadline_ns)
 
 
@@ -186,7 +194,7 @@ cdef inline bint may_begin_batch(const Member* m) noexcept nogil:
 
 
 cdef bint apply_native(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept nogil:
-    """Apply committed entries until none is left or the pass has used its time. True: entries are left."""
+    """Apply committed entries until none is left or the pass has used its time. Returns whether any are left."""
     cdef bint takes_batches = m.machine.evaluation != NULL
     cdef size_t count = 0, batched
     cdef int code = OK
@@ -273,14 +281,17 @@ cdef bint process_python(Member* m, int64_t now_ns) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ a pass
 
 cdef inline bint may_take_ready(const Member* m) noexcept nogil:
-    """If the disk is behind, entries accumulate and become one write when the next job is done."""
+    """Whether the member is running, and the log writer has capacity for another Ready.
+
+    While the disk is behind, entries accumulate in the Raft core. They become one write when the next job is done.
+    """
     return m.raft.failed == OK and m.writes_in_flight < MAX_WRITES_IN_FLIGHT and writer_has_capacity(m.writer)
 
 
 cdef bint member_send_early(Member* m, int64_t now_ns) noexcept nogil:
     cdef const Raft* r = m.raft
     if r.told_role != r.role or r.told_lead != r.lead:
-        return False            # the event of such a change would be too far ahead of the gauges
+        return False            # the event for a new role or leader would arrive long before the gauges show it
     return (
         r.log.persisting >= raft_last_index(r) and r.log.applied >= r.log.committed and may_take_ready(m)
         and take_ready(m, now_ns))

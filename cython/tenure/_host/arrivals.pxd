@@ -3,5 +3,5 @@
 from tenure._host.host_state cimport Host
 from tenure._net.transport cimport TransportConfig
 
-# Listens; peers are added to `host.transport` before the start. 0 or an errno.
+# Opens the transport and its listener. Add the peers to `host.transport` before the host starts. Returns 0 or an errno.
 cdef int host_listen(Host* host, TransportConfig* config) noexcept nogil

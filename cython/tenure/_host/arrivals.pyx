@@ -58,7 +58,7 @@ cdef void unreachable(void* context, uint64_t peer) noexcept nogil:
 
 
 cdef void reconnected(Host* host, uint64_t peer, bint inbound) noexcept nogil:
-    """A connection to or from this peer has opened. What was sent that way before may be lost."""
+    """Handle a new connection to or from this peer. Messages on the previous connection may have been lost."""
     cdef Replica* r
     cdef uint32_t group
     for group in range(host.replicas.size):
@@ -68,11 +68,14 @@ cdef void reconnected(Host* host, uint64_t peer, bint inbound) noexcept nogil:
         if inbound:
             forwarder_answers_lost(r.forwarder, peer)
         else:
-            forwarder_commands_lost(r.forwarder, peer)      # a break right after a full queue is not reported
+            forwarder_commands_lost(r.forwarder, peer)      # the transport does not report a break right after a full queue
 
 
 cdef bint is_first_greeting(Host* host, uint64_t peer) noexcept nogil:
-    """Whether the greeting that has just arrived begins its connection. Only then does the peer count it as open."""
+    """Whether the greeting that has just arrived is the first on its connection.
+
+    Greetings are repeated periodically. Only the first shows that the peer has begun to use a new connection.
+    """
     cdef const PeerInfo* known = peer_info_of(&host.peer_infos, peer)
     return known == NULL or known.greeted_ns < find_peer(host.transport, peer).inbound.since_ns
 
@@ -142,7 +145,7 @@ cdef void introduced(void* context, uint64_t stranger, uint32_t kind, const char
 
 cdef void refused(void* context, uint64_t by, uint64_t to, const Refused* why, bint here) noexcept nogil:
     cdef Host* host = <Host*>context
-    if by != own_member(host).id:       # a connection to itself, by an old address
+    if by != own_member(host).id:       # ignore a connection from this host to itself, through an outdated address
         peer_info_refused(&host.peer_infos, by, why, here)
         identity_refused(&host.identity, by, to, why, here, clock_now_ns())
 

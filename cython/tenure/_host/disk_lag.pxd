@@ -1,10 +1,11 @@
 """Detects a leader whose disk is slower than its followers', so that it can hand over.
 
-A leader answers a write only once its own disk has it, so a slow disk delays every client. A disk that is only sometimes
-slow never counts as stalled (H26). So the leader adds up the time during which a majority without it had entries that its
-own disk lacked. The sum decays while the disk keeps up. Above a threshold, the leader hands over.
+A leader answers a write only once its own disk has the entry, so a slow disk delays every client. A disk that is only
+sometimes slow never counts as stalled (H26). So the leader adds up the time during which a majority of the voters, not
+counting itself, had entries that its own disk lacked. The sum decays while the disk keeps up. Above a threshold, the leader
+hands over.
 
-Only the loop thread. Owns nothing.
+Only the loop thread calls this module, which allocates no memory.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -13,8 +14,8 @@ from tenure._raft.state cimport Raft
 
 # The initial state is all zeros. Times are CLOCK_MONOTONIC.
 cdef struct DiskLag:
-    int64_t checked_ns           # the last check
-    int64_t behind_ns           # since when a majority without this disk has been ahead of it; 0 = it is not
+    int64_t checked_ns           # the time of the last check
+    int64_t behind_ns           # since when a majority has been ahead of this disk; 0 = no majority is ahead
     int64_t lost_ns             # the accumulated lag
 
 # Call at every tick. Returns the voter that should lead instead, or 0.

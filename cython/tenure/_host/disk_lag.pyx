@@ -13,13 +13,13 @@ cdef enum:
 
 
 cdef uint64_t best_without(const Raft* r) noexcept nogil:
-    """The voter with the longest log, if a majority without the leader has more than the leader's disk; else 0."""
+    """Return the voter with the longest log if a majority of the voters is ahead of the leader's disk; else 0."""
     cdef const Progress* p
     cdef const Progress* best = NULL
     cdef int32_t voters = 0, ahead = 0
     cdef size_t i
     if r.configuration.outgoing_count != 0:
-        return 0                # the members are changing: that ends soon
+        return 0                # a joint change of membership is in progress, and will end soon
     for i in range(r.progress.size):
         p = &r.progress.data[i]
         if p.is_learner:

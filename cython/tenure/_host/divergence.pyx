@@ -24,7 +24,7 @@ from tenure._net.transport cimport transport_send_data
 from tenure._raft.types cimport LEADER, OK
 
 cdef enum:
-    VERSION = 1                 # grows with the frame's form and with any machine's way of hashing
+    VERSION = 1                 # increase when the frame's format or any state machine's hash function changes
     SENT = 64
     INTERVAL_NS = 1000000000
 

@@ -1,22 +1,22 @@
 """Evaluates requests on the leader in order, logs their changes as entries, and holds their answers until then.
 
 A *batch* is the requests evaluated between two entries. They are answered together, once everything that they saw or
-changed is applied here, and a fence that began after their arrival has succeeded:
+changed is applied here, and a *fence* (a proof that this member still leads) that began after their arrival has succeeded:
 
     it changed something:   its entry is applied
     it changed nothing:     applied >= seen, and then the lease is valid, or a ReadIndex is answered
 
 When leadership ends, the machine forgets what it evaluated. A batch whose entry is in the log shares that entry's outcome.
 So does a batch that changed nothing and precedes such an entry: the commit proves that this member led when it evaluated
-both. If the next leader evaluated it again, it could see later commands of its own connection. All other requests are
-refused with "not leader", and the forwarder takes them to the next leader.
+both. If the next leader evaluated the earlier batch again, that batch could see later commands of its own connection. All
+other requests are refused with "not leader", and the forwarder takes them to the next leader.
 
 A pass evaluates for about a millisecond and holds the rest. Heartbeats must go out on time, and followers need about as
 long to apply the entry.
 
-One request, such as a long script, may pause. Others are held until it ends, unless the machine can answer them
-independently. It never shares an entry with earlier requests, which would have to wait for it: it is aborted and
-restarted after their entry. So is a request that has changed so much that their entry would be too large.
+One request, such as a long script, may pause. Other requests are held until it ends, unless the machine can answer them
+independently. A paused request never shares an entry with earlier requests, which would have to wait for it. Instead it is
+aborted, and restarted after their entry. A request that would make their entry too large is restarted in the same way.
 
 Under load, requests are *gathered*, because every entry has a fixed cost on each member. While this leader's entries are
 in flight, new requests are held until there are as many as are in flight:
@@ -89,7 +89,7 @@ cdef void evaluator_free(Evaluator* e) noexcept nogil:
 
 
 cdef inline bint guarded(const Evaluator* e, int guard) noexcept nogil:
-    """Always true, except in the proof build."""
+    """Whether a safety check is enabled. Only the proof build can disable one (`_raft/guards.pxd`)."""
     return guard_on(e.member.raft.config.guards_off, guard)
 
 
@@ -121,10 +121,13 @@ cdef void batch_answer(Batch* b, int32_t code, uint64_t index) noexcept nogil:
 
 
 cdef void batch_deposed(Batch* b) noexcept nogil:
-    """Leadership ended and the batch changed nothing. Its answers are valid only if this member's next entry commits."""
+    """Decide a batch that changed nothing, after this member has lost leadership.
+
+    The batch's answers are valid only if the entry that this member logged after it commits.
+    """
     cdef Evaluator* e = b.evaluator
     if e.own_term != b.term or e.own_last <= b.seen:
-        batch_answer(b, ERR_NOT_LEADER, 0)          # there is none: another leader may evaluate it
+        batch_answer(b, ERR_NOT_LEADER, 0)          # no entry follows the batch, so another leader may evaluate it
     elif e.own_committed > b.seen:
         batch_answer(b, OUTCOME_OK, e.own_committed)
     elif e.own_loss != OUTCOME_OK:
@@ -155,8 +158,8 @@ cdef void batch_logged(
     cdef Batch* b = <Batch*>completion
     blob_release(value)
     if code == ERR_TOO_LARGE and b.evaluated.size > 1:
-        code = ERR_OVERLOADED       # only one was too large; the others may be retried
-    if b.seen != 0:                 # the log took it
+        code = ERR_OVERLOADED       # only one request was too large; the others may be retried
+    if b.seen != 0:                 # the log accepted the entry
         if b.term == b.evaluator.term:
             b.evaluator.under_way -= b.evaluated.size
         note_outcome(b.evaluator, b, code)
@@ -165,7 +168,7 @@ cdef void batch_logged(
 
 cdef void batch_fenced(
         Completion* completion, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
-    """A quorum has answered since it was evaluated, or none will."""
+    """Called when the batch's ReadIndex ends: a quorum has confirmed this member's leadership, or never will."""
     cdef Batch* b = <Batch*>completion
     blob_release(value)
     if code != OUTCOME_OK and code != OUTCOME_CLOSED and code != OUTCOME_FAILED:
@@ -175,7 +178,7 @@ cdef void batch_fenced(
 
 
 cdef Batch* open_batch(Evaluator* e) noexcept nogil:
-    """Null without memory."""
+    """Return the open batch, and create one if there is none. Returns null if out of memory."""
     if e.open == NULL:
         e.open = <Batch*>calloc(1, sizeof(Batch))
         if e.open != NULL:
@@ -185,7 +188,7 @@ cdef Batch* open_batch(Evaluator* e) noexcept nogil:
 
 
 cdef void await_fence(Evaluator* e, Batch* b) noexcept nogil:
-    """Queue a batch that changed nothing."""
+    """Queue a batch that changed nothing, until this member's leadership is confirmed."""
     b.seen = e.last_logged
     if b.evaluated.size == 0 or not e.unfenced.push(b):
         batch_answer(b, ERR_MEMORY, 0)
@@ -214,7 +217,7 @@ cdef void close_batch(Evaluator* e, int64_t now_ns) noexcept nogil:
     caller.completion = &b.completion
     member_propose(e.member, &entry, &caller, 1, now_ns)
     after = raft_last_index(e.member.raft)
-    if after == before:                     # refused, and its callers know
+    if after == before:                     # the log refused the entry, and the batch's callers were answered
         if guarded(e, GUARD_REFUSED):
             e.machine.refused(e.member.machine.self)
         return
@@ -235,9 +238,9 @@ cdef void answer_unfenced(Evaluator* e, int64_t now_ns) noexcept nogil:
     cdef bint led
     if e.unfenced.size == 0:
         return
-    # its clock reading comes after all of them
+    # One lease check covers all these batches, because it reads the clock after they were evaluated.
     led = fence(e.member.lease, e.member.applied) >= 0 or not guarded(e, GUARD_FENCED)
-    while i < e.unfenced.size:              # an answer may bring new ones at once
+    while i < e.unfenced.size:              # answering a batch may append new batches to the list
         b = e.unfenced.data[i]
         i += 1
         if b.seen > e.member.raft.log.applied and guarded(e, GUARD_SEEN):
@@ -306,7 +309,7 @@ cdef void begin_time(Evaluator* e, int64_t now_ns) noexcept nogil:
 
 
 cdef bint follow_role(Evaluator* e, int64_t now_ns) noexcept nogil:
-    """Whether this member evaluates now."""
+    """Start or stop evaluating to match this member's Raft role. Returns whether the member evaluates."""
     cdef const Member* m = e.member
     if e.term != 0 and (m.raft.role != LEADER or m.raft.term != e.term) and guarded(e, GUARD_DEPOSED):
         stop_evaluating(e, ERR_NOT_LEADER)
@@ -332,7 +335,7 @@ cdef void note_answer(Evaluator* e, const Request* r) noexcept nogil:
     one.answer = blob_copy(&e.answer)
     if b == NULL or one.answer == NULL or not b.evaluated.push(one):
         blob_release(one.answer)
-        tell(e, &r.caller, OUTCOME_UNKNOWN)         # it may have changed something that others here have seen
+        tell(e, &r.caller, OUTCOME_UNKNOWN)         # the request may have made changes that later requests see
 
 
 cdef void refuse_request(Evaluator* e, const Request* r, int code) noexcept nogil:
@@ -343,7 +346,7 @@ cdef void refuse_request(Evaluator* e, const Request* r, int code) noexcept nogi
 
 
 cdef void park(Evaluator* e, const Request* r) noexcept nogil:
-    """Park a blocked request. If its caller gives up now, it certainly had no effect."""
+    """Add a blocked request to `waiting`. If its caller gives up there, the request certainly had no effect."""
     cdef size_t at = e.waiting.size
     if not caller_put_back(&r.caller):
         e.machine.forget(e.member.machine.self, r.ticket)
@@ -367,7 +370,10 @@ cdef inline bint undo_for_own_entry(Evaluator* e, int code) noexcept nogil:
 
 
 cdef inline void spare_neighbours(Evaluator* e) noexcept nogil:
-    """The open batch changed nothing before the last request. Close it without that one if the log will refuse the entry."""
+    """If the last request made an entry too large for the log, split off the earlier requests of the open batch.
+
+    Those requests changed nothing, so they need not be refused with the entry.
+    """
     cdef Batch* b = e.open
     if b != NULL and e.machine.entry_bytes(e.member.machine.self) > e.member.raft.config.max_entry_bytes:
         e.open = NULL
@@ -375,7 +381,7 @@ cdef inline void spare_neighbours(Evaluator* e) noexcept nogil:
 
 
 cdef void evaluate_one(Evaluator* e, const Request* r, int64_t now_ns) noexcept nogil:
-    """Takes over its request."""
+    """Evaluate one request. Takes ownership of `r.request`."""
     cdef void* machine = e.member.machine.self
     cdef uint64_t bytes = e.machine.entry_bytes(machine)
     cdef int code
@@ -455,7 +461,7 @@ cdef void refuse_held(Evaluator* e, int32_t code) noexcept nogil:
 
 
 cdef bint answer_during_pause(Evaluator* e, const Request* r) noexcept nogil:
-    """Try to answer a request while another is paused. True: it took ownership of the request."""
+    """Try to answer a request while another is paused. On success, release the request and return True."""
     cdef Blob* answer
     e.aside.clear()
     if not e.machine.while_paused(e.member.machine.self, r.request.bytes(), r.request.size, &e.aside):
@@ -485,12 +491,19 @@ cdef void answer_held_during_pause(Evaluator* e, int64_t now_ns) noexcept nogil:
 
 
 cdef inline bint time_is_up(int64_t deadline_ns, size_t count) noexcept nogil:
-    """Check the coarse clock every time and the exact one occasionally: one request may outweigh thousands."""
+    """Whether the deadline has passed, after `count` requests.
+
+    The precise clock is read for every 16th request. The cheap coarse clock is read every time, because one request may
+    take as long as thousands of others.
+    """
     return clock_monotonic_coarse_ns() > deadline_ns or ((count & 15) == 15 and clock_monotonic_ns() > deadline_ns)
 
 
 cdef inline bint batch_is_small(const Evaluator* e, size_t count, uint64_t bytes) noexcept nogil:
-    """Whether `count` requests of `bytes`, with those held, are fewer than are under way, and less than an entry."""
+    """Whether the held requests, plus `count` new ones of `bytes` in total, are few enough to wait for more.
+
+    They must be fewer than the requests in flight, and too small to fill an entry.
+    """
     return e.held.size - e.held_from + count < e.under_way and e.held_bytes + bytes < ENTRY_BYTES
 
 
@@ -543,7 +556,7 @@ cdef void evaluator_propose(Evaluator* e, Blob** requests, Caller* callers, size
 
 
 cdef bint go_on(Evaluator* e, int64_t now_ns) noexcept nogil:
-    """Continue the paused request, then the held ones. True: there is more to do."""
+    """Continue the paused request, then the held ones. Returns True, so that the loop runs another pass."""
     cdef int64_t deadline_ns = clock_monotonic_ns() + PASS_NS
     cdef Request r
     cdef int code
@@ -602,7 +615,7 @@ cdef void evaluator_end(Evaluator* e) noexcept nogil:
     cdef size_t i
     stop_evaluating(e, code)
     refuse_held(e, code)
-    for i in range(e.followed.size):        # their entry has no outcome here
+    for i in range(e.followed.size):        # this member will never learn whether the following entry commits
         batch_answer(e.followed.data[i], OUTCOME_UNKNOWN, 0)
     e.followed.clear()
 

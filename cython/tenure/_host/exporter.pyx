@@ -1,10 +1,16 @@
 """`Exporter`: lets other processes of this machine read a member's store. The other side is `_store/views/attached.pyx`.
 
-It is a front end without sockets, so a member that is not shared pays nothing for it. On the loop's thread it copies the lease
-and the applied index into the store's memory, and tells the store what attached processes pin and hold. It never waits for one.
+The exporter is a front end without sockets, so a member that is not shared pays nothing for it. On the loop thread, it
+copies the lease and the applied index into the store's memory. It also reports to the store which states the attached
+processes still read, and never waits for such a process.
 
-The copy of the lease is extended at the end of a pass, so it may lag. It is never cleared late: Raft clears it as a dependent,
-together with the member's own word. Raft itself extends and clears the copy of a grant.
+Each process has a shared *slot page*. There it records its *pins*, which keep a state during one short read and can be
+revoked, and its *holds*, which keep a state for longer. A1 to A9 are the hazards in
+docs/internals/design/0012-attached-processes.md.
+
+The copy of the lease is extended at the end of a pass, so it may lag. The copy is never cleared late: Raft clears it as a
+dependent, together with the member's own lease. Raft itself extends and clears the copy of a *grant*, the leader's
+permission for a follower to read locally.
 
 A store that has a `Driver` instead of a host exports no lease. The driver's thread calls `begin`, `tend` and `end`.
 """
@@ -68,47 +74,51 @@ cdef enum:
     # A5: a pin on a replaced state is revoked after this time or this growth of the store, whichever comes first.
     STALL_NS = 100000000
     STALL_BYTES = 32 << 20
-    SWEEP_NS = 100000000        # between two searches for processes that have gone
+    SWEEP_NS = 100000000        # the interval between checks for processes that have exited
 
 cdef struct Attachment:
     Attachment* next
-    int fd                      # of the slot page. The process has the file locked through a description of its own
+    int fd                      # the slot page's file. The process locks it through its own open file description
     SlotPage* page
     Vec[Hold*] holds            # by cell; null: the cell is free
-    uint64_t cells_changes      # when `holds` was last brought up to date
-    uint64_t stalled            # its oldest pin at the last check, if that state was replaced; else NO_VERSION
+    uint64_t cells_changes      # the page's change counter when `holds` was last updated
+    uint64_t stalled            # the oldest version pinned at the last check, if it was outdated; else NO_VERSION
     int64_t stalled_ns          # when that pin was first seen
-    uint64_t stalled_bytes      # ... and what the store used then
+    uint64_t stalled_bytes      # the store's memory use at `stalled_ns`
 
 ctypedef Attachment* AttachmentPointer
 
 cdef struct Export:
-    atomic[uint32_t] holders    # the Python object and the host
+    atomic[uint32_t] holders    # reference count: the Python object and the host
     Store* store
     Words* words
     const Journal* journal
-    uint64_t layout             # this and the next three go into each slot page
+    uint64_t layout             # `layout` and the three offsets are copied into each slot page
     uint32_t shared_offset
     uint32_t words_offset
     uint32_t journal_offset
     atomic[AttachmentPointer] arrivals      # admitted by any thread, and not yet seen by the loop
     atomic[uint64_t] attached
     atomic[uint64_t] revoked
-    # The loop's:
+    # Only the loop thread uses the fields below.
     bint is_open
     Member* member              # null with a driver
     Attachment* attachments
-    bint guarded                # the kernel will mark the alive word; without that no lease is exported
+    bint guarded                # the kernel marks the alive word if the loop thread dies; otherwise no lease is exported
     int64_t now_ns              # at the beginning of this pass; 0 before the first
     int64_t swept_ns
-    int64_t announced           # the applied index when the round last moved
+    int64_t announced           # the applied index when sleeping readers were last woken
     uint64_t examined           # the end of the journal when watchers were last notified
 
 
 # ---------------------------------------------------------------------------------------------------------- attachments
 
 cdef Attachment* attachments(Export* x) noexcept nogil:
-    """The head of the list. seq_cst: a process that is missed here pins later, and sees what was published before."""
+    """Move newly admitted processes into the list of attachments, and return its first element.
+
+    seq_cst pairs with the push in `export_admit`. A process that this load misses pins later, and so sees every state that
+    was published before.
+    """
     cdef Attachment* arrived
     cdef Attachment* last
     if x.arrivals.load(memory_order_seq_cst) != NULL:
@@ -142,7 +152,8 @@ cdef void revoke_pins(Export* x, Attachment* a) noexcept nogil:
     cdef uint64_t version
     cdef int i
     for i in range(READERS):
-        version = a.page.slots.readers[i].version.load(memory_order_relaxed)    # relaxed: the swap verifies it
+        # relaxed: the compare-exchange below checks the value again
+        version = a.page.slots.readers[i].version.load(memory_order_relaxed)
         if version < x.store.versions.committed and a.page.slots.readers[i].version.compare_exchange_strong(
                 version, REVOKED, memory_order_seq_cst):
             x.revoked.fetch_add(1, memory_order_relaxed)        # relaxed: statistics
@@ -168,15 +179,17 @@ cdef void follow_cell(Versions* v, Hold** hold, uint64_t content) noexcept nogil
         hold[0] = NULL
     if hold[0] == NULL and 0 < content <= v.committed + 1:
         memset(&root, 0, sizeof(root))
-        root.version = content - 1      # all that the store needs; the process has its own copy of the root
+        root.version = content - 1      # the store needs only the version; the process has its own copy of the root
         hold[0] = versions_hold(v, &root)
         if hold[0] == NULL:
             v.failed = True
 
 
 cdef void follow_holds(Versions* v, Attachment* a) noexcept nogil:
-    """Keeps one hold for each cell that the process uses."""
-    cdef uint64_t changes = a.page.cells_changes.load(memory_order_seq_cst)     # seq_cst: see write_cell
+    """Keep one hold in the store for each cell that the process uses. A cell contains a held version + 1."""
+    # seq_cst: pairs with the increment in `write_cell` (attached.pyx). Either this load sees a new hold, or the reader sees
+    # that its pin was revoked.
+    cdef uint64_t changes = a.page.cells_changes.load(memory_order_seq_cst)
     cdef size_t i, used
     if changes == a.cells_changes:
         return
@@ -192,8 +205,9 @@ cdef void follow_holds(Versions* v, Attachment* a) noexcept nogil:
 
 
 cdef void publish_applied(Export* x, int64_t index) noexcept nogil:
-    if index > x.words.applied.load(memory_order_relaxed):      # relaxed: our own word
-        x.words.applied.store(index, memory_order_release)      # release: the entry's effects come first
+    if index > x.words.applied.load(memory_order_relaxed):      # relaxed: only this thread stores the index
+        # release: a reader that loads this index also sees the effects of its entry
+        x.words.applied.store(index, memory_order_release)
 
 
 cdef uint64_t pinned_by_attachments(void* self) noexcept nogil:
@@ -201,11 +215,12 @@ cdef uint64_t pinned_by_attachments(void* self) noexcept nogil:
     cdef Versions* v = x.store.versions
     cdef Attachment* a = attachments(x)
     cdef uint64_t oldest = NO_VERSION
-    # Export the index here, because a write is acknowledged before the pass ends. relaxed: our own word
+    # Export the index here, because a write is acknowledged before the pass ends. relaxed: only this thread stores
+    # `published`.
     publish_applied(x, (<const Root*>space_at(v.base, v.shared.published.load(memory_order_relaxed))).index)
     while a != NULL:
         oldest = min(oldest, oldest_pin(x, a))
-        follow_holds(v, a)      # after the pins: a hold begins before its pin ends
+        follow_holds(v, a)      # after the pins: a reader takes a hold before it ends its pin, so neither is missed
         a = a.next
     return oldest
 
@@ -218,7 +233,9 @@ cdef uint64_t everything_pinned(void* self) noexcept nogil:
 
 cdef void wake_sleepers(Export* x) noexcept nogil:
     cdef Attachment* a
-    x.words.round.fetch_add(1, memory_order_seq_cst)    # seq_cst: see sleep_until_applied
+    # seq_cst: pairs with `sleep_until_applied` (attached.pyx). Either the reader sees the new round, or the load of
+    # `sleepers` below sees the reader.
+    x.words.round.fetch_add(1, memory_order_seq_cst)
     a = attachments(x)
     while a != NULL and a.page.sleepers.load(memory_order_seq_cst) == 0:
         a = a.next
@@ -237,7 +254,10 @@ cdef void notify_watchers(Export* x) noexcept nogil:
 
 
 cdef void announce_end(Export* x) noexcept nogil:
-    """A1: first the lease, then the alive word. The host frees the directory's lock later."""
+    """Notify attached processes that the member has ended.
+
+    A1: the lease is closed first, then the alive word is marked. The host releases the directory's lock only after that.
+    """
     cdef Attachment* a
     if is_alive(x.words):
         lease_close(&x.words.lease)
@@ -275,7 +295,7 @@ cdef bint export_flush(void* self) noexcept nogil:
     notify_watchers(x)
     if x.member.stopped:
         announce_end(x)
-    elif until_ns < lease_expiry_ns(&x.words.lease):    # not by Raft: Python may invalidate a lease, too
+    elif until_ns < lease_expiry_ns(&x.words.lease):    # Python may invalidate the lease without Raft
         lease_invalidate(&x.words.lease)
     elif x.guarded:
         lease_extend(&x.words.lease, until_ns, lease_generation(&x.words.lease))
@@ -287,7 +307,7 @@ cdef void pass_read(void* log, uint32_t hash, uint32_t count) noexcept nogil:
 
 
 cdef void gather_reads(Export* x) noexcept nogil:
-    """What attached processes have read counts as read by the member's own."""
+    """Add the reads of attached processes to the member's read log, so that eviction counts them."""
     cdef Attachment* a = attachments(x)
     while a != NULL:
         read_log_follow(&a.page.reads, x.store.eviction.databases)
@@ -297,7 +317,10 @@ cdef void gather_reads(Export* x) noexcept nogil:
 
 
 cdef void export_tick(void* self, int64_t monotonic_ns) noexcept nogil:
-    """A4: the lock on a slot page is free once no process has that page mapped, however it ended."""
+    """Collect the reads of attached processes, and detach the processes that have exited.
+
+    A4: the lock on a slot page is free once no process has that page mapped, however the process ended.
+    """
     cdef Export* x = <Export*>self
     cdef Attachment** link = &x.attachments
     cdef size_t i
@@ -308,7 +331,7 @@ cdef void export_tick(void* self, int64_t monotonic_ns) noexcept nogil:
     attachments(x)
     while link[0] != NULL:
         if flock(link[0].fd, LOCK_EX | LOCK_NB) != 0:
-            follow_holds(x.store.versions, link[0])     # an idle store does not ask
+            follow_holds(x.store.versions, link[0])     # an idle store never calls `pinned_by_attachments`
             link = &link[0].next
             continue
         for i in range(link[0].holds.size):
@@ -322,12 +345,13 @@ cdef void export_end(void* self) noexcept nogil:
 
 
 cdef void export_close(void* self) noexcept nogil:
-    """A8: processes may go on reading, so their holds stay and nothing more is freed."""
+    """End the export. A8: processes may still be reading, so their holds stay and the store frees nothing more."""
     cdef Export* x = <Export*>self
     announce_end(x)
     if x.is_open:
         x.store.versions.pinned_elsewhere = everything_pinned
-        # `let_go` is not called any more, and a forked child may map another store over AddressSanitizer's marks.
+        # Clear AddressSanitizer's marks here. After closing, a forked child does not call `let_go`, and may map another
+        # store at these addresses.
         block_taken(x.store.space.base, <size_t>x.store.space.region.slabs_cut * SLAB_BYTES)
     while attachments(x) != NULL:
         detach(x, &x.attachments)
@@ -335,7 +359,7 @@ cdef void export_close(void* self) noexcept nogil:
 
 cdef void export_release(void* self) noexcept nogil:
     cdef Export* x = <Export*>self
-    if x.holders.fetch_sub(1, memory_order_acq_rel) == 1:       # acq_rel: every use comes before the end
+    if x.holders.fetch_sub(1, memory_order_acq_rel) == 1:       # acq_rel: each holder's uses happen before the free
         export_close(x)
         store_release(x.store)
         free(x)
@@ -348,7 +372,10 @@ cdef void export_let_go(void* self) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ any thread
 
 cdef int reopen(int fd, int flags, int* other) noexcept nogil:
-    """Another description of a file in memory. Afterwards the file keeps its size, and only root can open it again (A9)."""
+    """Open a new file description of the memory file `fd`, into `other`. Returns 0 or an errno.
+
+    Afterwards the file's size is sealed, and only root can open the file again (A9).
+    """
     cdef char path[32]
     snprintf(path, sizeof(path), b"/proc/self/fd/%d", fd)
     other[0] = posix_open(path, flags | O_CLOEXEC)
@@ -399,7 +426,8 @@ cdef int export_admit(void* export, Admission* admission) noexcept nogil:
         attachment_free(a)
         return failure
     x.attached.fetch_add(1, memory_order_relaxed)       # relaxed: statistics
-    while not x.arrivals.compare_exchange_weak(a.next, a, memory_order_seq_cst):    # seq_cst: see attachments
+    # seq_cst: pairs with the load in `attachments`. If that load misses this process, the process's pins come later.
+    while not x.arrivals.compare_exchange_weak(a.next, a, memory_order_seq_cst):
         pass
     return 0
 
@@ -411,7 +439,7 @@ cdef void* export_of(object exporter) except NULL:
 
 
 cdef int protect(Space* space) except -1:
-    """Leaves this process's mapping as the only way to write the space."""
+    """Make the store's descriptor read-only, so that only this process's mapping can write the store."""
     cdef int read_only, failure
     if space.region.fd < 0:
         raise OSError("the store is in private memory, because memfd_create failed")
@@ -422,7 +450,8 @@ cdef int protect(Space* space) except -1:
         raise OSError(failure, os.strerror(failure))
     close(space.region.fd)
     space.region.fd = read_only
-    if madvise(space.base, <size_t>space.region.slabs_count * SLAB_BYTES, MADV_DONTFORK) != 0:      # A2
+    # A2: a forked child must not inherit the mapping
+    if madvise(space.base, <size_t>space.region.slabs_count * SLAB_BYTES, MADV_DONTFORK) != 0:
         PyErr_SetFromErrno(OSError)
     return 0
 
@@ -430,7 +459,7 @@ cdef int protect(Space* space) except -1:
 @cython.final
 @cython.no_gc_clear             # its destructor needs the view
 cdef class Exporter(FrontEnd):
-    """Shares the memory of `machine`. Make it first, then give both to the same host.
+    """Shares the memory of `machine`. Create the exporter first, then give both to the same host.
 
     Raises:
         OSError: this system cannot share memory. The machine can still be used.
@@ -449,7 +478,7 @@ cdef class Exporter(FrontEnd):
         if not space_ready(space, size):
             raise MemoryError("no memory to share the store")
         words = words_begin(space_take(space, size))
-        space.in_use -= space_allocated_bytes(size)        # no data, so it does not count against the store's limit
+        space.in_use -= space_allocated_bytes(size)        # not user data, so exempt from the store's limit
         space.resident -= space_allocated_bytes(size)
         machine.open(store_retain(machine.store), words + 1)
         self.view = machine.view
@@ -477,7 +506,7 @@ cdef class Exporter(FrontEnd):
             raise MemoryError("no memory to share the lease")
         x.member = context.member
         export_begin(x)
-        x.holders.fetch_add(1, memory_order_relaxed)            # relaxed: this object holds it already
+        x.holders.fetch_add(1, memory_order_relaxed)            # relaxed: this object already holds a reference
         FrontEnd.open(self, context, calls)
         calls.self = x
         calls.serve = export_serve
@@ -490,11 +519,11 @@ cdef class Exporter(FrontEnd):
         return 0
 
     def begin(self) -> None:
-        """Export the machine of a driver."""
+        """Start exporting a machine that a `Driver` runs instead of a host."""
         export_begin(self.x)
 
     def tend(self, int64_t index) -> None:
-        """The driver has applied `index`. Wake those that wait for it, and drop processes that have gone."""
+        """Publish that the driver has applied `index`. Wakes waiting readers, and detaches exited processes."""
         self.x.now_ns = clock_monotonic_ns()
         if index != self.x.announced:
             self.x.announced = index
@@ -504,11 +533,13 @@ cdef class Exporter(FrontEnd):
         export_tick(self.x, self.x.now_ns)
 
     def end(self) -> None:
-        """The driver has stopped."""
+        """End the export, after the driver has stopped."""
         export_close(self.x)
 
     def admit(self) -> tuple:
-        """The two descriptors for one `Reader`. The caller sends them to its process and then closes them. Any thread.
+        """Return the two descriptors that one `Reader` needs. Any thread may call this.
+
+        The caller sends the descriptors to the reader's process, and then closes them.
 
         Raises:
             Closed: the member is not running.
@@ -526,7 +557,7 @@ cdef class Exporter(FrontEnd):
 
     @property
     def attached(self) -> int:
-        """How many readers there are. One that has gone counts for a moment longer."""
+        """The number of attached readers. A reader that has exited counts until the next periodic check."""
         return self.x.attached.load(memory_order_relaxed)       # relaxed: statistics
 
     @property

@@ -5,11 +5,11 @@ from libc.string cimport memcpy
 
 cdef enum:
     DATA_FORWARD = 1            # the kind of data frame that carries a ForwardHead and a command
-    DATA_ANSWER = 2             # ... an AnswerHead and what the state machine answered
-    DATA_GIVE_UP = 3            # ... a ForwardHead: cancel this copy, if it blocks
+    DATA_ANSWER = 2             # carries an AnswerHead and the state machine's answer
+    DATA_GIVE_UP = 3            # carries a ForwardHead: cancel that copy of a command, if it blocks
 
 cdef enum ForwardFlags:
-    # Releases up to 39ca597c send none of these, and ignore them.
+    # Releases up to 39ca597c send none of these flags, and ignore them.
     FORWARD_FLAGGED = 1         # the sender knows the flags, and the codes ANSWER_EMPTY and OUTCOME_DROPPED
     FORWARD_MAY_BLOCK = 2
 

@@ -11,39 +11,41 @@ from tenure._host.waiter cimport Caller, Completion
 from tenure._net.transport cimport Transport
 
 cdef enum:
-    LINE_SLOTS = 1024           # lines that share a slot get more refusals and unknown outcomes, but no wrong ones
+    # A *line* is a sequence of commands that keep their order, such as those of one connection. Lines that share a slot get
+    # more refusals and unknown outcomes, but no wrong outcomes.
+    LINE_SLOTS = 1024
 
 cdef struct Delivery:
     # One command, from its caller to its outcome.
     Completion completion       # must be first: the log's callback casts it to the delivery
     Forwarder* forwarder
     Blob* command               # an owned reference, kept for resending
-    const Envelope* envelope    # null: the command is the request itself
+    const Envelope* envelope    # how to repeat a front end's command; null: the command is a plain request
     Caller caller
     uint64_t number             # in order of arrival
-    uint64_t term               # the term for which it was last sent
-    bint here                   # it was last proposed to this member's own log
+    uint64_t term               # the term whose leader last got the command
+    bint here                   # the command was last proposed to this member's own log
     uint32_t flags              # SubmitFlags
     uint32_t lost               # in how many terms a send had an unknown outcome
-    uint64_t doubted_term       # the term of the last such send; 0: none is in doubt
-    int64_t doubted_ns          # since when it may have been executed (suspend-aware clock); 0: not in doubt
+    uint64_t doubted_term       # the term of the last send with an unknown outcome; 0: not in doubt
+    int64_t doubted_ns          # since when the command may have been executed (suspend-aware clock); 0: not in doubt
     uint64_t line               # commands of one line keep their order, even when resent
     # For a command that may block.
-    Shorten shorten             # null: it does not
-    int64_t timed_from_ns       # CLOCK_MONOTONIC: when the timeout in `command` began; 0: it was not sent yet
+    Shorten shorten             # null: the command does not block
+    int64_t timed_from_ns       # CLOCK_MONOTONIC: when the timeout in `command` began; 0: not sent yet
     # For a command that took effect but is not applied here yet.
     uint64_t index
     uint64_t index_term
     Blob* value
     # For a NUMBERED command.
-    uint64_t dedup_number       # 0: it has not left this process
+    uint64_t dedup_number       # 0: the command has not left this process
     uint64_t seat               # the private session of a request that may block; 0: the shared session
     Delivery* older             # list of the open commands of the shared session, in order
     Delivery* newer
     Delivery* next              # link in the free list
 
 cdef struct Sent:
-    # A command that a peer has, by the slot that its request id names.
+    # A command that was sent to a peer and awaits its answer. Its request id is `generation` << 32 | slot in `sent`.
     Delivery* delivery          # null: free
     uint32_t generation
     uint64_t peer
@@ -58,11 +60,11 @@ cdef struct AbandonedCopy:
 cdef struct Forwarder:
     Member* member
     Transport* transport
-    Evaluator* evaluator        # null: the machine decides in apply
-    uint64_t incarnation        # of this process, so that a late answer cannot match another request
-    int64_t pass_ns             # CLOCK_MONOTONIC of the pass
+    Evaluator* evaluator        # null: the state machine has no evaluation step, and decides in `apply`
+    uint64_t incarnation        # identifies this process, so that a late answer cannot match another process's request
+    int64_t pass_ns             # CLOCK_MONOTONIC at the start of the loop's current pass
     int64_t awake_ns            # the suspend-aware clock at the last tick
-    bint closing                # the loop is at its end
+    bint closing                # the loop is shutting down
     uint64_t last_number
     Vec[Delivery*] waiting      # not sent yet, in order
     size_t waiting_head
@@ -70,16 +72,16 @@ cdef struct Forwarder:
     Vec[Delivery*] returned     # to be sent again, in any order; they go before `waiting`
     uint64_t term               # the last term for which anything was sent
     uint64_t ended_term         # the leaders of this and earlier terms accept no more commands
-    uint32_t under_way          # handed on for `term`, without an outcome
-    int64_t repeat_ns           # after an interruption: when those are repeated; INT64_MAX: there is no interruption
-    Vec[AbandonedCopy] abandoned    # the leader of `term` must cancel them before it gets anything else
+    uint32_t under_way          # the number of commands sent to the leader of `term` that have no outcome yet
+    int64_t repeat_ns           # when the unanswered commands are resent after an interruption; INT64_MAX: none
+    Vec[AbandonedCopy] abandoned    # the leader of `term` must cancel these before it gets anything else
     Vec[Sent] sent
     Vec[uint32_t] free_slots
     uint32_t sent_count
-    uint32_t patient_count      # how many of them have no deadline
-    Vec[Delivery*] to_apply     # took effect, not applied here yet
+    uint32_t patient_count      # how many sent commands may block, and so have no deadline
+    Vec[Delivery*] to_apply     # commands that took effect, but are not applied here yet
     uint64_t last_dedup_number
-    Delivery* oldest_numbered   # of those that share a session
+    Delivery* oldest_numbered   # the ends of the list of open commands in the shared session
     Delivery* newest_numbered
     uint64_t seats              # the number of private sessions
     Vec[uint64_t] free_seats
@@ -88,19 +90,22 @@ cdef struct Forwarder:
     Delivery* free
     uint64_t answered[LINE_SLOTS]   # for each line, the highest `number` that has an answer
 
-# Null without memory.
+# Returns null if out of memory.
 cdef Forwarder* forwarder_new(
     Member* member, Transport* transport, Evaluator* evaluator, uint64_t incarnation) noexcept nogil
-cdef void forwarder_free(Forwarder* f) noexcept nogil       # after `forwarder_end`, or before the loop began; null is fine
+# Call after `forwarder_end`, or before the loop has started. Accepts null.
+cdef void forwarder_free(Forwarder* f) noexcept nogil
 
-# Takes over the command. Its caller is answered exactly once, now or later; see `waiter.pxd` for how it gives up.
+# Submits a command, and takes ownership of it. The caller is answered exactly once, at once or later. `waiter.pxd`
+# describes how a caller gives up.
 cdef void forwarder_submit(Forwarder* f, Blob* command, const Caller* caller, uint32_t flags) noexcept nogil
-# The same for commands that must keep their order, such as those of one connection.
+# Like `forwarder_submit`, for commands that must keep their order, such as those of one connection.
 cdef void forwarder_submit_in_line(
     Forwarder* f, Blob* command, const Caller* caller, uint32_t flags, uint64_t line, const Envelope* envelope) noexcept nogil
 # Call once a pass. Sends waiting commands if a leader accepts them.
 cdef void forwarder_step(Forwarder* f, int64_t monotonic_ns) noexcept nogil
-# After apply. True: something could be handed on at once.
+# Call after applying entries. Answers the callers that waited for them. Returns whether waiting commands could be proposed
+# at once.
 cdef bint forwarder_applied(Forwarder* f) noexcept nogil
 cdef void forwarder_tick(Forwarder* f, int64_t monotonic_ns) noexcept nogil
 # The instant of CLOCK_MONOTONIC at which a tick is wanted next; 0: at once, INT64_MAX: none is needed now.
@@ -110,9 +115,9 @@ cdef bint forwarder_busy(const Forwarder* f) noexcept nogil
 # Call after the member has stopped. Answers all remaining callers; later commands are refused at once.
 cdef void forwarder_end(Forwarder* f) noexcept nogil
 
-# A frame of the kind DATA_ANSWER.
+# Handles a DATA_ANSWER frame from a peer.
 cdef void forwarder_answer(Forwarder* f, const char* bytes, uint32_t size) noexcept nogil
-# The connection to this peer has broken or was replaced, so commands may be lost. Answers may still arrive.
+# Call when the connection to this peer has broken or was replaced, so commands may be lost. Answers may still arrive.
 cdef void forwarder_commands_lost(Forwarder* f, uint64_t peer) noexcept nogil
-# The peer's own connection has opened, so answers on an earlier one may be lost.
+# Call when a new connection from this peer has opened: answers on the previous one may be lost.
 cdef void forwarder_answers_lost(Forwarder* f, uint64_t peer) noexcept nogil

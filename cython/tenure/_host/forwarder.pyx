@@ -11,9 +11,10 @@ Nothing is executed twice. A command is sent for a term, and only that term's le
 leader" and "entry overwritten" are certain, and such a command waits for the next leader as long as its caller does. A
 command on a broken connection has an unknown outcome, and is resent only if it is marked as repeatable.
 
-A repeated request has a number for `_store/deduplication.pxd`: its caller's, or one that it gets here when it
-first leaves this process, and keeps from then on, wherever it is evaluated. What is only evaluated here needs none.
-After a send of unknown outcome it is marked as a repetition, because the leader may still have the earlier copy.
+A repeatable request has a number for `_store/deduplication.pxd`. Either the caller has numbered it, or the forwarder does
+when the request first leaves this process. The request keeps that number wherever it is evaluated. A request that is only
+evaluated here needs none. After a send of unknown outcome, the request is marked as a repetition, because the leader may
+still have the earlier copy.
 
 The store keeps answers for a day. A command is not resent after half a day of suspension or without a leader.
 
@@ -59,16 +60,17 @@ cdef enum:
     RETURN_TIMEOUT_NS = 200000000       # the wait for a former leader; a dead machine's connections may still look open
     ANSWER_LIMIT_NS = 60000000000       # for callers without a timeout: an answer can be lost on an open connection
     CHECK_EVERY_NS = 50000000            # how often to check for callers that gave up a blocked request
-    MAX_LOST = 2                        # leaders that a command may outlive, in case it crashes them
+    # A ONCE command is not resent after losing its answer under more leaders than this, in case it crashes them.
+    MAX_LOST = 2
     MS = 1000000                        # nanoseconds
-    # The wait for answers of a lost peer, which may already be in this host's sockets.
+    # How long to wait for a disconnected peer's answers, which may already be in this host's sockets.
     LAST_ANSWERS_NS = 50000000
     SUSPENDED_NS = 60000000000          # a tick this late means that the process was suspended
     CAME_BACK = 1 << 16                 # a delivery flag: a leader received it and did not execute it
 
 cdef uint64_t SPREAD = <uint64_t>0x9E3779B97F4A7C15      # spaces out the session ids of one process
 
-cdef atomic[int64_t] suspended_ns       # a test seam
+cdef atomic[int64_t] suspended_ns       # tests add this to the clock, to simulate a suspension
 
 cdef struct NumberedHead:
     ForwardHead forward
@@ -131,9 +133,10 @@ cdef Delivery* delivery_new(Forwarder* f, Blob* command) noexcept nogil:
 cdef bint give_number(Forwarder* f, Delivery* d) noexcept nogil:
     """Number a command that leaves this process for the first time. False without memory."""
     if d.flags & REPEATABLE:
-        # a reusable private session, so that it does not keep other requests' answers stored
+        # A request that may block gets a reusable private session. In the shared session, it would keep the answers of all
+        # later requests stored.
         if f.free_seats.size == 0:
-            if not f.free_seats.reserve(f.seats + 1):   # giving one back never needs memory
+            if not f.free_seats.reserve(f.seats + 1):   # so that releasing a session never allocates
                 return False
             f.seats += 1
             f.free_seats.push(f.seats)
@@ -169,7 +172,7 @@ cdef void forget_number(Forwarder* f, Delivery* d) noexcept nogil:
 
 
 cdef uint32_t write_number(const Forwarder* f, const Delivery* d, char* into) noexcept nogil:
-    """Write the number as the request's header. Returns its size."""
+    """Write the deduplication header with the command's number. Returns the header's size."""
     if d.seat:
         return dedup_head(into, f.incarnation + d.seat * SPREAD, d.dedup_number, d.dedup_number, d.lost != 0)
     return dedup_head(
@@ -186,7 +189,7 @@ cdef Blob* request_of(const Forwarder* f, Delivery* d) noexcept nogil:
 
 
 cdef bint is_answer(const Delivery* d, int32_t code, uint64_t index, Blob* value) noexcept nogil:
-    """Whether the outcome comes from the state machine, whose refusals are in the log."""
+    """Whether the outcome is the state machine's own answer. A refusal counts only if it has a log index."""
     if d.envelope != NULL and d.envelope.is_refusal != NULL and value != NULL and d.envelope.is_refusal(value):
         return False
     return code == OUTCOME_OK or (index != 0 and (code == OUTCOME_REFUSED or code == OUTCOME_SKIPPED))
@@ -194,7 +197,7 @@ cdef bint is_answer(const Delivery* d, int32_t code, uint64_t index, Blob* value
 
 cdef void delivery_end(
         Delivery* d, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
-    """Gives its caller the outcome and frees the delivery. Takes over `value`."""
+    """Answer the caller and free the delivery. Takes ownership of `value`."""
     cdef Forwarder* f = d.forwarder
     if d.doubted_term and not is_answer(d, code, index, value):
         code = OUTCOME_UNKNOWN
@@ -221,7 +224,7 @@ cdef bint term_is_over(int32_t code) noexcept nogil:
 
 
 cdef void put_back(Delivery* d) noexcept nogil:
-    """Return a command to the queue."""
+    """Reset the caller's claim (`waiter.pyx`) for a command that will be sent again: to open, or to in doubt."""
     if d.doubted_term or d.flags & FROM_PEER:
         caller_doubt(&d.caller)
     else:
@@ -232,7 +235,7 @@ cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
     """Requeue a command that was not executed. False if its caller is gone or later commands have gone ahead."""
     cdef Forwarder* f = d.forwarder
     cdef Blob* copy
-    # a thread that waits for this one command has sent no later one
+    # A thread that blocks on this command has submitted no later one, so no order can be violated.
     cdef bint stands_alone = d.caller.waiter != NULL and d.caller.waiter.inbox == NULL
     if (d.flags & FROM_PEER and is_over) or f.closing or f.member.raft.failed != OK:
         return False
@@ -256,9 +259,10 @@ cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
 
 
 cdef bint may_repeat(Delivery* d) noexcept nogil:
-    """Whether to resend a command of unknown outcome. Notes the doubt."""
+    """Whether to resend a command of unknown outcome. Also marks the command as in doubt."""
     if d.flags & NUMBERED and d.dedup_number == 0:
-        return False                                      # evaluated here without a number, so it cannot be deduplicated
+        # it was evaluated here without a number, so it cannot be deduplicated
+        return False
     d.lost += d.doubted_term != d.term
     d.doubted_term = d.term
     if d.doubted_ns == 0:
@@ -267,7 +271,10 @@ cdef bint may_repeat(Delivery* d) noexcept nogil:
 
 
 cdef bint mark_repetition(Delivery* d) noexcept nogil:
-    """Mark a request that its caller has numbered; `write_number` marks the others. False without memory."""
+    """Mark a request that its caller has numbered as a repetition. Returns False if out of memory.
+
+    `write_number` marks the requests that the forwarder numbers.
+    """
     cdef Blob* marked
     if d.flags & NUMBERED or d.forwarder.evaluator == NULL:     # a user's machine has its own format
         return True
@@ -294,12 +301,14 @@ cdef void outcome(
     if is_over:
         f.ended_term = max(f.ended_term, d.term)
     if code == OUTCOME_GIVEN_UP and d.term > d.doubted_term:
-        d.doubted_term = 0                                # it blocked at a later leader, which had no record of an execution
+        # The command blocked at a later leader, which had no record of an execution. That ends the doubt.
+        d.doubted_term = 0
     if is_over or code == ERR_TRANSFER or code == ERR_REMOVED:      # a leader that is about to hand over refuses too
         if take_back(d, is_over):
             return
     elif (code == OUTCOME_GIVEN_UP or code == OUTCOME_DROPPED) and not d.here and d.flags & REPEATABLE:
-        if take_back(d, False):                           # if its caller still waits, a broken connection cancelled it
+        # if the caller still waits, a broken connection cancelled the copy
+        if take_back(d, False):
             return
     elif code == OUTCOME_UNKNOWN and may_repeat(d) and mark_repetition(d) and take_back(d, False):
         return
@@ -317,7 +326,7 @@ cdef void outcome(
 
 cdef void delivery_logged(
         Completion* completion, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
-    """This member's own log answered."""
+    """Called with the outcome of a command that was proposed to this member's own log."""
     outcome(<Delivery*>completion, code, index, term, leader, value)
 
 
@@ -394,7 +403,10 @@ cdef void interrupt(Forwarder* f, int64_t wait_ns) noexcept nogil:
 
 
 cdef bint end_interruption(Forwarder* f) noexcept nogil:
-    """False while the commands under way still have time to answer."""
+    """End an interruption, if any, and take back the repeatable commands that have no answer.
+
+    Returns False while the commands in flight still have time to be answered.
+    """
     cdef uint32_t slot
     if f.repeat_ns == INT64_MAX:
         return True
@@ -447,7 +459,7 @@ cdef bint line_up(Forwarder* f) noexcept nogil:
 
 cdef inline int64_t aware_ns() noexcept nogil:
     """The suspend-aware clock."""
-    return clock_now_ns() + suspended_ns.load(memory_order_relaxed)     # relaxed: a test seam
+    return clock_now_ns() + suspended_ns.load(memory_order_relaxed)     # relaxed: only tests set this offset
 
 
 cdef bint is_too_old(const Delivery* d) noexcept nogil:
@@ -456,7 +468,10 @@ cdef bint is_too_old(const Delivery* d) noexcept nogil:
 
 
 cdef inline bint is_overtaken(const Forwarder* f, const Delivery* d) noexcept nogil:
-    """Whether a later command of its line has an answer. The store knows that only of commands that changed something."""
+    """Whether a later command of the same line has an answer.
+
+    The forwarder checks this because the store remembers only commands that changed something.
+    """
     return d.flags & ONCE and f.answered[d.line % LINE_SLOTS] > d.number
 
 
@@ -490,7 +505,7 @@ cdef int32_t prepare(Forwarder* f, Delivery* d) noexcept nogil:
 
 
 cdef Delivery* next_waiting(Forwarder* f) noexcept nogil:
-    """The first command that may be handed on, or null. Refuses those before it."""
+    """The first command that may be handed on, or null. Refuses the unsendable commands before it."""
     cdef Delivery* d
     cdef int32_t code
     while f.waiting_head != f.waiting.size:
@@ -529,7 +544,7 @@ cdef void propose_here(Forwarder* f) noexcept nogil:
     cdef Blob* request
     cdef Caller caller
     if not f.payloads.reserve(count) or not f.callers.reserve(count):
-        return                                            # later, perhaps
+        return                                            # out of memory: a later pass tries again
     f.payloads.clear()
     f.callers.clear()
     caller.waiter = NULL
@@ -558,14 +573,14 @@ cdef void propose_here(Forwarder* f) noexcept nogil:
 
 
 cdef bint send(Forwarder* f, Delivery* d, uint64_t leader) noexcept nogil:
-    """False: nothing was sent."""
+    """Send a command to the leader, and record it in a slot of `sent`. Returns False if nothing was sent."""
     cdef Sent empty
     cdef Sent* entry
     cdef NumberedHead head
     cdef uint32_t slot, head_size = sizeof(ForwardHead)
     memset(&empty, 0, sizeof(empty))
     if f.free_slots.size == 0:
-        # Both lists grow together, so that giving a slot back never needs memory.
+        # Both lists grow together, so that releasing a slot never allocates.
         if not f.free_slots.reserve(f.sent.size + 1) or not f.sent.push(empty):
             return False
         f.free_slots.push(<uint32_t>(f.sent.size - 1))
@@ -710,11 +725,11 @@ cdef void forwarder_answer(Forwarder* f, const char* bytes, uint32_t size) noexc
         head.incarnation != f.incarnation or slot >= f.sent.size or f.sent.data[slot].delivery == NULL
         or f.sent.data[slot].generation != head.request_id >> 32
     ):
-        return                                            # too late: it was given up
+        return                                            # a late answer to a send that was abandoned
     if size > sizeof(head) or head.code == ANSWER_EMPTY:
         value = blob_new(bytes + sizeof(head), size - <uint32_t>sizeof(head))
         if value == NULL:
-            head.code = OUTCOME_UNKNOWN                   # it was executed, but its result is lost
+            head.code = OUTCOME_UNKNOWN                   # the command was executed, but its result is lost
         elif head.code == ANSWER_EMPTY:
             head.code = OUTCOME_OK
     if head.code == OUTCOME_UNKNOWN and is_repeatable(f.sent.data[slot].delivery):
@@ -723,7 +738,11 @@ cdef void forwarder_answer(Forwarder* f, const char* bytes, uint32_t size) noexc
 
 
 cdef void note_loss(Forwarder* f, uint64_t peer, int64_t wait_ns) noexcept nogil:
-    """Repeat what this peer has not answered after `wait_ns`. Other commands get a last moment for their answers."""
+    """Handle a possible loss of frames to or from this peer.
+
+    Repeatable commands that have no answer after `wait_ns` are resent. Other commands get LAST_ANSWERS_NS for their
+    answers.
+    """
     cdef Sent* entry
     cdef size_t i
     f.pass_ns = max(f.pass_ns, clock_monotonic_ns())      # the loop may have slept since its last pass
@@ -742,7 +761,7 @@ cdef void forwarder_commands_lost(Forwarder* f, uint64_t peer) noexcept nogil:
 
 
 cdef void forwarder_answers_lost(Forwarder* f, uint64_t peer) noexcept nogil:
-    """An answer on the new connection would overtake the lost ones, so the commands are taken back at once."""
+    """Take back the repeatable commands at once: an answer on the new connection would overtake the lost ones."""
     note_loss(f, peer, 0)
     end_interruption(f)
 
@@ -776,7 +795,10 @@ cdef bint give_up_there(Forwarder* f, uint32_t slot) noexcept nogil:
 
 
 cdef void note_time(Forwarder* f) noexcept nogil:
-    """Detect a suspension. Commands that a leader had may have been executed when it began."""
+    """Detect that this process was suspended, and date the doubt about its sent commands from before the suspension.
+
+    A leader may have executed those commands that early, and keeps their answers for a limited time.
+    """
     cdef int64_t now_ns = aware_ns()
     cdef Delivery* d
     cdef uint32_t slot
@@ -845,13 +867,13 @@ cdef void forwarder_end(Forwarder* f) noexcept nogil:
     for slot in range(<uint32_t>f.sent.size):
         if f.sent.data[slot].delivery != NULL:
             answered(f, slot, OUTCOME_UNKNOWN, 0, 0, 0, NULL)
-    for i in range(f.to_apply.size):                      # they took effect, whatever becomes of this member
+    for i in range(f.to_apply.size):                      # these commands took effect, although this member stops
         d = f.to_apply.data[i]
         delivery_end(d, OUTCOME_OK, d.index, d.index_term, 0, d.value)
     f.to_apply.clear()
 
 
 def _suspend(int64_t ns) -> None:
-    """For tests: as if every member of this process had been suspended for so long, with what it had sent under way."""
+    """For tests: simulate that every member of this process was suspended for `ns`, with its commands in flight."""
     # relaxed: it orders nothing
     suspended_ns.store(ns, memory_order_relaxed)

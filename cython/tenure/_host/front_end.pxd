@@ -1,8 +1,8 @@
 """The interface between a host and its protocol front ends: the loop's callbacks, and what a front end may use.
 
-A front end has a listener, sockets in the loop's epoll set, and a turn in each pass. It passes writes to the forwarder,
-as requests in one of the store's languages, and reads the state itself, behind a fence. It is made in Python, as a
-`FrontEnd`, and given to a host, which opens it once.
+A front end has a listener, sockets in the loop's epoll set, and a turn in each pass of the loop. It submits writes to the
+forwarder, in one of the store's request formats. It reads the state itself, after a *fence*: a check that the state shows
+every acknowledged write. Python creates a `FrontEnd` and gives it to a host, which opens it once.
 
 All functions run on the loop thread, with these exceptions: `start` runs before the loop, `close` and `free` after it,
 and `let_go` in a forked child.
@@ -25,7 +25,7 @@ cdef enum:
 cdef struct HostContext:
     # What a front end is given when it opens. All of it lives as long as the front end.
     uint32_t number
-    uint32_t groups             # how many the host has; the front end serves the first
+    uint32_t groups             # the number of the host's groups; the front end serves the first
     int epoll_fd
     LoopWakeup* wakeup
     Member* member
@@ -34,12 +34,13 @@ cdef struct HostContext:
     Transport* transport
 
 cdef struct FrontCalls:
-    void* self                  # null: there is none
-    int (*start)(void* self) noexcept nogil                 # before the loop starts: its threads. 0 or an errno
+    void* self                  # the front end's state, passed to each callback; null: no front end
+    int (*start)(void* self) noexcept nogil                 # starts its threads, before the loop. Returns 0 or an errno
     void (*on_event)(void* self, uint64_t token, uint32_t events) noexcept nogil
     bint (*has_mail)(const void* self) noexcept nogil       # its own threads have queued work, so the loop must not sleep
-    void (*serve)(void* self, int64_t monotonic_ns) noexcept nogil      # for about a millisecond
-    bint (*flush)(void* self) noexcept nogil                # after apply: replies leave. True: something is left to do at once
+    void (*serve)(void* self, int64_t monotonic_ns) noexcept nogil      # handles requests for about a millisecond
+    # Sends replies, after entries were applied. Returns whether more work is ready at once.
+    bint (*flush)(void* self) noexcept nogil
     void (*tick)(void* self, int64_t monotonic_ns) noexcept nogil
     int64_t (*due_ns)(const void* self) noexcept nogil      # when a tick is wanted next; 0: at once, INT64_MAX: none
     void (*reached)(void* self, uint64_t peer) noexcept nogil           # this peer is now connected
@@ -47,9 +48,10 @@ cdef struct FrontCalls:
     void (*set_tls)(void* self, TlsContext* context) noexcept nogil
     void (*stop)(void* self) noexcept nogil                 # accept no new clients; finish what is in progress
     void (*end)(void* self) noexcept nogil                  # the loop's last call: answer all clients
-    void (*close)(void* self) noexcept nogil                # after the loop: sockets and threads. May be repeated
+    void (*close)(void* self) noexcept nogil                # closes sockets and ends threads, after the loop. Idempotent
     void (*free)(void* self) noexcept nogil
-    void (*let_go)(void* self) noexcept nogil               # a forked child closes what would keep the port taken
+    # in a forked child: closes sockets that would keep the port bound
+    void (*let_go)(void* self) noexcept nogil
 
 
 cdef inline uint32_t front_data_kind(const HostContext* context, uint32_t kind) noexcept nogil:

@@ -8,7 +8,8 @@ from libc.stdint cimport uint64_t
 from libc.stdlib cimport calloc, free
 
 cdef struct MemberGauges:
-    uint64_t transferee         # the target of a leadership transfer; 0 = none. Stored after `term`, so copied before it.
+    # The target of a leadership transfer; 0 = none. Stored after `term`, so it must be copied before `term`.
+    uint64_t transferee
     uint64_t member_id
     uint64_t term
     uint64_t leader
@@ -28,19 +29,19 @@ cdef struct MemberGauges:
     uint64_t lapses_deadline
     uint64_t lapses_withdrawn
     uint64_t rate_alarms
-    uint64_t grants_given       # that stand now, on a leader
+    uint64_t grants_given       # on a leader: the grants (followers' permissions to read locally) that are in force
     uint64_t awaited_holder     # the member whose report a commit waits for; 0 = none
     uint64_t grant_pauses       # how often a member was refused grants for delaying commits
     uint64_t state_hash
     uint64_t state_hash_index
     uint64_t hashes_compared
     uint64_t diverged_index     # where this member's state differed from the leader's; 0 = nowhere
-    uint64_t diverged_hash      # its own hash at that index
+    uint64_t diverged_hash      # this member's hash at `diverged_index`
     uint64_t leader_hash
     uint64_t raised_index       # of the last command for which the state machine raised an exception
     uint64_t hung_index         # of the command for which `apply` has run longer than its limit; 0 = none
     uint64_t hung_applies
-    uint64_t hung_peers         # other members that report such a call now
+    uint64_t hung_peers         # the number of other members that report a hung `apply`
     uint64_t snapshots
     uint64_t snapshots_failed
     uint64_t snapshots_damaged

@@ -1,8 +1,9 @@
 """`Greeter`: accepts the connections to `member.sock` in a thread that never needs the GIL.
 
-The holder of a shared member may be a worker, which keeps the GIL for as long as one long call lasts. Its Python threads cannot
-welcome a new process meanwhile. That process then connects again, from a socket that has an address. Such a connection gets a
-prepared welcome from this thread, with the same descriptors. Every other connection is passed on to Python.
+The process that runs a shared member, its *holder*, may be a server's worker that keeps the GIL throughout a long call.
+Meanwhile its Python threads cannot answer the handshake of a new process. That process then connects again, from a socket
+that is bound to an address. This thread answers such a connection with a prepared handshake reply (`welcome`), and the
+descriptors that Python would send. Every other connection is passed on to Python.
 """
 
 cimport cython
@@ -48,7 +49,8 @@ cdef extern from * nogil:
     static void allow_forks() noexcept { pthread_mutex_unlock(&forks); }
     static int watch_forks() noexcept { return pthread_atfork(delay_forks, allow_forks, allow_forks); }
     """
-    # At most three. After a failure the other process sees its connection end, and connects again.
+    # Sends `bytes` with at most three descriptors. After a failure, the other process sees its connection end, and connects
+    # again.
     void send_with_descriptors(int to, const char* bytes, size_t size, const int* fds, size_t count) noexcept
     bint await_connection(int listener) noexcept        # False: the listener was shut down
     void delay_forks() noexcept
@@ -56,7 +58,7 @@ cdef extern from * nogil:
     int watch_forks() noexcept
 
 cdef enum:
-    RETRY_US = 20000            # without descriptors
+    RETRY_US = 20000            # the delay before accepting again, when out of descriptors or memory
 
 cdef struct Greeting:
     int listener
@@ -85,7 +87,7 @@ cdef void greet(const Greeting* g, int connection) noexcept nogil:
 
 
 cdef bint accept_one(const Greeting* g) noexcept nogil:
-    """False: the process lacks descriptors or memory."""
+    """Accept one connection, and answer it or pass it to Python. Returns False if out of descriptors or memory."""
     cdef sockaddr_storage address
     cdef socklen_t bytes = sizeof(address)
     cdef int connection = accept4(g.listener, <sockaddr*>&address, &bytes, SOCK_CLOEXEC)
@@ -103,7 +105,7 @@ cdef void* greeter_body(void* argument) noexcept nogil:
     cdef const Greeting* g = <const Greeting*>argument
     cdef bint accepted
     while await_connection(g.listener):
-        delay_forks()           # A3: a child's copy of a connection would hide the holder's end
+        delay_forks()           # A3: a forked child's copy of the connection would keep it open after the holder exits
         accepted = accept_one(g)
         allow_forks()
         if not accepted:
@@ -112,9 +114,9 @@ cdef void* greeter_body(void* argument) noexcept nogil:
 
 
 @cython.final
-@cython.no_gc_clear             # its thread uses what it keeps
+@cython.no_gc_clear             # the thread uses the objects in `kept`
 cdef class Greeter:
-    """Serves a listening socket that does not block. The caller keeps all descriptors open until `close`."""
+    """Serves a non-blocking listening socket. The caller keeps all descriptors open until `close`."""
     cdef Greeting* greeting
     cdef pthread_t thread
     cdef int pid
@@ -123,11 +125,11 @@ cdef class Greeter:
     def __cinit__(self, int listener, int to_python, int channel_listener, exporter, bytes welcome not None):
         """
         Args:
-            listener: the socket.
+            listener: the listening socket.
             to_python: a datagram socket, which gets one message for each connection that Python serves.
-            channel_listener: that of the `LocalFrontEnd`.
+            channel_listener: the datagram socket through which processes connect to the `LocalFrontEnd`.
             exporter: the store's `Exporter`, or None.
-            welcome: the bytes of the message.
+            welcome: the encoded handshake reply.
         """
         cdef void* export = NULL if exporter is None else export_of(exporter)
         cdef Greeting* g = <Greeting*>calloc(1, sizeof(Greeting))
@@ -148,7 +150,7 @@ cdef class Greeter:
         self.greeting = NULL
         if g != NULL and self.pid == getpid():
             shutdown(g.listener, SHUT_RDWR)
-            pthread_join(self.thread, NULL)     # it never waits for anything but the listener
+            pthread_join(self.thread, NULL)     # returns promptly: the thread blocks only on the listener
         free(g)
 
     def __dealloc__(self):

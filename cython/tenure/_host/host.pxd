@@ -3,7 +3,8 @@
 from tenure._host.host_state cimport Host, HostConfig
 
 cdef Host* host_new(const HostConfig* config) noexcept nogil
-cdef int host_start(Host* host) noexcept nogil          # starts log writer, snapshot thread and loop; 0 or an errno
+# Starts the log writer, the snapshot thread and the loop. Returns 0, an errno, or -1 if one of the first two fails.
+cdef int host_start(Host* host) noexcept nogil
 # Ends and joins every thread, answers all callers, closes log and sockets. `at_once` skips the hand-over of leadership.
 cdef void host_stop(Host* host, bint at_once) noexcept nogil
 cdef void host_free(Host* host) noexcept nogil

@@ -30,7 +30,7 @@ from tenure._storage.wal cimport wal_close
 cdef enum:
     SUBMISSIONS = 65536
     EVENTS = 4096
-    APPLIES = 1024              # batches handed to a Python state machine; more wait with the member and become one
+    APPLIES = 1024              # batches queued for a Python state machine; further entries wait in the log
 
 
 cdef Host* host_new(const HostConfig* config) noexcept nogil:
@@ -96,7 +96,8 @@ cdef void host_stop(Host* host, bint at_once) noexcept nogil:
     cdef Submission* left
     cdef uint32_t running = 0
     queue_close(&host.shared.submissions)
-    # release: the loop that sees this sees the closed queue. A swap, so that a forced stop stays forced
+    # release: pairs with the acquire in `loop_body`, which then sees the closed queue. A graceful stop uses
+    # compare-exchange, so that it cannot overwrite a forced stop.
     if at_once:
         host.shared.stopping.store(2, memory_order_release)
     else:
@@ -104,7 +105,7 @@ cdef void host_stop(Host* host, bint at_once) noexcept nogil:
     loop_wakeup_notify(&host.shared.wakeup)
     pthread_join(host.shared.thread, NULL)
     end_helpers(host)
-    # A producer may be between its claim and its hand-over: the queue is empty for good once every claim was popped.
+    # A producer may have reserved a slot of the queue and not filled it yet. So pop until every reserved slot was taken.
     while not queue_drained(&host.shared.submissions):
         if queue_pop_batch(&host.shared.submissions, <void**>&left, 1):
             waiter_answer(left.waiter, OUTCOME_CLOSED, 0, 0, 0, NULL)

@@ -1,4 +1,4 @@
-// Memory of what the loop shares with other threads; the logic is in host.pyx and loop.pyx.
+// The layout of the state that the loop shares with other threads. The logic is in host.pyx and loop.pyx.
 #pragma once
 #include <pthread.h>
 

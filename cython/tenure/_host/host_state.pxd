@@ -20,7 +20,7 @@ from tenure._storage.directory cimport Directory
 from tenure._storage.wal cimport Wal
 
 cdef enum:
-    MAX_GROUPS = 1024          # of a host
+    MAX_GROUPS = 1024          # the most Raft groups on one host
 
 cdef struct HostConfig:
     int64_t tick_ns
@@ -42,7 +42,7 @@ cdef extern from "tenure/_host/host_state.hpp" namespace "tenure" nogil:
         atomic[uint32_t] stopping       # 1 = graceful, 2 = at once
         atomic[uint32_t] closed         # no more submissions are accepted
         atomic[uint64_t] passes
-        atomic[uint64_t] late_passes    # longer than a tick
+        atomic[uint64_t] late_passes    # passes that took longer than a tick
         atomic[uint64_t] missed_ticks
         atomic[int64_t] longest_pass_ns
 

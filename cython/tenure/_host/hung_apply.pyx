@@ -1,4 +1,6 @@
-"""A leader applies first, so one hung call of `apply` there stops all writes, while its heartbeats continue.
+"""Detects a hung call of a Python state machine's `apply`, and moves leadership to another member.
+
+A leader applies each entry first, so one hung call there stops all writes, while its heartbeats continue.
 
 The loop watches the call, since Python may be stuck as well: the call may hold the GIL, or the lock of a log handler. A
 member whose call is overdue reports that to its peers. If it leads, it hands over to a voter that has reported nothing.
@@ -6,7 +8,7 @@ It does so once for a log index, and then does not stand for election until the 
 everywhere keeps running wherever it began, and the last member to begin it stays the leader, unless another finishes.
 
 If the next leader fails, the hung member may have the longest log, so that nobody else can be elected. After a long time
-without a leader, it therefore begins anew: it stands for election, and hands over again.
+without a leader, the hung member therefore starts over: it stands for election, and hands over again.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -21,7 +23,7 @@ from tenure._raft.types cimport LEADER, NO_MEMBER, OK
 
 cdef enum:
     REPORT_EVERY_NS = 1000000000    # a report can be lost, and a peer can join
-    PATIENCE = 4                    # election timeouts without a leader, in which the others can elect one
+    PATIENCE = 4                    # election timeouts without a leader before a hung member stands for election again
 
 
 cdef uint64_t overdue_index(const Member* m, int64_t monotonic_ns) noexcept nogil:
@@ -48,7 +50,7 @@ cdef uint64_t successor(const Raft* r) noexcept nogil:
 
 
 cdef void give_way(Member* m, uint64_t index, int64_t now_ns) noexcept nogil:
-    """A transfer that fails does not count, and is tried again."""
+    """Hand over leadership, once for the hung command at `index`. A transfer that fails is tried again."""
     cdef uint64_t target
     if m.python.offered_index == index and m.raft.lead != NO_MEMBER and m.raft.lead != m.id:
         m.python.yielded_index = index

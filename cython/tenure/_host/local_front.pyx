@@ -6,12 +6,12 @@ So only processes that may read the whole store can connect. A connection carrie
     request    RequestHead, then `size` bytes: a request to the store that may be repeated (`_store/deduplication.pxd`)
     reply      ReplyHead, then `size` bytes: the store's answer
 
-Each request gets one reply with its tag. Time limits are the client's: it sends GIVE_UP, and the reply says whether the
-request may still take effect. The end of a connection gives up all its requests. Only the loop thread runs this code,
-except for `exchange`, which is the client's.
+Each request gets one reply with the same tag. The client enforces its own timeouts: it sends GIVE_UP, and the reply says
+whether the request may still take effect. When a connection ends, all its requests are given up. Only the loop thread runs
+this code, except for `exchange`, which the client calls.
 
-A connection that would take a reserved descriptor (`_core/reserve.pxd`) is refused, by a reply to the tag 1. The byte that
-accompanies it through the channel listener is 1 if its process cannot do without it.
+A connection that would use a reserved descriptor (`_core/reserve.pxd`) is refused, by a reply with tag 1. One byte
+accompanies each socket through the channel listener. That byte is 1 if the process cannot work without the connection.
 """
 
 cimport cython
@@ -59,7 +59,8 @@ cdef extern from * nogil:
     }
     """
     const int MSG_DONTWAIT
-    int receive_descriptor(int channel_listener, char* byte) noexcept       # -1: none has arrived, or this process has too many
+    # Returns the received descriptor; -1 if none has arrived, or this process has too many open files.
+    int receive_descriptor(int channel_listener, char* byte) noexcept
 
 
 cdef extern from "<poll.h>" nogil:
@@ -75,7 +76,7 @@ cdef enum:
     KIND_FENCE = 2
     KIND_GIVE_UP = 3
     READ_BYTES = 1 << 14
-    FIRST_BYTES = 1 << 10       # of a reply; most are shorter
+    FIRST_BYTES = 1 << 10       # the size of the first read of a reply; most replies are shorter
     KEPT_BYTES = 1 << 17        # an empty buffer above this size is freed
 
 CALL = KIND_CALL
@@ -96,7 +97,7 @@ cdef struct ReplyHead:
 
 cdef struct Request:
     Completion completion       # first, so that the callback finds the request
-    Client* client              # null: it was given up, and only waits for its callback
+    Client* client              # null: the request was given up, and only waits for its callback
     uint64_t tag
     Request* older
     Request* newer
@@ -108,9 +109,9 @@ cdef struct Client:
     Buffer output
     Request* oldest
     Request* newest
-    bint awaits_writable        # epoll reports when the socket takes more
-    bint broken                 # the next flush closes it
-    bint due                    # it is in the list for the next flush
+    bint awaits_writable        # the socket is registered for EPOLLOUT
+    bint broken                 # the next flush closes the connection
+    bint due                    # the client is in the list for the next flush
     Client* next_due
 
 cdef struct Local:
@@ -139,7 +140,7 @@ cdef void make_due(Client* c) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ requests
 
 cdef void reply(Request* r, int32_t code, uint64_t index, uint64_t term, Blob* value) noexcept nogil:
-    """Answers the request and separates it from its client."""
+    """Queue the reply to a request, and unlink the request from its client."""
     cdef Client* c = r.client
     cdef ReplyHead head = ReplyHead(value.size if value != NULL else 0, code, r.tag, index, term)
     cdef char* into = buffer_reserve(&c.output, sizeof(head) + head.size, SIZE_MAX)
@@ -191,7 +192,7 @@ cdef void submit(Local* local, Request* r, const RequestHead* head, const char* 
 
 
 cdef bint take_request(Client* c, const RequestHead* head, const char* body) noexcept nogil:
-    """False: it is malformed, or there is no memory."""
+    """Handle one request of a client. Returns False if the request is malformed, or if out of memory."""
     cdef Request* r = c.oldest
     if head.kind == KIND_GIVE_UP:
         while r != NULL and r.tag != head.tag:
@@ -220,7 +221,7 @@ cdef bint take_request(Client* c, const RequestHead* head, const char* body) noe
 # --------------------------------------------------------------------------------------------------------- connections
 
 cdef void refuse(int fd) noexcept nogil:
-    """Answers the first request unread, so that its caller knows that it has no effect."""
+    """Refuse a connection. Its first request is answered unread, so that the client knows it had no effect."""
     cdef const char* reason = b"the process that holds it has too many open files: raise its limit (ulimit -n)"
     cdef ReplyHead head = ReplyHead(<uint32_t>strlen(reason), OUTCOME_CLOSED, 1, 0, 0)
     cdef char frame[FIRST_BYTES]
@@ -259,7 +260,7 @@ cdef void consume(Buffer* buffer, size_t count) noexcept nogil:
 
 
 cdef bint receive(Client* c) noexcept nogil:
-    """False: the connection has ended."""
+    """Read from the socket, and handle each complete request. Returns False if the connection must be closed."""
     cdef char* into = buffer_reserve(&c.input, READ_BYTES, SIZE_MAX)
     cdef RequestHead head
     cdef ssize_t count
@@ -280,7 +281,7 @@ cdef bint receive(Client* c) noexcept nogil:
 
 
 cdef bint send_replies(Client* c) noexcept nogil:
-    """False: the connection has ended."""
+    """Send as much of the queued replies as the socket takes. Returns False if the connection must be closed."""
     cdef ssize_t count
     if buffer_size(&c.output):
         count = send(c.fd, buffer_front(&c.output), buffer_size(&c.output), MSG_DONTWAIT | MSG_NOSIGNAL)
@@ -300,9 +301,9 @@ cdef void give_up_all(Client* c) noexcept nogil:
 
 
 cdef void drop(Client* c) noexcept nogil:
-    c.due = True                # keeps it out of the list
+    c.due = True                # keeps `make_due` from listing a client that is about to be freed
     give_up_all(c)
-    # close() alone would do neither while a forked child has a copy of the socket
+    # While a forked child has a copy of the socket, close() alone would neither remove it from epoll nor disconnect it.
     watch(c.local, EPOLL_CTL_DEL, c.fd, 0)
     shutdown(c.fd, SHUT_RDWR)
     close(c.fd)
@@ -324,7 +325,7 @@ cdef void on_event(void* self, uint64_t token, uint32_t events) noexcept nogil:
     c = local.clients.data[fd]
     if events != EPOLLOUT and not receive(c):
         c.broken = True
-        give_up_all(c)          # now, so that this pass grants it no lock
+        give_up_all(c)          # at once, so that this pass grants no lock to a client that has left
     make_due(c)
 
 
@@ -332,7 +333,7 @@ cdef void serve(void* self, int64_t monotonic_ns) noexcept nogil:
     cdef Local* local = <Local*>self
     if local.gave_up:
         local.gave_up = False
-        forwarder_tick(local.context.forwarder, monotonic_ns)   # tells a leader elsewhere at once
+        forwarder_tick(local.context.forwarder, monotonic_ns)   # notifies a remote leader of the cancellation at once
 
 
 cdef bint flush(void* self) noexcept nogil:
@@ -367,7 +368,9 @@ cdef void release(void* self) noexcept nogil:
 
 @cython.final
 cdef class LocalFrontEnd(FrontEnd):
-    """Serves the connections that arrive on `channel_listener`. The caller keeps that open until the host has stopped."""
+    """Serves the connections that arrive on `channel_listener`. The caller keeps that socket open until the host has
+    stopped.
+    """
     cdef int channel_listener
 
     def __cinit__(self, int channel_listener):
@@ -396,10 +399,10 @@ cdef class LocalFrontEnd(FrontEnd):
 
 
 def exchange(int fd, bytes frame not None, int wait_ms) -> tuple:
-    """Send a request and wait for its reply, releasing the GIL only once: busy threads delay each return to it.
+    """Send a request and wait for its reply. Releases the GIL only once, because busy threads delay each reacquisition.
 
-    Returns how many bytes were sent, and the reply as (code, index, term, answer). It stops at the first obstacle, such as
-    a signal, an error or a long reply. Then it returns the bytes that have arrived instead, and the caller continues.
+    Returns how many bytes were sent, and the reply as (code, index, term, answer). After a signal, an error, a timeout or a
+    long reply, the second item is instead the bytes received so far, and the caller continues the exchange.
     """
     cdef const char* data = frame
     cdef ssize_t size = len(frame), sent, received = 0

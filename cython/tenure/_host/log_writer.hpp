@@ -1,4 +1,4 @@
-// Memory of the log writer; the logic is in log_writer.pyx.
+// The memory layout of the log writer; the logic is in log_writer.pyx.
 #pragma once
 #include <atomic>
 #include <cstdint>

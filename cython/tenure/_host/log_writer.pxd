@@ -10,16 +10,16 @@ from tenure._raft.types cimport Entry, HardState, Snapshot
 from tenure._storage.wal cimport Wal
 
 cdef enum:
-    MAX_JOBS = 4096     # under way at once, of all groups; so neither queue is ever full
+    MAX_JOBS = 4096     # the most jobs in flight, for all groups together. Each queue has this capacity
     SPARED_JOBS = 1024  # reserved for jobs other than Readys
 
 cdef struct WriteJob:
     uint32_t group
-    uint64_t number             # of the Ready; acknowledged in this order within a group
+    uint64_t number             # the number of the Ready (a batch of work from Raft); a group's jobs complete in this order
     bint has_hard
     HardState hard
     Vec[Entry] entries
-    Snapshot* snapshot          # installed in its own file before; null = none
+    Snapshot* snapshot          # a snapshot to record in the log; its own file is already written. null = none
     int32_t code                # StorageCode, filled in by the writer
     int64_t queued_ns           # CLOCK_MONOTONIC
 
@@ -29,7 +29,8 @@ cdef extern from "tenure/_host/log_writer.hpp" namespace "tenure" nogil:
         atomic[uint64_t] batches
         atomic[uint64_t] jobs
         atomic[int64_t] busy_since_ns   # CLOCK_MONOTONIC when the running write began; 0 = idle
-        atomic[int64_t] pinned_by       # the group that keeps the oldest of many segments, as 1 + its number; 0 = none does
+        # If the log has many segments: 1 + the number of the group that still needs the oldest one. Otherwise 0.
+        atomic[int64_t] pinned_by
         atomic[int32_t] idle_failure    # a StorageCode that the writer has found while it had no job to report it with
         void* wal               # Wal*; touched by the writer's thread only
 
@@ -37,15 +38,17 @@ cdef extern from "tenure/_host/log_writer.hpp" namespace "tenure" nogil:
     void writer_free(Writer* writer) noexcept
 
 
-cdef Writer* writer_start(Wal* wal, LoopWakeup* loop) noexcept nogil    # null without memory or thread; does not own `wal`
-# Loop thread. Takes ownership of the job. False if too many are in flight: the caller keeps it and stops producing.
+# Starts the writer's thread. Returns null if out of memory or threads. Does not take ownership of `wal`.
+cdef Writer* writer_start(Wal* wal, LoopWakeup* loop) noexcept nogil
+# Queues a job, and takes ownership of it. Loop thread only. Returns False if too many jobs are in flight: the caller then
+# keeps the job, and stops producing.
 cdef bint writer_push(Writer* writer, WriteJob* job) noexcept nogil
 
-# Whether there is room for a Ready's job and a few others.
+# Whether there is capacity for a Ready's job and a few others.
 cdef inline bint writer_has_capacity(const Writer* writer) noexcept nogil:
     return writer.in_flight < MAX_JOBS - SPARED_JOBS
 
 cdef size_t writer_take_done(Writer* writer, WriteJob** jobs, size_t limit) noexcept nogil
 cdef void write_job_free(WriteJob* job) noexcept nogil
-# Writes what was pushed, ends the thread and joins it. Jobs done and not taken are freed.
+# Writes the queued jobs, then ends and joins the thread. Frees finished jobs that the loop has not taken.
 cdef void writer_stop(Writer* writer) noexcept nogil

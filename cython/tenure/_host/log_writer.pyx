@@ -1,8 +1,8 @@
 """The log writer: takes every job that is queued, writes them as one batch, syncs once, and hands them back in order.
 
-While one fdatasync runs, new jobs queue up; the next batch takes them all. That is all that group commit needs:
-no timer, no tuning, and an idle disk never waits. A failed write or sync is never repeated: this job and all later ones come
-back with the code, and the loop fails their members. An idle writer checks once a second that its file still has its name.
+While one fdatasync runs, new jobs queue up; the next batch takes them all. That is all that group commit needs: no timer,
+no tuning, and an idle disk never waits. A failed write or sync is never repeated: this job and all later ones come back
+with the code, and the loop fails their members. An idle writer checks once a second that its file was not removed.
 """
 
 from libc.stdint cimport int64_t, uint32_t
@@ -19,7 +19,7 @@ from tenure._storage.file_seam cimport file_await_descriptors
 from tenure._storage.wal cimport Wal, wal_add, wal_add_snapshot, wal_check_name, wal_flush, wal_segments
 
 cdef enum:
-    MAX_SEGMENTS = 8   # groups that take snapshots in their turn rarely need more
+    MAX_SEGMENTS = 8   # above this, the group that needs the oldest segment is asked for a snapshot; rarely reached
     IDLE_CHECK_NS = 1000000000
 
 
@@ -53,7 +53,10 @@ cdef void find_oldest_pin(Writer* writer) noexcept nogil:
 
 
 cdef void rest(Writer* writer) noexcept nogil:
-    """Sleep until there is a job. A member whose directory is gone must stop answering reads, too."""
+    """Sleep until there is a job. After a second without one, check that the log's file still exists.
+
+    A member whose directory was removed must stop answering reads, even if it never writes.
+    """
     cdef int64_t until_ns = clock_monotonic_ns() + IDLE_CHECK_NS
     wakeup_wait(&writer.wakeup, until_ns)
     if clock_monotonic_ns() >= until_ns and wal_check_name(<Wal*>writer.wal) == STORAGE_REMOVED:
@@ -69,7 +72,8 @@ cdef void* writer_body(void* argument) noexcept nogil:
     while True:
         count = queue_pop_batch(&writer.todo, <void**>jobs, MAX_JOBS)
         if count == 0:
-            # acquire: pairs with the release in worker_stop; what was pushed before it is seen by one more check
+            # acquire: pairs with the release in `worker_stop`. So one more pop sees every job that was pushed before the
+            # stop.
             if writer.stopping.load(memory_order_acquire) != 0:
                 count = queue_pop_batch(&writer.todo, <void**>jobs, MAX_JOBS)
                 if count == 0:
@@ -86,7 +90,7 @@ cdef void* writer_body(void* argument) noexcept nogil:
         writer.jobs.fetch_add(count, memory_order_relaxed)  # relaxed: statistics
         for i in range(count):
             jobs[i].code = code
-            queue_push(&writer.done, jobs[i])  # holds all that are under way: never full
+            queue_push(&writer.done, jobs[i])  # cannot fail: the queue has capacity for all jobs in flight
         loop_wakeup_notify(writer.loop)
 
 

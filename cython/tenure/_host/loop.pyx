@@ -1,19 +1,19 @@
 """The loop: timers, peers, submissions, completions of the log writer and the snapshot thread, apply, flush, in that order.
 
-It sleeps in epoll until a peer, a submission, a finished write or a tick wants it; with `busy_poll_ns` it first polls
-for a while, if work may arrive within microseconds. Inputs carry a clock reading of their own: peers' messages one
-taken after each receive, the rest one taken when the pass takes them.
+One iteration is a *pass*. The loop sleeps in epoll until a peer, a submission, a finished write or a tick needs it. With
+`busy_poll_ns` it first polls for a while, if work may arrive within microseconds. Each input has its own clock reading: for
+a peer's message it is taken after the receive, and for other inputs when the pass takes them.
 
-Ticks that would do nothing but count are slept through, at most REST_TICKS of them, and counted afterwards, before
-whatever ended the sleep is handled: an idle member wakes for heartbeats alone. What went by beyond the planned sleep was
-missed and is not replayed (H06):
+The loop sleeps through up to REST_TICKS ticks that would only advance counters, so an idle member wakes only for
+heartbeats. After the sleep it counts those ticks, before it handles any input. Ticks beyond the planned sleep were missed,
+and are not replayed (H06):
 
     ticks counted = min(ticks that went by since the last pass, max(1, ticks planned before it))
 
     per pass: at most MAX_SUBMISSIONS submissions, APPLY_NS of apply; passes longer than a tick are counted
 
 A caller that was just answered often submits again before the pass ends. Then the next pass does not read the sockets, so
-the new request leaves before the late replies to the last one are read. Two passes in a row never do that.
+the new request leaves before the late replies to the last one are read. Two passes in a row never skip the sockets.
 
 A pass visits only the groups that may have work, and a tick visits all, so an idle group costs only its ticks. A group
 that missed its turn because time ran out goes first in the next pass.
@@ -173,7 +173,7 @@ cdef void tick_one(Host* host, Replica* r, int64_t count, int64_t now_ns, int64_
         transfer_tick(m, now_ns, monotonic_ns)
         snapshots_tick(m, monotonic_ns)
         divergence_tick(m, monotonic_ns)
-        if monotonic_ns % SHARE_READS_NS < count * host.config.tick_ns:     # these ticks have begun a period
+        if monotonic_ns % SHARE_READS_NS < count * host.config.tick_ns:     # a new period began during these ticks
             share_reads(m)
         if m.group != 0:
             group_sync_tick(m, own_member(host), now_ns, monotonic_ns)
@@ -187,7 +187,7 @@ cdef void tick_one(Host* host, Replica* r, int64_t count, int64_t now_ns, int64_
 
 
 cdef void note_builds(Host* host) noexcept nogil:
-    """Tells the evaluators which kinds of changes the members understand."""
+    """Report to the evaluators which kinds of changes the members understand."""
     cdef Builds builds
     cdef size_t i
     peer_info_builds(&host.peer_infos, own_member(host), &builds)
@@ -199,12 +199,12 @@ cdef void note_builds(Host* host) noexcept nogil:
 
 cdef void tick(Host* host, int64_t count, int64_t monotonic_ns) noexcept nogil:
     cdef int64_t now_ns = clock_now_ns()
-    # relaxed: see the log writer
+    # relaxed: both values are polled at every tick, and order no other memory
     cdef int64_t pinned_by = host.writer.pinned_by.load(memory_order_relaxed)
     cdef int32_t failure = host.writer.idle_failure.load(memory_order_relaxed)
     cdef Replica* r
     cdef size_t i
-    if failure != OK:           # the other groups follow the first
+    if failure != OK:           # failing the first group stops the other groups too
         member_fail(own_member(host), failure, OUTCOME_UNKNOWN)
     if host.replicas.size > 1:
         beat_together(host, count)
@@ -364,10 +364,13 @@ cdef void one_pass(Host* host, Pace* pace) noexcept nogil:
 
 
 cdef void hand_over(Host* host) noexcept nogil:
-    """A graceful stop gives leadership away before it stops: lease cleared, promises released, TimeoutNow on its way.
+    """Begin a graceful stop by giving up leadership: clear the lease, release the promises, and send TimeoutNow.
+
+    A *promise* is a follower's commitment not to elect another leader for a while.
 
     A sole voter skips this: it has no successor, would re-elect itself at the next tick, and finishes more writes by
-    staying. A follower gives its grant back, so that writes need not wait until it has run out.
+    staying. A follower releases its grant (its permission to read locally), so that writes need not wait for the grant's
+    expiry.
     """
     cdef int64_t now_ns = clock_now_ns()
     cdef Raft* raft
@@ -392,7 +395,7 @@ cdef bint is_busy(const Replica* r) noexcept nogil:
 
 
 cdef bint busy(Host* host) noexcept nogil:
-    """Whether anything accepted is still on its way to an outcome."""
+    """Whether any accepted request has no outcome yet."""
     cdef size_t i
     for i in range(host.replicas.size):
         if is_busy(&host.replicas.data[i]):

@@ -30,8 +30,8 @@ from tenure._raft.types cimport Entry, Message, Snapshot
 from tenure._storage.snapshot_file cimport SnapshotBytes
 
 cdef void member_propose(Member* m, Blob** payloads, Caller* callers, size_t count, int64_t now_ns) noexcept nogil
-# Proposes the change of membership that `payload` is (conf_change.pxd). Its caller is answered once it is applied here: with
-# OUTCOME_OK, or at once with the error of `raft_propose_conf_change`. Takes over the payload.
+# Proposes the change of membership that is encoded in `payload` (conf_change.pxd). The caller gets OUTCOME_OK once the
+# change is applied here, or at once the error of `raft_propose_conf_change`. Takes ownership of the payload.
 cdef void member_change(Member* m, Blob* payload, bint is_v1, const Caller* caller, int64_t now_ns) noexcept nogil
 # The configuration applied here as bytes (see `encode_members`), followed by the roster; null without memory.
 cdef Blob* member_members(const Member* m) noexcept nogil
@@ -41,14 +41,15 @@ cdef void member_read(Member* m, const Caller* caller, int64_t now_ns) noexcept 
 # One quorum read on behalf of `count` reads of clients.
 cdef void member_read_batch(Member* m, const Caller* caller, uint64_t count, int64_t now_ns) noexcept nogil
 cdef void member_receive(Member* m, Message* message, int64_t now_ns) noexcept nogil
-# A connection to or from this peer has opened. Repeats the requests for reads and votes that the peer has not answered.
+# Call when a connection to or from this peer has opened. Repeats the requests for reads and votes that the peer has not
+# answered.
 cdef void member_reconnected(Member* m, uint64_t peer) noexcept nogil
 # Counts a lease that has ended since the last check. Call before handling messages that may renew it.
 cdef void member_watch_lease(Member* m, int64_t now_ns) noexcept nogil
 cdef void member_tick(Member* m, int64_t now_ns, int64_t monotonic_ns, int64_t stall_limit_ns) noexcept nogil
-# The number of ticks until one has an effect, including that one.
+# The number of ticks up to and including the next one that has an effect.
 cdef int32_t member_rest_ticks(const Member* m) noexcept nogil
-# The instant of CLOCK_MONOTONIC at which a tick is wanted whatever is counted; INT64_MAX: none.
+# When a tick is needed to detect a stalled disk (CLOCK_MONOTONIC), regardless of `member_rest_ticks`. INT64_MAX: never.
 cdef int64_t member_due_ns(const Member* m, int64_t stall_limit_ns) noexcept nogil
 cdef void member_written(Member* m, WriteJob* job, int64_t now_ns) noexcept nogil
 cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil

@@ -1,7 +1,7 @@
 """A member: it feeds Raft's pure state machine, and hands each Ready on to the network, the disk and `apply.pyx`.
 
-Every Ready goes the same way. Messages leave at once. What must be durable becomes a job of the log writer; the
-acknowledgements of that Ready, and of every Ready after it, wait in `outgoing` until the jobs before them are done:
+A *Ready* is one batch of work from the Raft core. Its messages leave at once. What must be durable becomes a job of the log
+writer. The acknowledgements of that Ready, and of every later one, wait in `outgoing` until the jobs before them are done:
 
     outgoing is ordered by Ready number; its front is released while it is not waiting for a job of its own
 
@@ -50,7 +50,7 @@ from tenure._raft.types cimport (
 )
 
 cdef enum:
-    MAX_PENDING_READS = 131072      # of all callers of this member
+    MAX_PENDING_READS = 131072      # the limit for all callers of this member together
 
 
 # ------------------------------------------------------------------------------------------------------------ events
@@ -77,7 +77,8 @@ cdef void publish_freshness(Member* m, int64_t fresh_ns) noexcept nogil:
         m.machine.evaluation.fresh(
             m.machine.self, fresh_ns, 1 - <double>m.raft.config.rate_numerator / m.raft.config.rate_denominator)
     elif fresh_ns == 0 or <uint64_t>applied_load(m.applied) >= m.raft.log.applied:  # not while a snapshot is being restored
-        m.applied.fresh_ns.store(fresh_ns, memory_order_release)    # release: a reader that sees it sees that index
+        # release: a reader that sees this time also sees the applied index that was published before it
+        m.applied.fresh_ns.store(fresh_ns, memory_order_release)
 
 
 cdef void publish_grants(Member* m) noexcept nogil:
@@ -152,7 +153,10 @@ cdef size_t refuse_too_large(Member* m, Blob** payloads, Caller* callers, size_t
 
 
 cdef void member_propose(Member* m, Blob** payloads, Caller* callers, size_t count, int64_t now_ns) noexcept nogil:
-    """Propose a run of commands as one append; each waiter is answered by its own entry. Takes over the payloads."""
+    """Propose several commands as one append, and take ownership of the payloads.
+
+    Each caller is answered with the outcome of its own entry.
+    """
     cdef uint64_t first = 0
     cdef size_t i
     cdef int code
@@ -202,8 +206,12 @@ cdef void put_ids(Vec[char]* out, const uint64_t* ids, int32_t count) noexcept n
 
 
 cdef bint encode_members(const Member* m, Vec[char]* out) noexcept nogil:
-    """index u64, last index u64, auto_leave u8, inheriting u8, four lists of ids (count u16, ids u64), what the leader
-    knows of the others (count u16; id u64, match u64, active u8), the roster. Little-endian, as this machine is."""
+    """Encode the configuration and the roster. Returns False if out of memory.
+
+    The format is little-endian, like this machine: index u64, last index u64, auto_leave u8, inheriting u8 (the leader has
+    not applied its first entry yet), four lists of ids (count u16, ids u64), the leader's view of each member (count u16;
+    id u64, match u64, active u8), the roster.
+    """
     cdef const Configuration* c = &m.raft.configuration
     cdef uint64_t last_index = raft_last_index(m.raft)
     cdef uint16_t count = <uint16_t>m.raft.progress.size if m.raft.role == LEADER else 0
@@ -282,7 +290,10 @@ cdef void member_receive(Member* m, Message* message, int64_t now_ns) noexcept n
 
 
 cdef void member_reconnected(Member* m, uint64_t peer) noexcept nogil:
-    """A read keeps its id. Each of its requests was sent after it began, so the answer to any confirms it."""
+    """Repeat the vote request and the unconfirmed reads that the peer may have lost.
+
+    A read keeps its id. Each of its requests was sent after the read began, so the answer to any of them confirms it.
+    """
     cdef size_t i
     raft_repeat_vote_request(m.raft, peer)
     hung_apply_reconnected(m, peer)
@@ -370,7 +381,7 @@ cdef void member_written(Member* m, WriteJob* job, int64_t now_ns) noexcept nogi
 
 
 cdef bint write_out(Member* m, Ready* ready) noexcept nogil:
-    """Hand what must be durable to the log writer. False without memory or room."""
+    """Hand what must be durable to the log writer. Returns False if out of memory or queue capacity."""
     cdef WriteJob* job = <WriteJob*>calloc(1, sizeof(WriteJob))
     if job == NULL:
         return False
@@ -413,7 +424,8 @@ cdef void take_reads(Member* m, Ready* ready) noexcept nogil:
     cdef PendingRead* read
     cdef bint refused = False
     cdef size_t i
-    # A leader that is handing over still confirms reads. Their callers must not make leases of them (H03).
+    # A leader that is handing over still confirms reads. Their callers must not derive leases from those confirmations, so
+    # the dependent leases are invalidated (H03).
     if ready.reads.size and m.raft.role == LEADER and m.raft.lease_cleared:
         for i in range(m.raft.dependents.size):
             lease_invalidate(m.raft.dependents.data[i])
@@ -455,7 +467,7 @@ cdef void answer_reads(Member* m) noexcept nogil:
     if m.python.behind != 0 or m.reads.size == 0:
         return
     cdef int64_t now_ns = clock_now_ns()
-    while i < m.reads.size:     # as above
+    while i < m.reads.size:     # answering a read may append a new one to the list
         read = m.reads.data[i]
         i += 1
         if read.confirmed and read.index <= m.raft.log.applied:
@@ -480,7 +492,7 @@ cdef bint install(Member* m, const Snapshot* snapshot) noexcept nogil:
     m.apply_head = 0
     m.unapplied_bytes = 0
     while m.proposals_head < m.proposals.size and m.proposals.data[m.proposals_head].index <= snapshot.index:
-        # the snapshot may contain its entry
+        # the outcome is unknown, because the snapshot may or may not contain the proposal's entry
         caller_answer(
             &m.proposals.data[m.proposals_head].caller, OUTCOME_UNKNOWN, 0, m.raft.term, m.raft.lead, NULL)
         m.proposals_head += 1
@@ -488,7 +500,10 @@ cdef bint install(Member* m, const Snapshot* snapshot) noexcept nogil:
 
 
 cdef void drop_unconfirmed_reads(Member* m, uint64_t before_tick) noexcept nogil:
-    """Their requests or answers were lost, perhaps with the leader. The callers retry under new ids."""
+    """Refuse the unconfirmed reads that arrived before `before_tick`. The callers retry under new ids.
+
+    The requests or answers of these reads were lost, perhaps with the leader.
+    """
     cdef size_t i
     for i in range(m.reads.size):
         if not m.reads.data[i].confirmed and m.reads.data[i].tick < before_tick:
@@ -531,11 +546,11 @@ cdef bint take_ready(Member* m, int64_t now_ns) noexcept nogil:
         m.to_apply.push(ready.committed.data[i])
         m.unapplied_bytes += entry_bytes(&ready.committed.data[i])
     if enough:
-        ready.committed.size = 0  # the references moved
+        ready.committed.size = 0  # `to_apply` owns the references
     outgoing.number = ready.number
     outgoing.after_append = ready.after_append
     memset(&ready.after_append, 0, sizeof(ready.after_append))
-    # A new commit index alone is not worth a write: nothing rests on a stored one (H24).
+    # A new commit index alone is not worth a write: safety never depends on the stored commit index (H24).
     outgoing.writing = ready.must_sync or ready.snapshot != NULL
     if not m.outgoing.push(outgoing):
         messages_release(&outgoing.after_append)

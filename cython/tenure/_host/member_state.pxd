@@ -24,12 +24,12 @@ from tenure._storage.snapshot_file cimport SnapshotBytes
 cdef enum Outcome:
     # How a submission ends; values below 100 are a Code of `_raft.types`.
     OUTCOME_OK = 0
-    OUTCOME_UNKNOWN = 101       # it may or may not take effect
+    OUTCOME_UNKNOWN = 101       # the command may or may not take effect
     OUTCOME_CLOSED = 102        # refused: the host is closing
     OUTCOME_FAILED = 103        # refused: the member has failed
     OUTCOME_LOST = 104          # another leader overwrote the proposal's entry: it never takes effect
     OUTCOME_DIVERGED = 105      # why a member failed: its state is not the leader's
-    OUTCOME_GIVEN_UP = 106      # it timed out before it started, and never will start
+    OUTCOME_GIVEN_UP = 106      # the request timed out before it started, and never will start
     OUTCOME_FULL = 107          # refused: the store has reached its limit of memory
     OUTCOME_BEGUN_ANEW = 108    # why a member failed: it founded a new group although its old one still exists
     OUTCOME_NEWER = 109         # why a member failed: the log has a kind of change that this build does not know
@@ -46,7 +46,7 @@ cdef enum EventKind:
     EVENT_MEMBERS = 5           # the configuration or a member's address changed
     EVENT_STALLED = 4           # the disk stalled past its limit; leadership was given up
     EVENT_MEMBERSHIP_STATUS = 6          # this member's membership status changed
-    EVENT_SLOW_DISK = 7         # this disk was slower than the others': leadership is being handed over to `leader`
+    EVENT_SLOW_DISK = 7         # this disk was slower than the others': leadership is being handed over
     EVENT_HUNG_APPLY = 8        # the gauge `hung_index` changed
 
 cdef struct Event:
@@ -58,12 +58,12 @@ cdef struct Event:
     int32_t code
 
 cdef enum BatchKind:
-    BATCH_ENTRIES = 0           # apply them
+    BATCH_ENTRIES = 0           # apply the batch's entries
     BATCH_DUMP = 1              # take a snapshot
     BATCH_RESTORE = 2           # restore the snapshot at `index` and `term`; 0: the initial state
 
 cdef struct ApplyBatch:
-    # For the thread of a state machine written in Python; see python_machine.pyx.
+    # One unit of work for the thread of a Python state machine; see python_machine.pyx.
     int32_t kind
     uint32_t generation
     Vec[Entry] entries
@@ -82,31 +82,31 @@ cdef struct SkipEntry:
     bint heeded
 
 cdef struct PythonMachine:
-    # See python_machine.pyx.
-    bint present                # `machine.apply` is null
-    bint dumps                  # it takes snapshots
-    bint dumping                # its thread was asked for one
+    # The loop's record of a state machine that is written in Python; see python_machine.pyx.
+    bint present                # the member has such a machine, so `machine.apply` is null
+    bint dumps                  # the machine supports snapshots
+    bint dumping                # the machine's thread was asked for a snapshot
     bint restoring              # its thread must be sent the snapshot at `restore_index` next
     bint going_back
     uint32_t generation
     uint64_t restore_index      # of the snapshot that this generation began with
     uint64_t restore_term
     uint64_t handed             # the last entry that its thread was given
-    uint64_t behind             # no reads until this index is applied again; 0 = it is at `applied`
+    uint64_t behind             # no reads until this index is applied again; 0 = the machine is up to date
     # See skipped_commands.pyx.
     Vec[SkipEntry] marks
     uint64_t passed             # a leader has announced commits up to here
     uint64_t first_term         # of the first leader that this process has known; 0 = none yet
     uint64_t raised             # the machine raised at this index, and no decision is known; 0 = none
     uint64_t proposed_term      # the term in which this member proposed a skip entry
-    uint64_t asked_id           # the ReadIndex about it, and its answer
+    uint64_t asked_id           # the id of the ReadIndex for `raised`; `asked_index` is its answer, or 0
     uint64_t asked_index
     int64_t asked_ns            # CLOCK_MONOTONIC
     # See hung_apply.pyx. Times are CLOCK_MONOTONIC. The machine's thread writes the first two, as gauges.
     uint64_t call_index         # of the first command of the latest call of `apply`
     uint64_t call_due_ns        # when the running call counts as hung; 0 = none is running
     uint64_t offered_index      # the hung command for which this member last began to hand over
-    uint64_t yielded_index      # the last one for which another member then led
+    uint64_t yielded_index      # the last hung command for which another member took over
     int64_t report_due_ns
 
 cdef struct PendingProposal:
@@ -126,7 +126,7 @@ cdef struct PendingRead:
     Caller caller
 
 cdef struct Outgoing:
-    # A Ready that was taken; its acknowledgements leave when it and all before it are durable.
+    # A Ready (a batch of work from the Raft core) whose acknowledgements wait until it and all earlier ones are durable.
     uint64_t number
     bint writing
     Vec[Message] after_append
@@ -142,56 +142,57 @@ cdef struct Answer:
 cdef struct SnapshotPeer:
     # A member that the leader sent a snapshot, until it has caught up; see transfer.pyx.
     uint64_t id
-    uint64_t index              # the entries after it are kept
-    uint64_t bytes              # `total_bytes` there
+    uint64_t index              # the log keeps the entries after this index for the peer
+    uint64_t bytes              # `MemberSnapshots.total_bytes` at `index`
     uint64_t floor              # partial downloads of snapshots below this index are useless
     int64_t heard_ns            # CLOCK_MONOTONIC, like the next field
     int64_t offered_ns
-    bint waiting                # the core waits for it to install a snapshot
-    bint serving                # a piece for it is with the snapshot thread
+    bint waiting                # the Raft core waits for the peer to install a snapshot
+    bint serving                # the snapshot thread is reading a chunk for the peer
 
 cdef struct Download:
-    # The file that is received, which may be older than the snapshot that the leader last named. index 0 = none.
+    # The snapshot file that is being received, which may be older than the snapshot that the leader last named. index 0 =
+    # none.
     uint64_t index
     uint64_t term
     SnapshotBytes bytes_of      # size 0 = not known yet
-    uint64_t received           # bytes of it that are here
+    uint64_t received           # the number of bytes received so far
 
 cdef struct Transfer:
     # As leader.
     Vec[SnapshotPeer] peers
-    uint64_t hold_bytes         # of entries that may be kept for one of them
+    uint64_t hold_bytes         # the most bytes of entries that the log keeps for one such peer
     # As the receiver. The leader's message is held until the file is complete, durable and loaded.
     bint receiving
-    bint storing                # the snapshot thread is working on it
-    bint resuming               # ... and is looking for what an earlier process received
+    bint storing                # the snapshot thread has a job for this download
+    bint resuming               # that job looks for a partial file that an earlier process received
     Message held                # owns its snapshot
     Download download
     uint64_t left_index         # of a partial file that an earlier process left; 0 = none, or already checked
     int64_t told_ns             # CLOCK_MONOTONIC, like the next field: when the leader last heard of this member
-    int64_t asked_ns            # when it was last asked for a piece
-    int64_t retry_timeout_ns    # after which it is asked again
+    int64_t asked_ns            # when the leader was last asked for a chunk
+    int64_t retry_timeout_ns    # the time after which that request is repeated
     void* load                  # the state loaded for `loaded`; null = none
     Snapshot loaded
-    uint64_t installing         # adopted, and not yet durable in the log; 0 = none
+    uint64_t installing         # the index of a snapshot that is adopted, but not yet durable in the log; 0 = none
 
 cdef struct MemberSnapshots:
     # See scheduling.pyx.  marked <= previous.index < latest.index <= applied
     Snapshotter* snapshotter
     uint64_t every              # entries between two snapshots; 0 = none are taken
-    uint64_t applied_bytes      # commands applied since the last cut
+    uint64_t applied_bytes      # bytes of commands applied since the last snapshot began
     uint64_t requested          # a snapshot that covers this index was requested
     uint64_t total_bytes        # of entries applied since the start, including their overhead
-    uint64_t cut_bytes          # `total_bytes` at the cut of the running one
-    uint64_t latest_bytes       # ... and at that of `latest`
+    uint64_t cut_bytes          # `total_bytes` when the running snapshot began
+    uint64_t latest_bytes       # `total_bytes` when `latest` began
     Snapshot latest             # whole and durable in a file; index 0 = none
-    Snapshot previous           # the one before it
+    Snapshot previous           # the snapshot before `latest`
     uint64_t marked             # the log on disk starts after this index
     uint64_t compact_to         # entries up to here may leave memory; 0 = nothing to do
     int64_t retry_ns            # CLOCK_MONOTONIC: after a failure, no snapshot begins before this
     bint running                # this member is taking a snapshot
     bint held_back              # entries are kept for a lagging member that seems to be up
-    int64_t check_ns             # CLOCK_MONOTONIC: when that is checked again
+    int64_t check_ns             # CLOCK_MONOTONIC: when `held_back` is checked again
     bint renew                  # the file of `latest` is damaged
     uint64_t pinned             # this group's entries up to here keep many old segments alive; 0 = none
 
@@ -200,19 +201,19 @@ cdef enum:
 
 cdef struct StateHash:
     uint64_t index
-    uint64_t hash               # of the state machine, everything up to `index` applied
+    uint64_t hash               # the hash of the state after applying all entries up to `index`
 
 cdef struct MemberHashes:
     # See divergence.pyx.
-    StateHash kept[HASHES_KEPT] # a ring; number n stands at n % HASHES_KEPT
+    StateHash kept[HASHES_KEPT] # a ring; hash number n is at n % HASHES_KEPT
     uint64_t count              # the number of hashes recorded so far
     int64_t due_ns              # CLOCK_MONOTONIC: as leader, when to send hashes next
 
 cdef struct MemberTime:
-    # See timekeeper.pyx. How far the group's time is ahead of this machine's lease clock,
-    int64_t told_ahead_ns       # as the state machine was told
-    int64_t noted_ahead_ns      # as the directory remembers it
-    int64_t noted_ns            # ... since then; 0 = it does not
+    # The offset by which the group's time is ahead of this machine's lease clock; see timekeeper.pyx.
+    int64_t told_ahead_ns       # the offset that the state machine last got
+    int64_t noted_ahead_ns      # the offset that is stored in the data directory
+    int64_t noted_ns            # when that offset was stored; 0 = none is stored
 
 cdef struct Member:
     uint32_t group
@@ -220,8 +221,8 @@ cdef struct Member:
     Raft* raft
     LeaseWord* lease
     LeaseWord* grant
-    int64_t grants_wanted_ns    # for how long after a quorum read it asks for grants; 0 = it never does
-    bint has_examined_all       # see receipts.pyx
+    int64_t grants_wanted_ns    # how long after a quorum read the member asks for grants to read locally; 0 = never
+    bint has_examined_all       # each new entry is being shown to readers under a grant; see receipts.pyx
     AppliedWord* applied
     StateMachine machine        # `apply` null: entries go to a Python thread
     PythonMachine python
@@ -242,12 +243,12 @@ cdef struct Member:
     uint64_t hashed             # 1 + the index of the state hash in the gauges; 0 = none
     Vec[PendingRead] reads      # in the order of their ids
     uint64_t ticks
-    Roster* roster              # the host's
-    uint64_t connected_index    # the configuration that the transport was last brought in line with
-    int64_t differs_ns          # CLOCK_MONOTONIC: since when it has differed from the first group's; 0 = equal
+    Roster* roster              # the members' addresses; the host owns the roster
+    uint64_t connected_index    # the index of the configuration for which the transport's peers were last updated
+    int64_t differs_ns          # CLOCK_MONOTONIC: since when the configuration differs from group 0's; 0 = equal
     Vec[Outgoing] outgoing
     Vec[Entry] to_apply
-    size_t apply_head           # applied up to here
+    size_t apply_head           # the position in `to_apply` of the next entry to apply
     Vec[Answer] answers
     uint64_t unapplied_bytes
     uint64_t max_unapplied_bytes

@@ -24,18 +24,19 @@ cdef struct LostAnswer:
 
 cdef struct PeerRequests:
     Forwarder* forwarder
-    PeerRequest* oldest         # of those without an outcome
+    PeerRequest* oldest         # the ends of the list of requests that have no outcome yet
     PeerRequest* newest
     PeerRequest* free
-    Vec[LostAnswer] lost        # answers that did not fit into an open connection; their peers do not know that yet
+    Vec[LostAnswer] lost        # answers that a full send queue dropped; their peers must still be notified
 
-# Null without memory.
+# Returns null if out of memory.
 cdef PeerRequests* peer_requests_new(Forwarder* forwarder) noexcept nogil
-cdef void peer_requests_free(PeerRequests* p) noexcept nogil        # once every request has its outcome; null is fine
+cdef void peer_requests_free(PeerRequests* p) noexcept nogil        # once every request has its outcome; accepts null
 
-# A frame of the kind DATA_FORWARD or DATA_GIVE_UP. Other kinds are ignored.
+# Handles a frame of the kind DATA_FORWARD or DATA_GIVE_UP. Other kinds are ignored.
 cdef void peer_requests_data(PeerRequests* p, uint64_t peer, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil
-# A connection to or from this peer has broken. Cancels its blocking commands: it repeats those whose clients still wait.
+# Cancels the peer's blocking commands, after a connection to or from it has broken or opened. The peer repeats the commands
+# whose clients still wait.
 cdef void peer_requests_cancel(PeerRequests* p, uint64_t peer) noexcept nogil
 cdef void peer_requests_tick(PeerRequests* p) noexcept nogil
 # 0 if a tick is wanted at once, otherwise INT64_MAX.

@@ -4,8 +4,8 @@ A blocked command takes a job or a lock long after it has arrived, so the leader
 for. A copy is cancelled when its sender says so, and when a connection between the two breaks, since that message or the
 answer could be lost. See docs/internals/design/0022-repetition.md.
 
-A request's claim begins in doubt, because the peer may have sent an earlier copy. It is open only while the request is
-blocked.
+A request's claim (`waiter.pyx`) begins as IN_DOUBT, because the peer may have sent an earlier copy. The claim is OPEN only
+while the request is blocked.
 """
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t
@@ -58,7 +58,11 @@ cdef bint send_answer(PeerRequests* p, uint64_t peer, const AnswerHead* head, Bl
 
 cdef void answer(
         const PeerRequest* r, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
-    """The peer notices an answer that is lost with its connection. It must be told of one that a full queue has dropped."""
+    """Send a request's outcome to its peer.
+
+    The peer notices by itself when an answer is lost with a connection. If a full queue drops the answer, the peer is
+    notified later, with an unknown outcome.
+    """
     cdef PeerRequests* p = r.requests
     cdef LostAnswer sent
     if code == OUTCOME_OK and value != NULL and value.size == 0 and r.flags & FORWARD_FLAGGED:
@@ -148,7 +152,7 @@ cdef void on_forward(PeerRequests* p, uint64_t peer, const ForwardHead* head, co
         answer(&arrived, ERR_NOT_LEADER, 0, m.raft.term, m.raft.lead, NULL)
         return
     if head.flags & FORWARD_MAY_BLOCK and not is_connected(p, peer):
-        return                                  # no answer could leave; the peer repeats it when the connection opens
+        return                                  # no answer could be sent; the peer resends once the connection opens
     command = blob_new(bytes, size)
     r = request_new(p, &arrived) if command != NULL else NULL
     if r == NULL:
@@ -161,7 +165,10 @@ cdef void on_forward(PeerRequests* p, uint64_t peer, const ForwardHead* head, co
 
 
 cdef inline void cancel(PeerRequest* r) noexcept nogil:
-    """A command that does not block goes on: later commands of its connection may already have been evaluated."""
+    """Cancel a request that may block.
+
+    Any other command continues, because later commands of its connection may already have been evaluated.
+    """
     if r.flags & FORWARD_MAY_BLOCK or r.completion.claim == CLAIM_OPEN:
         r.completion.claim = CLAIM_GIVEN_UP
 

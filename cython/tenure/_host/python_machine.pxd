@@ -9,27 +9,28 @@ from tenure._host.member_state cimport ApplyBatch, Member
 from tenure._raft.types cimport Snapshot
 
 cdef enum:
-    PIECES_MAGIC = 0x7072757465746E01   # the first 8 bytes of a dump; then each piece after its size in 8 bytes
+    PIECES_MAGIC = 0x7072757465746E01   # a dump's first 8 bytes; each chunk follows, after its size in 8 bytes
 
 # The `StateMachine` that stands in for a Python machine. Its dumps are `Pieces`. Its loads only verify the file, which
 # the machine's thread reads again. `apply` and `hash` are null.
 cdef StateMachine python_face() noexcept nogil
 
 cdef struct Pieces:
-    # A dump, made by the machine's thread, read by the snapshot thread. Each piece is freed once it was read.
+    # A dump, made by the machine's thread, read by the snapshot thread. Each chunk is freed once it was read.
     Vec[char*] data
     Vec[size_t] sizes
     size_t next
-    size_t at                   # bytes already read of the next piece, including its size
+    size_t at                   # bytes already read of the chunk at `next`, including its size
     bint begun
 
-cdef Pieces* pieces_new() noexcept nogil                # null without memory; the next function returns False then
+cdef Pieces* pieces_new() noexcept nogil                # if out of memory, this returns null and `pieces_add` False
 cdef bint pieces_add(Pieces* pieces, const char* bytes, size_t size) noexcept nogil
-cdef void pieces_free(Pieces* pieces) noexcept nogil    # null is fine
+cdef void pieces_free(Pieces* pieces) noexcept nogil    # accepts null
 
-# Call after opening. The member contains everything up to `applied`, and a leader has announced up to `passed`.
+# Call after opening the member. Its state includes all entries up to `applied`, and a leader has announced commits up to
+# `passed`. Returns False if out of memory.
 cdef bint python_open(Member* m, uint64_t applied, uint64_t passed) noexcept nogil
-# Gives the machine's thread what may be applied now. OK, or the code that the member must fail with.
+# Queues the entries that may be applied for the machine's thread. Returns OK, or the code that the member must fail with.
 cdef int python_hand(Member* m) noexcept nogil
 # Makes the machine restore a snapshot received from another member.
 cdef void python_install(Member* m, const Snapshot* snapshot) noexcept nogil
@@ -37,8 +38,8 @@ cdef void python_install(Member* m, const Snapshot* snapshot) noexcept nogil
 cdef void python_go_back(Member* m, int64_t now_ns) noexcept nogil
 # Abandons a machine that has a half-applied command and no snapshots. It is never read again.
 cdef void python_give_up(Member* m, int64_t now_ns) noexcept nogil
-# The thread has applied everything up to `index`, which may complete a rollback.
+# Call when the machine's thread has applied everything up to `index`, which may complete a rollback.
 cdef void python_caught_up(Member* m, uint64_t index, int64_t now_ns) noexcept nogil
-# Asks for a snapshot. False: there is no room to ask now.
+# Asks the machine's thread for a snapshot. Returns False if the request cannot be queued yet.
 cdef bint python_ask_dump(Member* m) noexcept nogil
 cdef void apply_batch_free(ApplyBatch* batch) noexcept nogil

@@ -33,7 +33,7 @@ from tenure._raft.types cimport (
 
 cdef enum:
     BATCH_MAX_ENTRIES = 1024
-    BATCH_MAX_BYTES = 1 << 20  # and one entry more: they are copied for Python
+    BATCH_MAX_BYTES = 1 << 20  # a batch may exceed this by one entry; limited because entries are copied for Python
 
 
 # ------------------------------------------------------------------------------------------------------ dumps and loads
@@ -185,7 +185,7 @@ cdef bint fill(Member* m, ApplyBatch* batch, uint64_t last) noexcept nogil:
 
 
 cdef bint hand_snapshot(Member* m) noexcept nogil:
-    """False: there is no room yet."""
+    """Queue the request to restore a snapshot. Returns False if it cannot be queued yet."""
     cdef ApplyBatch* batch
     if not has_capacity(m):
         return False
@@ -233,8 +233,8 @@ cdef void begin_generation(Member* m, uint64_t index, uint64_t term, bint back) 
     m.python.going_back = back
     m.python.restore_index = m.python.handed = index
     m.python.restore_term = term
-    m.snapshots.compact_to = 0      # until the next snapshot: these entries are needed again
-    if m.python.dumping:            # that request will never be answered
+    m.snapshots.compact_to = 0      # no compaction until the next snapshot: the entries must be replayed
+    if m.python.dumping:            # the old generation's snapshot request will never be answered
         m.python.dumping = m.snapshots.running = False
 
 
@@ -245,7 +245,7 @@ cdef void python_install(Member* m, const Snapshot* snapshot) noexcept nogil:
 
 
 cdef void python_go_back(Member* m, int64_t now_ns) noexcept nogil:
-    raft_suspend_lease(m.raft, now_ns)      # before the machine's thread can hear of it
+    raft_suspend_lease(m.raft, now_ns)      # before the machine's thread can begin the rollback
     m.python.behind = max(m.python.behind, m.raft.log.applied)
     begin_generation(m, m.snapshots.latest.index, m.snapshots.latest.term, True)
 

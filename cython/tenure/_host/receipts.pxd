@@ -1,6 +1,9 @@
-"""Tells readers under a grant what the log has received (rule 15 in docs/internals/lease-safety.md). Loop thread only."""
+"""Publishes which entries the log has received, for readers under a grant. Loop thread only.
+
+A *grant* is the leader's permission for a follower to read locally. See rule 15 in docs/internals/lease-safety.md.
+"""
 
 from tenure._host.member_state cimport Member
 from tenure._raft.types cimport Ready
 
-cdef void receipts_publish(Member* m, const Ready* ready) noexcept nogil    # before any message of `ready` leaves
+cdef void receipts_publish(Member* m, const Ready* ready) noexcept nogil    # call before any message of `ready` is sent

@@ -1,4 +1,7 @@
-"""A member examines entries only while it asks for grants, so that the others pay nothing."""
+"""Shows newly received entries to the store, so that readers under a grant know which keys may change.
+
+A member examines entries only while it asks for grants, so other members pay nothing.
+"""
 
 from libc.stdint cimport int64_t, uint64_t
 from libcpp.atomic cimport memory_order_release
@@ -26,4 +29,5 @@ cdef void receipts_publish(Member* m, const Ready* ready) noexcept nogil:
     if m.machine.evaluation != NULL:
         tell_store(m, ready, last)
     m.has_examined_all = True
-    m.applied.received.store(<int64_t>last, memory_order_release)   # release: as in `received_publish`
+    # release: a reader that sees this index also sees what the store has recorded about the entries up to it
+    m.applied.received.store(<int64_t>last, memory_order_release)

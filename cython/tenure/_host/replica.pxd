@@ -11,7 +11,7 @@ from tenure._host.peer_requests cimport PeerRequests
 
 cdef struct Replica:
     Member* member
-    Evaluator* evaluator        # null: the machine decides in apply
+    Evaluator* evaluator        # null: the state machine has no evaluation step, and decides in `apply`
     Forwarder* forwarder
     PeerRequests* peer_requests
-    bint awake                  # something may have happened to it since its last turn
+    bint awake                  # the group may have work, so the loop's next pass visits it

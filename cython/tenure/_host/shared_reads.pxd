@@ -2,7 +2,7 @@
 
     frame      the group u32, then up to MAX_SHARED_READS records u64 (`_store/state/read_log.pxd`)
 
-A lost frame is not sent again, and builds that do not know the kind ignore it. The loop's thread.
+A lost frame is not sent again, and builds that do not know the kind ignore it. Loop thread only.
 """
 
 from libc.stdint cimport int64_t, uint32_t

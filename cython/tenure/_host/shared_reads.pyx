@@ -1,4 +1,4 @@
-"""Sends and receives the records of reads."""
+"""Exchanges records of which keys were read, for eviction. `shared_reads.pxd` has the format."""
 
 from libc.stdint cimport INT64_MAX, uint64_t
 from libc.string cimport memcpy
@@ -8,8 +8,8 @@ from tenure._net.transport cimport transport_send_data
 from tenure._raft.types cimport OK
 
 cdef enum:
-    SAMPLED_READS = 256         # of one call
-    LONGEST_REST_NS = 50000000  # readers cannot wake a loop that has nothing else to do
+    SAMPLED_READS = 256         # the most records that one call sends to a member that does not lead
+    LONGEST_REST_NS = 50000000  # the loop's longest sleep while reads are recorded: readers do not wake it
 
 
 cdef inline bint has_store(const Member* m) noexcept nogil:
@@ -29,7 +29,10 @@ cdef void send_records(Member* m, uint64_t peer, const uint64_t* records, size_t
 
 
 cdef void share_reads(Member* m) noexcept nogil:
-    """The leader gets all records. The others only prepare to lead, so under heavy load they get a sample."""
+    """Send the new records of reads to the other members.
+
+    The leader gets all records. The others need them only in case they lead later, so under heavy load they get a sample.
+    """
     cdef const uint64_t* records = NULL
     cdef size_t count = m.machine.evaluation.own_reads(m.machine.self, &records) if has_store(m) else 0, i
     cdef size_t sampled = min(count, <size_t>SAMPLED_READS)

@@ -9,11 +9,12 @@ from tenure._raft.types cimport Entry
 
 cdef enum SkipDecision:
     DECISION_APPLY = 0
-    DECISION_PENDING = 1         # neither it nor later entries may be applied yet
-    DECISION_SKIP = 2            # the group skips it
+    DECISION_PENDING = 1         # undecided: neither this command nor later entries may be applied yet
+    DECISION_SKIP = 2            # all members skip this command
 
 cdef Blob* skip_entry_encode(uint64_t index) noexcept nogil  # the data of an entry of kind ENTRY_HOST; null without memory
 cdef bint has_skip_entry(const Member* m, uint64_t index) noexcept nogil
 cdef int skip_decision(const Member* m, uint64_t index) noexcept nogil
-# These entries are appended to the log, and overwrite any at their indexes. False without memory.
+# Updates the index of skip entries for `entries`, which are being appended to the log and overwrite any at their indexes.
+# Returns False if out of memory.
 cdef bint skip_entries_note(Member* m, const Entry* entries, size_t count) noexcept nogil

@@ -1,6 +1,6 @@
 """An index of the skip entries in this member's log, committed or not, consulted before commands are applied.
 
-It is almost always empty. An entry is dropped when it is overwritten or a snapshot covers it.
+The index is almost always empty. A skip entry is dropped when it is overwritten or a snapshot covers it.
 """
 
 from libc.stddef cimport size_t
@@ -60,7 +60,7 @@ cdef bint skip_entries_note(Member* m, const Entry* entries, size_t count) noexc
     cdef size_t i = m.python.marks.size
     while count and i > 0:
         i -= 1
-        # overwritten, or covered by a snapshot
+        # Drop a skip entry that is overwritten, or covered by a snapshot.
         if m.python.marks.data[i].entry >= entries[0].index or m.python.marks.data[i].entry <= m.raft.log.offset:
             m.python.marks.remove(i)
     for i in range(count):

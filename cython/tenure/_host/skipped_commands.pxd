@@ -4,7 +4,8 @@ from libc.stdint cimport int64_t, uint64_t
 
 from tenure._host.member_state cimport Member
 
-# The machine raised at `index`; 0: at one of several commands, and applies them one by one next time.
+# Call when the machine has raised an exception for the command at `index`. An index of 0 means one of several commands,
+# which the machine then applies one by one.
 cdef void skipping_raised(Member* m, uint64_t index, int64_t now_ns) noexcept nogil
 # Advances a pending decision. Call in every pass, before handing out entries. Sets `more` if the core has new output.
 # Returns OK, or the code that the member must fail with.

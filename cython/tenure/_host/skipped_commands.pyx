@@ -9,7 +9,7 @@ the skip entry:
     skip entry = an entry that names an earlier index;  committed => no member applies the command there
 
     passed >= index          =>  some leader's machine has taken the command, or the skip entry was committed before
-    term(index) < first_term =>  one may have: the command is older than the first leader that this process has known
+    term(index) < first_term =>  some leader's machine may have: the command predates the first leader known here
 
 Every leader message updates `passed`, but it is not durable: a commit index is written only along with other data. So
 commands from before this process started count as applied, whenever this member received them. Their callers may have
@@ -48,7 +48,7 @@ cdef int diverged(Member* m, uint64_t index) noexcept nogil:
 
 
 cdef int heed(Member* m, int64_t now_ns) noexcept nogil:
-    """A skip entry was committed. Handle the case that its command was already applied here."""
+    """Handle newly committed skip entries whose commands were already applied here: roll back, or fail as diverged."""
     cdef SkipEntry* mark
     cdef bint again = False
     cdef size_t i
@@ -57,7 +57,8 @@ cdef int heed(Member* m, int64_t now_ns) noexcept nogil:
         if mark.heeded or mark.entry > m.raft.log.committed:
             continue
         mark.heeded = True
-        # The command was not handed out yet, is being waited for, or was already settled in that snapshot.
+        # No rollback is needed if the machine has not got the command, waits for this decision, or was restored from a
+        # snapshot that covers the command.
         if mark.index > m.python.handed or mark.index == m.python.raised or mark.index <= m.python.restore_index:
             continue
         if not m.python.dumps or mark.index <= m.snapshots.latest.index:
@@ -121,7 +122,7 @@ cdef int skipping_step(Member* m, int64_t now_ns, int64_t monotonic_ns, bint* mo
         m.python.raised = 0
         return <int>OK if m.python.dumps else <int>OUTCOME_RAISED
     if has_skip_entry(m, index):
-        return OK               # it will be committed, or overwritten
+        return OK               # wait until the skip entry is committed or overwritten
     if not may_be_taken(m, index):
         more[0] = m.raft.role == LEADER and propose(m, now_ns)
     elif m.python.asked_index == 0:

@@ -17,11 +17,13 @@ cdef enum SubmissionKind:
     SUBMIT_STEP_DOWN = 4
     SUBMIT_CAMPAIGN = 5
     SUBMIT_APPLIED = 6          # argument: index; results of a Python state machine
-    SUBMIT_CHANGE = 8           # payload: a change of membership; argument: 2 x index of the configuration, + 1: never joint
+    # payload: a change of membership; argument: 2 x the index of the configuration that it was checked against, plus 1 if
+    # the change must not use joint consensus
+    SUBMIT_CHANGE = 8
     SUBMIT_MEMBERS = 9          # answered with `member_members`
     SUBMIT_SNAPSHOT = 10        # answered with the index that the snapshot being taken, or the last one, covers
     SUBMIT_FAIL = 7             # argument: code; a state machine in Python, or its thread, cannot continue
-    SUBMIT_ADD_DEPENDENT = 11   # lease: a word that is withdrawn with this member's own; answered once that is so
+    SUBMIT_ADD_DEPENDENT = 11   # lease: to be invalidated with this member's own; answered once it is registered
     SUBMIT_DROP_DEPENDENT = 12
     SUBMIT_MEMBERSHIP_STATUS = 15        # answered with `peer_info_report`
     SUBMIT_ASSIGN = 16          # payload: an Assignment; argument: the peer that it is for
@@ -29,10 +31,10 @@ cdef enum SubmissionKind:
     SUBMIT_DELIVER = 13         # as SUBMIT_PROPOSE, wherever the leader is; answered once it is applied here
     SUBMIT_PEERS = 21           # answered with `links_peers`
     SUBMIT_CREDENTIALS = 20     # members_tls, clients_tls
-    SUBMIT_RELEASE_GRANT = 22   # and ask for none until the next quorum read
-    SUBMIT_RAISED = 31          # argument: index; the state machine in Python raised there; 0: at one of several commands
-    SUBMIT_DUMPED = 32          # argument: index; `dump` is the state there; null: the snapshot failed
-    SUBMIT_HASHED = 33          # argument: index; `hash` is that of the state there
+    SUBMIT_RELEASE_GRANT = 22   # release this follower's grant, and ask for none until the next quorum read
+    SUBMIT_RAISED = 31          # argument: index; where a Python machine raised; 0: at one of several commands
+    SUBMIT_DUMPED = 32          # argument: index; `dump` is the state at that index; null: the snapshot failed
+    SUBMIT_HASHED = 33          # argument: index; `hash` is the state's hash at that index
 
 cdef struct Submission:
     int32_t kind
@@ -51,7 +53,8 @@ cdef struct Submission:
     TlsContext* clients_tls
 
 
-cdef bint host_submit(Host* host, Submission* submission) noexcept nogil   # any thread; False: full or closed, caller keeps it
+# Queues a submission, from any thread. Returns False if the queue is full or closed; the caller then keeps ownership.
+cdef bint host_submit(Host* host, Submission* submission) noexcept nogil
 cdef void submission_free(Submission* submission) noexcept nogil
 # Handles up to MAX_SUBMISSIONS queued submissions. Returns how many.
 cdef size_t take_submissions(Host* host) noexcept nogil

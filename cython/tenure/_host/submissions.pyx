@@ -1,7 +1,7 @@
 """Submissions: a queue that any thread pushes to and the loop empties once a pass.
 
-A push costs a descriptor write only when the loop sleeps. Consecutive proposals for one group become one append. A caller that
-gave up before its submission was taken is told so with certainty: nothing of it has begun.
+A push costs a descriptor write only when the loop sleeps. Consecutive proposals for one group become one append. A caller
+that gave up before its submission was taken knows for certain that the operation never began.
 """
 
 from libc.stdint cimport int64_t, uint32_t
@@ -143,7 +143,7 @@ cdef void take_from_machine(Member* m, Submission* s, int64_t now_ns) noexcept n
     elif s.kind == SUBMIT_RAISED:
         skipping_raised(m, s.argument, now_ns)
     elif s.kind == SUBMIT_DUMPED:
-        # another member's snapshot may have come between
+        # The dump is outdated if another member's snapshot was installed since it was requested.
         if s.argument == m.raft.log.applied:
             snapshots_dumped(m, s.dump, clock_monotonic_ns())
             s.dump = NULL
@@ -156,7 +156,7 @@ cdef void take_from_machine(Member* m, Submission* s, int64_t now_ns) noexcept n
 
 
 cdef void deliver_command(Host* host, Submission* s) noexcept nogil:
-    """Its caller may still give up while it waits for a leader."""
+    """Pass a command to the forwarder. The caller may still give up while the command waits for a leader."""
     cdef Caller caller
     caller.waiter = s.waiter
     caller.completion = NULL
@@ -168,7 +168,7 @@ cdef void deliver_command(Host* host, Submission* s) noexcept nogil:
 
 
 cdef bint still_wanted(Submission* s) noexcept nogil:
-    """False: the caller has given up before anything began."""
+    """Take the caller's claim. If the caller has already given up, answer it and return False."""
     cdef Caller caller
     caller.waiter = s.waiter
     caller.completion = NULL
@@ -180,7 +180,7 @@ cdef bint still_wanted(Submission* s) noexcept nogil:
 
 
 cdef size_t take_proposals(Replica* r, Submission** taken, size_t count, int64_t now_ns) noexcept nogil:
-    """The run of proposals for one group at the head of `taken` becomes one append. Returns how many."""
+    """Propose the leading proposals in `taken` for this group as one append. Returns how many it consumed."""
     cdef Blob* payloads[MAX_SUBMISSIONS]
     cdef Caller callers[MAX_SUBMISSIONS]
     cdef size_t run = 0, wanted = 0

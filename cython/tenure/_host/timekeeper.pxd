@@ -7,7 +7,8 @@ from tenure._storage.directory cimport Directory
 
 # Call before the host starts. Loads the time that the directory has stored.
 cdef void timekeeper_open(Member* m, const Directory* directory) noexcept nogil
-# After each message. A read that the leader has confirmed then sees no earlier time than the leader had.
+# Call after each message, to advance the state machine's clock. A read that the leader has confirmed then sees no earlier
+# time than the leader had.
 cdef void timekeeper_catch_up(Member* m) noexcept nogil
-# With every tick of the host.
+# Call at every tick of the host.
 cdef void timekeeper_tick(Member* m, int64_t now_ns) noexcept nogil

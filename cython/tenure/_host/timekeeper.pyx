@@ -2,10 +2,10 @@
 
     wall clock, directory ---> raft.time ---> state machine, directory
 
-The core gets a reading of the wall clock, which it tells the leader. The state machine learns how far the group's time is
-ahead of this machine's clock, so that any thread can read the time. The directory remembers the same for the next process: a
-group whose processes are all restarted goes on without a gap. The snapshot thread writes that, since the loop must not wait
-for a disk.
+The Raft core gets a reading of the wall clock, and reports it to the leader. The state machine gets the offset of the
+group's time from this machine's clock, so that any thread can compute the time. The directory stores that offset for the
+next process, so the time continues without a gap even if all members restart. The snapshot thread writes the offset, since
+the loop must not wait for a disk.
 """
 
 from libc.stdint cimport int64_t
@@ -18,7 +18,7 @@ from tenure._storage.time_note cimport time_note_read
 
 cdef enum:
     NOTED_WITHIN_NS = 5000000       # a stored time that is this accurate is not rewritten
-    NOTE_EVERY_NS = 1000000000      # the minimum interval between two notes
+    NOTE_EVERY_NS = 1000000000      # the minimum interval between two writes of the offset
 
 
 cdef void timekeeper_open(Member* m, const Directory* directory) noexcept nogil:
@@ -57,7 +57,7 @@ cdef inline void set_machine_clock(Member* m) noexcept nogil:
 
 
 cdef void timekeeper_catch_up(Member* m) noexcept nogil:
-    # Steps back wait for the tick, since each store takes a cache line away from the readers.
+    # A decrease of the offset waits for the next tick, since each write of it invalidates a cache line of the readers.
     if m.raft.time.known and m.raft.time.ahead_ns > m.time.told_ahead_ns:
         set_machine_clock(m)
 

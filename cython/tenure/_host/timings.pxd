@@ -1,4 +1,4 @@
-"""What a member remembers for operators: how long its work took, and the last lapses of its lease.
+"""What a member remembers for operators: how long its work took, and the last *lapses* (periods without a lease).
 
 The loop thread records; any thread may ask for a report. No decision depends on anything here, and a lease read never
 touches it. Instants are readings of the lease clock.
@@ -13,7 +13,7 @@ cdef enum:
     HISTOGRAM_BOUNDS = 19       # 10, 20, 50, 100 ... microseconds, up to 10 seconds
     LAPSE_SLOTS = 17            # the slot that is overwritten next is never reported
 
-# The fields of these two structs are gauges.
+# The fields of Histogram and Lapse are gauges: access them only through the functions of `gauges.pxd`.
 cdef struct Histogram:
     uint64_t counts[HISTOGRAM_BOUNDS + 1]
     uint64_t sum_ns
@@ -31,7 +31,7 @@ cdef struct History:
     Histogram write             # on a leader, from the proposal of an entry until it is applied
     Histogram log_write         # from handing entries to the log writer until it reports them durable
     Lapse lapses[LAPSE_SLOTS]   # a ring
-    uint64_t lapse_count        # a gauge
+    uint64_t lapse_count        # the number of lapses so far; a gauge
     # Private to the loop thread:
     Lapse* open_lapse           # null = none
     int64_t watched_ns
@@ -41,6 +41,6 @@ cdef struct History:
 cdef void histogram_add(Histogram* histogram, int64_t duration_ns, uint64_t count) noexcept nogil
 # Records whether the lease was renewed or has lapsed since the last call.
 cdef void history_watch_lease(History* h, MemberGauges* gauges, const Raft* r, bint stalled, int64_t now_ns) noexcept nogil
-# These reads are asking a quorum. They count towards the lapse that is open, if any.
+# Adds `count` quorum reads to the lapse in progress, if there is one.
 cdef void history_count_reads(History* h, uint64_t count) noexcept nogil
 cdef dict history_report(const History* h)

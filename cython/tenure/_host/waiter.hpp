@@ -1,5 +1,5 @@
-// Memory of waiters and inboxes; the logic is in waiter.pyx. An inbox refers to no waiter that was not pushed into it, and a
-// waiter holds a reference to its inbox, so neither is freed while the other needs it.
+// The memory layout of waiters and inboxes; the logic is in waiter.pyx. An inbox refers to no waiter that was not pushed
+// into it, and a waiter holds a reference to its inbox, so neither is freed while the other needs it.
 #pragma once
 #include <atomic>
 #include <cstdint>

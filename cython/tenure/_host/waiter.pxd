@@ -1,4 +1,7 @@
-"""A caller's claim on an outcome: one native thread answers it once, one caller waits for it or gives it up."""
+"""Waiters and completions, which deliver an operation's outcome to its caller exactly once.
+
+The caller's *claim* records whether the operation has begun, and whether the caller has given up; see `waiter.pyx`.
+"""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
@@ -17,37 +20,38 @@ cdef extern from "tenure/_host/waiter.hpp" namespace "tenure" nogil:
 
     cdef cppclass Waiter:
         atomic[uint32_t] done       # futex word; 1 after the fields below are final
-        atomic[int32_t] references  # the caller's and the answering side's
+        atomic[int32_t] references  # one for the caller, and one for the answering side
         atomic[uint32_t] claim      # Claim
-        int32_t code                # host.pxd: Outcome
+        int32_t code                # an Outcome (member_state.pxd)
         uint64_t index
         uint64_t term
         uint64_t leader             # hint with NOT_LEADER; 0 = unknown
         Blob* value                 # owned; null = none
         Inbox* inbox                # null: the caller waits on `done`
-        void* tag                   # the caller's own
+        void* tag                   # opaque; for the caller's use
 
-    Waiter* waiter_new() noexcept   # two references
-    void waiter_free(Waiter* waiter) noexcept       # for a waiter that was never shared; null is fine
-    Inbox* inbox_new() noexcept     # one reference
+    Waiter* waiter_new() noexcept   # starts with two references
+    void waiter_free(Waiter* waiter) noexcept       # for a waiter that was never shared; accepts null
+    Inbox* inbox_new() noexcept     # starts with one reference
     Inbox* inbox_retain(Inbox* inbox) noexcept
 
 
 cdef enum Claim:
-    CLAIM_OPEN = 0              # nothing has begun: the caller may still take it back
-    CLAIM_TAKEN = 1             # handed on: from here on the outcome may be unknown
+    CLAIM_OPEN = 0              # nothing has begun: the caller may still cancel the operation
+    CLAIM_TAKEN = 1             # the operation has begun, so its outcome may become unknown
     CLAIM_GIVEN_UP = 2          # the caller does not wait any more
     CLAIM_IN_DOUBT = 3          # an earlier send has an unknown outcome; only an answer ends the doubt
 
 cdef struct Caller
 
 cdef struct Completion:
-    # A compiled caller on the loop's own thread, called back there exactly once; the struct is the caller's and lives until
-    # then. It takes over `value`. It must not call the member: it notes the outcome and acts on it later in the pass.
+    # A callback for a compiled caller on the loop thread. `done` is called exactly once, on that thread, and takes
+    # ownership of `value`. The caller owns the struct, and keeps it alive until then. `done` must not call into the member:
+    # it records the outcome, and the caller acts on it later in the pass.
     void (*done)(
         Completion* self, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil
-    uint32_t claim              # as a waiter's, but for the loop thread alone
-    const Caller* behind        # the caller that it acts for, whose claim applies; null: its own
+    uint32_t claim              # a Claim; not atomic, because only the loop thread uses it
+    const Caller* behind        # the caller on whose behalf this acts, and whose claim applies; null: `claim` applies
 
 cdef struct Caller:
     # The receiver of an outcome: a waiter, a completion, or neither.
@@ -57,20 +61,20 @@ cdef struct Caller:
 
 cdef void waiter_release(Waiter* waiter) noexcept nogil
 cdef void inbox_release(Inbox* inbox) noexcept nogil
-# The answering side; gives up its reference. Takes over `value`.
+# Stores the outcome and wakes the caller. Releases the answering side's reference, and takes ownership of `value`.
 cdef void waiter_answer(
     Waiter* waiter, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil
-# The caller, without the GIL: 1 answered, 0 the deadline (CLOCK_MONOTONIC) passed, -1 a signal came.
+# Waits for the answer; call without the GIL. Returns 1 if answered, 0 at the deadline (CLOCK_MONOTONIC), -1 on a signal.
 cdef int waiter_wait(Waiter* waiter, int64_t deadline_ns) noexcept nogil
-# The caller: it does not wait any more. True: nothing has begun, and nothing will.
+# Records that the caller has stopped waiting. Returns True if the operation has not begun, and so never will.
 cdef bint waiter_give_up(Waiter* waiter) noexcept nogil
-# Before something is handed on for this caller. False: it has given up, and nothing may begin.
+# Call before beginning the caller's operation. Returns False if the caller has given up; the operation must not begin.
 cdef bint caller_take(const Caller* caller) noexcept nogil
 # The operation was certainly never executed, so reopen the claim. False if the caller has given up.
 cdef bint caller_put_back(const Caller* caller) noexcept nogil
 # The operation is resent although its outcome is unknown. A caller that gives up from now on gets "unknown".
 cdef void caller_doubt(const Caller* caller) noexcept nogil
 cdef bint caller_gave_up(const Caller* caller) noexcept nogil
-# For either kind of caller; takes over `value`.
+# Delivers an outcome to the caller's waiter or completion. Takes ownership of `value`.
 cdef void caller_answer(
     const Caller* caller, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil

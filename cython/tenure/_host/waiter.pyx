@@ -1,10 +1,11 @@
 """Waiters: how a caller learns the outcome of what it submitted.
 
-The loop answers each waiter exactly once; the caller waits on its futex word without the GIL, or, inside asyncio, finds it in
-its loop's inbox, which costs one descriptor write for all completions until the inbox is emptied. A caller that gives up drops
-its reference, and the last holder frees the memory. Whether the operation goes on is decided by one word, the claim:
+The loop answers each waiter exactly once. A blocking caller waits on the waiter's futex word without the GIL. An asyncio
+caller finds the waiter in its event loop's inbox; one descriptor write signals all completions until the inbox is emptied.
+A caller that gives up drops its reference, and the last holder frees the memory. One atomic word, the *claim*, decides
+whether the operation proceeds:
 
-    the loop     OPEN -> TAKEN        before it hands the operation on; TAKEN -> OPEN when it came back undone
+    the loop     OPEN -> TAKEN        before it hands the operation on; TAKEN -> OPEN when it came back unexecuted
                  any  -> IN_DOUBT     when its outcome is unknown and it is handed on again
     the caller   any  -> GIVEN_UP     what was OPEN never begins; of everything else the outcome is unknown to the caller
 """
@@ -61,7 +62,8 @@ cdef void waiter_answer(
         futex_wake_all(&waiter.done)
         waiter_release(waiter)
         return
-    # This side's reference travels with the waiter; a full inbox means the asyncio loop holds that many unread completions.
+    # The answering side's reference moves into the inbox with the waiter. The push fails only if the asyncio loop has left
+    # a whole inbox of completions unread.
     if queue_push(&inbox.queue, waiter) == PUSHED:
         loop_wakeup_notify(&inbox.wakeup)
     else:
@@ -87,7 +89,7 @@ cdef bint claim(const Caller* caller, uint32_t before, uint32_t after) noexcept 
             return False
         caller.completion.claim = after
         return True
-    # relaxed: as in waiter_give_up
+    # relaxed: the claim alone decides the race with `waiter_give_up`, and orders no other memory
     return caller.waiter == NULL or caller.waiter.claim.compare_exchange_strong(before, after, memory_order_relaxed)
 
 
@@ -108,7 +110,7 @@ cdef bint caller_gave_up(const Caller* caller) noexcept nogil:
     caller = first_behind(caller)
     if caller.completion != NULL:
         return caller.completion.claim == CLAIM_GIVEN_UP
-    # relaxed: as in waiter_give_up
+    # relaxed: the claim orders no other memory
     return caller.waiter != NULL and caller.waiter.claim.load(memory_order_relaxed) == CLAIM_GIVEN_UP
 
 

@@ -1,4 +1,4 @@
-// Memory of a worker thread; worker.pxd describes it.
+// The memory layout of a worker thread; worker.pxd describes it.
 #pragma once
 #include <pthread.h>
 

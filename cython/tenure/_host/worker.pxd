@@ -20,7 +20,7 @@ cdef extern from "tenure/_host/worker.hpp" namespace "tenure" nogil:
 ctypedef void* (*WorkerBody)(void* worker) noexcept nogil
 ctypedef void (*FreeJob)(void* job) noexcept nogil
 
-# False without memory or a thread; the queues are freed then.
+# Opens the queues and starts the thread. Returns False if out of memory or threads; the queues are freed then.
 cdef bint worker_start(
         Worker* worker, LoopWakeup* loop, const char* name, size_t max_todo, size_t max_done, WorkerBody body) noexcept nogil
 cdef size_t worker_take_done(Worker* worker, void** jobs, size_t limit) noexcept nogil

@@ -26,7 +26,7 @@ cdef size_t worker_take_done(Worker* worker, void** jobs, size_t limit) noexcept
 
 cdef void worker_stop(Worker* worker, FreeJob free_job) noexcept nogil:
     cdef void* job
-    # release: the thread that sees this also sees the jobs that were pushed before
+    # release: pairs with the worker's acquire load of `stopping`, after which it sees all jobs that were pushed before
     worker.stopping.store(1, memory_order_release)
     wakeup_notify(&worker.wakeup)
     pthread_join(worker.thread, NULL)

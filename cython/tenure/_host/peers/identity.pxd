@@ -1,4 +1,7 @@
-"""This host's member id and start counter, which can change at run time. Loop thread only; its pointers are borrowed."""
+"""This host's member id and start counter, which can change at run time. Loop thread only; all pointers are borrowed.
+
+The *start counter* increases with each start of the member. A host is *blank* if it has neither voted nor stored anything.
+"""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
@@ -24,14 +27,14 @@ cdef struct Identity:
     uint64_t wanted_starts
     uint64_t called             # the id under which peers dial this blank host; 0: none
     bint writing                # the snapshot thread is writing the identity file
-    int64_t retry_ns            # CLOCK_MONOTONIC: not before
+    int64_t retry_ns            # CLOCK_MONOTONIC: when a failed write of the identity file may be retried
 
-# A handshake was refused, here or there.
+# Handles a refused handshake with `host`. `here` is true if this host refused it; `to` is the id that was dialled.
 cdef void identity_refused(
     Identity* i, uint64_t host, uint64_t to, const Refused* refused, bint here, int64_t now_ns) noexcept nogil
-# A peer says which id the group has given this host.
+# Handles a DATA_IDENTITY frame, in which a peer reports the id that the group has given this host.
 cdef void identity_assigned(Identity* i, const char* bytes, uint32_t size) noexcept nogil
-# Once a pass, outside of every callback.
+# Adopts a pending id, or starts writing it to the directory. Call once a pass, outside of every callback.
 cdef void identity_step(Identity* i, int64_t now_ns, int64_t monotonic_ns) noexcept nogil
-# The snapshot thread's answer; frees the job.
+# Handles the snapshot thread's result of writing the identity file. Frees the job.
 cdef void identity_done(Identity* i, SnapshotJob* job, int64_t now_ns, int64_t monotonic_ns) noexcept nogil

@@ -7,11 +7,13 @@ later incarnation acknowledged, and the core records that durably. If that incar
 a higher start counter. If not, two processes run on copies of one directory: the other one is the member, and this one
 waits until it ends.
 
-**A new id.** The leader assigns one to a voter that lost its disk. The host is blank, so it has no state to carry over.
+**A new id.** The leader assigns one to a voter that lost its disk. The host is *blank* (it has neither voted nor stored
+anything), so it has no state to carry over.
 
-**An id that peers dial.** The settings may still name an id that was retired after an earlier lost disk. If the group no
-longer knows a blank host's id but dials it under another, the host takes that one. The settings may be as outdated about all
-other members, so that the host cannot ask any of them. Then it takes a later id that its settings do not name.
+**An id that peers dial.** The settings may still name an id that was retired after an earlier lost disk. If the group does
+not know a blank host's id but dials the host under another, the host takes the dialled id. The settings may also be
+outdated about all other members, so that the host cannot ask any of them. Then the host accepts a dialled id that is higher
+than its own, and that its settings do not name.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -36,11 +38,11 @@ from tenure._storage.error cimport STORAGE_OK
 
 cdef enum:
     RETRY_NS = 1000000000
-    UNREACHED_NS = 5000000000       # longer than it takes to dial a host that is where the settings say
+    UNREACHED_NS = 5000000000       # longer than connecting takes if the address in the settings is right
 
 
 cdef bint cannot_ask(const Identity* i, const PeerInfo* caller) noexcept nogil:
-    """Whether this host does not know the caller, or has no address at which it answers."""
+    """Whether this host cannot query the peer that dialled it: the peer is unknown, or answers at no known address."""
     cdef PeerStatistics link
     if not transport_statistics(i.transport, caller.id, &link):
         return True
@@ -120,7 +122,7 @@ cdef void identity_step(Identity* i, int64_t now_ns, int64_t monotonic_ns) noexc
     if (i.wanted_id == 0 and i.wanted_starts == 0) or i.writing or monotonic_ns < i.retry_ns:
         return
     if i.member.raft.failed != OK or i.member.writes_in_flight or raft_has_ready(i.member.raft):
-        return      # the lost acknowledgement must be durable before any peer admits this start
+        return      # the record of a lost acknowledgement must be durable before any peer admits the new start counter
     job = <SnapshotJob*>calloc(1, sizeof(SnapshotJob))
     if job == NULL:
         return
@@ -140,5 +142,5 @@ cdef void identity_done(Identity* i, SnapshotJob* job, int64_t now_ns, int64_t m
     if job.code == STORAGE_OK:
         go_on_as(i, job.member_id, job.start_counter, now_ns)
     else:
-        i.retry_ns = monotonic_ns + RETRY_NS    # the member that refused, or assigned the id, will repeat that
+        i.retry_ns = monotonic_ns + RETRY_NS    # the peer will repeat its refusal or its assignment of an id
     snapshot_job_free(job)

@@ -17,30 +17,32 @@ cdef struct Leaving:
 cdef struct PeerLinks:
     uint64_t self_id
     Roster roster
-    uint64_t seen_revision      # of the roster, when the transport was last brought in line
-    bint reconfigured           # a configuration has changed since
+    uint64_t seen_revision      # the roster's revision when the transport's peers were last updated
+    bint reconfigured           # a configuration has changed since that update
     Vec[RosterEntry] given      # the peers' addresses from this member's settings
     Vec[RosterEntry] heard      # the addresses that peers last announced themselves
     Vec[uint64_t] dialled       # the peers that the transport has
     Vec[Leaving] leaving        # peers that are in no configuration: removed, or not added yet
     int64_t tell_at_ns
 
-# After apply: connects to new members, and drops removed ones after a delay. True: there is a change to report.
+# Call after applying entries. Connects to new members, and drops removed ones after a delay. Returns whether the roster or
+# a configuration has changed.
 cdef bint links_follow(
     PeerLinks* n, const Vec[Replica]* replicas, Transport* t, int64_t monotonic_ns) noexcept nogil
 # Call periodically. Repeats the greeting to the peers.
 cdef void links_tick(
     PeerLinks* n, const PeerInfos* a, const Member* m, Transport* t, int64_t monotonic_ns) noexcept nogil
-# A peer was reached: send it the greeting and the roster first, because it may not know this host.
+# Sends the greeting and the roster to a newly connected peer. They go first, because the peer may not know this host.
 cdef void links_greet(
     const PeerLinks* n, const PeerInfos* a, const Member* m, Transport* t, uint64_t peer) noexcept nogil
-# This host has a new member id.
+# Call when this host has taken a new member id.
 cdef void links_rename(PeerLinks* n, Transport* t, uint64_t id) noexcept nogil
 cdef int64_t links_due_ns(const PeerLinks* n) noexcept nogil
 # Dials a host for a few seconds, to learn its identity.
 cdef void links_meet(
     PeerLinks* n, Transport* t, uint64_t id, const char* address, size_t size, int64_t monotonic_ns) noexcept nogil
-# A roster came from `host`, a peer or an unknown host. It is of this member's group, if both have a group yet.
+# Handles a roster from `host`, which is a peer or an unknown host. The roster is merged only with `of_own_group`: the
+# sender is in this member's group, or this member has no group yet.
 cdef void links_data(PeerLinks* n, uint64_t host, const char* bytes, uint32_t size, bint of_own_group) noexcept nogil
 # Adds a peer's address from the settings. False without memory.
 cdef bint links_give(PeerLinks* n, uint64_t id, const char* address, size_t size) noexcept nogil

@@ -9,8 +9,9 @@ in no local configuration is connected too: it may be the leader of a host that 
 A peer is dialled at three addresses in turn: the roster's, the one that it last announced, and the one in this member's
 settings. A wrong one (from a false roster, an unroutable address or an outdated file) costs only one attempt.
 
-A running peer does not notice when its machine gets another address, but its own connections then come from there. So a peer
-that is heard and cannot be reached at its numeric address is also dialled where it calls from. Names are looked up instead.
+A running peer does not notice when its machine gets another address, but its connections then come from the new one. So if
+a peer connects to this host and cannot be reached at its numeric address, it is also dialled at the source address of its
+connection. For a host name, a new lookup finds the new address instead.
 """
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
@@ -46,10 +47,10 @@ cdef struct PeerReport:
     uint64_t id
     int64_t for_ns
     uint16_t port
-    uint16_t host_bytes         # which follow
+    uint16_t host_bytes         # the length of the host name, which follows this struct
     uint8_t connected
-    uint8_t last_error          # of route.pxd
-    uint8_t belongs             # a configuration here names it, or names neither it nor this host
+    uint8_t last_error          # an error code of route.pxd
+    uint8_t belongs             # a configuration here names the peer, or none names this host
     uint8_t unused
 
 
@@ -118,7 +119,11 @@ cdef const RosterEntry* word_on(const Vec[RosterEntry]* words, uint64_t id) noex
 
 
 cdef void connect(PeerLinks* n, Transport* t, const RosterEntry* entry, const Destination* source=NULL) noexcept nogil:
-    """What fails now (no memory, or an address that is invalid here) is retried at the next change."""
+    """Add a peer to the transport, or update its addresses.
+
+    After a failure (out of memory, or an address that is invalid here), the next change of the roster or of a configuration
+    tries again.
+    """
     cdef Destination destinations[ROUTE_DESTINATIONS]
     cdef uint32_t count = add_destination(destinations, 0, entry)
     cdef const Route* route
@@ -247,7 +252,7 @@ cdef void links_greet(
 cdef void links_rename(PeerLinks* n, Transport* t, uint64_t id) noexcept nogil:
     cdef size_t i
     n.self_id = id
-    n.seen_revision = 0     # the old id is a peer now, until the group removes it
+    n.seen_revision = 0     # forces an update: the old id counts as a peer until the group removes it
     for i in range(n.dialled.size):
         if n.dialled.data[i] == id:
             transport_remove_peer(t, id)
@@ -289,7 +294,7 @@ cdef void links_data(PeerLinks* n, uint64_t host, const char* bytes, uint32_t si
         if of_own_group:
             roster_merge(&n.roster, bytes, size)
         word = roster_find(&told, host) if of_own_group or roster_find(&n.roster, host) != NULL else NULL
-        # Without a start number it is not a claim, only the configured address of a host that does not announce its own.
+        # An entry without a start counter is not the host's own announcement, only its configured address.
         if word != NULL and word.address[0] != 0 and word.start != 0:
             hear(n, word)
     roster_release(&told)
@@ -350,7 +355,7 @@ cdef void links_release(PeerLinks* n) noexcept nogil:
 # ---- edge
 
 def decode_peers(bytes data not None) -> list[tuple[int, str, int, bool, int, str | None, bool]]:
-    """Return (id, host, port, connected, nanoseconds in that state, error, whether it belongs) for each peer."""
+    """Return (id, host, port, connected, nanoseconds in that state, error, whether it is a member) for each peer."""
     cdef PeerReport report
     cdef Py_ssize_t at = 0
     cdef list found = []

@@ -31,12 +31,12 @@ cdef struct Greeting:
     # The header of every frame that carries a roster. It is sent in its memory layout.
     uint32_t group
     uint8_t counted             # Counted
-    uint8_t leads               # the greeter leads
-    uint8_t blank               # the greeter has neither voted nor stored anything
-    # The highest kind of change that the greeter's state machine knows; 0: that of the first build.
+    uint8_t leads               # the sender is the leader
+    uint8_t blank               # the sender has neither voted nor stored anything
+    # The highest kind of change that the sender's state machine knows; 0: the kinds of the first build.
     uint8_t kinds
-    uint64_t nonce              # of the greeter's group; 0: it has none yet
-    uint64_t instance           # of the greeter's process
+    uint64_t nonce              # identifies the sender's group; 0: the sender has no group yet
+    uint64_t instance           # identifies the sender's process
 
 cdef struct Assignment:
     uint32_t group
@@ -46,11 +46,11 @@ cdef struct Assignment:
 
 cdef struct PeerInfo:
     uint64_t id
-    bint greeted                # `greeting` is its latest
+    bint greeted                # the host has sent a greeting; `greeting` is the latest
     Greeting greeting
     int64_t greeted_ns          # CLOCK_MONOTONIC; a greeting is repeated every two seconds
-    Refused here                # why this host refused it last; code REFUSAL_NONE: it did not
-    Refused there               # why it refused this host last
+    Refused here                # this host's last refusal of the peer; code REFUSAL_NONE: none
+    Refused there               # the peer's last refusal of this host
     int64_t here_ns             # CLOCK_MONOTONIC; a refusal is repeated every second while it applies
     int64_t there_ns
     int64_t here_since_ns       # when this refusal first occurred
@@ -58,11 +58,11 @@ cdef struct PeerInfo:
 
 cdef struct PeerInfos:
     Vec[PeerInfo] all       # sorted by id
-    uint64_t instance           # of this process, drawn at random
+    uint64_t instance           # a random number that identifies this process
     int64_t began_ns            # CLOCK_MONOTONIC
-    int64_t check_ns             # when the report is compared with the last one
-    Vec[char] report            # the last one
-    uint64_t told_nonce         # what the last greetings said of this host
+    int64_t check_ns             # when the report is next rebuilt and compared with the last one
+    Vec[char] report            # the last report; see `make_report`
+    uint64_t told_nonce         # the `told_` fields are what this host's last greetings said about it
     bint told_blank
     bint told_leads
 
@@ -78,10 +78,10 @@ cdef void peer_info_reached(PeerInfos* a, uint64_t id) noexcept nogil
 # Forgets all peer info, because this host has a new id.
 cdef void peer_info_forget(PeerInfos* a) noexcept nogil
 cdef const PeerInfo* peer_info_of(const PeerInfos* a, uint64_t id) noexcept nogil
-# Whether a group that counts this member has a different nonce from the one-member group that it leads. Then the latter
-# was founded by mistake after a lost disk (lease rule 9).
+# Whether the greeting of host `id` shows that this member founded its one-member group by mistake, after a lost disk (lease
+# rule 9). The evidence is that a group with a different nonce counts this member as a voter or learner.
 cdef bint peer_info_refutes(const PeerInfos* a, const Member* m, uint64_t id) noexcept nogil
-# Whether that host's roster concerns this member's group. Also true if either has no group yet.
+# Whether the roster of host `id` concerns this member's group. Also true if this member has no group yet.
 cdef bint peer_info_shares_group(const PeerInfos* a, const Member* m, uint64_t id) noexcept nogil
 # Whether any host has lately greeted this one as a voter or a learner.
 cdef bint peer_info_is_counted(const PeerInfos* a) noexcept nogil

@@ -4,7 +4,7 @@ The core checks every message itself (`_raft/admission.pyx`). But some hosts exc
 only listed in a settings file, a removed one, or one that founded a separate group. So the first frame after each
 handshake names the sender's group and the role that it attributes to the receiver. Nothing here affects votes or storage:
 
-    situation = f(blank, what those whose group began count this member as, what the core waits for)
+    situation = f(whether this member is blank, its role according to peers that have a group, what the core awaits)
 
 The result is one report of a few hundred bytes, rebuilt every CHECK_NS. Python fetches it when it changes.
 """
@@ -27,7 +27,7 @@ cdef enum:
     REFUSED_FOR_NS = 4000000000
     FRESH_NS = 5000000000
     PASSING_NS = 5000000000
-    START_NS = 1000000000       # founders that start together need no notice
+    START_NS = 1000000000       # missing founders are reported only after this time, since they may start together
 
 
 # ---- greetings and refusals
@@ -130,7 +130,8 @@ cdef bint peer_info_greeted(
     memcpy(&one.greeting, bytes, sizeof(Greeting))
     one.greeted = True
     one.greeted_ns = clock_monotonic_ns()
-    # A blank host that is named in this one's settings is heard, but is not a member until the group has added it.
+    # A blank host (one that has neither voted nor stored anything) may connect if this host's settings name it. It is still
+    # not a member until the group has added it.
     if stranger or (one.greeting.blank and not raft_is_blank(m.raft) and count_as(m, id) == AS_UNKNOWN):
         memset(&refused, 0, sizeof(refused))
         refused.code = REFUSAL_MEMBER
@@ -168,7 +169,7 @@ cdef bint greeting_is_due(PeerInfos* a, const Member* m) noexcept nogil:
 # ---- what follows from it
 
 cdef bint hear(const PeerInfos* a, const Member* m, const uint64_t* ids, int32_t count, Builds* builds) noexcept nogil:
-    """Lower `lowest` to what these members know. Returns whether all of them have greeted."""
+    """Lower `builds.lowest` to the kinds of changes that these members know. Returns whether all have greeted."""
     cdef bint all_heard = True
     cdef const PeerInfo* one
     cdef int32_t i
@@ -242,7 +243,7 @@ cdef Situation peer_info_situation(const PeerInfos* a, const Member* m) noexcept
         removed = removed or one.greeting.counted == AS_REMOVED
         outside = outside or one.greeting.counted == AS_UNKNOWN
     if removed:
-        return REMOVED          # permanently: a member that disagrees has not heard of the removal yet
+        return REMOVED          # removal is permanent: a member that disagrees has not heard of it yet
     if not blank:
         return BEHIND_WORD if raft_is_behind(m.raft) else BELONGS
     if votes:
@@ -255,8 +256,10 @@ cdef Situation peer_info_situation(const PeerInfos* a, const Member* m) noexcept
 
 
 cdef Refusal lasting(Refusal code, int64_t since_ns, bint here) noexcept nogil:
-    """Hide refusals that are normal for a moment: of a host that returns with another directory, until its earlier
-    incarnation has certainly ended, and of a joining host, until it is added.
+    """Return the refusal to report, or REFUSAL_NONE for a recent one that is expected to pass.
+
+    A host that returns with another directory is refused until its earlier incarnation has certainly ended. A joining host
+    is refused until it is added.
     """
     if clock_monotonic_ns() - since_ns < PASSING_NS and (
             code == REFUSAL_STALE or code == REFUSAL_DUPLICATE or (here and code == REFUSAL_MEMBER)):
@@ -265,8 +268,12 @@ cdef Refusal lasting(Refusal code, int64_t since_ns, bint here) noexcept nogil:
 
 
 cdef void put_one(Vec[char]* out, const Member* m, const PeerInfo* one) noexcept nogil:
-    """Three u64: id, instance, start counter there; eight u8: refused here, there, alive there, counted as, blank, of another
-    group, what its core refused with, greeted; u32: its number of groups, if a refusal has named that."""
+    """Append one host's record to the report.
+
+    Three u64: its id, its instance, and the start counter in its refusal. Eight u8: this host's refusal, its refusal, that
+    refusal's `alive`, the role in which it counts this member, whether it is blank, whether it is of another group,
+    `raft_refusal` for it, whether it has greeted. One u32: its number of groups, if a refusal has named that.
+    """
     cdef uint8_t facts[8]
     cdef uint32_t groups = one.here.groups if one.here.code == REFUSAL_GROUPS else one.there.groups
     facts[0] = <uint8_t>lasting(one.here.code, one.here_since_ns, True)
@@ -285,7 +292,11 @@ cdef void put_one(Vec[char]* out, const Member* m, const PeerInfo* one) noexcept
 
 
 cdef uint16_t missing_founders(const Member* m, uint64_t* ids) noexcept nogil:
-    """Only the first founder asks the others. In the core of any other, it is the missing one, even while it runs."""
+    """Write the ids of the founders that this member waits for to `ids`. Returns their count.
+
+    Only the first founder polls the others. The Raft core of any other founder reports the first as missing, even while it
+    runs. So those founders list the voters to which they have no connection, if there are any.
+    """
     cdef const Configuration* configuration = &m.raft.configuration
     cdef PeerStatistics statistics
     cdef uint16_t count = 0
@@ -300,7 +311,10 @@ cdef uint16_t missing_founders(const Member* m, uint64_t* ids) noexcept nogil:
 
 
 cdef bint make_report(const PeerInfos* a, const Member* m, Vec[char]* out) noexcept nogil:
-    """situation u8, founders that are missing (count u16; ids u64), the others (count u16; see `put_one`)."""
+    """Encode the membership report for Python. Returns False if out of memory.
+
+    The format: situation u8, the missing founders (count u16; ids u64), the other hosts (count u16; see `put_one`).
+    """
     cdef uint64_t missing[MAX_MEMBERS]
     cdef uint8_t situation = <uint8_t>peer_info_situation(a, m)
     cdef uint16_t count = 0

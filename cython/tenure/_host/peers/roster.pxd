@@ -6,8 +6,8 @@ from tenure._core.vec cimport Vec
 from tenure._raft.types cimport Entry
 
 cdef enum:
-    ROSTER_ADDRESS_BYTES = 264  # "host:port" and "[host]:port", numeric or a name, the end marked by a zero
-    ROSTER_MEMBERS = 256        # more are refused
+    ROSTER_ADDRESS_BYTES = 264  # "host:port" and "[host]:port", numeric or a name, NUL-terminated
+    ROSTER_MEMBERS = 256        # the most entries of a roster; more are refused
     DATA_ROSTER = 17            # the kind of data frame that carries a greeting (peer_info.pxd) and an encoded roster
 
 cdef enum RosterCode:
@@ -35,7 +35,7 @@ cdef RosterCode roster_set(
 cdef RosterCode roster_claim(Roster* roster, uint64_t id, uint64_t start, const char* address, size_t size) noexcept nogil
 # Applies a committed membership change: added members bring an address, and removed ones are remembered.
 cdef RosterCode roster_learn(Roster* roster, const Entry* entry) noexcept nogil
-# Splits an address that `roster_set` took. `host` has room for ROSTER_ADDRESS_BYTES.
+# Splits an entry's validated address into host and port. `host` needs a capacity of ROSTER_ADDRESS_BYTES.
 cdef void roster_split(const RosterEntry* entry, char* host, uint16_t* port) noexcept nogil
 cdef bint roster_encode(const Roster* roster, Vec[char]* out) noexcept nogil
 # Merges the newer entries of another host's encoded roster. A malformed roster changes nothing.

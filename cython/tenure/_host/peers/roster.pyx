@@ -26,7 +26,7 @@ from tenure._raft.types cimport CHANGE_REMOVE, OK, ConfChange, MemberChange
 cdef enum:
     VERSION = 2
     HEAD_BYTES = 3
-    ENTRY_BYTES = 26            # and the address
+    ENTRY_BYTES = 26            # an encoded entry, without its address
 
 
 cdef size_t position_of(const Roster* roster, uint64_t id) noexcept nogil:
@@ -42,7 +42,7 @@ cdef const RosterEntry* roster_find(const Roster* roster, uint64_t id) noexcept 
 
 
 cdef size_t colon_of(const char* address, size_t size) noexcept nogil:
-    """Where the last colon is; 0 without one that splits a host from a port."""
+    """Return the offset of the last colon, which separates the host from the port; 0 if there is none."""
     cdef size_t at = size
     while at > 0:
         at -= 1
@@ -245,15 +245,15 @@ cdef class RosterView:
         roster_release(&self.roster)
 
     def set(self, uint64_t id, uint64_t index, bytes address not None, uint64_t start=0) -> bool:
-        """Returns whether the roster changed."""
+        """Set a member's address. Returns whether the roster changed."""
         return self.check(roster_set(&self.roster, id, index, start, address, len(address)))
 
     def claim(self, uint64_t id, uint64_t start, bytes address not None) -> bool:
-        """Returns whether the roster changed."""
+        """Set this host's own address. Returns whether the roster changed."""
         return self.check(roster_claim(&self.roster, id, start, address, len(address)))
 
     def merge(self, bytes data not None) -> bool:
-        """Returns whether the roster changed."""
+        """Merge an encoded roster. Returns whether the roster changed."""
         if len(data) > 0xFFFFFFFF:
             raise RosterError("too long")
         return self.check(roster_merge(&self.roster, data, <uint32_t>len(data)))
@@ -276,7 +276,7 @@ cdef class RosterView:
             out.release()
 
     def entries(self) -> list[tuple[int, int, int, str]]:
-        """(member, index, start, address), by member."""
+        """Return (member id, index, start, address) for each entry, sorted by member id."""
         return [
             (self.roster.entries.data[i].id, self.roster.entries.data[i].index, self.roster.entries.data[i].start,
              (<bytes>self.roster.entries.data[i].address).decode("ascii", "replace"))
