@@ -1,11 +1,11 @@
 """Deduplication: a request with an unknown outcome may be resent, and is still executed only once. See rule 10 in
 docs/internals/design/0007-evaluation.md, and Ongaro's dissertation, section 6.3.
 
-Each client has a *session*, a random number, and counts its requests. What the leader answers to one that changed
-something is kept in the state, in the same batch, and a repetition gets it from there, wherever it arrives.
+Each client has a *session*, a random number, and numbers its requests. If a request changed something, the leader stores
+its answer in the state, in the same atomic write. A resent copy gets the stored answer, at whichever member it arrives.
 
 A first copy that changed nothing leaves no record, so it needs no entry in the log. A *repetition* is a copy that is sent
-while an earlier one has no outcome. It says so, and its answer is kept even if it changed nothing: the earlier copy may
+while an earlier one has no outcome. It is marked, and its answer is kept even if it changed nothing: the earlier copy may
 still arrive, and a late deletion would remove a key that was created in between. So the answer to a repetition is final
 for every copy. A sender has three duties:
 
@@ -15,19 +15,19 @@ for every copy. A sender has three duties:
 
 The mark is a *padded* number, which ends in a needless byte of zero. Builds that do not know the mark read the same number.
 
-The requests of one connection have an order. A retry that was evaluated again after a later request of its
-connection took effect would see that: a pipeline's LRANGE would miss the list that its DEL has removed. So such
-numbers name their connection (`number_in_line`), and then the repetition is refused. The answer to the first attempt is
+The requests of one connection have an order. A retry that is evaluated after a later request of its connection would see
+that request's effect: a pipeline's LRANGE would miss the list that its DEL has removed. So the numbers of such requests
+name their connection (`number_in_line`), and a repetition that was overtaken is refused. The answer to the first attempt is
 lost, and its outcome unknown. Numbers without a connection have no order among each other.
 
-Two processes may come to share a session, as copies of one: then both give the same number to different requests. The
-numbers of tenure's own clients (`number_for_client`) therefore end in a digest of the request, and the second one is
-refused. To builds that do not check it this is a number like any other.
+Two processes may come to share a session, as clones of one process. Both then give the same number to different requests.
+The numbers of tenure's own clients (`number_for_client`) therefore end in a digest of the request, and the second request
+is refused. Builds that do not check the digest see an ordinary number.
 
-    request    language u8 = 3, session u64, then numbers (codec.pxd): number, below (padded in a repetition);
+    request    language u8 = 3, session u64, then numbers (tree/codec.pxd): number, below (padded in a repetition);
                a request in another language
-    last word  language u8 = 3, session u64: the session has ended, and needs no answers (old_answers.pxd)
-    state      of the group's own database: key "once" and the session;
+    last word  language u8 = 3, session u64: the session has ended, and needs no answers (state/old_answers.pxd)
+    state      in the group's own database: key "once" and the session;
                a hash: number u64 (highest byte first) -> answer (empty: it is not kept), `below` u64
 
 `below` means that the session has the outcomes of all lower numbers, so their answers are dropped. The answer with the
@@ -46,14 +46,14 @@ cdef enum:
     DIGEST_BITS = 24
     HEAD_NAME = 3               # the language (machine.pxd)
     HEAD_BYTES = 9              # language and session
-    MAX_HEAD_BYTES = 29        # ... and two numbers
+    MAX_HEAD_BYTES = 29        # language, session, `number` and `below`
     SESSION_MS = 86400000       # a session's lifetime after its last stored answer
-    # The retry period after it may have been executed, by a clock that counts during a suspend.
+    # How long a client may resend a request that may have been executed, by a clock that counts during a suspend.
     REPEATED_MS = 43200000
 
 cdef inline uint64_t number_in_line(uint64_t number, uint64_t line) noexcept nogil:
     """Combine a request's number with its *line*, the connection whose requests are ordered. A session has about 65,000
-    lines. Connections that share one get more unknown outcomes, but no wrong ones. Plain counters never reach these
+    lines. Connections that share a line get more unknown outcomes, but no wrong ones. Plain counters never reach these
     numbers.
     """
     return <uint64_t>1 << 62 | number << LINE_BITS | (line & ((1 << LINE_BITS) - 1))
@@ -68,7 +68,7 @@ cdef inline bint ends_session(const char* request, uint32_t size) noexcept nogil
 
 
 cdef inline bint is_padded(const char* end) noexcept nogil:
-    """Whether the number that ends here is padded. Another number must precede it."""
+    """Whether the encoded number just before `end` is padded. Another number must precede it, since two bytes are read."""
     return (end - 1)[0] == 0 and ((end - 2)[0] & 0x80) != 0
 
 
@@ -87,7 +87,7 @@ cdef inline void put_padded(Vec[char]* out, const char* request, uint32_t size, 
 
 
 cdef inline Blob* padded_new(const char* request, uint32_t size, uint32_t end) noexcept nogil:
-    """The same as a blob. Null without memory."""
+    """Like `put_padded`, but return the copy as a new blob. Null without memory."""
     cdef Vec[char] out
     cdef Blob* padded = blob_begin(&out, <size_t>size + 1)
     if padded == NULL:
@@ -97,7 +97,7 @@ cdef inline Blob* padded_new(const char* request, uint32_t size, uint32_t end) n
 
 
 cdef inline uint32_t offset_of_mark(const char* request, uint32_t size) noexcept nogil:
-    """Where a numbered request gets the mark of a repetition. 0: it has no number, or it has the mark already."""
+    """Return the offset at which padding marks a request as a repetition; 0 if it has no number, or is marked already."""
     cdef Reader r
     if size < HEAD_BYTES or request[0] != HEAD_NAME:
         return 0
@@ -108,13 +108,13 @@ cdef inline uint32_t offset_of_mark(const char* request, uint32_t size) noexcept
 
 
 cdef inline Blob* dedup_repetition(Blob* request) noexcept nogil:
-    """A new reference to the request as it is sent again. Null without memory."""
+    """Return a new reference to the request in the form for resending: marked, if it has a number. Null without memory."""
     cdef uint32_t end = offset_of_mark(request.bytes(), request.size)
     return padded_new(request.bytes(), request.size, end) if end else blob_retain(request)
 
 
 cdef inline uint32_t dedup_head(char* into, uint64_t session, uint64_t number, uint64_t below, bint repeated) noexcept nogil:
-    """Write the header that precedes the request into MAX_HEAD_BYTES. Returns its size; 0: it does not fit."""
+    """Write a request's header to `into`, which has MAX_HEAD_BYTES. Returns the header's size, or 0 if it does not fit."""
     cdef Vec[char] out
     out.borrow(into, MAX_HEAD_BYTES)
     out.put_byte(HEAD_NAME)
@@ -127,7 +127,7 @@ cdef inline uint32_t dedup_head(char* into, uint64_t session, uint64_t number, u
 
 
 cdef inline Blob* dedup_join(const char* head, uint32_t size, Blob* request) noexcept nogil:
-    """Null without memory, or without a header."""
+    """Return a new blob of the header followed by the request. Null without memory, or if `size` is 0."""
     cdef Vec[char] out
     cdef Blob* whole = blob_begin(&out, <size_t>request.size + size) if size else NULL
     if whole == NULL:

@@ -24,16 +24,17 @@ cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
 
 
 cdef enum:
-    RENEWED_MS = 3600000        # the expiry is only renewed if that extends it by this much
+    RENEWED_MS = 3600000        # a session's expiry is renewed only if that extends it by this much
     DROPPED = 16                # old answers dropped per write: more than are added, but bounded
-    MAX_UNCHANGED_BYTES = 4096  # a longer answer that changed nothing is not worth its place in the log
-    MAX_IN_LINE_BYTES = 1 << 20 # the same for a change in a line: a pipeline may have thousands of answers stored at once
+    MAX_UNCHANGED_BYTES = 4096  # a longer answer that changed nothing is not worth logging
+    # the longest answer stored for a change in a line (`number_in_line`): a pipeline may have thousands stored at once
+    MAX_IN_LINE_BYTES = 1 << 20
     RESERVE_BYTES = 1 << 15     # half of what an entry may have beyond the largest value
-    SHORT_BYTES = 64            # such an answer fits into the other half
+    SHORT_BYTES = 64            # an answer this short is always stored: it fits into the other half
 
 
 cdef inline void in_order(uint64_t number, char* into) noexcept nogil:
-    """Eight bytes that order like the number."""
+    """Write `number` as eight big-endian bytes, which sort in numeric order."""
     cdef int i
     for i in range(8):
         into[i] = <char>(number >> (56 - 8 * i))
@@ -61,7 +62,7 @@ cdef bint keep_end(Store* s, Key key) noexcept nogil:
 cdef bint keep_answer(Store* s, Key key, uint64_t number, uint64_t below, Vec[char]* answer, bint whole) noexcept nogil:
     """Store an answer in the atomic write that produced it, and drop answers that the session no longer needs.
 
-    Without `whole`, it only stores that there was an answer.
+    Without `whole`, only the number is stored, with an empty answer.
     """
     cdef size_t skipped = 0 if whole else answer.size
     cdef char order[8]
@@ -73,7 +74,7 @@ cdef bint keep_answer(Store* s, Key key, uint64_t number, uint64_t below, Vec[ch
     name.size = sizeof(order)
     if answer.failed or not answer.append(&below, sizeof(below)):
         return False
-    answer.size -= sizeof(below)        # it belongs only to the stored answer
+    answer.size -= sizeof(below)        # `below` is part of the stored answer, but not of the caller's
     value.bytes = answer.data + skipped
     value.size = <uint32_t>(answer.size - skipped + sizeof(below))
     if not put_element(&s.head, OWN_DATABASE, key, TYPE_HASH, name, value) or not keep_end(s, key):
@@ -90,7 +91,10 @@ cdef bint keep_answer(Store* s, Key key, uint64_t number, uint64_t below, Vec[ch
 
 
 cdef uint64_t finished_below(const Store* s, Key key, uint64_t* highest) noexcept nogil:
-    """The session's stored `below`. `highest` receives the number of the answer that has it. Both are 0 without one."""
+    """Return the session's stored `below`: all requests with lower numbers are finished.
+
+    `highest` receives the highest number that has a stored answer. Both are 0 if the session has no answer.
+    """
     cdef const Item* item = session_of(s, key)
     cdef uint64_t below
     cdef Element last
@@ -106,9 +110,9 @@ cdef uint64_t finished_below(const Store* s, Key key, uint64_t* highest) noexcep
 
 
 cdef bint was_overtaken(const Store* s, Key key, uint64_t number) noexcept nogil:
-    """Whether a later request of its line has a stored answer.
+    """Whether a later request of the same line (connection) has a stored answer.
 
-    Their answers are all still stored, since this one has no outcome.
+    No such answer was dropped yet, since the client still lacks the outcome of request `number`.
     """
     cdef const Item* item = session_of(s, key)
     cdef uint64_t kept
@@ -128,7 +132,7 @@ cdef bint was_overtaken(const Store* s, Key key, uint64_t number) noexcept nogil
 
 
 cdef bint is_of_another(const Store* s, Key key, uint64_t number) noexcept nogil:
-    """Whether another request of a client had this number, and its answer is kept."""
+    """Whether a different request has a stored answer under the same client counter; see `number_for_client`."""
     cdef const Item* item = session_of(s, key)
     cdef char order[8]
     cdef Element kept
@@ -144,7 +148,7 @@ cdef bint is_of_another(const Store* s, Key key, uint64_t number) noexcept nogil
 
 
 cdef bint take_kept(const Store* s, Key key, uint64_t number, Vec[char]* answer) noexcept nogil:
-    """Return its stored answer, if it was executed before."""
+    """Copy the stored answer of request `number` into `answer`. Returns False if there is none."""
     cdef const Item* item = session_of(s, key)
     cdef char order[8]
     cdef Element kept
@@ -193,12 +197,12 @@ cdef int end_request(Store* s, Deduplication* o, int code, Vec[char]* answer, bi
         store_undo(s, &o.before)
         answer.clear()
         return EVALUATION_NO_MEMORY
-    blocked_signal(&s.head.blocked, id_of(o))       # the same request may wait under another ticket: its answer is here
+    blocked_signal(&s.head.blocked, id_of(o))       # wake blocked copies of this request, which then find the stored answer
     return code
 
 
 cdef Key take_head(const char* request, uint32_t size, uint64_t* number, uint64_t* below) noexcept nogil:
-    """Parse the header and return the inner request; empty if it is malformed."""
+    """Parse the header and return the inner request, which is empty if the request is malformed."""
     cdef Reader r
     cdef Key inside
     inside.bytes = request
@@ -236,9 +240,11 @@ cdef int evaluate_deduplicated(
     below = finished_below(s, session_key(o), &highest)
     if o.number < below or was_overtaken(s, session_key(o), o.number) or is_of_another(s, session_key(o), o.number):
         return EVALUATION_MALFORMED             # the forwarder that sent it twice reports an unknown outcome
-    # Copies arrive in any order. An answer may go only once the highest number's `below` refuses its late copies.
+    # Copies arrive in any order, and only the `below` stored with the highest number refuses late copies. So only the
+    # request with the highest number may raise `below`, and thereby drop answers.
     o.below = max(o.below, below) if o.number > highest else below
-    store_atomic_write(s, wall_ms, &o.before)       # a request that is rejected at once begins none itself
+    # an inner request that is rejected at once begins no atomic write itself
+    store_atomic_write(s, wall_ms, &o.before)
     code = evaluate_in(s, ticket, inside.bytes, inside.size, wall_ms, answer)
     if code == EVALUATION_PAUSED:
         o.paused_language = s.paused_language
@@ -249,7 +255,10 @@ cdef int evaluate_deduplicated(
 
 
 cdef bint answer_while_paused(Store* s, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil:
-    """No answer can be looked up or stored now, so a repetition waits. "Busy" could deny what an earlier copy does."""
+    """Try to answer a request while another one is paused. Returns False if the request must wait.
+
+    A repetition always waits: no answer can be looked up or stored now, and "busy" could deny what an earlier copy does.
+    """
     cdef uint64_t number, below
     cdef Key inside = take_head(request, size, &number, &below)
     return inside.size != 0 and not is_padded(inside.bytes) and while_paused_in(s, inside.bytes, inside.size, answer)
@@ -271,13 +280,13 @@ def encode(uint64_t session, uint64_t number, uint64_t below, bytes request not 
 
 
 def encode_for_client(uint64_t session, uint64_t number, uint64_t below, bytes request not None) -> bytes:
-    """The same; another request with this number is refused."""
+    """Like `encode`, with a digest of the request in its number. A different request with this number is then refused."""
     cdef uint64_t digest = digest_bytes(request, len(request), 0)
     return encode(session, number_for_client(number, digest), number_for_client(below, 0), request)
 
 
 def in_line(uint64_t number, uint64_t line) -> int:
-    """The number of a request that has an order among those of its line."""
+    """Combine a request's number with its line, the connection whose requests are ordered; see `number_in_line`."""
     return number_in_line(number, line)
 
 

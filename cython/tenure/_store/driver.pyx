@@ -1,7 +1,7 @@
 """`Driver`: the compiled store without a host, for a process that follows a log kept elsewhere.
 
-    begin -> evaluate ... -> take_entry         the effects, which are then forgotten here
-    apply                                       an entry of the log, evaluated by this process or another
+    begin -> evaluate ... -> take_entry         returns the effects, and undoes them in this store
+    apply                                       applies an entry of the log, evaluated by this process or another
 
 One thread drives. Any thread may read the machine meanwhile. The index of a state is the version before its entry plus one,
 so it is the same in all copies of a log.
@@ -54,7 +54,7 @@ cdef inline bint begins_with(Key key, Key prefix) noexcept nogil:
 
 
 cdef bint touches(const Change* c, Key prefix) noexcept nogil:
-    """Whether an effect may change a key of database 0 below `prefix`."""
+    """Whether an effect may change a key of database 0 that begins with `prefix`."""
     if c.kind in (EFFECT_ATOMIC_WRITE, EFFECT_TIME, EFFECT_MESSAGE, EFFECT_DATE):
         return False
     if c.kind == EFFECT_FLUSH:
@@ -84,7 +84,7 @@ cdef list touched_among(const char* effects, size_t size, tuple prefixes):
 
 
 def touched_by(bytes entry not None, tuple prefixes not None) -> list:
-    """The prefixes below which an entry changes keys."""
+    """Return those of `prefixes` under which the entry may change a key of database 0."""
     return touched_among(<const char*>entry + 1, len(entry) - 1, prefixes) if entry else []
 
 
@@ -102,7 +102,7 @@ cdef bint has_ttl_in(const Store* store, uint32_t keyspace, Key prefix) noexcept
 
 
 cdef void set_instant(Instant* instant, int64_t lease_ns, int64_t wall_ns) noexcept:
-    # release: a reader that sees it sees the state
+    # release: pairs with the loads in freshness.pxd, whose caller then sees the state that was published before
     instant.wall_ns.store(wall_ns, memory_order_release)
     instant.lease_ns.store(lease_ns, memory_order_release)
 
@@ -110,12 +110,12 @@ cdef void set_instant(Instant* instant, int64_t lease_ns, int64_t wall_ns) noexc
 @cython.final
 @cython.no_gc_clear             # its destructor needs the view
 cdef class Driver:
-    """The owner of a machine. Instants in milliseconds are the group's time."""
+    """Owns a machine, and evaluates and applies for it. Instants in milliseconds are the group's time."""
     cdef StateMachine machine
     cdef Store* store
     cdef View view
     cdef Freshness* freshness
-    cdef readonly uint32_t freshness_offset     # for `CopyCell`
+    cdef readonly uint32_t freshness_offset     # the offset of `freshness` in the store's memory, for `CopyCell`
 
     def __cinit__(self, KeyValueMachine machine not None, uint64_t max_value_bytes):
         self.view = machine.view
@@ -143,7 +143,7 @@ cdef class Driver:
         self.store.head.kinds = min(kinds, <uint32_t>EFFECT_KINDS - 1)
 
     def evaluate(self, uint64_t ticket, bytes request not None, int64_t now_ms) -> tuple:
-        """Return a code and the answer. After BLOCKED, `woken` may return the ticket."""
+        """Evaluate a request, and return a code and the answer. After BLOCKED, `woken` may return the ticket."""
         cdef Vec[char] answer
         cdef int code
         memset(&answer, 0, sizeof(answer))
@@ -167,7 +167,7 @@ cdef class Driver:
         self.machine.evaluation.collect(self.store, now_ms)
 
     def move_date(self, int64_t now_ms, int64_t offset_ms) -> None:
-        """Set the date's distance from the group's time."""
+        """Evaluate a change that sets the date (Unix time) to the group's time plus `offset_ms`."""
         store_atomic_write(self.store, now_ms, NULL)
         if not move_date(&self.store.head, offset_ms):
             raise MemoryError("no memory for an entry")
@@ -178,7 +178,7 @@ cdef class Driver:
         return store_entry_bytes(self.store)
 
     def touched_since(self, size_t entry_bytes, tuple prefixes not None) -> list:
-        """The prefixes below which keys were changed after the effects had that size."""
+        """Return those of `prefixes` under which keys were changed since the effects had the size `entry_bytes`."""
         cdef size_t first = BLOB_HEADER_BYTES + max(entry_bytes, <size_t>1)
         if self.store.entry.size <= first:
             return []
@@ -188,7 +188,7 @@ cdef class Driver:
         """End the evaluation, and return its effects. They are empty if nothing was changed."""
         cdef uint64_t size = store_entry_bytes(self.store)
         try:
-            if self.store.entry.failed:     # a cut entry would stop every instance
+            if self.store.entry.failed:     # a truncated entry would stop every process that applies it
                 raise MemoryError("no memory for an entry")
             return PyBytes_FromStringAndSize(self.store.entry.data + BLOB_HEADER_BYTES, size) if size else b""
         finally:
@@ -206,7 +206,7 @@ cdef class Driver:
             raise ValueError("an unknown kind of effect")
 
     def jump(self, uint64_t version, *, bint is_seamless=False) -> None:
-        """Continue at a higher version. Watchers can follow across that only if it `is_seamless`."""
+        """Skip ahead to a higher version. Watchers can continue across the gap only with `is_seamless`."""
         if version <= self.store.versions.committed:
             raise ValueError("versions only rise")
         store_follow(self.store)
@@ -224,15 +224,15 @@ cdef class Driver:
             journal_restart(journal_of(self.store), version)
 
     def record_level(self, uint32_t kinds) -> None:
-        """Evaluate a change that records the level as members do, so that they may write these kinds of effects."""
+        """Evaluate a change that sets the level (state/level.pxd), so that members may write effects up to `kinds`."""
         level_set(self.store, kinds)
 
     def tidy(self) -> bool:
-        """Free some of what no reader needs. Returns whether there is more."""
+        """Free some memory that no reader needs. Returns whether there is more to free."""
         return self.machine.evaluation.tidy(self.store)
 
     def dump(self, index: int | None = None) -> Chunks:
-        """The committed state, in chunks of about a megabyte. It may be given another index."""
+        """Dump the committed state in chunks of about a megabyte. `index` replaces the log index that the dump records."""
         cdef Chunks chunks = chunks_of(self.store, CHUNK_BYTES)
         if index is not None:
             chunks.dump.hold.root.index = index
@@ -254,20 +254,20 @@ cdef class Driver:
     # ---- what readers may rely on
 
     def set_clock(self, int64_t ahead_ns) -> None:
-        """The group's time is the lease clock plus this."""
+        """Set the group's time to the lease clock plus `ahead_ns`."""
         store_set_clock(self.store, ahead_ns)
 
     def confirm(self, int64_t lease_ns, int64_t wall_ns) -> None:
-        """The state has all that was committed before this instant. With 0, its age is unknown."""
+        """Tell readers that the state has all that was committed before this instant. With 0, its age is unknown."""
         set_instant(&self.freshness.complete, lease_ns, wall_ns)
 
     def lease(self, uint32_t prefix, int64_t lease_ns, int64_t wall_ns) -> None:
-        """Nothing is written below the prefix of this number before this instant."""
+        """Tell readers that no key with the prefix numbered `prefix` is written before this instant."""
         if prefix >= MAX_PREFIXES:
             raise ValueError(f"there is no prefix {prefix}")
         set_instant(&self.freshness.leased[prefix], lease_ns, wall_ns)
 
-    # ---- facts; between `begin` and `take_entry` they include what was evaluated
+    # ---- properties of the state; between `begin` and `take_entry` they include what was evaluated
 
     @property
     def version(self) -> int:
@@ -296,7 +296,7 @@ cdef class Driver:
         return self.store.space.in_use
 
     def has_ttl_below(self, bytes prefix not None) -> bool:
-        """Whether a key of database 0 below `prefix` has a TTL, or a field with one."""
+        """Whether a key of database 0 that begins with `prefix` has a TTL, or has a hash field with a TTL."""
         cdef Key first
         key_of(prefix, &first)
         return has_ttl_in(self.store, 0, first) or has_ttl_in(self.store, field_ends_of(0), first)

@@ -6,12 +6,13 @@ from tenure._core.state_machine cimport NativeMachine
 
 cdef class EarlierMachine(NativeMachine):
     cdef bytes dumped           # the open dump; None if there is none
-    cdef Py_ssize_t dumped_to   # what was read of it
+    cdef Py_ssize_t dumped_to   # the offset up to which `dumped` was read
     cdef int check_ours(self) except -1
 
-    # Implemented by the store. Expiries are dates in milliseconds, or 0 for none. Returns (value, expiry) or None for
-    # each key, from one state. `now_ms` decides what has expired; None: the group's time.
+    # `KeyValueMachine` implements the next three methods. Expiries are dates in milliseconds, or 0 for none. `held` returns
+    # (value, expiry) or None for each key, all from one state. `now_ms` decides what has expired; None: the group's time.
     cdef list held(self, list keys, object now_ms, uint32_t database=*)
-    # About `most` keys with after < expiry <= until, earliest first, and the last one's expiry (0: there are no more).
+    # Returns a cursor, and about `most` keys with after_ms < expiry <= until_ms, earliest first. The cursor is the last
+    # key's expiry, or 0 if there are no more keys.
     cdef tuple ended(self, int64_t after_ms, int64_t until_ms, uint32_t most)
-    cdef uint64_t ending(self) except? 0
+    cdef uint64_t ending(self) except? 0    # the number of keys with a TTL

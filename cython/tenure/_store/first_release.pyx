@@ -1,8 +1,8 @@
 """What `KeyValueMachine` offered in the first release, for the programs that use it.
 
-That store carried out commands in `apply`, judged keys by a clock that the reader named, and had a timestamp for each command.
-Today's decides before the log and keeps the group's time in its state, so these methods emulate the old behaviour. They
-concern database 0: the first release had no other.
+The first release executed commands in `apply`, checked expiry against a time that the reader passed, and had a timestamp
+for each command. The store evaluates requests before they are logged, and keeps the group's time in its state, so these
+methods emulate that interface. They concern database 0: the first release had no other.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -16,13 +16,16 @@ from tenure._core.vec cimport Vec
 from tenure._store.host_driver import HostDriver
 
 cdef enum:
-    COUNTER_BITS = 16           # of a timestamp, below its milliseconds
+    COUNTER_BITS = 16           # the low bits of a timestamp, below its milliseconds
     CHUNK_BYTES = 1 << 16
-    SETTLED = 2                 # the last basis of a read: a lease, a quorum, a command of the reader's own
+    SETTLED = 2                 # the highest `basis` of `read`: the reader's own command has confirmed expiries
 
 
 cdef class EarlierMachine(NativeMachine):
-    """Any thread may read; `apply`, `lead`, `pend`, dumps and `load` are for a machine that no engine has."""
+    """The base of `KeyValueMachine`, with the methods of the first release.
+
+    Any thread may read. `apply`, `lead`, `pend`, dumps and `load` need a machine that no engine runs.
+    """
 
     cdef list held(self, list keys, object now_ms, uint32_t database=0):
         raise NotImplementedError
@@ -41,11 +44,15 @@ cdef class EarlierMachine(NativeMachine):
         return None if found is None else found[1]
 
     def read(self, bytes key not None, int basis, *, wall_ms: int | None = None):
-        """As `get` after a fence. `basis`: 0, a lease; 1, a quorum; 2, a command of one's own, so that nothing is UNDECIDED."""
+        """Read a key as `get` does, after a fence.
+
+        `basis` names that fence: 0 is a lease, 1 a quorum, 2 the reader's own command. With 2, the result is never
+        UNDECIDED.
+        """
         return self.get(key, is_settled(basis, wall_ms), now_ms=wall_ms)
 
     def read_many(self, list keys not None, int basis, *, wall_ms: int | None = None):
-        """As `read`, several keys at one instant; UNDECIDED when one of them is."""
+        """Like `read`, for several keys at one instant. Returns UNDECIDED if any key's expiry is undecided."""
         return self.get_many(keys, is_settled(basis, wall_ms), now_ms=wall_ms)
 
     def life(self, bytes key not None, bint settled=True, uint32_t database=0):
@@ -61,8 +68,9 @@ cdef class EarlierMachine(NativeMachine):
 
     def find_expired(
             self, int64_t now_ms, *, uint32_t limit=100, int64_t cursor=0, uint32_t steps=10000) -> tuple[int, list[bytes]]:
-        """Some keys that have expired by `now_ms`, and the next cursor (0: done). The group removes them
-        automatically.
+        """Return the next cursor (0: done), and some keys that have expired by `now_ms`.
+
+        The group removes expired keys automatically.
         """
         return self.ended(cursor, now_ms, min(limit, steps))
 
@@ -79,20 +87,23 @@ cdef class EarlierMachine(NativeMachine):
     @property
     def last_commit_ts(self) -> int:
         """A timestamp that grows with each change: the group's time in ms, shifted by 16 bits, and the number of changes."""
-        cdef uint64_t version = self.version        # first: a change in between makes the other one later
+        cdef uint64_t version = self.version        # read first, so that the time is at least as new as the version
         return (<uint64_t>self.time_ms << COUNTER_BITS) + version
 
     @property
     def ceiling_ts(self) -> int:
-        """Always 0: the group has no timestamp ceiling for reads any more."""
+        """Always 0: the group has no timestamp ceiling for reads."""
         return 0
 
     @property
     def failed(self) -> bool:
-        """False: no entry stays half applied. A member whose memory runs out stops, as `engine.status().failure` says."""
+        """Always False: no entry stays half applied.
+
+        A member whose memory runs out stops; see `engine.status().failure`.
+        """
         return False
 
-    # ---- while no engine has it
+    # ---- while no engine runs the machine
 
     cdef int check_ours(self) except -1:
         if self.is_taken():
@@ -115,14 +126,14 @@ cdef class EarlierMachine(NativeMachine):
         return max(hint_ms, self.date_ms())
 
     def begin_dump(self) -> None:
-        """Fix the state to be dumped: that of this moment."""
+        """Open a dump of the current state, for `read_dump`."""
         if self.dumped is not None:
             raise RuntimeError("a dump is open")
         self.dumped = self.dump()
         self.dumped_to = 0
 
     def read_dump(self, size_t goal_bytes=CHUNK_BYTES) -> bytes:
-        """The next piece of the dump; empty at its end, which closes it."""
+        """Return the next chunk of the open dump. An empty chunk marks the end, and closes the dump."""
         if self.dumped is None:
             raise RuntimeError("no dump is open")
         piece = self.dumped[self.dumped_to:self.dumped_to + (goal_bytes or 1)]
@@ -132,11 +143,11 @@ cdef class EarlierMachine(NativeMachine):
         return piece
 
     def close_dump(self) -> None:
-        """Give up the dump, if one is open."""
+        """Discard the dump, if one is open."""
         self.dumped = None
 
     def dump(self) -> bytes:
-        """The whole store at this moment."""
+        """Return a dump of the whole store at this moment."""
         cdef Vec[char] out
         cdef int code = MACHINE_OK
         cdef void* dump
@@ -157,7 +168,10 @@ cdef class EarlierMachine(NativeMachine):
             self.machine.dump_close(dump)
 
     def load(self, pieces) -> None:
-        """Replace everything by a dump, given as pieces; ValueError, and no change, if it is incomplete or damaged."""
+        """Replace the state by a dump, given in chunks.
+
+        An incomplete or damaged dump raises ValueError and changes nothing.
+        """
         cdef void* load
         cdef int code = MACHINE_OK
         self.check_ours()

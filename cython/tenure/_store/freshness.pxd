@@ -1,7 +1,8 @@
-"""What a copy of a store knows about its distance from the log that it follows. Its driver writes, and any thread reads.
+"""How far a copy of a store may be behind the log that it follows. The copy's `Driver` writes, and any thread reads.
 
-A platform may freeze a process and stop its lease clock meanwhile. So each instant is kept by the wall clock as well, and the
-clock that has moved further counts. Each word is true by itself, so a reader may combine words of different moments.
+A platform may freeze a process and stop its lease clock meanwhile. So each instant is kept by the wall clock as well, and
+the clock that has moved further counts. Each atomic field is valid by itself, so a reader may combine fields from different
+updates.
 """
 
 from libc.math cimport INFINITY
@@ -20,8 +21,8 @@ cdef struct Instant:
 
 cdef struct Freshness:
     # In the store's space, so that attached processes see it.
-    Instant complete                    # the published state has all that was committed before
-    Instant leased[MAX_PREFIXES]        # until then, nothing is written below the prefix of this number
+    Instant complete                    # the published state has all that was committed before this instant
+    Instant leased[MAX_PREFIXES]        # by a prefix's number: no key with that prefix is written before this instant
 
 
 cdef inline int64_t coarse_wall_ns() noexcept nogil:
@@ -31,13 +32,13 @@ cdef inline int64_t coarse_wall_ns() noexcept nogil:
 
 
 cdef inline double at_most_real_s(int64_t measured_ns) noexcept nogil:
-    """A clock may be slow by an eighth."""
+    """Return the most real seconds that a clock may have measured as `measured_ns`. A clock may be slow by an eighth."""
     return measured_ns * (1e-9 * 8 / 7)
 
 
 cdef inline double copy_age_s(const Freshness* f) noexcept nogil:
     """How many seconds a state that is pinned after this call can be behind the log; infinite if that is unknown."""
-    # acquire: the state was published before
+    # acquire: pairs with the stores in `set_instant` (driver.pyx), so the state published before them is visible
     cdef int64_t lease_ns = f.complete.lease_ns.load(memory_order_acquire)
     cdef int64_t wall_ns = f.complete.wall_ns.load(memory_order_acquire)
     cdef int64_t now_ns = clock_now_ns()
@@ -45,8 +46,8 @@ cdef inline double copy_age_s(const Freshness* f) noexcept nogil:
 
 
 cdef inline bint is_leased(const Freshness* f, int prefix) noexcept nogil:
-    """Whether a state that is pinned after this call has the linearizable values below a prefix."""
-    # acquire: as above
+    """Whether a state that is pinned after this call has the linearizable values of all keys with this prefix."""
+    # acquire: pairs with the stores in `set_instant` (driver.pyx), so the state published before them is visible
     cdef int64_t lease_ns = f.leased[prefix].lease_ns.load(memory_order_acquire)
     cdef int64_t wall_ns = f.leased[prefix].wall_ns.load(memory_order_acquire)
     return 0 < clock_now_ns() < lease_ns and coarse_wall_ns() < wall_ns

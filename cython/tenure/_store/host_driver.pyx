@@ -1,4 +1,4 @@
-"""A machine driven by calls instead of a host: requests are evaluated and committed at once, without members or threads."""
+"""`HostDriver`: runs a state machine by direct calls, without a host, members or threads."""
 
 cimport cython
 from libc.stdint cimport UINT64_MAX, int64_t, uint32_t, uint64_t
@@ -19,9 +19,10 @@ from tenure.errors import TooLarge
 
 @cython.final
 cdef class HostDriver:
-    """A group of one around a machine, driven by calls: requests are evaluated at once, and committed by `commit`.
+    """Acts as a one-member group for a machine: requests are evaluated at once, and committed by `commit`.
 
-    A borrowed machine continues from the last entry that changed it, and has no owner afterwards.
+    With `lent`, the driver only borrows the machine. It continues from the last entry that changed the machine, and leaves
+    the machine free for another owner.
     """
     cdef StateMachine machine
     cdef NativeMachine lender
@@ -48,14 +49,17 @@ cdef class HostDriver:
             self.machine.release(self.machine.self)
 
     def lead(self) -> None:
-        """Lose what is not committed, and lead in the next term."""
+        """Discard all uncommitted changes, and lead in the next term."""
         self.machine.evaluation.follow(self.machine.self)
         self.under_way.clear()
         self.term += 1
         self.machine.evaluation.lead(self.machine.self, self.term, self.index)
 
     def agree(self, uint32_t kinds, *, bint all_heard=True, int64_t trial_ms=0, int64_t now_ms=0) -> None:
-        """The members that were heard know the kinds of effects up to this one; commits what follows from it."""
+        """Report that the members heard from know the kinds of effects up to `kinds`.
+
+        Commits any change of the group's level (state/level.pxd).
+        """
         cdef Builds builds
         builds.lowest = kinds
         builds.heard = HEARD_ALL if all_heard else HEARD_SOME
@@ -64,18 +68,18 @@ cdef class HostDriver:
         self.commit()
 
     def limit(self, uint64_t max_bytes, uint32_t policy=0, uint32_t databases=0) -> None:
-        """The memory settings, as `Config.options` has them."""
+        """Set the memory limit and the eviction settings, in the form of `Config.options`."""
         self.machine.evaluation.limit(self.machine.self, max_bytes, UINT64_MAX)
         self.machine.evaluation.allow_eviction(self.machine.self, policy, databases)
 
     def own_reads(self) -> list:
-        """What a host does every 50 ms. Returns the records that it would send to the other members."""
+        """Return the new records of reads, for eviction. A host sends these to the other members every 50 ms."""
         cdef const uint64_t* records = NULL
         cdef size_t count = self.machine.evaluation.own_reads(self.machine.self, &records)
         return [records[i] for i in range(count)]
 
     def others_reads(self, list records not None) -> None:
-        """Another member has sent these records."""
+        """Pass the machine records of reads, as if another member had sent them."""
         cdef uint64_t record
         for record in records:
             self.machine.evaluation.others_reads(self.machine.self, &record, 1)
@@ -87,7 +91,7 @@ cdef class HostDriver:
         self.commit()
 
     def follow_date(self, int64_t now_ms, int64_t wall_ms) -> None:
-        """The voters' wall clocks say `wall_ms` at this instant of the group's time; commits what follows from it."""
+        """Report that the voters' wall clocks show `wall_ms` at the group's time `now_ms`. Commits any move of the date."""
         self.machine.evaluation.date(self.machine.self, now_ms, wall_ms)
         self.commit()
 
@@ -125,15 +129,15 @@ cdef class HostDriver:
         return self.machine.evaluation.woken(self.machine.self, now_ms)
 
     def forget(self, uint64_t ticket) -> None:
-        """End the wait of a request."""
+        """Drop the blocked request with this ticket."""
         self.machine.evaluation.forget(self.machine.self, ticket)
 
     def set_clock(self, int64_t ahead_ns) -> None:
-        """For readers, the group's time is the lease clock plus this."""
+        """Set the group's time, as readers see it, to the lease clock plus `ahead_ns`."""
         self.machine.evaluation.clock(self.machine.self, ahead_ns)
 
     def set_limit(self, uint64_t max_value_bytes) -> None:
-        """Refuse larger values."""
+        """Refuse values above `max_value_bytes` from now on."""
         self.max_value_bytes = max_value_bytes
         self.machine.evaluation.limit(self.machine.self, UINT64_MAX, max_value_bytes)
 
@@ -152,7 +156,10 @@ cdef class HostDriver:
         return True
 
     def receive(self, AppliedIndex applied not None, *, bint examined=True) -> None:
-        """Log what was evaluated, and tell readers of all uncommitted entries, as a holder of a grant does."""
+        """Log what was evaluated, and show readers which keys the uncommitted entries may change.
+
+        A follower that reads under a grant does the same; see views/received.pxd.
+        """
         cdef uint64_t last = self.index
         cdef bytes entry
         self.log()
@@ -161,7 +168,8 @@ cdef class HostDriver:
             if examined:
                 self.machine.evaluation.examine(self.machine.self, last, entry, <uint32_t>len(entry))
         self.machine.evaluation.received(self.machine.self, last, examined)
-        applied.applied.received.store(<int64_t>last, memory_order_release)     # release: as in `received_publish`
+        # release: a reader that loads this index also sees the keys that `examine` has noted
+        applied.applied.received.store(<int64_t>last, memory_order_release)
 
     def commit(self) -> int:
         """Log and apply everything evaluated so far; returns the applied index."""
@@ -178,7 +186,7 @@ cdef class HostDriver:
         return self.index
 
     def propose(self, bytes request not None, int64_t wall_ms=0) -> bytes:
-        """Evaluate and commit."""
+        """Evaluate a request, commit it, and return its answer."""
         answer = self.evaluate(request, wall_ms)
         self.commit()
         return answer

@@ -1,31 +1,34 @@
 """Locks: the holder of each name, its expiry, and the queue of waiting requests.
 
-    request    language u8 = 4, then numbers and strings (codec.pxd): what is asked (LockRequest), name, holder,
-               for how many milliseconds it is held, how many milliseconds to wait for it; then, optionally, a note
+    request    language u8 = 4, then numbers and strings (tree/codec.pxd): kind (LockRequest), name, holder,
+               the lock's TTL in milliseconds, how many milliseconds to wait for the lock; then, optionally, a note
                and the number 0
-    answer     the token, 0 = it is not held; a padded 0 = it was dismissed from the queue
-    state      of the group's own database: key "lock" and the name; its value: token u64, holder; it ends with the lock.
+    answer     the token, 0 = the caller does not hold the lock; a padded 0 = the request was dismissed from the queue
+    state      in the group's own database: key "lock" and the name; its value: token u64, holder; its TTL is the lock's.
                After a LOCK_TAKE with a note, the value continues: the group's time of the grant u64, the note.
                Key "took" and the holder u64; its value: the token u64 that a repetition got, and 8 more bytes
-               if that was dismissed; it ends after a day
+               if the repetition was dismissed; this key expires after a day
 
 A *holder* is a random number drawn for each attempt to take a lock. A *token* is the version that took the lock, so
 tokens only increase. A service that remembers the highest token can reject a holder that does not know yet that it has
 lost the lock. Blocked requests are served in order of arrival. A release also cancels the same holder's blocked requests.
 
-A *note* tells operators who the holder is. Leaders up to release 3757888 take a request with a note for malformed.
+A *note* tells operators who the holder is. Leaders up to release 3757888 reject a request with a note as malformed.
 
-A process that lets a lock expire does not run, and each of its waiting requests would keep that lock for another TTL. So the
-expiry *dismisses* the requests with the holder's note, if the note ends with a newline. By that, a client says that it asks
-again under a new holder. Clients up to release 01a181e4 would take a dismissal for the end of their time to wait.
+A process that lets a lock expire is not running, and each of its waiting requests would keep that lock for another TTL. So
+the expiry *dismisses* the requests with the holder's note: it removes them from the queue. This applies only if the note
+ends with a newline, by which a client promises to ask again under a new holder. Clients up to release 01a181e4 would
+mistake a dismissal for a timeout.
 
-A client's lock requests have no number, because the holder identifies them. A client that repeats LOCK_TAKE pads its last
-number (deduplication.pxd). The answer is then kept, and is final for that holder: a late copy takes nothing. Late copies
-of the other kinds can only renew or release a lock that the same holder still has.
+A client's lock requests have no deduplication number, because the holder identifies them. A client that repeats LOCK_TAKE
+*pads* its last number: it encodes that number with a needless zero byte (deduplication.pxd). The answer is then stored, and
+is final for that holder: a late copy takes nothing. Late copies of the other kinds can only renew or release a lock that
+the same holder still has.
 
 A member *withdraws* a LOCK_TAKE whose connection has ended, by the same request with the kind LOCK_GIVE_BACK and the last
-number padded. Earlier releases do not pad it, but a client's own release has no time to wait. A withdrawal is ignored once
-a repetition was answered, since the client has come back on another connection and relies on that answer.
+number padded. Earlier releases do not pad it. Their withdrawals are recognised by a time to wait above 0, which a client's
+own LOCK_GIVE_BACK never has. A withdrawal is ignored once a repetition was answered, since the client has come back on
+another connection and relies on that answer.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -37,7 +40,7 @@ from tenure._store.tree.codec cimport Reader, number_bytes, put_number, reader_o
 
 cdef enum:
     LOCK_NAME = 4               # the language (machine.pxd)
-    LONGEST_MS = 0x10000000000000       # a time to wait from which there is no limit
+    LONGEST_MS = 0x10000000000000       # a time to wait of this or more means no timeout
 
 cdef enum LockRequest:
     LOCK_TAKE = 1               # acquire, after all earlier requests
@@ -46,7 +49,7 @@ cdef enum LockRequest:
 
 
 cdef inline Reader reader_at_wait(const char* request, uint32_t size) noexcept nogil:
-    """Skip what precedes the time to wait. The reader is bad unless the request is a LOCK_TAKE."""
+    """Return a reader positioned at the request's time to wait. Its `bad` is set unless the request is a LOCK_TAKE."""
     cdef Reader r = reader_of(request, size)
     if size < 2 or request[0] != LOCK_NAME or request[1] != LOCK_TAKE:
         r.bad = True
@@ -59,7 +62,7 @@ cdef inline Reader reader_at_wait(const char* request, uint32_t size) noexcept n
 
 
 cdef inline uint64_t lock_wait_ms(const char* request, uint32_t size) noexcept nogil:
-    """How long a request in any language may wait for a lock; 0: not at all."""
+    """Return how long a request may wait for a lock; 0 if it does not wait, or is not a LOCK_TAKE."""
     cdef Reader r = reader_at_wait(request, size)
     return 0 if r.bad else take_number(&r)
 

@@ -1,12 +1,13 @@
 """Evaluates and encodes lock requests. Importing this module registers their request language.
 
-LOCK_REVOKE has a token in place of the holder. If the lock has that token, its value gets the complement of its holder, and
-its note gets the last line "revoked". The expiry stays. No release then renews it, since the holder does not match. A take
-of that holder is dismissed, and its release still frees the lock. The answer is the token, or 0 if the lock has another one.
-It is a padded 0 while the group's level admits releases that do not know these rules.
+LOCK_REVOKE has a token in place of the holder. If the lock has that token, the stored holder is replaced by its bitwise
+complement, and the note gets the last line "revoked". The expiry stays. No version of tenure then renews the lock, since
+the holder does not match. That holder's LOCK_TAKE is dismissed, and its LOCK_GIVE_BACK still frees the lock. The answer is
+the token, or 0 if the lock has another one. The answer is a padded 0 while the group's level (state/level.pxd) admits
+releases that do not know these rules.
 
 LOCK_FREE has the same form and answer, and deletes the lock if it has that token. Every release applies that effect, so the
-level does not matter. Leaders up to release 39ca597c take the request for malformed.
+level does not matter. Leaders up to release 39ca597c reject the request as malformed.
 """
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
@@ -55,7 +56,7 @@ cdef inline Key answer_key(uint64_t holder, char* into) noexcept nogil:
 
 
 cdef inline bint asks_again(Key note) noexcept nogil:
-    """Whether the client understands a dismissal."""
+    """Whether the note ends with a newline, by which a client says that it asks again after a dismissal."""
     return note.size != 0 and note.bytes[note.size - 1] == c"\n"
 
 
@@ -66,10 +67,10 @@ cdef void put_answer(Vec[char]* answer, uint64_t token, bint is_dismissed) noexc
 
 
 cdef int wait_for(Store* s, uint64_t ticket, Key key, uint64_t holder, uint64_t timeout_ms, Key note) noexcept nogil:
-    """An EvaluationCode; EVALUATION_DONE: it has waited long enough.
+    """Queue a request for a lock that is held. Returns an EvaluationCode; EVALUATION_DONE: the wait has timed out.
 
-    The lock's key wakes a request only while the lock is free. The holder's key wakes the copies of one request.
-    `store_expire` finds the requests of a process by its note.
+    The request waits on up to three keys. The lock's key wakes it only while the lock is free. The holder's key wakes all
+    copies of one request. The note lets `store_expire` find the requests of one process.
     """
     cdef char name[ANSWER_KEY_BYTES]
     cdef Key keys[3]
@@ -161,7 +162,8 @@ cdef int revoke(Store* s, Key key, uint64_t token, bint frees, Vec[char]* answer
     cdef const Item* item
     cdef Held held
     cdef bint fits
-    if s.head.kinds < EFFECT_LOSE_MORE and not frees:       # no release up to 01a181e4 knows this kind
+    # no release up to 01a181e4 knows this kind of effect, so the group may still include one
+    if s.head.kinds < EFFECT_LOSE_MORE and not frees:
         put_answer(answer, 0, True)
         return EVALUATION_DONE
     item = store_key(s, OWN_DATABASE, key, &fits)
@@ -226,7 +228,7 @@ cdef int evaluate_lock(
     memset(&held, 0, sizeof(held))
     if item != NULL:
         memcpy(&held, value_bytes(s.versions.base, item).bytes, sizeof(held))
-    if kind == LOCK_GIVE_BACK:                  # it may have asked on another connection
+    if kind == LOCK_GIVE_BACK:                  # the holder's LOCK_TAKE may still wait, sent on another connection
         blocked_withdraw(&s.head.blocked, OWN_DATABASE, answer_key(holder, holder_name), key)
     if kind == LOCK_TAKE and (was_revoked or was_withdrawn(s, ticket)):
         is_dismissed = asks_again(note)
@@ -263,7 +265,7 @@ FOR_EVER_MS = <uint64_t>LONGEST_MS
 
 def encode(int kind, bytes name not None, uint64_t holder, uint64_t ttl_ms=0, uint64_t timeout_ms=0,
            bytes note not None=b"") -> bytes:
-    """A request. ValueError: the name or the note is too long."""
+    """Encode a lock request. Raises ValueError if the name or the note is too long."""
     cdef char head[MAX_NAME + MAX_NOTE + 8 * NUMBER_BYTES]
     cdef Vec[char] out
     cdef Key key
@@ -292,7 +294,7 @@ def kind_of(bytes request not None) -> int:
 
 
 def decode(bytes answer not None) -> int:
-    """The token; 0: it is not held."""
+    """Decode an answer into the lock's token; 0 if the caller does not hold the lock."""
     cdef Reader r
     r.at = answer
     r.end = r.at + len(answer)

@@ -1,7 +1,8 @@
 """The store as the state machine of a group: what a host calls, and the languages that its requests are written in.
 
-A request's first byte names its language. `_redis` and `_store.transaction` bring theirs; a build that lacks one refuses its
-requests, and still applies what other builds made of them.
+A *language* is a request format, named by a request's first byte. Modules such as `_redis` and `_store.transaction`
+register theirs. A build that lacks a language refuses its requests, but still applies the effects that other builds have
+logged for them.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t, uint8_t
@@ -21,16 +22,18 @@ cdef enum LanguageName:
     LANGUAGES = 5
 
 cdef struct Language:
-    # As in `_core/evaluation.pxd`, with the whole request.
+    # These work like the functions of `Evaluation` (_core/evaluation.pxd). `request` includes the language's byte.
     int (*evaluate)(
         Store* store, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil
     int (*resume)(Store* store, Vec[char]* answer, bint give_up) noexcept nogil       # null: nothing pauses
-    bint (*while_paused)(Store* store, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil      # null: never
+    # null: no request of this language is answered while another is paused
+    bint (*while_paused)(Store* store, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil
 
 
 # Registers a request language, at import.
 cdef int add_language(LanguageName name, const Language* language) except -1
-# For a language whose requests have others inside: as the functions of `Language`.
+# These call the `Language` function of a request's language. A language that wraps other requests, such as deduplication,
+# uses them for the inner request.
 cdef int evaluate_in(
     Store* store, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil
 cdef int resume_in(Store* store, Vec[char]* answer, bint give_up) noexcept nogil
@@ -41,8 +44,8 @@ cdef Journal* journal_of(const Store* s) noexcept nogil        # null: no machin
 
 cdef class KeyValueMachine(EarlierMachine):
     cdef readonly object view   # a `LocalView`, untyped so that this file's users do not depend on `reading.pxd`
-    cdef Store* store           # held by the view: reads go on after a host has taken the machine over
-    cdef Journal* journal       # recently applied entries; also held by the view
-    # Takes over one holder of `store`, in place of what it had. `journal_memory`: as `journal_new` takes it.
+    cdef Store* store           # the view owns this reference, so reads go on after a host has taken the machine over
+    cdef Journal* journal       # recently applied entries; the view owns this reference too
+    # Replaces the machine's store, and takes over one reference to `store`. For `journal_memory`, see `journal_new`.
     cdef int open(self, Store* store, void* journal_memory=*) except -1
     cdef const Root* pin(self, int32_t* slot, uint32_t database) except NULL

@@ -1,8 +1,12 @@
 """`KeyValueMachine`: the store as a compiled state machine, with the functions that a host calls and reads for Python.
 
 A machine is created in Python and given to a host. From then on only the host's loop thread changes the store. Any thread
-may read concurrently after a fence: a read pins the newest committed state, copies what it needs, and unpins. A small
-read keeps the GIL, which is cheaper than releasing it.
+may read concurrently after a *fence*, the read barrier that waits until this member has every acknowledged write. A read
+*pins* the newest committed state so that it is not freed, copies what it needs, and unpins. A small read keeps the GIL,
+which is cheaper than releasing it.
+
+The `machine_*` functions implement `StateMachine` and `Evaluation`; _core/state_machine.pxd and _core/evaluation.pxd
+describe them.
 """
 
 cimport cython
@@ -80,7 +84,7 @@ cdef void hear_nothing(void* self, uint32_t kind, Key channel, Key text) noexcep
 
 
 cdef Journal* journal_of(const Store* s) noexcept nogil:
-    """The journal is one of the store's listeners, although it ignores messages."""
+    """Find the store's journal. It is registered as one of the store's listeners, although it ignores messages."""
     cdef size_t i
     for i in range(s.listeners.size):
         if s.listeners.data[i].tell == hear_nothing:
@@ -89,7 +93,10 @@ cdef Journal* journal_of(const Store* s) noexcept nogil:
 
 
 cdef inline Journal* journal_for_adding(const Store* s) noexcept nogil:
-    """Filtering decodes each entry again, which a store with only database 0 is spared."""
+    """Return the journal, and turn on its filtering once a database other than 0 has keys.
+
+    Filtering decodes each entry again, so a store with only database 0 does without it.
+    """
     cdef Journal* journal = journal_of(s)
     cdef uint32_t database, trees = 0
     if not journal.filters:
@@ -118,7 +125,7 @@ cdef size_t machine_apply_together(void* self, const Committed* entries, size_t 
     versions[0] = s.versions.committed
     count = store_apply_together(s, entries, count, deadline_ns, versions + 1)
     cdef Journal* journal = journal_for_adding(s)
-    for i in range(count):      # only now: a watcher that has heard of a change must be able to read it
+    for i in range(count):      # only after publishing: a watcher must be able to read a change that it hears of
         journal_add(journal, versions[i], versions[i + 1], entries[i].bytes, entries[i].size)
     if count:
         journal_announce(journal, versions[count])
@@ -205,8 +212,10 @@ cdef void machine_fresh(void* self, int64_t fresh_ns, double slowest_rate) noexc
     cdef Shared* shared = (<Store*>self).versions.shared
     # relaxed: only this thread stores it. A needless store would take the cache line away from every reader.
     if shared.fresh_ns.load(memory_order_relaxed) != fresh_ns:
-        shared.slowest_rate.store(slowest_rate, memory_order_relaxed)   # relaxed: the next store publishes it
-        shared.fresh_ns.store(fresh_ns, memory_order_release)           # release: a reader that sees it sees the state
+        # relaxed: the release store of `fresh_ns` publishes it
+        shared.slowest_rate.store(slowest_rate, memory_order_relaxed)
+        # release: pairs with the load in `age_s`, whose caller then sees the state that was published before
+        shared.fresh_ns.store(fresh_ns, memory_order_release)
 
 
 cdef void machine_examine(void* self, uint64_t index, const char* entry, uint32_t size) noexcept nogil:
@@ -296,14 +305,14 @@ cdef bint machine_while_paused(void* self, const char* request, uint32_t size, V
 
 
 cdef bint finds_something(const Store* s, const WaitedKey* one) noexcept nogil:
-    """Whether it is worth trying again: a request blocked on an element finds none in a key that is gone."""
+    """Whether a woken request is worth retrying. A request that waits for an element finds none in a deleted key."""
     cdef const Waiter* waiter = one.waiter
     return one.which == BY_ID or waiter.even_gone or key_find(
         s.versions.base, &s.versions.head, waiter.database, waiter.keys[one.which]) != NULL
 
 
 cdef bint lock_is_held(const Store* s, const WaitedKey* one) noexcept nogil:
-    """Whether it waits in the queue of a lock that has a holder, so that none of that queue can get it (locks.pyx)."""
+    """Whether the request waits for a lock that is still held, so that no request in that queue can get it (locks.pyx)."""
     return one.waiter.database == OWN_DATABASE and one.which == 0 and key_find(
         s.versions.base, &s.versions.head, OWN_DATABASE, one.waiter.keys[0]) != NULL
 
@@ -371,7 +380,7 @@ cdef bint machine_records_reads(const void* self) noexcept nogil:
 cdef size_t machine_own_reads(void* self, const uint64_t** records) noexcept nogil:
     cdef Store* s = <Store*>self
     cdef size_t count
-    store_follow_settings(s)        # a follower learns of their changes here
+    store_follow_settings(s)        # a follower notices changed memory settings here
     if s.eviction.databases:
         take_reads(s, store_time_ms(s))
     records[0], count = s.unshared_reads.data, s.unshared_reads.size

@@ -27,7 +27,7 @@ from tenure._store.host_driver import HostDriver  # no-cython-lint: callers find
 
 
 class StoreFull(Exception):
-    """There is no room for a change."""
+    """The store has no memory for a change."""
 
 
 cdef Key key_of(bytes data):
@@ -56,7 +56,7 @@ cdef object shown(const char* base, const Item* item):
 
 @cython.final
 cdef class StoreDriver:
-    """One member's store. Changing methods return None or raise StoreFull."""
+    """One member's store. Methods that change it return None or raise StoreFull."""
     cdef Store* store
     cdef Savepoint savepoint
 
@@ -71,15 +71,15 @@ cdef class StoreDriver:
     # ---- a leader's side
 
     def lead(self, uint64_t term, uint64_t applied) -> None:
-        """Evaluate from now on."""
+        """Begin to evaluate, as the leader of `term`."""
         store_lead(self.store, term, applied)
 
     def follow(self) -> None:
-        """Forget the head."""
+        """Stop leading, and discard the uncommitted changes of the head, which is the leader's newest state."""
         store_follow(self.store)
 
     def agree(self, uint32_t kinds) -> None:
-        """All members know the kinds of effects up to this one."""
+        """Allow the kinds of effects up to `kinds`, as if all members knew them."""
         self.store.head.kinds = kinds
 
     def begin_atomic_write(self, int64_t wall_ms=0, *, bint undoable=False) -> None:
@@ -137,14 +137,14 @@ cdef class StoreDriver:
         self.check(put_message(&self.store.head, kind, key_of(channel), key_of(text)))
 
     def live(self, uint32_t database, bytes key not None) -> object:
-        """A key as evaluation sees it: None once it has expired."""
+        """Return a key's value as evaluation sees it; None if the key is missing or has expired."""
         cdef bint done
         cdef Item* item = store_key(self.store, database, key_of(key), &done)
         self.check(done)
         return None if item == NULL else shown(self.store.versions.base, item)
 
     def entry(self) -> bytes | None:
-        """The effects since the last entry."""
+        """Return the effects since the last entry as a new entry; None if there are none."""
         cdef bint failed
         cdef Blob* blob = store_entry(self.store, &failed)
         if blob == NULL:
@@ -155,14 +155,14 @@ cdef class StoreDriver:
         return entry
 
     def logged(self, uint64_t index) -> None:
-        """The log took the entry."""
+        """Report that the log accepted the last entry at `index`."""
         self.check(store_logged(self.store, index))
 
     def refused(self) -> None:
-        """The log did not take it."""
+        """Report that the log refused the last entry, which undoes its changes."""
         store_refused(self.store)
 
-    # ---- every member's
+    # ---- any member's side
 
     def machine(self) -> KeyValueMachine:
         """The same store as a `KeyValueMachine`: for reading, or for a host once this object no longer changes it."""
@@ -171,7 +171,7 @@ cdef class StoreDriver:
         return machine
 
     def apply(self, uint64_t index, uint64_t term, bytes entry not None) -> int:
-        """0, or why the member must stop."""
+        """Apply a committed entry. Returns 0, or the ApplyCode with which the member must stop."""
         return store_apply(self.store, index, term, entry, <uint64_t>len(entry))
 
     def apply_together(self, uint64_t first_index, tuple entries not None, int64_t deadline_ns=INT64_MAX) -> int:
@@ -186,11 +186,11 @@ cdef class StoreDriver:
         return store_apply_together(self.store, committed, count, deadline_ns, versions) if count else 0
 
     def tidy(self, uint32_t limit=1000) -> bool:
-        """Free what was dropped as a whole, in steps; whether more is left."""
+        """Free up to `limit` nodes and items that are no longer needed. Returns whether more are left."""
         return store_tidy(self.store, limit)
 
     def dump(self, size_t goal_bytes=65536) -> Chunks:
-        """The committed state as it is now."""
+        """Dump the current committed state in chunks of about `goal_bytes`."""
         return chunks_of(self.store, goal_bytes)
 
     def load(self, chunks) -> None:
@@ -222,7 +222,7 @@ cdef class StoreDriver:
         return self.all_of(&self.store.versions.head)
 
     def committed(self) -> dict:
-        """The same, as readers see it."""
+        """Like `head`, for the committed state, which readers see."""
         cdef int32_t slot
         cdef const Root* root = versions_pin(self.store.versions, &slot)
         found = self.all_of(root)
@@ -230,7 +230,7 @@ cdef class StoreDriver:
         return found
 
     def ends(self, uint32_t database) -> list:
-        """[(instant, key), ...] of the head, the next one first."""
+        """Return [(expiry, key), ...] for the head's keys that have a TTL, earliest first."""
         cdef Cursor c
         cdef Item* item
         found = []
@@ -257,5 +257,5 @@ cdef class StoreDriver:
 
 
 def is_entry(bytes entry not None) -> bool:
-    """Whether all of it is effects that this build knows."""
+    """Whether `entry` consists only of effects that this build knows."""
     return effects_check(entry, <uint64_t>len(entry))

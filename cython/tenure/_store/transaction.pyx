@@ -25,13 +25,13 @@ cdef enum:
     LONGEST_TTL_MS = 0x10000000000000
     TO_THE_END = 0
     GOES = 0
-    MARGIN_BYTES = 1 << 20      # what changed nodes of the tree may take meanwhile
+    MARGIN_BYTES = 1 << 20      # memory that copies of tree nodes may take during one transaction
 
 
 # ------------------------------------------------------------------------------------------------------- what was read
 
 cdef void skip_what_is_old(Cursor* c, uint64_t version) noexcept nogil:
-    """Skip the largest subtree that has not changed since `version`."""
+    """Move the cursor past the largest subtree around it that has not changed since `version`, if there is one."""
     cdef int32_t i, old = 0
     while old < c.depth and c.nodes[old].birth > version:
         old += 1
@@ -45,7 +45,7 @@ cdef void skip_what_is_old(Cursor* c, uint64_t version) noexcept nogil:
 cdef bint range_unchanged(
         const char* base, const Root* root, uint32_t database, Key first, const Key* end, uint64_t count,
         uint64_t version) noexcept nogil:
-    """Whether the same `count` keys are live. `end` null: there is no end."""
+    """Whether the range still has `count` live keys, none of them written after `version`. A null `end` is no bound."""
     cdef uint32_t tree = root.databases[database].keys
     cdef const Item* item
     cdef Cursor c
@@ -98,7 +98,7 @@ cdef uint64_t count_unchanged(const char* base, const Root* root, uint32_t datab
 # -------------------------------------------------------------------------------------------------- what is to be written
 
 cdef bint frees_memory(const Store* s, Reader r, uint32_t database) noexcept nogil:
-    """Whether the writes at `r` take no more room than they free, so that a full store can accept them."""
+    """Whether the writes at `r` take no more memory than they free, so that a full store can accept them."""
     cdef const char* base = s.versions.base
     cdef uint64_t count = take_number(&r), taken = 0, freed = 0
     cdef const Item* item
@@ -117,7 +117,11 @@ cdef bint frees_memory(const Store* s, Reader r, uint32_t database) noexcept nog
 
 
 cdef bint write_all(Store* s, Reader* r, uint32_t database, bint* fits) noexcept nogil:
-    """False: the request is damaged."""
+    """Make the transaction's writes, which begin at `r`.
+
+    Returns False if the request is malformed. `fits` becomes False if a write fails for lack of memory or is too large. The
+    caller undoes the writes in both cases.
+    """
     cdef bint may_grow = s.space.in_use + MARGIN_BYTES + 2 * <uint64_t>(r.end - r.at) < s.max_bytes
     cdef bint frees = not may_grow and frees_memory(s, r[0], database)
     cdef uint64_t count = take_number(r), ttl_ms
@@ -203,7 +207,7 @@ FULL = ANSWER_FULL
 
 
 cdef bytes packed(list fields):
-    """Numbers and byte strings, one after another. They are measured first, so each is copied only once."""
+    """Encode a list of numbers and byte strings. The fields are measured first, so each is copied only once."""
     cdef Vec[char] out
     cdef Key key
     cdef uint64_t size = 0
@@ -227,10 +231,10 @@ cdef bytes packed(list fields):
 
 
 def encode(uint32_t database, uint64_t version, dict keys not None, list ranges not None, dict writes not None) -> bytes:
-    """A transaction as a request.
+    """Encode a transaction as a request.
 
     Args:
-        version: of the state that was read.
+        version: the version of the state that was read.
         keys: whether each key that was read was there.
         ranges: (first, end or None, how many keys there were between them).
         writes: (value, TTL in milliseconds or 0) by key, None to delete it.
@@ -254,7 +258,7 @@ def encode(uint32_t database, uint64_t version, dict keys not None, list ranges 
 
 
 def decode(bytes answer not None) -> tuple[int, int]:
-    """DONE, CHANGED or FULL, and the number that goes with it; see `transaction.pxd`."""
+    """Decode an answer into DONE, CHANGED or FULL, and the number that follows; see `transaction.pxd`."""
     cdef Reader r
     r.at = answer
     r.end = r.at + len(answer)

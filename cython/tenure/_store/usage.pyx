@@ -1,4 +1,4 @@
-"""How much memory a store uses, and how much it may. Any thread."""
+"""Reports a store's memory use and memory limit. Any thread."""
 
 from libc.stdint cimport int32_t, uint64_t
 
@@ -29,7 +29,10 @@ cdef struct Committed:
 
 
 cdef Committed committed_of(KeyValueMachine machine):
-    """Settings and sizes of one state, so they agree even before the member's loop has looked at that state."""
+    """Read the memory settings and sizes from the newest committed state.
+
+    They come from one state, so they agree even before the member's loop has put that state's settings into force.
+    """
     cdef Store* s = machine.store
     cdef MemorySettings settings
     cdef int32_t slot
@@ -45,7 +48,7 @@ cdef Committed committed_of(KeyValueMachine machine):
 
 
 def memory_of(KeyValueMachine machine not None) -> tuple[int, int, int]:
-    """The bytes in use, the memory limit, and the bytes that the store's addresses can hold."""
+    """Return the bytes in use, the memory limit, and the bytes that fit into the store's reserved address range."""
     cdef uint64_t limit = committed_of(machine).limit, addresses = machine.store.space.addresses
     cdef uint64_t unusable = load(&machine.store.space.unusable, RELAXED)       # relaxed: a statistic
     cdef uint64_t reachable = reachable_limit(min(limit, addresses), addresses, unusable)
@@ -58,7 +61,11 @@ def evictable_bytes_of(KeyValueMachine machine not None) -> int:
 
 
 def lasting_bytes_of(KeyValueMachine machine not None) -> int:
-    """The bytes that decide whether writes are refused: in a cache, neither evictable keys nor a snapshot's older state."""
+    """Return the memory use that decides whether writes are refused.
+
+    A store that evicts leaves out its evictable keys, and the older states that snapshots keep, unless the memory in use is
+    beyond `kept_states_limit`.
+    """
     cdef Committed state = committed_of(machine)
     cdef uint64_t used = bytes_in_use(machine.store)
     cdef uint64_t former = max(load(&machine.store.former_bytes, RELAXED), state.bytes)      # relaxed: a statistic

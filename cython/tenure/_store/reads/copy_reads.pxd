@@ -11,7 +11,7 @@ from tenure._store.tree.node cimport Key
 from tenure._store.views.reading cimport View
 
 cdef struct Use:
-    atomic[double] max_age_s    # the least one that a read has given since the last `take_use`
+    atomic[double] max_age_s    # the least `max_age` that a read has given since the last `CopyUse.take`
     atomic[uint64_t] read       # a bit for each prefix that was read since then
     int count
     Key prefixes[MAX_PREFIXES]
@@ -25,7 +25,7 @@ cdef class CopyUse:
 cdef class CopyReader:
     cdef View view
     cdef const Freshness* freshness
-    cdef CopyUse owner          # of `use`
+    cdef CopyUse owner          # keeps `use` alive
     cdef Use* use
 
 
@@ -33,7 +33,7 @@ cdef class CopyCell:
     cdef CopyReader current
     cdef readonly CopyUse use
     cdef public uint32_t freshness_offset
-    cdef ReadSource source      # shows `current` to the C interface
+    cdef ReadSource source      # exposes `current` to the C interface
     cdef object __weakref__
 
 
@@ -43,7 +43,7 @@ cdef inline CopyReader current_of(CopyCell cell):
 
 
 cdef inline double age_for(const Freshness* freshness, Use* use, double max_age_s) noexcept nogil:
-    """The copy's age, for a reader that accepts `max_age_s`."""
+    """Return the copy's age in seconds, and record that a reader has asked for `max_age_s`."""
     # relaxed: a hint. A needless store would take the cache line away from other readers.
     if max_age_s < use.max_age_s.load(memory_order_relaxed):
         use.max_age_s.store(max_age_s, memory_order_relaxed)
@@ -57,7 +57,7 @@ cdef inline bint copy_covers(const Freshness* freshness, Use* use, Key key, doub
         return age_for(freshness, use, max_age_s) < max_age_s
     for i in range(use.count):
         if key.size >= use.prefixes[i].size and memcmp(key.bytes, use.prefixes[i].bytes, use.prefixes[i].size) == 0:
-            if not use.read.load(memory_order_relaxed) >> i & 1:        # relaxed: as above
+            if not use.read.load(memory_order_relaxed) >> i & 1:        # relaxed: a hint for polling, which orders nothing
                 use.read.fetch_or(<uint64_t>1 << i, memory_order_relaxed)
             return is_leased(freshness, i)
     return False

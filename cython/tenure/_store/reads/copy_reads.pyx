@@ -1,9 +1,11 @@
 """`CopyCell`: lets `LeaseReads` and the C interface read a copy that follows a log kept elsewhere. Any thread.
 
-A read with `max_age` needs a copy that is recent enough. A plain read needs a lease of a prefix of its key. Both check
-first and pin a state afterwards, so a thread may be paused between any two steps.
+A read with `max_age` needs a copy that is recent enough. A plain read needs a lease on a prefix of its key: a promise that
+no such key is written for a while. Both reads check first and pin a state afterwards, so a thread may be paused between any
+two steps.
 
-Nobody sends a copy anything. So each read leaves a mark, from which its process learns how often to poll.
+Changes are not pushed to a copy: its process polls the log. So each read leaves a *mark*, its `max_age` or its prefix, from
+which the process learns how often to poll.
 """
 
 cimport cython
@@ -28,7 +30,7 @@ PREFIXES = <int>MAX_PREFIXES
 
 @cython.final
 cdef class CopyUse:
-    """The marks that reads have left. No prefix may begin with another one."""
+    """Records which `max_age` and which prefixes reads have used. No prefix may begin with another one."""
 
     def __cinit__(self, tuple prefixes not None):
         cdef int i
@@ -41,11 +43,11 @@ cdef class CopyUse:
         self.take()
 
     def look(self) -> tuple:
-        """The least `max_age` that was given, and a bit for each prefix that was read."""
+        """Return the least `max_age` that reads gave, and a bit for each prefix that was read, since the last `take`."""
         return self.use.max_age_s.load(), self.use.read.load()
 
     def take(self) -> tuple:
-        """`look`, and clear the marks."""
+        """Return what `look` returns, and clear the marks."""
         return self.use.max_age_s.exchange(INFINITY), self.use.read.exchange(0)
 
     def accept(self, double max_age_s) -> None:
@@ -76,15 +78,15 @@ cdef int64_t get(
 
 @cython.final
 cdef class CopyCell:
-    """The copy that this process reads now. It changes after a fork or a takeover."""
+    """Points to the copy that this process reads. The copy is replaced after a fork or a takeover."""
 
     def __cinit__(self, tuple prefixes not None):
         self.use = CopyUse(prefixes)
-        self.source = ReadSource(Fence(Lease(), AppliedIndex()))        # no lease covers all keys
+        self.source = ReadSource(Fence(Lease(), AppliedIndex()))        # this fence never holds: leases cover only prefixes
 
     @property
     def reader(self):
-        """The view, or None. Set `freshness_offset` to that of its `Driver` first."""
+        """The copy's view, or None. Before assigning a view, set `freshness_offset` to that of the view's `Driver`."""
         cdef CopyReader reader = current_of(self)
         return None if reader is None else reader.view
 
@@ -97,7 +99,7 @@ cdef class CopyCell:
         target.view = <void*>reader
         with cython.critical_section(self):
             self.source.point_at(<ReadTarget*>NULL if reader is None else &target, reader)
-            self.current, reader = reader, self.current     # the former one is freed outside the lock
+            self.current, reader = reader, self.current     # the former reader is freed outside the lock
 
     @property
     def age_s(self) -> float:
@@ -106,7 +108,7 @@ cdef class CopyCell:
         return INFINITY if reader is None or not is_ours(reader.view) else copy_age_s(reader.freshness)
 
     def has_lease(self, int number) -> bool:
-        """Whether the prefix of this number is leased. It leaves no mark."""
+        """Whether the prefix with this number is leased. The call does not count as a read of that prefix."""
         cdef CopyReader reader = current_of(self)
         if reader is None or not is_ours(reader.view) or not 0 <= number < MAX_PREFIXES:
             return False

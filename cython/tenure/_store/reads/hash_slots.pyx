@@ -1,6 +1,7 @@
-"""Redis Cluster's slots: CRC-16/XMODEM of the key, or of its `{tag}`.
+"""Maps a key to its group by Redis Cluster's hash slots: the CRC-16/XMODEM of the key, or of its `{tag}`.
 
-Byte by byte, the checksum of a usual key would cost half a read. So eight bytes are looked up independently, in eight tables.
+Computed byte by byte, the checksum of a usual key would cost half as much as the read. So eight bytes at a time are looked
+up independently, in eight tables.
 """
 
 from libc.stdint cimport uint8_t, uint16_t
@@ -11,7 +12,7 @@ cdef enum:
     POLYNOMIAL = 0x1021
     STRIDE = 8
 
-cdef uint16_t TABLES[STRIDE][256]       # [n][byte]: the checksum of that byte and n zeros
+cdef uint16_t TABLES[STRIDE][256]       # [n][byte]: the checksum of that byte followed by n zero bytes
 
 
 cdef void fill_tables() noexcept nogil:
@@ -28,7 +29,7 @@ fill_tables()
 
 
 cdef inline unsigned int extended(unsigned int crc, const uint8_t* data, size_t size) noexcept nogil:
-    """The checksum after 1 to STRIDE more bytes."""
+    """Return the checksum `crc` extended by `size` more bytes, where 1 <= size <= STRIDE."""
     cdef size_t i
     cdef unsigned int found = TABLES[size - 1][data[0] ^ (crc >> 8)]
     if size == 1:
@@ -51,7 +52,7 @@ cdef size_t owner_of(Key key, size_t groups) noexcept nogil:
             at = opening + 1
             end = closing
     while end - at >= STRIDE:
-        # `extended`, written out, since the compiler does not unroll it. Only the last two lookups wait for `crc`.
+        # `extended` unrolled by hand, since the compiler does not unroll it. Only the last two lookups depend on `crc`.
         crc = (
             TABLES[0][at[7]] ^ TABLES[1][at[6]] ^ TABLES[2][at[5]] ^ TABLES[3][at[4]] ^ TABLES[4][at[3]] ^ TABLES[5][at[2]]
             ^ TABLES[6][at[1] ^ (crc & 0xFF)] ^ TABLES[7][at[0] ^ (crc >> 8)]

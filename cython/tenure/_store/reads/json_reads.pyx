@@ -12,11 +12,12 @@ from tenure._store.views.reading import Answer
 cdef object UNDECIDED = Answer.UNDECIDED
 
 cdef enum:
-    MAX_DIGITS = 15     # so the digits and their power of ten are exact as doubles, and one division rounds correctly
+    # with so few digits, they and their power of ten are exact as doubles, and one division rounds correctly
+    MAX_DIGITS = 15
 
 
 cdef object number_in(const char* text, Py_ssize_t size):
-    """The number, if the text has at most a sign, a few digits and a point. Otherwise UNDECIDED."""
+    """Parse a short decimal number: an optional minus, digits and at most one point. Returns UNDECIDED for other text."""
     cdef bint is_negative = text[0] == b"-"
     cdef Py_ssize_t at, point = 0, first = is_negative
     cdef int64_t digits = 0, scale = 1
@@ -36,7 +37,7 @@ cdef object number_in(const char* text, Py_ssize_t size):
 
 
 cdef object scalar_in(bytes value):
-    cdef const char* text = value       # it ends with a zero byte, so an empty value has a first one, too
+    cdef const char* text = value       # bytes end with a NUL, so `text[0]` is valid even for an empty value
     cdef Py_ssize_t size = len(value)
     if size == 4 and memcmp(text, b"true", 4) == 0:
         return True
@@ -52,7 +53,7 @@ cdef class JsonReads:
     cdef object decode
 
     def __init__(self, store, decode):
-        """`decode(key, value)` parses any other value."""
+        """`decode(key, value)` parses every value that is not `true`, `false` or a short number."""
         self.store, self.get_now, self.decode = store, store._get_now, decode
 
     def get(self, key, default=None, *, max_age=None, timeout=None):

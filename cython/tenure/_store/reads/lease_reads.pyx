@@ -3,7 +3,8 @@
 Most reads find a valid lease, a key whose expiry is not in doubt, and arguments of the usual types. Those are answered
 here. All others take the general path, which a Python subclass implements. Both give the same answers and errors.
 
-Each call takes a fence of its own and only then pins a state:
+A *fence* is the read barrier that makes a read linearizable. To *pin* a state is to keep it from being freed. Each call
+takes a fence of its own and only then pins a state:
 
     lease word -> clock -> comparison -> applied index (acquire) -> state
 
@@ -12,8 +13,9 @@ whatever any client was told before the call began. The lease need not be checke
 the comparison lies within the call, and at that instant the answer was true. So a thread may be paused between any
 two steps.
 
-Under a grant, a follower also loads the end of its log, before the applied index. The entries between the two must leave the
-keys alone (rule 15).
+A *grant* lets a follower read without asking the leader. Under a grant, the follower also loads the last index of its log,
+before the applied index. The entries between the two must not change the keys that are read (rule 15 in
+docs/internals/lease-safety.md).
 
 A read with `max_age` needs no lease if the state is recent enough (rule 12). The order is the same:
 
@@ -76,7 +78,10 @@ cdef inline bint is_usual(object timeout) noexcept:
 
 
 cdef inline bint reads_limits(object timeout, object max_age, double* limit_s) except -1:
-    """Whether both are usual and valid. `limit_s` gets `max_age`, and stays as it is without one."""
+    """Whether `timeout` and `max_age` have the usual types and are valid.
+
+    `limit_s` receives `max_age`, unless that is None.
+    """
     if max_age is None:
         return is_usual(timeout)
     if not is_usual(timeout) or not is_usual(max_age):
@@ -111,7 +116,7 @@ cdef object many_in_copy(CopyCell cell, object keys, object timeout, object max_
     cdef CopyReader reader = usable_copy(cell, timeout, max_age, &limit_s)
     if reader is None or (type(keys) is not list and type(keys) is not tuple):
         return UNDECIDED
-    cdef tuple wanted = tuple(keys)     # a private copy
+    cdef tuple wanted = tuple(keys)     # a copy, which other threads cannot change
     for key in wanted:
         if not may_read_copy(reader, limit_s, key, &name):
             return UNDECIDED
@@ -141,8 +146,8 @@ cdef object hold_copy(CopyCell cell, double max_age):
 cdef class ReaderCell:
     """The current `Reader` of an attached process, or None. Any thread may replace it, after a takeover or a fork."""
     cdef Reader current
-    cdef SpareReferences spares     # to `current`
-    cdef ReadSource source          # shows `current` to the C interface
+    cdef SpareReferences spares     # per-thread references to `current`
+    cdef ReadSource source          # exposes `current` to the C interface
     cdef ReadCounts counts
     cdef object __weakref__
 
@@ -169,7 +174,7 @@ cdef class ReaderCell:
     def reader(self, Reader reader):
         with cython.critical_section(self):
             point_at_reader(self.source, reader)
-            self.current, reader = reader, self.current     # the former one is unmapped outside the lock
+            self.current, reader = reader, self.current     # the former reader is unmapped outside the lock
         spares_drop(&self.spares)
 
     def note_hit(self) -> None:
@@ -177,11 +182,11 @@ cdef class ReaderCell:
         count_hit(&self.counts)
 
     def note_miss(self) -> None:
-        """Count a read that asks the holder."""
+        """Count a read that had to ask the holder, the process that runs the member."""
         count_miss(&self.counts)
 
     def read_counts(self) -> tuple:
-        """The hits and the misses so far."""
+        """Return the numbers of hits and misses so far."""
         return hits_of(&self.counts), misses_of(&self.counts)
 
 
@@ -192,13 +197,13 @@ cdef class LeaseReads:
     key's value or expiry is in doubt, or an argument is unusual or invalid. Over PostgreSQL and over several groups,
     they answer only for database 0.
     """
-    cdef ClosableFence fence        # with `view`, in the member's own process
+    cdef ClosableFence fence        # set with `view`, in the member's own process
     cdef View view
-    cdef SpareReferences spares     # to `view`
-    cdef ReaderCell cell            # in an attached process
-    cdef CopyCell copy              # over PostgreSQL
+    cdef SpareReferences spares     # per-thread references to `view`
+    cdef ReaderCell cell            # set in an attached process
+    cdef CopyCell copy              # set for a store over PostgreSQL
     cdef tuple owners               # over several groups: the `LeaseReads` of each; set once
-    cdef Vec[PyObject*] routes      # the same as pointers
+    cdef Vec[PyObject*] routes      # `owners` as borrowed pointers
     cdef Readership readers
 
     def __init__(self, ClosableFence fence, machine):
@@ -226,10 +231,11 @@ cdef class LeaseReads:
         self.owners = owners
 
     def _move_to(self, ClosableFence fence not None, KeyValueMachine machine not None):
-        """Read from the member that follows a failed one, whose fence never holds again."""
+        """Switch reads to the member that replaces a failed one. The failed member's fence is closed for good."""
         former = [self.fence, self.view]
-        # Without a GIL, a reader may be between its load of a field and its reference. It must neither meet a freed object,
-        # nor the new fence with the old view. A collection stops all threads outside such steps, and only it frees a cycle.
+        # Without a GIL, a reader may have loaded a field but not yet counted its reference. That reader must meet neither a
+        # freed object, nor the new fence with the old view. So the old objects go into a cycle, which only the garbage
+        # collector frees. A collection first stops all threads outside such steps.
         former.append(former)
         self.fence.close()
         self.view = machine.view
@@ -267,10 +273,13 @@ cdef class LeaseReads:
 
     @cython.final
     cdef inline Cover cover_for(self, View view) noexcept:
-        """What a lease or a grant allows for a view that was loaded before."""
+        """Return which reads the lease or a grant allows now (`Cover`, in _core/fence.hpp).
+
+        The caller loads `view` first.
+        """
         cdef PyObject* fence = <PyObject*>self.fence
         if fence != <PyObject*>None:
-            # The fence of a later member says nothing about this view.
+            # After `_move_to`, the fence is the new member's, and says nothing about the old view.
             return cover_unless_closed(<ClosableFence>fence) if view is self.view else Cover(-1, 0)
         return Cover(-1, 0) if view is None else reader_cover(<Reader>view)
 
@@ -278,13 +287,13 @@ cdef class LeaseReads:
     cdef inline bint is_open(self, View view) noexcept:
         """Whether the view's member still runs. A dead member's view lacks the writes made through its successor."""
         if self.fence is not None:
-            # relaxed: as in `cover_unless_closed`
+            # relaxed: a read that begins after `close` has returned is already ordered after it
             return view is self.view and is_ours(view) and not self.fence.closed.load(memory_order_relaxed)
         return view is not None and is_ours(view) and is_alive((<Reader>view).words)
 
     @cython.final
     cdef inline Cover usable_cover(self, View view, double limit_s) noexcept:
-        """As `cover_for`. A view that is younger than `limit_s` covers every key."""
+        """Like `cover_for`, but a view whose age is below `limit_s` covers every key."""
         if limit_s > 0 and self.is_open(view) and age_s(view.shared) < limit_s:
             return Cover(0, 0)
         return self.cover_for(view)
@@ -297,7 +306,10 @@ cdef class LeaseReads:
 
     @cython.final
     cdef inline View usable_view(self, timeout, max_age, Cover* cover):
-        """The view to read from as far as `cover` allows, or None."""
+        """Return the view to read from, or None for the general path.
+
+        `cover` receives which keys the view may answer for.
+        """
         cdef double limit_s = 0
         if not reads_limits(timeout, max_age, &limit_s):
             return None
@@ -350,11 +362,11 @@ cdef class LeaseReads:
         return default if value is None else value
 
     def _get_now(self, key, timeout, max_age, uint32_t database=0):
-        """What `get` returns."""
+        """Return the key's value, None if the key does not exist, or UNDECIDED."""
         return self.look_now(key, timeout, max_age, database)
 
     def _get_many_now(self, keys, timeout, max_age, uint32_t database=0):
-        """The values of several keys at one instant."""
+        """Return the values of several keys at one instant, or UNDECIDED."""
         if self.copy is not None:
             return many_in_copy(self.copy, keys, timeout, max_age) if database == 0 else UNDECIDED
         cdef Key name
@@ -363,7 +375,7 @@ cdef class LeaseReads:
         cdef tuple wanted
         if view is None or (type(keys) is not list and type(keys) is not tuple):
             return UNDECIDED
-        wanted = tuple(keys)            # a private copy
+        wanted = tuple(keys)            # a copy, which other threads cannot change
         for key in wanted:
             if not may_read(view, cover, key, &name):
                 return UNDECIDED
@@ -371,7 +383,10 @@ cdef class LeaseReads:
         return self.counted(found) if max_age is None else found
 
     def _view_now(self, list keys not None):
-        """A view that has the linearizable values of these keys, in every database: a grant's filter knows only names."""
+        """Return a view that has the linearizable values of these keys, or UNDECIDED.
+
+        That holds in every database, because a grant's table of changed keys knows only their names.
+        """
         cdef Key name
         cdef Cover cover = Cover(-1, 0)
         cdef View view = self.usable_view(None, None, &cover)
@@ -381,7 +396,10 @@ cdef class LeaseReads:
         return UNDECIDED if view is None else self.counted(view)
 
     def _read_handle(self):
-        """The handle for `tenure_fence_from_object`. It always asks if every read takes the general path."""
+        """Return the handle for the C function `tenure_fence_from_object`.
+
+        If every read of this store takes the general path, the handle never answers from memory.
+        """
         if self.fence is not None and self.fence.read_handle is not None:
             return self.fence.read_handle
         if self.copy is not None:
@@ -389,7 +407,8 @@ cdef class LeaseReads:
         return ReadHandle(ReadSource() if self.cell is None else self.cell.source)
 
     def _hold_now(self, double max_age):
-        """The newest state and its age, if that is below `max_age`."""
+        """Return a `Snapshot` of the newest state and its age in seconds, or UNDECIDED unless that age is below `max_age`.
+        """
         if self.copy is not None:
             return hold_copy(self.copy, max_age)
         cdef View view = self.newest_view()
@@ -443,7 +462,7 @@ cdef class LeaseReads:
         return FOR_EVER if left_ms < 0 else left_ms / 1000
 
     def _left_ms_now(self, key, timeout, uint32_t database=0):
-        """What is left of a key's TTL in milliseconds, -1 when it has none, None without the key."""
+        """Return a key's remaining TTL in milliseconds: -1 without a TTL, None without the key, or UNDECIDED."""
         return self.left_ms_now(key, timeout, database)
 
     @cython.final

@@ -1,7 +1,8 @@
 """`LimitShortcut`: the usual case of `Limiter.decide_now`, compiled, since every request of a service pays for it.
 
-In that case the process knows the fixed window, and a request passes within its share or is refused again. Everything
-else goes to the function in Python, which alone serves installations without compiled modules. Any thread; no lock.
+In the usual case, the process already knows the limit's fixed window. The request then either passes within the process's
+share of the limit, or is refused like an earlier one. Everything else goes to the function in Python, which alone serves
+installations without compiled modules. Any thread; no lock.
 """
 
 cimport cython
@@ -12,7 +13,7 @@ from tenure._core.clock cimport clock_now_ns
 
 from datetime import timedelta
 
-cdef object LARGEST = 2 ** 48       # its product with the units of credit fits into 64 bits
+cdef object LARGEST = 2 ** 48       # a limit below this, times the units of a credit, fits into 64 bits
 cdef object LOWEST = -LARGEST
 cdef object duration = timedelta
 cdef object new_tuple = tuple.__new__
@@ -46,7 +47,10 @@ cdef class Tally:
 
 @cython.final
 cdef class LimitShortcut:
-    """See `tenure._api.limits.limiter` for the rules, and `windows.py` for the order in which fields are read."""
+    """Decides the usual requests of a rate limiter without asking the group.
+
+    `tenure._api.limits.limiter` has the rules, and `_api/limits/windows.py` the order in which a window's fields are read.
+    """
 
     cdef dict windows
     cdef set unsent
@@ -67,7 +71,7 @@ cdef class LimitShortcut:
         self.otherwise = otherwise
 
     def decide_now(self, key, limit, per, cost, sliding, exact):
-        """As `Limiter.decide_now`."""
+        """Decide a request as `Limiter.decide_now` does. Unusual cases go to `otherwise`."""
         window = None
         if type(per) is duration:
             per = per.total_seconds()
@@ -84,7 +88,7 @@ cdef class LimitShortcut:
         return self.otherwise(key, limit, per, cost, sliding, exact)
 
     cdef object decide(self, window, int64_t limit, int64_t cost, exact):
-        """Returns None without counting in an unusual case."""
+        """Count the request in `window`, and return the decision. In an unusual case, return None and count nothing."""
         cdef double now = clock_now_ns() * 1e-9         # the clock of `now_s`
         cdef double end = window.end
         cdef Tally passed = <Tally?>window.passed
@@ -108,7 +112,7 @@ cdef class LimitShortcut:
         if total == 0:
             total = passed.sum.load()
             available -= total
-            if total > confirmed:       # the group counts those requests before one is refused
+            if total > confirmed:       # the group must count the unconfirmed requests before one is refused
                 return None
             if available < cost and window.has_refused and window.is_end_known and now - <double>window.seen_at <= self.fresh_s:
                 self.refusals.sum.fetch_add(1)

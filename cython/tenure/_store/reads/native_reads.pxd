@@ -7,7 +7,8 @@ from tenure._store.tree.node cimport Key
 from tenure._store.views.attached cimport Reader
 
 
-# Reads the newest state of a `View`, after the caller has checked that it may.
+# Copies a key's value from the newest state of a `View`, if it fits. Returns the value's size, TENURE_MISSING or
+# TENURE_ASK. The caller must have checked the lease or the state's age.
 cdef int64_t read_newest(void* view, Key key, char* buffer, size_t capacity) noexcept nogil
-# Lets the handles of `source` read the mapping of an attached process, or nothing.
+# Makes the C handles of `source` read the mapping of an attached process. If `reader` is None, they read nothing.
 cdef void point_at_reader(ReadSource source, Reader reader) noexcept

@@ -1,7 +1,8 @@
 """Reads of keys for the C interface: into the caller's buffer, without the GIL, a system call or an allocation. Any thread.
 
-They take the steps of `lease_reads.pyx` in the same order. Where that module would take the general path, wait or raise,
-these answer TENURE_ASK. A read runs between `read_begin` and `read_end`, so its view is alive and belongs to this process.
+These reads take the steps of `lease_reads.pyx` in the same order. Where that module would take the general path, wait or
+raise, they return TENURE_ASK. A read runs between `read_begin` and `read_end`, so its view is alive and belongs to this
+process.
 """
 
 from libc.stdint cimport UINT32_MAX, int32_t, int64_t, uint32_t
@@ -34,7 +35,10 @@ cdef bool member_is_alive(const ReadTarget* target) noexcept nogil:
 
 
 cdef inline bint is_recent(const ReadTarget* target, int64_t max_age_ns) noexcept nogil:
-    """A dead member's state is never recent: it lacks the writes that this process has made through the successor."""
+    """Whether the state is younger than `max_age_ns`.
+
+    A dead member's state is never recent: it lacks the writes that this process has made through the successor.
+    """
     return (
         max_age_ns > 0
         and (target.is_alive == NULL or member_is_alive(target))
@@ -43,8 +47,11 @@ cdef inline bint is_recent(const ReadTarget* target, int64_t max_age_ns) noexcep
 
 cdef inline int64_t copy_value(
         const char* base, const Shared* shared, const ReaderSlot* pin, Key key, char* buffer, size_t capacity) noexcept nogil:
-    """The result counts only if `pin` is still intact afterwards (A6)."""
-    # seq_cst: see slots_take
+    """Copy a key's value into `buffer` if it fits. Returns the value's size, TENURE_MISSING or TENURE_ASK.
+
+    The result counts only if `pin` is still intact afterwards (A6 in docs/internals/design/0012-attached-processes.md).
+    """
+    # seq_cst: ordered after the store to the slot, so either the writer sees the pin, or this load sees its new root
     cdef const Root* root = <const Root*>space_at(base, shared.published.load(memory_order_seq_cst))
     cdef const Item* item = tree_find(base, root.databases[0].keys, key)
     if item == NULL:
@@ -55,7 +62,7 @@ cdef inline int64_t copy_value(
     if expiry == EXPIRY_UNDECIDED or item.type != TYPE_STRING:
         return TENURE_ASK
     cdef Key value = value_bytes(base, item)
-    if 0 < value.size <= capacity and slot_is_intact(pin):      # freed memory could name gigabytes
+    if 0 < value.size <= capacity and slot_is_intact(pin):      # a size read from freed memory could be gigabytes
         memcpy(buffer, value.bytes, value.size)
     return value.size
 
@@ -82,7 +89,8 @@ cdef int64_t read_newest(void* view, Key key, char* buffer, size_t capacity) noe
     cdef int64_t size = copy_value((<View>view).base, shared, pin, key, buffer, capacity)
     if not slot_is_intact(pin):
         size = TENURE_ASK
-    pin.version.store(NO_VERSION, memory_order_release)         # release: the reads happen before the slot is freed
+    # release: the reads happen before the writer sees the slot free
+    pin.version.store(NO_VERSION, memory_order_release)
     if size >= 0:
         note_read((<View>view).reads, 0, key)
     return size
@@ -100,14 +108,14 @@ cdef void point_at_reader(ReadSource source, Reader reader) noexcept:
 
 
 cdef void point_at_store(ReadSource source, ReadTarget target, object view, ReadSource owner) except *:
-    """`owner` keeps the fence of `target` alive, unless `source` does."""
+    """Make `source` read keys from `view`. `owner` keeps the fence of `target` alive; None: `source` does that itself."""
     target.get = get
     target.view = <void*>view
     source.point_at(&target, (view, owner))
 
 
 def member_source(Fence fence not None, machine):
-    """The source for a member in this process. It has keys if `machine` is the store."""
+    """Return the `ReadSource` of a member in this process. It can read keys only if `machine` is a `KeyValueMachine`."""
     cdef ReadSource source = ReadSource(fence)
     if isinstance(machine, KeyValueMachine):
         point_at_store(source, source.own_target(), (<KeyValueMachine>machine).view, None)
@@ -115,5 +123,5 @@ def member_source(Fence fence not None, machine):
 
 
 def point_at_member(ReadSource source not None, ReadSource member not None, KeyValueMachine machine not None):
-    """Make `source` show the member whose own source is `member`."""
+    """Make `source` read from the member whose own source is `member`."""
     point_at_store(source, member.own_target(), machine.view, member)

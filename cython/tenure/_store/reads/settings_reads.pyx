@@ -18,11 +18,15 @@ ctypedef const char* Address
 
 
 cdef class SettingsCell:
-    """The base of `LiveSettings`: the newest instance, and the mark of the process in which a task replaces it."""
+    """The base of `LiveSettings`.
+
+    It has the newest settings instance, and a *mark* that is set only in the process whose background task keeps that
+    instance current.
+    """
     cdef object instance
-    cdef SpareReferences spares     # to `instance`
+    cdef SpareReferences spares     # per-thread references to `instance`
     cdef object mark
-    cdef atomic[Address] page       # of `mark`, which the kernel zeroes in a forked child; null if it has none
+    cdef atomic[Address] page       # the memory of `mark`, which the kernel zeroes in a forked child; null if it has none
     cdef dict pages                 # keeps the pages of former marks mapped, since a reader may have loaded their address
 
     def __cinit__(self):
@@ -39,7 +43,7 @@ cdef class SettingsCell:
     @current.setter
     def current(self, instance):
         with cython.critical_section(self):
-            self.instance, instance = instance, self.instance       # the former one is freed outside the lock
+            self.instance, instance = instance, self.instance       # the former instance is freed outside the lock
         spares_drop(&self.spares)
 
     @property
@@ -58,11 +62,12 @@ cdef class SettingsCell:
             PyBuffer_Release(&buffer)
         with cython.critical_section(self):
             self.mark = mark
-            self.page.store(page, memory_order_release)     # release: the instance of this process was stored before
+            # release: pairs with `is_followed_here`, whose caller then sees the instance that this process has stored
+            self.page.store(page, memory_order_release)
 
 
 cdef inline bint is_followed_here(SettingsCell cell) noexcept:
-    cdef Address page = cell.page.load(memory_order_acquire)        # acquire: see the store
+    cdef Address page = cell.page.load(memory_order_acquire)        # acquire: pairs with the setter of `here`
     return page != NULL and page[0] != 0
 
 
@@ -95,7 +100,8 @@ cdef class SettingsReads:
             value = PyObject_GetAttr(<object>instance, name)
             return value if is_scalar(value) else self.for_reader(<object>instance, name, value)
         finally:
-            # A property may switch greenlets. Their loans can have the same address, so the mark may be a later reader's.
+            # A property may switch greenlets, whose loans can have the same stack address. So the mark in the slot may be a
+            # later reader's, and an instance that was replaced meanwhile must not go back into the slot.
             if instance == <PyObject*>(<SettingsCell>cell).instance:
                 loan_end(&loan)
             else:

@@ -1,7 +1,7 @@
 // Spare references to an object that all threads read and that is rarely replaced. Any thread that has a thread state.
 //
-// Without a GIL, a reference count is one cache line that every reader writes. So each thread has a slot, in which it leaves its
-// reference for its next read. During the read, the slot has a mark that is unique to the call:
+// Without a GIL, a reference count is one cache line that every reader writes. So each thread has a slot, in which it
+// leaves its reference for its next read: the *spare*. During a read, the slot has a *mark* that is unique to the call:
 //
 //     reader:  take the spare and leave the mark -> without one, count a new reference -> read -> put it back if the mark is there
 //     writer:  replace the object -> empty all slots
@@ -18,7 +18,7 @@
 
 namespace tenure {
 
-// One reader's reference. It lives on the stack, so its address is unique.
+// The reference that one read has borrowed. A loan lives on the stack, so its address is unique, and serves as the mark.
 struct Loan {
     PyObject* object;
     std::atomic<uintptr_t>* slot;
@@ -28,7 +28,7 @@ struct Loan {
 
 struct SpareReferences {
     struct {
-        uint64_t padding[7];            // keeps the word off the cache line of what lies before it
+        uint64_t padding[7];            // keeps `word` off the cache line of the preceding data
         std::atomic<uintptr_t> word;    // 0, a reference, or a mark, which is odd
     } slots[HIT_STRIPES];
     uint64_t padding[7];
@@ -37,10 +37,11 @@ struct SpareReferences {
 inline uintptr_t mark_of(const Loan* loan) noexcept { return reinterpret_cast<uintptr_t>(loan) | 1; }
 inline PyObject* reference_in(uintptr_t word) noexcept { return word & 1 ? nullptr : reinterpret_cast<PyObject*>(word); }
 
-// False: the caller loads the object and passes it to `loan_fill`.
+// Takes this thread's spare reference. Returns false if there is none; the caller then loads the object and passes it to
+// `loan_fill`.
 inline bool loan_begin(Loan* loan, SpareReferences* spares) noexcept {
     loan->slot = &spares->slots[hit_stripe()].word;
-    // acq_rel: a reader that finds its slot emptied sees the new object
+    // acq_rel: pairs with `spares_drop`, so a reader that finds its slot emptied sees the new object
     loan->object = reference_in(loan->slot->exchange(mark_of(loan), std::memory_order_acq_rel));
     return loan->object != nullptr;
 }
@@ -54,10 +55,11 @@ inline void loan_end(Loan* loan) noexcept {
 }
 
 inline void spares_drop(SpareReferences* spares) noexcept {
-    for (auto& slot : spares->slots) Py_XDECREF(reference_in(slot.word.exchange(0, std::memory_order_acq_rel)));  // acq_rel: as above
+    // acq_rel: acquires the reads that `loan_end` has released, and releases the new object to `loan_begin`
+    for (auto& slot : spares->slots) Py_XDECREF(reference_in(slot.word.exchange(0, std::memory_order_acq_rel)));
 }
 
-// The same for an owner that is being freed. It has no readers, so no locked instruction is needed.
+// Like `spares_drop`, for an owner that is being freed. That owner has no readers, so no locked instruction is needed.
 inline void spares_free(SpareReferences* spares) noexcept {
     for (auto& slot : spares->slots) Py_XDECREF(reference_in(slot.word.load(std::memory_order_relaxed)));  // relaxed: no readers
 }
@@ -78,7 +80,8 @@ inline void loan_fill(Loan* loan, PyObject* object) noexcept {
     loan->object = object;
 }
 
-// Lets the interpreter load an object without counting the reference, where it can. Only a collection frees the object then.
+// Lets the interpreter load an object without counting the reference, where Python supports that. Only the garbage
+// collector frees the object then.
 inline void defer_reference_count(PyObject* object) noexcept {
 #if defined(Py_GIL_DISABLED) && PY_VERSION_HEX >= 0x030E0000
     PyUnstable_Object_EnableDeferredRefcount(object);
@@ -91,7 +94,8 @@ struct Readership {
     std::atomic<unsigned> thread;
 };
 
-// Defers the count once a second thread reads. Until then the object is freed with its last reference, as under a GIL.
+// Defers the object's reference count once a second thread reads it. Until then the object is freed with its last
+// reference, as under a GIL.
 inline void note_reader(Readership* readers, PyObject* object) noexcept {
 #ifdef Py_GIL_DISABLED
     // relaxed, both: the word orders nothing, and the next read makes up for a lost store

@@ -1,4 +1,4 @@
-"""References to a shared object that write no shared cache line. See `spare_references.hpp`."""
+"""Borrows a shared object without writing to a shared cache line. See `spare_references.hpp`."""
 
 from cpython.object cimport PyObject
 

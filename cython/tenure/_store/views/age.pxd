@@ -1,4 +1,4 @@
-"""How far the published state of a store can be behind its group (rule 12). Any thread."""
+"""How far a store's published state can be behind its group (rule 12 in docs/internals/lease-safety.md). Any thread."""
 
 from libc.math cimport INFINITY
 from libc.stdint cimport int64_t
@@ -10,11 +10,13 @@ from tenure._store.tree.versions cimport Shared
 
 cdef inline double at_most_s(const Shared* shared, int64_t measured_ns) noexcept nogil:
     """The longest real time that a clock may have measured as `measured_ns`."""
-    return measured_ns * 1e-9 / shared.slowest_rate.load(memory_order_relaxed)      # relaxed: ordered by `fresh_ns`
+    # relaxed: the rate was stored before `fresh_ns`, which the caller has loaded with acquire
+    return measured_ns * 1e-9 / shared.slowest_rate.load(memory_order_relaxed)
 
 
 cdef inline double age_s(const Shared* shared) noexcept nogil:
     """How many seconds a state that is pinned after this call can be behind the group; infinite if that is unknown."""
-    cdef int64_t fresh_ns = shared.fresh_ns.load(memory_order_acquire)      # acquire: the state was published before
+    # acquire: pairs with the store in `machine_fresh`, so the state published before that store is visible
+    cdef int64_t fresh_ns = shared.fresh_ns.load(memory_order_acquire)
     cdef int64_t now_ns = clock_now_ns()
     return at_most_s(shared, now_ns - fresh_ns) if 0 < fresh_ns <= now_ns else INFINITY

@@ -13,27 +13,32 @@ from tenure._store.views.reading cimport View, is_ours
 cdef class Reader(View):
     cdef const Words* words
     cdef SlotPage* page
-    # The cells of `page`, guarded by the object's critical section.
-    cdef Vec[uint64_t] cell_users       # how many holds share each
+    # Bookkeeping for `page.cells`, each of which names one held version. Guarded by the object's critical section.
+    cdef Vec[uint64_t] cell_users       # for each cell, the number of holds that share it
     cdef Vec[uint32_t] free_cells
     cdef uint32_t newest_cell
 
 
 cdef inline int64_t reader_fence(Reader reader) noexcept:
-    """The applied index if the lease of a living member covers this instant, else -1. In the order of `fence.hpp`."""
+    """Return the applied index if the member lives and its lease covers this instant, else -1.
+
+    The loads follow the order that _core/fence.hpp requires.
+    """
     cdef uint64_t word
     if not is_ours(reader):
         return -1
     word = lease_load(&reader.words.lease)
-    if not lease_covers(word, clock_now_ns()) or not is_alive(reader.words):    # A1
+    # A1: a dead member's lease may still look valid
+    if not lease_covers(word, clock_now_ns()) or not is_alive(reader.words):
         return -1
-    return reader.words.applied.load(memory_order_acquire)      # acquire: the reader sees what was applied
+    # acquire: pairs with `publish_applied` (_host/exporter.pyx), so the applied state is visible
+    return reader.words.applied.load(memory_order_acquire)
 
 
 cdef inline Cover reader_cover(Reader reader) noexcept:
-    """The same with a grant, too."""
+    """Like `reader_fence`, but a follower's grant counts too. The result's `applied` is -1 without a lease or grant."""
     cdef Cover cover
     if not is_ours(reader):
         return Cover(-1, 0)
     cover = cover_of(&reader.words.lease, &reader.words.grant, &reader.words.applied, &reader.shared.received)
-    return cover if is_alive(reader.words) else Cover(-1, 0)    # A1
+    return cover if is_alive(reader.words) else Cover(-1, 0)    # A1: a dead member's lease may still look valid

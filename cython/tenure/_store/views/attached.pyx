@@ -1,8 +1,11 @@
 """`Reader`: reads a member's store from another process, without a system call. Any thread.
 
-It maps the two files that `Exporter.admit` hands out: the store, read-only, and a slot page, in which it tells the member what
-it pins and holds. The member honours that page for as long as it is mapped. So a reader has no `close`: it ends with its last
-snapshot, and what it shows stays readable even after the member has died.
+A reader maps the two files that `Exporter.admit` hands out: the store, read-only, and a *slot page*. In that page the
+reader tells the member which states it *pins* (for one lookup) and *holds* (for a snapshot), so that they are not freed.
+The member honours the page for as long as it is mapped. So a reader has no `close`: it ends with its last snapshot, and its
+states stay readable even after the member has died.
+
+A1 to A13 are the rules in docs/internals/design/0012-attached-processes.md.
 """
 
 import os
@@ -28,9 +31,9 @@ from tenure._store.views.held_state import Snapshot
 from tenure.errors import Overloaded
 
 cdef enum:
-    SLICE_NS = 100000000        # A12: a member that dies wakes no waiter
+    SLICE_NS = 100000000        # the longest sleep; A12: a member that dies wakes no waiter
 
-# A10. The handshake compares the versions of tenure; this tells builds of one version for different ABIs apart.
+# A10: the handshake compares the versions of tenure. This checksum tells apart builds of one version for different ABIs.
 LAYOUT = zlib.crc32(f"{sizeof(SlotPage)} {sizeof(Words)} {sizeof(Shared)} {sizeof(Journal)} {sizeof(Root)}".encode())
 
 
@@ -39,10 +42,11 @@ class Incompatible(Exception):
 
 
 cdef bint sleep_until_applied(Reader reader, uint64_t index, int64_t deadline_ns) except -1:
-    """False: time is up, or the member has ended."""
+    """Sleep until the member has applied `index`. Returns False if the deadline passed or the member has ended."""
     cdef uint32_t round
     cdef int64_t left_ns
-    # seq_cst throughout: the member moves the round and then checks for sleepers; one of us sees the other
+    # seq_cst throughout: the member's `wake_sleepers` increments `round` and then loads `sleepers`, and this function does
+    # the reverse. So either the member sees this sleeper, or this thread sees the new round.
     reader.page.sleepers.fetch_add(1, memory_order_seq_cst)
     try:
         while True:
@@ -62,9 +66,11 @@ cdef bint sleep_until_applied(Reader reader, uint64_t index, int64_t deadline_ns
 
 
 cdef void write_cell(Reader reader, uint32_t cell, uint64_t content) noexcept:
-    reader.page.cells[cell].store(content, memory_order_release)        # release: a hold's reads come before its end
+    # release: the reads under a hold happen before the member sees the cell free
+    reader.page.cells[cell].store(content, memory_order_release)
     reader.page.cells_used.store(<uint32_t>reader.cell_users.size, memory_order_release)
-    # seq_cst: the reader checks its pin next, and the member checks this after it has revoked one
+    # seq_cst: the reader checks its pin next, and the member loads this counter after it has revoked a pin. So either the
+    # reader sees the revocation, or the member sees the hold.
     reader.page.cells_changes.fetch_add(1, memory_order_seq_cst)
 
 
@@ -99,7 +105,7 @@ cdef class Reader(View):
         self.page = slot_page_map(slots_fd)
         if self.page == NULL:
             PyErr_SetFromErrno(OSError)
-        # The readings alone would miss a shift that is shorter than the handshake.
+        # Compare the time namespaces' offsets too: the clock readings alone would miss a shift shorter than the handshake.
         if not asked_ns <= self.page.clock_ns <= clock_now_ns() or self.page.clock_offset_ns != clock_offset_ns():
             raise Incompatible("the member runs in a time namespace with another clock")
         self.base = store_map(store_fd, min(<size_t>os.fstat(store_fd).st_size, READABLE_BYTES))
@@ -136,8 +142,8 @@ cdef class Reader(View):
         with cython.critical_section(self):
             self.cell_users.data[held.cell] -= 1
             if self.cell_users.data[held.cell] == 0:
-                self.free_cells.push(held.cell)                 # there is room: free_cell
-                if self.free_cells.size == self.cell_users.size:    # the member need not scan any of them
+                self.free_cells.push(held.cell)                 # cannot fail: `free_cell` reserved the capacity
+                if self.free_cells.size == self.cell_users.size:    # all are free, so the member need not scan any
                     self.free_cells.clear()
                     self.cell_users.clear()
                 write_cell(self, held.cell, 0)
@@ -154,7 +160,7 @@ cdef class Reader(View):
         cdef int64_t index = reader_fence(self)
         return None if index < 0 else index
 
-    @cython.annotation_typing(False)    # as above
+    @cython.annotation_typing(False)    # else Cython checks the type of the result it has just built
     def try_local_read(self) -> int | None:
         """Like `try_lease_read`, but a grant will do, too, if the member has applied all that it has received."""
         cdef Cover cover = reader_cover(self)
@@ -169,7 +175,8 @@ cdef class Reader(View):
     def applied_index(self) -> int:
         """The greatest index whose effects are visible."""
         view_check(self, 0)
-        return self.words.applied.load(memory_order_acquire)    # acquire: as in reader_fence
+        # acquire: pairs with `publish_applied` (_host/exporter.pyx), so the applied state is visible
+        return self.words.applied.load(memory_order_acquire)
 
     def wait_applied(self, uint64_t index, double timeout_s) -> bool:
         """Wait until the member has applied `index`. False: time is up, or the member has ended before."""
@@ -177,5 +184,5 @@ cdef class Reader(View):
         return sleep_until_applied(self, index, clock_monotonic_ns() + <int64_t>(min(timeout_s, 1e9) * 1e9))
 
     def hold(self):
-        """The newest committed state, for as long as the `Snapshot` that is returned."""
+        """Hold the newest committed state until the returned `Snapshot` is freed."""
         return Snapshot(self)

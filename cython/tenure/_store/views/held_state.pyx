@@ -1,7 +1,7 @@
 """`Snapshot`: a committed state that Python can keep reading while the store moves on. Any thread that has the GIL.
 
-Expiry is checked against the group's time as recorded in this state, so it gives the same answers for ever, on every
-member.
+Expiry is checked against the group's time as recorded in this state, so a snapshot gives the same answers for ever, on
+every member.
 """
 
 cimport cython
@@ -93,7 +93,10 @@ cdef class Snapshot:
         return group_time_ms(self.view.shared)
 
     def is_settled(self, uint32_t database=0, bytes first not None=b"", bytes end=None) -> bool:
-        """Whether none of its keys from `first` up to `end` has expired by this machine's clock alone."""
+        """Whether no key with first <= key < end has an unconfirmed expiry.
+
+        Such a key has expired by this machine's clock, but not by the state's own time.
+        """
         cdef int64_t now_ms = group_time_ms(self.view.shared)
         cdef Key lower, upper, key
         cdef Cursor c
@@ -116,7 +119,7 @@ cdef class Snapshot:
         return cursor_item(c)
 
     def overdue_ms(self, uint32_t database=0) -> int:
-        """How long ago, rounded up, the first of its keys expired by this machine's clock alone; 0 if none has."""
+        """Return the age of the oldest unconfirmed expiry (see `is_settled`), rounded up; 0 if there is none."""
         cdef Cursor c
         cdef const Item* item = self.first_unexpired(&c, database)
         return 0 if item == NULL else max(0, group_time_ms(self.view.shared) + 1 - end_of(item))
@@ -134,17 +137,17 @@ cdef class Snapshot:
         return stored_between(self.base, self.root(database), database, low, bound_of(end, &high))
 
     def count_live(self, bytes first not None, bytes end, uint32_t database=0) -> int:
-        """The same without expired keys."""
+        """Like `count`, without the keys that have expired by the state's time."""
         cdef Key low, high
         key_of(first, &low)
         return live_between(self.base, self.root(database), database, low, bound_of(end, &high))
 
     def page(self, bytes first not None, bytes end, bint backwards=False, uint32_t most=1000, uint32_t database=0):
-        """Up to `most` strings of first <= key < end (None: to the end), and where the next page begins.
+        """Return up to `most` string keys with first <= key < end (None: no bound), and where the next page begins.
 
         Returns:
-            [(key, value), ...] in the order asked for, and the key to give as `first` next time, or as `end` backwards;
-            None: that was all. Collections are left out.
+            [(key, value), ...] in the order asked for, and a key. Pass that key as `first` for the next page, or as `end`
+            when going backwards; it is None after the last page. Collections are left out.
         """
         cdef const Root* root = self.root(database)
         cdef uint32_t tree = root.databases[database].keys, looked_at = 0
@@ -184,7 +187,7 @@ cdef class Snapshot:
                 cursor_back(&c)
             else:
                 cursor_next(&c)
-        # when going backwards, `end` is the key after the next one
+        # `end` is exclusive, so going backwards it must be the smallest key above the next one to read
         return found, PyBytes_FromStringAndSize(key.bytes, key.size) + (b"\0" if backwards else b"")
 
     def describe(self, bytes first not None, bytes end, uint64_t skip, uint32_t most, uint32_t max_bytes, uint32_t database=0):

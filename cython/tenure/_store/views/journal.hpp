@@ -1,5 +1,6 @@
-// The ring of `journal.pyx`: one thread writes, any number read concurrently, and a reader that was overtaken notices. All words
-// are atomic, so a read that overlaps a write gives wrong words, which are thrown away, and is no data race.
+// The ring of `journal.pyx`: one thread writes, and any number read concurrently. A reader notices if its record was
+// overwritten. All words are atomic, so a read that overlaps a write is no data race. It yields wrong words, which the
+// reader discards.
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -17,9 +18,9 @@ struct Journal {
     alignas(64) std::atomic<uint64_t> oldest;   // position of the oldest record, in words since the beginning
     std::atomic<uint64_t> newest;
     std::atomic<uint64_t> recorded;             // the version to which the records up to `newest` lead
-    std::atomic<uint64_t> version;              // the announced one; no write from `recorded` up to it concerns a watcher
-    bool filters;                               // the writer's own: other databases than 0 have been in use
-    uint64_t examined;                          // the writer's own: `newest` at the last announcement
+    std::atomic<uint64_t> version;              // last announced; no write after `recorded` up to it concerns a watcher
+    bool filters;                               // writer only: other databases are in use, so omit unwatched writes
+    uint64_t examined;                          // writer only: `newest` at the last announcement
     uintptr_t distance;                         // from this struct to the ring: no pointer, since other processes may map both
     uint64_t mask;
     std::atomic<uint64_t> landmarks[JOURNAL_LANDMARKS];  // for each part of the ring, where a record in it begins
@@ -28,7 +29,7 @@ struct Journal {
         return reinterpret_cast<std::atomic<uint64_t>*>(reinterpret_cast<uintptr_t>(this) + distance);
     }
 
-    // That of the member's own process. It follows the ring, where it takes no memory until it is used.
+    // The filter of the member's own process. It lies after the ring, where it takes no memory until it is used.
     PrefixFilter* prefix_filter() const noexcept { return reinterpret_cast<PrefixFilter*>(words() + mask + 1); }
 };
 
@@ -58,7 +59,7 @@ inline void journal_unmake(Journal* j) noexcept {
     delete j;
 }
 
-// relaxed: `newest` publishes them, and `oldest` tells when they are gone
+// relaxed: the release store of `newest` publishes the words, and `oldest` tells a reader when they were overwritten
 inline uint64_t journal_word(const Journal* j, uint64_t at) noexcept {
     return j->words()[at & j->mask].load(std::memory_order_relaxed);
 }
@@ -66,12 +67,14 @@ inline void journal_set_word(Journal* j, uint64_t at, uint64_t word) noexcept {
     j->words()[at & j->mask].store(word, std::memory_order_relaxed);
 }
 
-// Only for the writer, and for bytes that do not wrap around.
+// Returns a pointer into the ring. Only for the writer, and for bytes that do not wrap around.
 inline const char* journal_in_place(const Journal* j, uint64_t at) noexcept {
     return reinterpret_cast<const char*>(j->words() + (at & j->mask));
 }
 
-// Before anything from `oldest` on is written over, and after anything was read: a reader of a new word sees the new `oldest`.
+// The writer calls `journal_give_up_until` before it overwrites words below the new `oldest`. A reader calls
+// `journal_was_there` after it has read words. The two fences pair, so a reader that saw an overwritten word also sees the
+// new `oldest`.
 inline void journal_give_up_until(Journal* j, uint64_t oldest) noexcept {
     j->oldest.store(oldest, std::memory_order_relaxed);
     std::atomic_thread_fence(std::memory_order_release);

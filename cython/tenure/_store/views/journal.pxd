@@ -6,9 +6,10 @@ The applying thread writes and never waits. Readers copy a record and then check
 the same on all members, so a reader can continue on another member or after a restart, if the ring reaches back far
 enough.
 
-Only strings of database 0 can be watched. Once another database is in use, atomic writes that change no such string are left
-out, so that a cache does not overwrite the watchers' history. One empty summary stands for any number of them. It is added
-before the next record, so each record still begins at the version at which the one before it ends.
+Only strings of database 0 can be watched. Once another database is in use, atomic writes that change no such string are
+left out, so that a cache does not overwrite the watchers' history. One empty summary (journal_summary.pxd) stands for any
+number of omitted writes. That summary is added before the next record, so each record still begins at the version at which
+the previous record ends.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -37,7 +38,7 @@ cdef extern from "tenure/_store/views/journal.hpp" namespace "tenure" nogil:
 cdef struct Record:
     uint64_t before
     uint64_t behind
-    Vec[char] entry             # its last word may have more than `size`
+    Vec[char] entry             # copied in whole words, so bytes beyond `size` may follow
     uint64_t size
     uint64_t next               # where the next record begins
 
@@ -50,26 +51,28 @@ cdef enum JournalCode:
 cdef inline uint64_t journal_bytes() noexcept nogil:
     return sizeof(Journal) + 8 * JOURNAL_WORDS + sizeof(PrefixFilter)
 
-# An empty journal that starts after `version`, with one holder; null without memory. `memory` is null, or
-# `journal_bytes()` that the caller owns and that outlive every holder.
+# Returns an empty journal that starts after `version`, with one reference; null without memory. `memory` is null, or a
+# block of `journal_bytes()` that the caller owns and that outlives every reference.
 cdef Journal* journal_new(uint64_t version, void* memory) noexcept nogil
 cdef void journal_retain(Journal* j) noexcept nogil
-cdef void journal_release(Journal* j) noexcept nogil   # the last one frees it; null is fine
+cdef void journal_release(Journal* j) noexcept nogil   # the last release frees the journal; `j` may be null
 
 # ---- the thread that applies
 
-# Readers can see a record at once. Those that wait learn of it from the next `journal_announce`, which names its version.
+# Appends an entry that leads from version `before` to version `behind`. Readers can see the record at once. Sleeping
+# readers learn of it from the next `journal_announce`, which names its version.
 cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil
 cdef void journal_announce(Journal* j, uint64_t version) noexcept nogil
-# Wakes the process of `f` if it must read the announced records from the position `at` on. `journal_announce` does this for the
-# member's own process.
+# Wakes the process that owns the filter `f`, if that process must read the announced records from position `at` on.
+# `journal_announce` does this for the member's own process.
 cdef void journal_notify(const Journal* j, uint64_t at, PrefixFilter* f) noexcept nogil
-# The state was replaced, so earlier records no longer lead to it.
+# Drops all records, and continues after `version`. Call it when the state was replaced, since earlier records do not lead
+# to the new state.
 cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil
 
 # ---- any thread
 
-# Reads the record at a position. `head`: without its entry.
+# Reads the record at position `at`. With `head`, reads only its versions and size, without the entry.
 cdef JournalCode journal_read(const Journal* j, uint64_t at, bint head, Record* into) noexcept nogil
 # From the record at `at`, skips most of the records that end before `version`, without reading each.
 cdef uint64_t journal_skip(const Journal* j, uint64_t at, uint64_t version) noexcept nogil

@@ -24,9 +24,9 @@ cdef extern from "tenure/_store/views/journal.hpp" namespace "tenure" nogil:
 cdef enum:
     HEAD_WORDS = 3
     EFFECTS = 1                             # the first byte of a record that is no SUMMARY
-    LARGEST_WORDS = JOURNAL_WORDS // 2      # of a record
-    # A process with watchers is woken once for each part of the ring. Its cursor is then never overwritten, and a change
-    # never waits behind more than one part of other keys.
+    LARGEST_WORDS = JOURNAL_WORDS // 2      # the size of the largest record
+    # A process with watchers is woken once for each part of the ring that is filled, even if no key matches. So its cursor
+    # is never overwritten, and a change never waits behind more than one part of other keys.
     PART_WORDS = JOURNAL_WORDS // 16
 
 
@@ -41,11 +41,12 @@ cdef Journal* journal_new(uint64_t version, void* memory) noexcept nogil:
 
 
 cdef void journal_retain(Journal* j) noexcept nogil:
-    j.holders.fetch_add(1, memory_order_relaxed)        # relaxed: the caller holds it already
+    j.holders.fetch_add(1, memory_order_relaxed)        # relaxed: the caller already has a reference
 
 
 cdef void journal_release(Journal* j) noexcept nogil:
-    if j != NULL and j.holders.fetch_sub(1, memory_order_acq_rel) == 1:    # acq_rel: every use comes before the end
+    # acq_rel: every thread's use happens before the journal is freed
+    if j != NULL and j.holders.fetch_sub(1, memory_order_acq_rel) == 1:
         journal_unmake(j)
 
 
@@ -54,9 +55,9 @@ cdef inline uint64_t words_of(uint64_t size) noexcept nogil:
 
 
 cdef void journal_announce(Journal* j, uint64_t version) noexcept nogil:
-    j.version.store(version, memory_order_seq_cst)      # seq_cst: see prefix_filter.hpp
+    j.version.store(version, memory_order_seq_cst)      # seq_cst: ordered before the filter is read; see prefix_filter.hpp
     journal_notify(j, j.examined, j.prefix_filter())
-    j.examined = j.newest.load(memory_order_relaxed)    # relaxed: our own word
+    j.examined = j.newest.load(memory_order_relaxed)    # relaxed: only this thread stores it
 
 
 cdef void journal_notify(const Journal* j, uint64_t at, PrefixFilter* f) noexcept nogil:
@@ -65,7 +66,8 @@ cdef void journal_notify(const Journal* j, uint64_t at, PrefixFilter* f) noexcep
 
 
 cdef bint must_be_read(const Journal* j, uint64_t at, const PrefixFilter* f) noexcept nogil:
-    cdef uint64_t newest = j.newest.load(memory_order_relaxed), size    # relaxed: our own words
+    # relaxed: only this thread stores `newest` and `oldest`
+    cdef uint64_t newest = j.newest.load(memory_order_relaxed), size
     cdef const char* entry
     if at // PART_WORDS != newest // PART_WORDS or at < j.oldest.load(memory_order_relaxed):
         return True
@@ -81,11 +83,11 @@ cdef bint must_be_read(const Journal* j, uint64_t at, const PrefixFilter* f) noe
 
 
 cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil:
-    # relaxed: our own word. A reader that was at the end did not see this
+    # relaxed: only this thread stores it. The position skips a word, so a reader that was at the end finds it gone.
     cdef uint64_t newest = j.newest.load(memory_order_relaxed) + 1
     journal_give_up_until(j, newest)
-    j.newest.store(newest, memory_order_release)        # release: the new `oldest`
-    j.recorded.store(version, memory_order_release)     # release: see `add_record`
+    j.newest.store(newest, memory_order_release)        # release: a reader that sees this position sees the new `oldest`
+    j.recorded.store(version, memory_order_release)     # release: a reader that sees this version sees the emptied ring
     journal_announce(j, version)
 
 
@@ -97,7 +99,10 @@ cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* 
 
 
 cdef void add_watched(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
-    """Add each run of atomic writes that concern watchers. The byte before a run stands in for the format."""
+    """Add a record for each run of consecutive atomic writes that concern watchers.
+
+    Each run is passed with the byte before it, which takes the place of an entry's format byte.
+    """
     cdef uint64_t version = before, run = 1, at = 1, effects_size
     cdef bint is_watched
     while at < size:
@@ -116,7 +121,7 @@ cdef void add_watched(Journal* j, uint64_t before, uint64_t behind, const char* 
 
 
 cdef inline void add_writes(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
-    cdef uint64_t recorded = j.recorded.load(memory_order_relaxed)      # relaxed: our own word
+    cdef uint64_t recorded = j.recorded.load(memory_order_relaxed)      # relaxed: only this thread stores it
     if j.filters and recorded < before:
         add_record(j, recorded, before, SUMMARY, b"\0\0", 2)
     if words_of(size) <= LARGEST_WORDS:
@@ -126,7 +131,10 @@ cdef inline void add_writes(Journal* j, uint64_t before, uint64_t behind, const 
 
 
 cdef bint add_in_parts(Journal* j, uint64_t version, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
-    """Add each atomic write by itself, so that a small one is not lost for having shared its entry with a large one."""
+    """Add an oversized entry as one record for each atomic write, with a summary for a write that does not fit.
+
+    So a small write is not lost for sharing its entry with a large one. Returns False if a write could not be recorded.
+    """
     cdef char* part = <char*>malloc(8 * LARGEST_WORDS + SUMMARY_BYTES)
     cdef const char* at = entry + 1
     cdef uint64_t available = LARGEST_WORDS, part_size, effects_size
@@ -151,8 +159,9 @@ cdef bint add_in_parts(Journal* j, uint64_t version, uint64_t behind, const char
 
 cdef void add_record(
         Journal* j, uint64_t before, uint64_t behind, uint8_t kind, const char* entry, uint64_t size) noexcept nogil:
-    """`kind` replaces the first byte of `entry`."""
-    cdef uint64_t at = j.newest.load(memory_order_relaxed), oldest = j.oldest.load(memory_order_relaxed)    # relaxed: our own
+    """Append one record, overwriting the oldest records if necessary. `kind` replaces the first byte of `entry`."""
+    # relaxed: only this thread stores `newest` and `oldest`
+    cdef uint64_t at = j.newest.load(memory_order_relaxed), oldest = j.oldest.load(memory_order_relaxed)
     cdef uint64_t end = at + words_of(size), i, word
     if end - oldest > JOURNAL_WORDS:
         while end - oldest > JOURNAL_WORDS:
@@ -173,15 +182,16 @@ cdef void add_record(
             word |= <uint64_t><unsigned char>entry[size // 8 * 8 + i] << (8 * i)
         journal_set_word(j, at + size // 8, word)
     journal_set_word(j, at, journal_word(j, at) >> 8 << 8 | kind)
-    j.newest.store(end, memory_order_release)           # release: the words before it
-    j.recorded.store(behind, memory_order_release)      # release: a reader that sees it sees the ring that leads to it
+    j.newest.store(end, memory_order_release)           # release: pairs with `journal_read`, which then sees the record
+    j.recorded.store(behind, memory_order_release)      # release: a reader that sees this version sees the records up to it
 
 
 cdef JournalCode journal_read(const Journal* j, uint64_t at, bint head, Record* into) noexcept nogil:
     cdef uint64_t i, word
     if not journal_was_there(j, at):
         return JOURNAL_GONE
-    if at >= j.newest.load(memory_order_acquire):       # acquire: the words before it
+    # acquire: pairs with `add_record`, so the record's words are visible
+    if at >= j.newest.load(memory_order_acquire):
         return JOURNAL_END if journal_was_there(j, at) else JOURNAL_GONE
     into.before = journal_word(j, at)
     into.behind = journal_word(j, at + 1)
@@ -203,7 +213,7 @@ cdef uint64_t journal_skip(const Journal* j, uint64_t at, uint64_t version) noex
     cdef uint64_t i, landmark
     cdef Record record
     for i in range(JOURNAL_LANDMARKS):
-        landmark = j.landmarks[i].load(memory_order_relaxed)    # relaxed: see `journal_add`
+        landmark = j.landmarks[i].load(memory_order_relaxed)    # relaxed: only a hint, which `journal_read` checks
         if landmark > at and journal_read(j, landmark, True, &record) == JOURNAL_READ and record.before < version:
             at = landmark
     return at

@@ -1,8 +1,8 @@
-"""What the journal keeps of an atomic write that is too large for it: the beginnings of the keys that it changed.
+"""What the journal keeps of an atomic write that is too large for it: a list of the changed keys, truncated.
 
-    summary    SUMMARY u8, the length u8 at which keys were cut, then the keys as strings (codec.pxd), in no order
+    summary    SUMMARY u8, the length u8 at which keys were cut, then the keys as strings (tree/codec.pxd), in no order
 
-A watcher of other keys goes on. One whose range may be affected has missed something.
+A watcher whose range has none of these keys continues. A watcher whose range may have one has missed a change.
 """
 
 from libc.stdint cimport uint64_t
@@ -11,15 +11,16 @@ from tenure._store.tree.node cimport Key
 from tenure._store.views.prefix_filter cimport PrefixFilter
 
 cdef enum:
-    SUMMARY = 0x80              # in place of the format of an entry
+    SUMMARY = 0x80              # the first byte of a summary, where an entry has its format byte
     SUMMARY_BYTES = 1 << 18
 
 # The size of the effects of the atomic write that begins at `at`. 0: they are damaged.
 # `is_watched`: whether they may change a string of database 0.
 cdef uint64_t atomic_write_bytes(const char* at, const char* end, bint* is_watched) noexcept nogil
-# Writes at most SUMMARY_BYTES, and returns how many. 0: the effects replace all of database 0.
+# Writes the summary of `effects`, at most SUMMARY_BYTES, and returns its size. Returns 0 if the effects replace all of
+# database 0, or are damaged.
 cdef uint64_t summarise(const char* effects, uint64_t size, char* into) noexcept nogil
-# Whether a key with first <= key < end may have changed. An `end` with null bytes is no bound.
+# Whether a key with first <= key < end may have changed. If `end.bytes` is null, there is no upper bound.
 cdef bint summary_touches(const char* summary, uint64_t size, Key first, Key end) noexcept nogil
 # Whether these effects may concern a watcher of a prefix in `f`.
 cdef bint effects_match(const char* at, const char* end, const PrefixFilter* f) noexcept nogil

@@ -12,15 +12,15 @@ from tenure._store.tree.tree cimport key_compare
 from tenure._store.views.prefix_filter cimport filter_matches
 
 cdef enum:
-    LONGEST = 127               # its length takes one byte
-    RECENT = 256                # keys of one byte never collide, so their summary always fits
+    LONGEST = 127               # the most bytes kept of a key, so that its length takes one byte
+    RECENT = 256                # slots of `Writer.recent`; keys cut to one byte never collide, so their summary always fits
 
 cdef struct Writer:
     char* into
     uint64_t size
     uint32_t length
     bint full
-    Key recent[RECENT]          # by a hash, so that most repetitions are left out
+    Key recent[RECENT]          # keys already written, by their hash, so that most duplicates are left out
 
 
 cdef void add(Writer* w, uint32_t database, Key key) noexcept nogil:
@@ -66,7 +66,7 @@ cdef bint effects_match(const char* at, const char* end, const PrefixFilter* f) 
 
 
 cdef bint add_all(Writer* w, Reader r) noexcept nogil:
-    """False: no list of keys describes the effects."""
+    """Add the keys that the effects change. Returns False if the effects are damaged or replace all of database 0."""
     cdef Change c
     memset(&c, 0, sizeof(c))
     c.kind = EFFECT_ATOMIC_WRITE

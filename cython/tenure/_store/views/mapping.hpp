@@ -14,30 +14,33 @@
 namespace tenure {
 
 constexpr uint32_t HOLD_CELLS = 1 << 16;
-// A6: freed memory may name any offset (64 GiB) and any size after it (4 GiB), so all of that must be readable.
+// A6: a reader whose pin was revoked may find any offset (up to 64 GiB) and any size (up to 4 GiB) in freed memory. So the
+// whole range must be readable.
 constexpr size_t READABLE_BYTES = size_t{72} << 30;
 
-// In the store's memory. The member's loop writes it, attached processes read it.
+// The member's lease, applied index and liveness, in the store's memory. The member's loop writes, attached processes read.
 struct Words {
-    LeaseWord lease;                            // a copy of the member's; A2: in no registry, so no fork handler clears it
-    LeaseWord grant;                            // the same for its grant
+    LeaseWord lease;                            // a copy of the member's; A2: unregistered, so no fork handler clears it
+    LeaseWord grant;                            // a copy of the member's grant, likewise unregistered
     alignas(64) std::atomic<int64_t> applied;
     alignas(64) std::atomic<uint32_t> round;    // a futex that is incremented after `applied`
     alignas(64) std::atomic<uint32_t> alive;    // A1: a robust futex of the loop's thread
-    // The kernel walks this list when that thread dies. It is not in private memory, which the OOM reaper may take earlier.
+    // The kernel walks this robust list when the loop's thread dies. The list is not in private memory, which the OOM
+    // reaper may take earlier.
     robust_list_head robust_head;
     robust_list robust_entry;
-    robust_list_head* libc_head;                // what the thread had before
+    robust_list_head* libc_head;                // the thread's previous robust list, which `alive_unguard` restores
 };
 
-// A file of its own for each attached process. The member fills in the plain fields before it hands the file over.
+// What one attached process tells the member: its pins, holds, reads and watched prefixes. Each process has its own file
+// for this. The member fills in the non-atomic fields before it hands the file over.
 struct SlotPage {
-    uint64_t layout;                            // stays first in every build
+    uint64_t layout;                            // a checksum of the build's struct sizes; stays first in every build
     int64_t clock_ns;                           // the member's lease clock at the admission
     int64_t clock_offset_ns;
     uint32_t shared_offset, words_offset, journal_offset;
     alignas(64) std::atomic<uint32_t> sleepers;  // threads that wait on `Words::round`
-    std::atomic<uint32_t> cells_used;           // cells from here on are free
+    std::atomic<uint32_t> cells_used;           // cells from this index on are free
     std::atomic<uint64_t> cells_changes;
     Slots slots;
     ReadLog reads;
@@ -70,7 +73,8 @@ inline void alive_unguard(Words* words) noexcept { syscall(SYS_set_robust_list, 
 inline void alive_end(Words* words) noexcept { words->alive.store(FUTEX_OWNER_DIED); }
 inline bool is_alive(const Words* words) noexcept { return (words->alive.load() & FUTEX_OWNER_DIED) == 0; }
 
-// Without FUTEX_PRIVATE_FLAG, unlike those of `posix.hpp`. A sleep is shorter than a second.
+// These two work across processes, so they omit the FUTEX_PRIVATE_FLAG that `_core/posix.hpp` uses. `limit_ns` must be
+// below a second.
 inline void round_wake(Words* words) noexcept { syscall(SYS_futex, &words->round, FUTEX_WAKE, INT_MAX, nullptr, nullptr, 0); }
 inline void round_sleep(const Words* words, uint32_t round, int64_t limit_ns) noexcept {
     const timespec limit{0, static_cast<long>(limit_ns)};
@@ -105,7 +109,7 @@ inline char* store_map(int fd, size_t bytes) noexcept {
 
 inline int slot_file_new() noexcept { return memfd_create("tenure-slots", MFD_CLOEXEC | MFD_ALLOW_SEALING); }
 
-// A9: a seal against writing would also keep the member from giving memory back.
+// Seals only the file's size. A9: a seal against writing would also keep the member from releasing memory.
 inline int seal_size(int fd) noexcept { return fcntl(fd, F_ADD_SEALS, F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL); }
 
 }  // namespace tenure

@@ -3,7 +3,8 @@
 // key with a watched prefix always matches. All zeros is an empty filter. It has no pointer, so two processes can share it.
 //
 // Every access is seq_cst. A watcher adds a prefix and then reads the journal; the applying thread announces a version and then
-// reads the filter. So one of them sees the other. The same holds for `sleepers` and `round`.
+// reads the filter. So either the watcher sees the version, or the applying thread sees the prefix. Likewise, either
+// `filter_wake` sees the sleeper in `sleepers`, or `filter_sleep` sees the new `round`.
 #pragma once
 #include <algorithm>
 #include <atomic>
@@ -20,9 +21,9 @@ constexpr uint64_t FILTER_SEED = 0xcbf29ce484222325;
 struct PrefixFilter {
     std::atomic<uint32_t> round;                // a futex that is incremented after a match
     std::atomic<uint32_t> sleepers;
-    std::atomic<uint64_t> prefixes;             // how many it has
-    std::atomic<uint64_t> lengths;              // bit n: it has had a prefix of n bytes
-    std::atomic<uint8_t> counters[1 << 16];     // one that has reached its maximum stays there
+    std::atomic<uint64_t> prefixes;             // the number of prefixes in the filter
+    std::atomic<uint64_t> lengths;              // bit n: a prefix of n bytes was added at some time
+    std::atomic<uint8_t> counters[1 << 16];     // a counter that has reached its maximum stays there
 };
 
 // FNV-1a, which yields the hash of each prefix of a key on the way.
@@ -61,13 +62,13 @@ inline bool filter_matches(const PrefixFilter* f, const char* key, uint32_t size
     }
 }
 
-// These two are without FUTEX_PRIVATE_FLAG, unlike those of `posix.hpp`.
+// `filter_wake` and `filter_sleep` work across processes, so they omit the FUTEX_PRIVATE_FLAG that `_core/posix.hpp` uses.
 inline void filter_wake(PrefixFilter* f) noexcept {
     f->round.fetch_add(1);
     if (f->sleepers.load() != 0) syscall(SYS_futex, &f->round, FUTEX_WAKE, INT_MAX, nullptr, nullptr, 0);
 }
 
-// Sleeps while the round is `round`, at most until that instant of CLOCK_MONOTONIC. It may return early.
+// Sleeps while `f->round` equals `round`, at most until `deadline_ns` of CLOCK_MONOTONIC. It may return early.
 inline void filter_sleep(PrefixFilter* f, uint32_t round, int64_t deadline_ns) noexcept {
     const timespec until{static_cast<time_t>(deadline_ns / 1000000000), static_cast<long>(deadline_ns % 1000000000)};
     f->sleepers.fetch_add(1);

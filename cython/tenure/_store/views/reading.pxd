@@ -2,8 +2,11 @@
 
 A `View` reads the newest committed state, in the member's process (`LocalView`) or in an attached one (`attached.Reader`).
 
-A key that has expired by a member's clock alone is UNDECIDED: another member may still see it. The group settles it: a request
-that reads the key removes it, or finds by the group's time that it has not expired. `settled` reads use only the state.
+A key that has expired only by a member's clock is UNDECIDED: another member may still show it. The group then confirms the
+expiry: a request that reads the key removes it, or finds by the group's time that it has not expired. Reads with `settled`
+ignore the clock, and use only the time recorded in the state.
+
+A *pin* keeps a state readable for one lookup, and a *hold* for longer; see tree/versions.pxd.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -23,8 +26,8 @@ cdef enum ExpiryState:
 
 cdef struct Held:
     Root root
-    Hold* hold                  # in the member's process
-    uint32_t cell               # in an attached one
+    Hold* hold                  # used in the member's process
+    uint32_t cell               # used in an attached process: the cell of the slot page that names this state
 
 
 cdef class View:
@@ -35,9 +38,9 @@ cdef class View:
     cdef Journal* journal
     cdef PrefixFilter* prefix_filter    # of this process
     cdef const atomic[uint64_t]* current_generation
-    cdef uint64_t generation    # of the process that made the view
+    cdef uint64_t generation    # the fork generation of the process that made the view
 
-    cdef int begin_hold(self, Held* held) except -1     # of `held.root`, which the caller has pinned
+    cdef int begin_hold(self, Held* held) except -1     # holds `held.root`, which the caller has pinned
     cdef void end_hold(self, Held* held) noexcept
     # Sleeps on `prefix_filter`, as `filter_sleep` does. False: the member has ended.
     cdef bint await_journal(self, uint32_t round, int64_t deadline_ns) noexcept nogil
@@ -48,13 +51,15 @@ cdef inline bint is_ours(View view) noexcept:
     return view.current_generation.load(memory_order_relaxed) == view.generation    # relaxed: only a fork changes it
 
 
-cdef View local_view(Store* store, Journal* journal)    # takes over one holder of each
-cdef View view_of(object machine)                       # of a `KeyValueMachine`; a view stands for itself
+cdef View local_view(Store* store, Journal* journal)    # takes over one reference to each
+cdef View view_of(object machine)                       # the view of a `KeyValueMachine`; a view is returned as it is
 cdef int view_check(View view, uint32_t database) except -1
 
-# `clock`: whose time may say that a key has expired before its state does; null: the state alone counts.
+# Whether a key has expired. With `clock`, a key that has expired by this member's estimate of the group's time, but not by
+# the state's time, is EXPIRY_UNDECIDED. If `clock` is null, only the state's time counts.
 cdef ExpiryState expiry_state_of(const Root* root, const Item* item, const Shared* clock) noexcept nogil
-# Both point into their argument. `reads_key` also takes text; False: `key` is of another type, or invalid.
+# These two make a `Key` that points into the Python object. `reads_key` also takes text, and returns False if `key` has
+# another type or is invalid.
 cdef int key_of(bytes data, Key* key) except -1
 cdef bint reads_key(object key, Key* name) except -1
 
@@ -65,12 +70,12 @@ cdef object view_get(View view, uint32_t database, Key key, bint settled)
 cdef object view_get_many(View view, uint32_t database, tuple keys, bint settled)
 # The value of a string that has not changed since `version`, even if it has expired; else None.
 cdef object view_get_unchanged(View view, uint32_t database, Key key, uint64_t version)
-# What is left of the TTL of a key of any type; -1: it has none; None, UNDECIDED.
+# The remaining TTL of a key of any type; -1 without a TTL, None without the key, or UNDECIDED.
 cdef object view_ttl_ms(View view, uint32_t database, Key key, bint settled)
-cdef Root view_root(View view) except *                 # only its counters may be used: its trees may be gone already
+cdef Root view_root(View view) except *                 # an unpinned copy: use only its numbers, as its trees may be freed
 
 # ---- a held state
 
-cdef int view_hold(View view, Held* into) except -1     # the newest one, until `end_hold`
+cdef int view_hold(View view, Held* into) except -1     # holds the newest state until `end_hold`
 cdef object held_get(View view, const Root* root, uint32_t database, Key key)
 cdef object string_of(const char* base, const Item* item)

@@ -1,8 +1,9 @@
 """Looks up keys in a committed state, checks their expiry, and converts the results to Python objects.
 
-The writer may revoke the pin of an attached process (A5), which then reads freed memory. So a read trusts nothing that it saw
-under a pin until it has checked that pin: before it allocates, raises or returns (A6). After a revocation it starts again.
-Only `tree_find`, `value_bytes` and `tree_count` run under a pin, since they end on any bytes; cursors need a hold.
+The writer may revoke the pin of an attached process (A5), which then reads freed memory. So a read trusts nothing that it
+saw under a pin until it has checked that pin: before it allocates, raises or returns (A6). After a revocation the read
+starts again. Only `tree_find`, `value_bytes` and `tree_count` run under a pin, since they terminate whatever bytes they
+read; cursors need a hold. A5 and A6 are rules in docs/internals/design/0012-attached-processes.md.
 """
 
 import enum
@@ -41,7 +42,7 @@ cdef enum:
 
 cdef struct Pin:
     const Root* root
-    ReaderSlot* slot            # null: the state is held
+    ReaderSlot* slot            # null: a hold protects the state instead of a pin
 
 cdef struct Query:
     uint32_t database
@@ -100,7 +101,7 @@ cdef int view_check(View view, uint32_t database) except -1:
 
 cdef inline Pin pin_newest(View view) noexcept:
     cdef ReaderSlot* slot = &view.slots.readers[slots_take(view.slots, view.shared)]
-    # seq_cst: see slots_take
+    # seq_cst: ordered after the store to the slot, so either the writer sees the pin, or this load sees its new root
     return Pin(<const Root*>space_at(view.base, view.shared.published.load(memory_order_seq_cst)), slot)
 
 
@@ -109,7 +110,8 @@ cdef inline bint is_intact(Pin pin) noexcept:
 
 
 cdef inline void unpin(Pin pin) noexcept:
-    pin.slot.version.store(NO_VERSION, memory_order_release)    # release: the reads happen before the slot is freed
+    # release: the reads happen before the writer sees the slot free
+    pin.slot.version.store(NO_VERSION, memory_order_release)
 
 
 cdef Root view_root(View view) except *:
@@ -152,7 +154,7 @@ cdef object read_held(View view, Lookup lookup, Query* query, tuple keys):
 
 
 cdef inline object read(View view, Lookup lookup, Query* query, tuple keys):
-    """What `lookup` finds in the newest state."""
+    """Run `lookup` on the newest state and return its result. If the pin is revoked meanwhile, try again."""
     cdef Pin pin
     cdef int _attempt
     if not is_ours(view) or query.database >= DATABASES:    # saves a call in every read
@@ -333,7 +335,8 @@ cdef class View:
 
     def is_evictable(self, uint32_t database=0) -> bool:
         view_check(self, database)
-        return self.reads.databases.load(memory_order_relaxed) >> database & 1 != 0     # relaxed: see read_log.pxd
+        # relaxed: the mask publishes no other data; see state/read_log.pxd
+        return self.reads.databases.load(memory_order_relaxed) >> database & 1 != 0
 
     def date_ms(self) -> int:
         cdef Root root = view_root(self)
@@ -355,7 +358,7 @@ cdef class LocalView(View):
     cdef Store* store
 
     def __dealloc__(self):
-        if is_ours(self):       # a forked child would free the store under its parent
+        if is_ours(self):       # a forked child must not free its parent's store
             journal_release(self.journal)
             store_release(self.store)
 

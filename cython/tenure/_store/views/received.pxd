@@ -1,7 +1,8 @@
-"""Which keys the entries that a member has received may change (rule 15 in docs/internals/lease-safety.md).
+"""Tracks which keys a member's received log entries may change (rule 15 in docs/internals/lease-safety.md).
 
-Under a grant, a read of a key needs only the entries that may touch it. Several keys share a slot, so the answer errs on
-the side of asking. The loop's thread writes; any thread reads, also in an attached process.
+A *grant* lets a follower read without asking the leader. Under a grant, a read of a key needs only those entries applied
+that may change the key. A table has the index of the last such entry, by the key's hash. Several keys share a slot, so a
+read may ask the leader needlessly. The loop's thread writes; any thread reads, also in an attached process.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -24,15 +25,20 @@ cdef inline bint covers_key(const Shared* shared, Cover cover, Key key) noexcept
     """Whether a state that is pinned after `cover` was taken has the key's linearizable value, apart from its expiry."""
     if is_whole(cover):
         return True
-    # relaxed: both were stored before `cover.received`, and only rise
+    # relaxed: both were stored before the release store of the index that `cover.received` has, and they only rise
     return cover.applied >= max(shared.barrier.load(memory_order_relaxed), slot_of(shared, key).load(memory_order_relaxed))
 
 
 cdef inline int64_t received_time_ms(const Shared* shared) noexcept nogil:
-    """Another member may have shown that a key has expired by this instant, whatever this machine's clock says (H47)."""
-    return shared.received_time_ms.load(memory_order_relaxed)       # relaxed: as above
+    """Return the latest group time in the received entries.
+
+    Another member may have shown that a key has expired by that time, whatever this machine's clock says (H47).
+    """
+    # relaxed: it was stored before the release store in `received_publish`, and only rises
+    return shared.received_time_ms.load(memory_order_relaxed)
 
 
 cdef void received_entry(Shared* shared, uint64_t index, const char* entry, uint32_t size) noexcept nogil
-# The log ends at `last`. Without `examined`, some of its entries were not passed to `received_entry`.
+# Tells readers that the log ends at `last`. Without `examined`, some entries were not passed to `received_entry`, so any
+# key may change.
 cdef void received_publish(Shared* shared, uint64_t last, bint examined) noexcept nogil

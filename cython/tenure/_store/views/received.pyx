@@ -11,7 +11,7 @@ from tenure._store.tree.codec cimport Reader
 
 
 cdef inline void raise_to(atomic[int64_t]* word, uint64_t number) noexcept nogil:
-    # relaxed: only this thread stores it, and `received_publish` follows
+    # relaxed: only this thread stores the word, and the release store in `received_publish` publishes it
     if word.load(memory_order_relaxed) < <int64_t>number:
         word.store(<int64_t>number, memory_order_relaxed)
 
@@ -48,4 +48,5 @@ cdef void received_entry(Shared* shared, uint64_t index, const char* entry, uint
 cdef void received_publish(Shared* shared, uint64_t last, bint examined) noexcept nogil:
     if not examined:
         raise_to(&shared.barrier, last)
-    shared.received.store(<int64_t>last, memory_order_release)      # release: a reader that sees it sees the slots
+    # release: pairs with the load in `cover_of` (_core/fence.hpp), whose caller then sees the slots and the barrier
+    shared.received.store(<int64_t>last, memory_order_release)

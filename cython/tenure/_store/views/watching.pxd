@@ -7,7 +7,7 @@ from tenure._store.tree.node cimport Key
 from tenure._store.views.journal cimport Journal, JournalCode, Record
 
 cdef enum:
-    WHOLE = 0xFFFFFFFF          # more changes than an atomic write has
+    WHOLE = 0xFFFFFFFF          # as a cursor's `number`: all changes of that atomic write were seen
 
 cdef struct KeyChange:
     uint64_t version
@@ -20,14 +20,14 @@ cdef struct Watch:
     # Begins zeroed, except for the fields up to `number`.
     const Journal* journal
     Key first
-    Key end                     # with null bytes: there is none
+    Key end                     # exclusive; if `end.bytes` is null, there is no upper bound
     uint64_t version            # of the last atomic write that was seen, in part or as a whole
-    uint64_t number             # changes of it that were seen
-    uint64_t at                 # in the journal; meaningless unless `placed`
+    uint64_t number             # how many changes of that atomic write were seen
+    uint64_t at                 # the position in the journal; meaningless unless `placed`
     bint placed
     Record record
-    Vec[KeyChange] found        # in `record`
+    Vec[KeyChange] found        # their keys and values point into `record`
 
-# Reads the next record. After JOURNAL_READ, `found` has its new changes in the range, perhaps none.
+# Reads the next record. After JOURNAL_READ, `found` has the record's unseen changes in the watched range, perhaps none.
 cdef JournalCode watch_next(Watch* w) noexcept nogil
 cdef void watch_release(Watch* w) noexcept nogil

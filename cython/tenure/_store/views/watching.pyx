@@ -30,18 +30,23 @@ from tenure._store.views.reading cimport View, is_ours, key_of, view_check, view
 
 
 cdef bint follows(const Watch* w, uint64_t before) noexcept nogil:
-    """Whether the records after the version `before` have all that was not seen yet."""
+    """Whether the watcher has seen everything up to version `before`, so that the later records have all that it lacks."""
     return before < w.version or (before == w.version and w.number == WHOLE)
 
 
 cdef bint find_position(Watch* w) noexcept nogil:
-    """Finds the first record with something new, or the end. False: the journal does not reach back far enough."""
+    """Move to the first record with an unseen change, or to the end.
+
+    Returns False if the journal does not reach back far enough.
+    """
     cdef const Journal* j = w.journal
     cdef JournalCode code
     cdef uint64_t before
     while not w.placed:
-        w.at = journal_skip(j, j.oldest.load(memory_order_acquire), w.version)  # acquire: it is there, or seen to be gone
-        before = j.recorded.load(memory_order_acquire)      # acquire: the records that lead to it
+        # acquire: the record at `oldest` is then either readable, or `journal_read` reports it as gone
+        w.at = journal_skip(j, j.oldest.load(memory_order_acquire), w.version)
+        # acquire: pairs with `add_record`, whose records are then visible
+        before = j.recorded.load(memory_order_acquire)
         code = journal_read(j, w.at, True, &w.record)
         if code == JOURNAL_READ:
             before = w.record.before
@@ -59,7 +64,7 @@ cdef inline bint is_new(const Watch* w, const KeyChange* one) noexcept nogil:
 
 
 cdef bint note(Watch* w, KeyChange* one, uint32_t kind, uint32_t database, Key key) noexcept nogil:
-    """False without memory."""
+    """Add a change to `found` if it is unseen and in the watched range. Returns False without memory."""
     if not is_new(w, one) or database != 0 or key_compare(key, w.first) < 0:
         return True
     if w.end.bytes != NULL and key_compare(key, w.end) >= 0:
@@ -76,7 +81,7 @@ cdef inline bint replaces_database(const Change* c) noexcept nogil:
 
 
 cdef JournalCode pass_summary(Watch* w) noexcept nogil:
-    if not follows(w, w.record.behind):         # else this member has not come as far as the watcher yet
+    if not follows(w, w.record.behind):         # otherwise this member is still behind the watcher's cursor
         if summary_touches(w.record.entry.data, w.record.size, w.first, w.end):
             return JOURNAL_GONE
         w.version = w.record.behind
@@ -113,7 +118,7 @@ cdef JournalCode take_record(Watch* w) noexcept nogil:
             fits = note(w, &one, c.kind, c.database, c.key)
     if not fits:
         return JOURNAL_NO_MEMORY
-    if one.version >= w.version:        # else this member has not come as far as the watcher yet
+    if one.version >= w.version:        # otherwise this member is still behind the watcher's cursor
         w.version = one.version
         w.number = WHOLE
     w.at = w.record.next
@@ -124,10 +129,13 @@ cdef JournalCode watch_next(Watch* w) noexcept nogil:
     cdef JournalCode code = JOURNAL_GONE
     cdef uint64_t reached = 0, recorded = 0
     w.found.clear()
-    while code == JOURNAL_GONE:         # no loss if the member is still catching up with the watcher's cursor
+    # an overwritten record is no loss if the member is still behind the watcher's cursor
+    while code == JOURNAL_GONE:
         if not find_position(w):
             return JOURNAL_GONE
-        reached = w.journal.version.load(memory_order_seq_cst)      # seq_cst: its records, and see prefix_filter.hpp
+        # seq_cst: pairs with `journal_announce`, so the records up to this version are visible. The load is also ordered
+        # after the watcher's change of the filter; see prefix_filter.hpp.
+        reached = w.journal.version.load(memory_order_seq_cst)
         recorded = w.journal.recorded.load(memory_order_acquire)
         code = journal_read(w.journal, w.at, False, &w.record)
         w.placed = code != JOURNAL_GONE
@@ -155,10 +163,11 @@ class Forgotten(Exception):
 
 @cython.final
 cdef class Interest:
-    """Prefixes for which the member wakes this process. Changes of other keys wake it only now and then.
+    """A set of key prefixes whose changes wake this process. Changes of other keys wake it only now and then.
 
-    Add a prefix, note the `round`, take from a `Watcher` until it has no more, and then `wait`. That misses no change. All
-    interests of one view share a filter, and so wake each other. Any thread may wait or wake; one at a time does the rest.
+    Add a prefix, note the `round`, take from a `Watcher` until it has no more, and then `wait`. That sequence misses no
+    change. All interests of one view share a filter, and so wake each other. Any thread may wait or wake; only one thread
+    at a time may change the prefixes.
     """
     cdef readonly View view
     cdef set prefixes
@@ -196,7 +205,8 @@ cdef class Interest:
     def round(self) -> int:
         """A number that changes after each change of a key with one of the prefixes."""
         view_check(self.view, 0)
-        return self.view.prefix_filter.round.load(memory_order_seq_cst)     # seq_cst: see prefix_filter.hpp
+        # seq_cst: pairs with the increment in `filter_wake`; see prefix_filter.hpp
+        return self.view.prefix_filter.round.load(memory_order_seq_cst)
 
     def wait(self, uint32_t seen, double timeout_s) -> bool:
         """Wait without the GIL until the round is not `seen`. False: time is up, or an attached member has ended."""
@@ -204,7 +214,8 @@ cdef class Interest:
         cdef bint goes_on = True
         view_check(self.view, 0)
         with nogil:
-            while goes_on and self.view.prefix_filter.round.load(memory_order_seq_cst) == seen:     # seq_cst: as above
+            # seq_cst: pairs with the increment in `filter_wake`; see prefix_filter.hpp
+            while goes_on and self.view.prefix_filter.round.load(memory_order_seq_cst) == seen:
                 goes_on = clock_monotonic_ns() < deadline_ns and self.view.await_journal(seen, deadline_ns)
         return goes_on
 
@@ -213,11 +224,11 @@ cdef class Interest:
 cdef class Watcher:
     """Watches first <= key < end (None: no upper bound) in database 0, after a cursor. One thread at a time.
 
-    With `filtered`, it passes over most keys that have no prefix of an `Interest` of this view.
+    With `filtered`, the watcher skips most keys that match no prefix of any `Interest` of this view.
     """
     cdef View view
     cdef bint filtered
-    cdef tuple bounds           # `watch` points into them
+    cdef tuple bounds           # keeps alive the bytes that `watch.first` and `watch.end` point into
     cdef Watch watch
 
     def __cinit__(self, machine, uint64_t version, uint64_t number=WHOLE, *,
@@ -252,13 +263,15 @@ cdef class Watcher:
 
     @property
     def position(self) -> tuple:
-        """The cursor after all that was taken or passed over."""
+        """The cursor (version, number) after all changes that were taken or skipped."""
         return self.watch.version, self.watch.number
 
     def take(self, uint32_t most=1000) -> list:
-        """[(version, number, key, value or None where it is gone), ...]: what has changed since, `most` or a few more.
+        """Return the next changes as [(version, number, key, value), ...]; the value of a deleted key is None.
 
-        Forgotten: something that may have changed after `position` is not known here any more.
+        A record is taken whole, so there may be more than `most` changes.
+
+        Raises Forgotten if the journal has lost a change after `position` that may concern this watcher.
         """
         cdef JournalCode code
         cdef size_t i
@@ -283,4 +296,5 @@ def journal_version(machine) -> int:
     """The version up to which watchers can take changes. It follows the state's version after a moment."""
     cdef View view = machine if isinstance(machine, View) else view_of(machine)
     view_check(view, 0)
-    return view.journal.version.load(memory_order_acquire)      # acquire: the records that lead to it
+    # acquire: pairs with `journal_announce`, so the records up to this version are visible
+    return view.journal.version.load(memory_order_acquire)
