@@ -5,15 +5,15 @@ from tenure._host.waiter cimport Inbox, Waiter
 
 
 cdef class CompletionInbox:
-    cdef Inbox* inbox           # one reference, set once
+    cdef Inbox* inbox           # owns one reference; set once
 
 
 cdef class Claim:
-    cdef Waiter* waiter         # one reference, set once
+    cdef Waiter* waiter         # owns one reference; set once
 
 
 cdef int check_signals(Waiter* waiter) except -1
-# (code, index, term, leader, value); gives up the caller's reference.
+# Returns the waiter's outcome as (code, index, term, leader, value), and releases the caller's reference to the waiter.
 cdef tuple take_outcome(Waiter* waiter)
-# The oldest item, or null. For one thread at a time.
+# Pops the queue's oldest item; null if the queue is empty. For one thread at a time.
 cdef void* popped(Queue* queue) noexcept

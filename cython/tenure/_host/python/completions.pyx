@@ -23,13 +23,13 @@ cdef int check_signals(Waiter* waiter) except -1:
 
 
 cdef void* popped(Queue* queue) noexcept:
-    """The oldest item, or null. For one thread at a time."""
+    """Pop the queue's oldest item; null if the queue is empty. For one thread at a time."""
     cdef void* item = NULL
     return item if queue_pop_batch(queue, &item, 1) else NULL
 
 
 cdef tuple take_outcome(Waiter* waiter):
-    """(code, index, term, leader, value); gives up the caller's reference."""
+    """Return the waiter's outcome as (code, index, term, leader, value), and release the caller's reference."""
     cdef object value = None
     try:
         if waiter.value != NULL:
@@ -41,7 +41,10 @@ cdef tuple take_outcome(Waiter* waiter):
 
 @cython.final
 cdef class CompletionInbox:
-    """Finished submissions of one asyncio loop, behind one descriptor. Used by that loop's thread, filled by any."""
+    """Collects the finished submissions of one asyncio loop, and signals them through one file descriptor.
+
+    Any thread may add to the inbox; that loop's thread drains it.
+    """
 
     def __cinit__(self):
         self.inbox = inbox_new()
@@ -61,7 +64,10 @@ cdef class CompletionInbox:
         return INBOX
 
     def drain(self, list finished not None) -> None:
-        """Append (tag, outcome) of everything that has finished by now. No signal comes between the queue and the list."""
+        """Append (tag, outcome) to `finished` for every submission that has finished by now.
+
+        No signal handler runs between taking an item from the queue and appending it, so Ctrl-C loses no outcome.
+        """
         cdef void* item
         cdef Waiter* waiter
         cdef object tag

@@ -14,7 +14,7 @@ from tenure._host.waiter cimport Waiter
 cdef class GroupCore:
     cdef Host* host
     cdef Member* member
-    cdef object owner           # the HostCore that it lives in; None: this is one
+    cdef object owner           # keeps the HostCore alive; None if this object is the HostCore
     cdef int pid
     cdef readonly Lease lease
     cdef readonly Lease grant

@@ -1,8 +1,8 @@
 """`GroupCore`: Python's handle of one member, for submitting, waiting and reading its gauges.
 
-Arguments become submissions, the GIL is released while a caller waits, and outcomes are `(code, index, term, leader, value)`
-tuples that `tenure.engine` makes results or exceptions of. Any thread may call anything. A process that forked must not use the
-parent's host: every method says so.
+A call becomes a *submission*, a request in the queue of the host's loop. The GIL is released while a caller waits. Outcomes
+are `(code, index, term, leader, value)` tuples, which `tenure.engine` turns into results or exceptions. Any thread may call
+anything. A forked child must not use the parent's host: its submissions raise `ForkedProcess`.
 """
 
 import struct
@@ -34,7 +34,7 @@ from tenure._process.forks import this_process
 from tenure.errors import Closed, ForkedProcess, Overloaded
 
 cdef extern from "tenure/_core/generation.hpp" namespace "tenure" nogil:
-    atomic[uint64_t]* generation_word       # here: this process's id once a call has checked it; 0 after a fork
+    atomic[uint64_t]* generation_word       # caches this process's id once a call has checked it; 0 after a fork
     bint generation_open() noexcept
 
 if not generation_open():
@@ -42,7 +42,7 @@ if not generation_open():
 
 cdef enum:
     WAIT_SLICE_NS = 50000000    # the main thread checks for signals this often while it waits
-    LONG_SLICE_NS = 2000000000  # other threads run no handlers, and a thousand of them would keep the GIL busy
+    LONG_SLICE_NS = 2000000000  # other threads run no signal handlers, and a thousand waking often would keep the GIL busy
 
 
 cdef Blob* blob_of(bytes data) except NULL:
@@ -84,14 +84,17 @@ cdef class GroupCore:
 
     @property
     def member_id(self) -> int:
-        """This host's member id. The group may give a blank member an id that differs from its settings."""
+        """This host's member id.
+
+        The group may give a blank member (one without state) an id that differs from its settings.
+        """
         return gauge_get(&self.member.gauges.member_id)
 
     cdef int check_fork(self) except -1:
-        # relaxed, both: the word only saves the system call
+        # relaxed, for the load and the store: the word only saves the call of `getpid`
         if generation_word.load(memory_order_relaxed) != <uint64_t>self.pid:
             if getpid() != self.pid:
-                this_process()      # lets go of the directory and the ports, if no fork hook has
+                this_process()      # closes the inherited directory lock and ports, if no fork hook has
                 raise ForkedProcess("this process is a fork: the host belongs to its parent")
             generation_word.store(self.pid, memory_order_relaxed)
         return 0
@@ -130,16 +133,16 @@ cdef class GroupCore:
             submission_free(s)
             waiter_release(waiter)
             waiter_release(waiter)
-            # acquire: `close` sets this before it closes the queue
+            # acquire: pairs with the store in `HostCore.close`, which precedes the closing of the queue
             if self.host.shared.closed.load(memory_order_acquire):
                 raise Closed()
             raise Overloaded("the host accepts no more submissions", limit="submissions")
         return waiter
 
     def call(self, int kind, bytes data, uint64_t argument, int64_t deadline_ns, Lease lease=None) -> tuple | None:
-        """Submit and wait without the GIL: (code, index, term, leader, value), or None when the deadline passed first.
+        """Submit, and wait without the GIL. Returns (code, index, term, leader, value), or None at the deadline.
 
-        What had not begun by then never will, which is an outcome too, OUTCOME_GIVEN_UP.
+        A submission that had not begun by the deadline never will, and returns the code OUTCOME_GIVEN_UP instead of None.
         The deadline is an instant of CLOCK_MONOTONIC, negative for none. Ctrl-C ends the wait; the operation continues.
         """
         cdef Waiter* waiter = self.submit(kind, data, argument, None, 0, lease)
@@ -168,7 +171,7 @@ cdef class GroupCore:
         return index if index != 0 else began_ns - clock_monotonic_ns()
 
     cdef bint wait_for(self, Waiter* waiter, int64_t deadline_ns) except -1:
-        """Wait without the GIL. Returns whether it was answered in time. On Ctrl-C, gives up the waiter and raises."""
+        """Wait without the GIL. Returns whether the waiter was answered in time. On Ctrl-C, gives it up and raises."""
         cdef int64_t slice_ns, step_ns = WAIT_SLICE_NS
         cdef int done
         while True:
@@ -186,17 +189,17 @@ cdef class GroupCore:
                 step_ns = LONG_SLICE_NS
 
     def add_dependent(self, Lease lease not None) -> int:
-        """Make `lease` be withdrawn in the same step as the member's own. Returns an outcome code.
+        """Register `lease` to be withdrawn in the same step as the member's own lease. Returns an outcome code.
 
         Each call is undone by one call of `drop_dependent`. Unless the member leads, with its lease not withdrawn,
-        `lease` is withdrawn at once. Where the member fails or closes, it is closed.
+        `lease` is withdrawn at once. If the member fails or closes, `lease` is closed.
         """
         return self.call(SUBMIT_ADD_DEPENDENT, None, 0, -1, lease)[0]
 
     def drop_dependent(self, Lease lease not None) -> None:
         """Undo one `add_dependent`, without waiting. Does nothing once the host is closed."""
         cdef Waiter* waiter
-        # acquire: as in `submit`
+        # acquire: pairs with the store in `HostCore.close`
         if self.host.shared.closed.load(memory_order_acquire) or getpid() != self.pid:
             return
         try:
@@ -215,14 +218,20 @@ cdef class GroupCore:
     def post(
             self, int kind, bytes data, uint64_t argument, CompletionInbox inbox not None, uint64_t tag, bint wakes=True
     ) -> Claim:
-        """Submit; the outcome comes into `inbox` under `tag`. Unless `wakes`, a sleeping host waits for `wake` or its tick."""
+        """Submit without waiting. The outcome arrives in `inbox` under `tag`.
+
+        Without `wakes`, a sleeping host sees the submission only after `wake`, or at its next tick.
+        """
         cdef Claim claim = Claim.__new__(Claim)
-        # the caller's reference; the answering side's goes into the inbox with the outcome
+        # A waiter has two references. The claim gets the caller's; the host's goes into the inbox with the outcome.
         claim.waiter = self.submit(kind, data, argument, inbox, tag, None, wakes)
         return claim
 
     def wake(self) -> None:
-        """Make the host take what was posted. In a forked child, the descriptor may be another file by now."""
+        """Wake the host, so that it takes the posted submissions.
+
+        Does nothing in a forked child, where the descriptor may belong to another file by now.
+        """
         if getpid() == self.pid:
             loop_wakeup_notify(&self.host.shared.wakeup)
 
@@ -231,7 +240,7 @@ cdef class GroupCore:
         cdef MemberGauges copy
         gauges_copy(&copy, self.member.gauges, sizeof(copy))
         cdef dict gauges = copy
-        # relaxed: nothing is decided by them
+        # relaxed: statistics, which order nothing
         gauges["passes"] = self.host.shared.passes.load(memory_order_relaxed)
         gauges["late_passes"] = self.host.shared.late_passes.load(memory_order_relaxed)
         gauges["missed_ticks"] = self.host.shared.missed_ticks.load(memory_order_relaxed)
@@ -239,5 +248,5 @@ cdef class GroupCore:
         return gauges
 
     def history(self) -> dict:
-        """The member's latency histograms and the last lapses of its lease; see `timings.pxd`."""
+        """The member's latency histograms and the last lapses of its lease; see `_host/timings.pxd`."""
         return history_report(&self.member.history)

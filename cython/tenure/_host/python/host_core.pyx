@@ -1,10 +1,11 @@
 """`HostCore`: Python's handle of a host, for opening, submitting, waiting and closing.
 
-`HostCore` opens and ends what belongs to a host, and is the `GroupCore` of its first group. Any thread may call anything;
-`close` may be called from several threads and while others wait. A process that forked must not use the parent's host: every
-method says so, and the child's copy of the lease is cleared already.
+A *host* is the threads, log and sockets that run one member of each group. `HostCore` opens and closes them, and is also
+the `GroupCore` of the first group. Any thread may call anything; `close` may be called from several threads and while
+others wait. A forked child must not use the parent's host: its calls raise `ForkedProcess`, and the child's copy of the
+lease is cleared already.
 
-Nothing here rests on the GIL: what changes after construction is atomic, and a queue with one consumer is popped under the
+Nothing here needs the GIL: what changes after construction is atomic, and a queue with one consumer is popped under the
 lock of the object that owns it (`cython.critical_section`, which costs nothing where there is a GIL).
 """
 
@@ -114,7 +115,7 @@ class CoreError(Exception):
 
 
 def _let_go_in_child(HostCore core, bint has_lock_file) -> None:
-    if has_lock_file:       # else the child has closed its descriptors, and their numbers may be those of other files
+    if has_lock_file:       # otherwise the child has closed its descriptors, and their numbers may belong to other files
         core.let_go()
 
 
@@ -152,7 +153,7 @@ cdef class HostCore(GroupCore):
         self.pid = getpid()
         for one in (machine, *further):
             if one is not None and (<NativeMachine?>one).is_taken():
-                raise CoreError("machine", 1)       # before anything is touched
+                raise CoreError("machine", 1)       # fail before the directory is opened
         if len(further) >= MAX_GROUPS:
             raise ValueError("too many groups")
         if len(cluster_id) != 16:
@@ -174,7 +175,8 @@ cdef class HostCore(GroupCore):
         cores = []
         for one in further:
             core = GroupCore.__new__(GroupCore)
-            self.open_member(core, one, False, &raft, voters, learners, 0, &wal)  # founded, or recovered, with `voters`
+            # a further group is founded, or recovered, with the same `voters`
+            self.open_member(core, one, False, &raft, voters, learners, 0, &wal)
             cores.append(core)
         self.further = tuple(cores)
         last = max([wal_recovered(self.host.wal, i).group for i in range(wal_recovered_count(self.host.wal))], default=0)
@@ -192,14 +194,14 @@ cdef class HostCore(GroupCore):
         cdef bytes path = os.fsencode(directory)
         cdef const char* name = path
         cdef const uint8_t* cluster = cluster_id
-        process = this_process()    # first: a forked child may still have its parent's lock on this directory
+        process = this_process()    # first, so that a forked child closes the directory lock that it inherited
         memset(&error, 0, sizeof(error))
         with nogil:
             self.host.directory = directory_open(name, cluster, host_id, options.sync, &error)
         if self.host.directory == NULL:
             raise storage_exception(&error)
         process.let_go_in_children(self, self.host.directory.lock_fd, _let_go_in_child)
-        if self.host.directory.name_error not in (0, EACCES):   # without access, another user made it for us
+        if self.host.directory.name_error not in (0, EACCES):   # EACCES: another user made the directory for this one
             logger.warning(
                 "member %d: the name of %s could not be synced in its parent directory (%s). After a power cut now the "
                 "directory may be missing: where that matters, run `sync` once, or keep it on another file system", host_id,
@@ -217,7 +219,7 @@ cdef class HostCore(GroupCore):
     cdef int open_state(self, Member* m, RecoveredGroup* found, Snapshot* chosen) except -1:
         """Load the newest snapshot that the log continues.
 
-        It counts as committed, even if the log does not record that.
+        The snapshot's index counts as committed, even if the log does not record that.
         """
         cdef StorageError error
         cdef size_t damaged = 0
@@ -303,7 +305,7 @@ cdef class HostCore(GroupCore):
         if machine is not None:
             m.machine = machine.take()
             if m.machine.self == NULL:
-                raise CoreError("machine", 1)   # another host was faster
+                raise CoreError("machine", 1)   # another host has taken the machine meanwhile
             if m.machine.evaluation != NULL:
                 m.machine.evaluation.limit(m.machine.self, options.max_memory_bytes, options.max_value_bytes)
                 m.machine.evaluation.allow_eviction(m.machine.self, options.eviction_policy, options.evictable_databases)
@@ -322,7 +324,7 @@ cdef class HostCore(GroupCore):
         self.open_state(m, found, &chosen)
         fill_ids(configuration.voters, &configuration.voters_count, voters)
         fill_ids(configuration.learners, &configuration.learners_count, learners)
-        # A snapshot's configuration applies if it is later than the base.
+        # A snapshot's configuration applies only if the snapshot is later than `base_index`.
         if found.has_snapshot and found.snapshot.index <= base_index:
             found.snapshot.configuration = configuration
         if chosen.index > base_index:
@@ -330,7 +332,8 @@ cdef class HostCore(GroupCore):
         else:
             chosen.configuration = configuration
             m.snapshots.latest.configuration = m.snapshots.previous.configuration = configuration
-        if m.group != 0:        # there may be hundreds, so they send only three heartbeats per election timeout
+        # there may be hundreds of further groups, so they send as few as three heartbeats per election timeout
+        if m.group != 0:
             config.heartbeat_ticks = min(3 * config.heartbeat_ticks, max(config.heartbeat_ticks, config.election_ticks // 3))
         config.grant_ns = min(3 * config.heartbeat_ticks * self.host.config.tick_ns, config.promise_ns)
         config.has_turns, config.group = True, m.group
@@ -420,8 +423,8 @@ cdef class HostCore(GroupCore):
 
     def __dealloc__(self):
         if self.host == NULL or getpid() != self.pid:
-            return  # a forked child owns none of it: neither threads nor sockets, and it shares the parent's epoll
-        # acquire: the threads that were started, by whichever thread that was
+            return  # a forked child owns neither the threads nor the sockets, and shares the parent's epoll
+        # acquire: pairs with the store in `start`, which another thread may have called
         if self.running.load(memory_order_acquire):
             with nogil:
                 host_stop(self.host, True)
@@ -430,7 +433,7 @@ cdef class HostCore(GroupCore):
     # ---- lifecycle
 
     def start(self) -> None:
-        """Start the threads. Once."""
+        """Start the host's threads. Call it only once."""
         cdef int code
         self.check_fork()
         with nogil:
@@ -441,15 +444,16 @@ cdef class HostCore(GroupCore):
         self.running.store(1, memory_order_release)
 
     def close(self, bint at_once, int64_t limit_ns=-1) -> None:
-        """Stop all threads and answer all callers. If several threads call this, one does it and the others return at
-        once.
+        """Stop all threads and answer all callers.
 
-        A graceful end takes `limit_ns` at most; negative: what the options say.
+        If several threads call this, one stops the host and the others return at once.
+        Unless `at_once`, the shutdown is graceful and takes at most `limit_ns`; negative: the limit in the options.
         """
         self.check_fork()
-        # release: a caller whose submission the closed queue refuses sees why
+        # release: pairs with the loads in the `submit` methods, so a caller that the closed queue refuses sees `closed`
         self.host.shared.closed.store(1, memory_order_release)
-        # acq_rel: only the caller that reads 1 joins the threads, and it sees all that their starter did
+        # acq_rel: only the caller that reads 1 joins the threads. It pairs with the store in `start`, and so sees the
+        # threads.
         if self.running.exchange(0, memory_order_acq_rel) == 0:
             return
         if limit_ns >= 0:
@@ -461,18 +465,18 @@ cdef class HostCore(GroupCore):
     def hurry(self) -> None:
         """Force the shutdown that another thread is waiting for in `close`. Harmless afterwards."""
         self.check_fork()
-        # release: as in host_stop
+        # release: pairs with the loop's load of `stopping`; 2 means a forced stop
         self.host.shared.stopping.store(2, memory_order_release)
         loop_wakeup_notify(&self.host.shared.wakeup)
 
     cdef void let_go(self) noexcept:
         """In a forked child: close what would keep the directory locked and the ports taken after the parent's end.
 
-        It touches only what never changes while the host runs: the loop may have been modifying anything else at the
+        This reads only fields that never change while the host runs: the loop may have been modifying any other at the
         fork.
         """
         cdef uint32_t i
-        # acquire: what was closed before is not closed twice
+        # acquire: pairs with the store in `close`. A closed host's descriptors must not be closed twice.
         if self.host == NULL or self.host.shared.closed.load(memory_order_acquire):
             return
         if self.host.directory != NULL:
@@ -507,8 +511,9 @@ cdef class HostCore(GroupCore):
 
     @staticmethod
     def encode_change(list changes not None, int transition, bint single) -> bytes:
-        """A change of membership as the payload of a CHANGE: [(kind, member id, context), ...] in the order of their
-        application.
+        """Encode a change of membership as the payload of a CHANGE submission.
+
+        `changes` is [(kind, member id, context), ...], in the order in which they are applied.
 
         Kinds and transitions are those of `_raft/types.pxd`; `single`: one change that never makes a joint configuration.
         """
@@ -541,12 +546,15 @@ cdef class HostCore(GroupCore):
             blob_release(encoded)
 
     def membership_report(self, int64_t deadline_ns) -> bytes | None:
-        """The facts for `tenure.engine._membership.status`. None: the time is up, or the member has stopped."""
+        """Return the encoded report for `tenure.engine._membership.status`.
+
+        None: the deadline passed, or the member has stopped.
+        """
         outcome = self.call(SUBMIT_MEMBERSHIP_STATUS, None, 0, deadline_ns)
         return None if outcome is None or outcome[0] != OK else outcome[4]
 
     def assign(self, uint64_t peer, uint64_t instance, uint64_t member_id) -> None:
-        """Assign `member_id` to a blank peer, provided that it is still this process instance."""
+        """Assign `member_id` to a blank peer (one without any state), provided that its process is still `instance`."""
         self.call(SUBMIT_ASSIGN, struct.pack("<IIQQ", self.member.group, 0, instance, member_id), peer, -1)
 
     def meet(self, uint64_t id, bytes address not None, int64_t deadline_ns) -> None:
@@ -565,7 +573,7 @@ cdef class HostCore(GroupCore):
     # ---- events and numbers
 
     def next_event(self, int64_t deadline_ns) -> tuple | None:
-        """(kind, role, term, leader, code, group), or None when the deadline passed."""
+        """Wait for the next event, and return (kind, role, term, leader, code, group); None when the deadline passed."""
         cdef void* item = self.pop(&self.host.shared.events)
         cdef Event* event
         if item == NULL:

@@ -11,22 +11,22 @@ from tenure._storage.snapshot_file cimport SnapshotSource
 
 
 cdef class SnapshotPieces:
-    cdef SnapshotSource* source     # until the end
+    cdef SnapshotSource* source     # the open file; null once it was read to its end
     cdef Vec[char] chunk
-    cdef size_t at                  # bytes of the chunk that were read
+    cdef size_t at                  # the offset in `chunk` of the next unread byte
 
     cdef bytes take(self, uint64_t size)
 
 
 cdef class MachineEdge:
     cdef HostCore core
-    cdef Directory directory        # a copy: the host's own is gone when it has stopped
+    cdef Directory directory        # a copy, because the host frees its own when it stops
     cdef uint64_t first_index       # of the snapshot that the member begins with; 0 = none
     cdef uint64_t first_term
     cdef readonly bint has_log      # the directory had entries or a snapshot when it was opened
     cdef uint32_t generation        # of the batch that was taken last
     cdef ApplyBatch* ahead          # taken from the queue, but not handed out yet
-    cdef bint raised                # the rest of this generation is ignored
+    cdef bint raised                # the machine has raised, so the rest of this generation's batches is ignored
 
     cdef ApplyBatch* pop(self) noexcept
     cdef int gather(self, ApplyBatch* batch, list entries, size_t enough) except -1

@@ -1,8 +1,8 @@
 """`MachineEdge`: how the thread of a Python state machine gets work from the host and reports the results.
 
-One thread takes a batch, applies it and reports, in that order. A report belongs to the generation of the last batch
-taken, and the loop ignores older generations. Only `next_work` waits for the loop; other calls wait only for room in a
-full queue.
+One thread takes a batch, applies it and reports, in that order. Each restore of a snapshot begins a new *generation*
+(_host/python_machine.pyx). A report belongs to the generation of the last batch taken, and the loop ignores older
+generations. Only `next_work` waits for the loop; other calls wait only while the submission queue is full.
 """
 
 cimport cython
@@ -31,7 +31,7 @@ from tenure._storage.snapshot_file cimport SnapshotName, snapshot_open, snapshot
 from tenure.errors import InvalidArgument
 
 cdef enum:
-    GATHERED_BYTES = 1 << 20    # commands are copied for Python
+    GATHERED_BYTES = 1 << 20    # batches are joined only up to this size, since their commands are copied for Python
 
 ENTRIES, DUMP, RESTORE = 0, int(BATCH_DUMP), int(BATCH_RESTORE)
 
@@ -42,9 +42,9 @@ cdef object foreign():
 
 @cython.final
 cdef class SnapshotPieces:
-    """The pieces of one snapshot, read from its file as they are asked for: each as it was when the machine gave it.
+    """Iterates over a snapshot file lazily, and yields the same pieces that the machine gave when it was dumped.
 
-    Raises StorageError, and its kinds, for a file that is damaged or gone; InvalidArgument for one of another kind of machine.
+    Raises a StorageError for a file that is damaged or gone, and InvalidArgument for a file from another kind of machine.
     """
 
     def __cinit__(self, MachineEdge edge not None, uint64_t index, uint64_t term):
@@ -85,7 +85,7 @@ cdef class SnapshotPieces:
         return piece
 
     cdef bytes take(self, uint64_t size):
-        """The next bytes, at least one; None where the file ends before."""
+        """Read the next `size` bytes, where `size` is at least 1. Returns None if the file ends before."""
         cdef bytes taken = None
         cdef char* into = NULL
         cdef uint64_t got = 0, part
@@ -114,14 +114,14 @@ cdef class SnapshotPieces:
 
 
 cdef Blob* blob_of(object data) noexcept:
-    """Null for what is not bytes, for 4 GiB or more, and without memory."""
+    """Copy `data` into a new blob. Null if `data` is not bytes, has 4 GiB or more, or memory runs out."""
     if not isinstance(data, bytes) or PyBytes_Size(data) > 0xFFFFFFF0:
         return NULL
     return blob_new(PyBytes_AsString(data), <uint32_t>PyBytes_Size(data))
 
 
 cdef size_t append_entries(const ApplyBatch* batch, list entries) except? 0:
-    """Returns the size of their commands."""
+    """Append the batch's entries to `entries` as tuples. Returns the total size of their commands."""
     cdef const Entry* entry
     cdef size_t i, size = 0
     for i in range(batch.entries.size):
@@ -139,7 +139,7 @@ cdef class MachineEdge:
     """The thread's side of a host whose state machine is written in Python."""
 
     def __cinit__(self, HostCore core not None):
-        """Before the host is started."""
+        """Create the edge. This must happen before the host is started."""
         self.core = core
         self.directory = core.host.directory[0]
         self.first_index = core.member.snapshots.latest.index
@@ -150,15 +150,18 @@ cdef class MachineEdge:
         apply_batch_free(self.ahead)
 
     def start_with(self) -> tuple | None:
-        """The snapshot that this member begins with, if there is any: its index, and its pieces."""
+        """Return the index and the pieces of the snapshot that this member starts from; None if there is none."""
         if self.first_index == 0:
             return None
         return self.first_index, SnapshotPieces(self, self.first_index, self.first_term)
 
-    # ---- what to do
+    # ---- taking work
 
     cdef ApplyBatch* pop(self) noexcept:
-        """The next batch of the current generation."""
+        """Return the next batch, or null.
+
+        After the machine has raised, the remaining batches of that generation are dropped.
+        """
         cdef ApplyBatch* batch
         while True:
             batch = self.ahead if self.ahead != NULL else <ApplyBatch*>self.core.pop(&self.core.host.shared.applies)
@@ -180,7 +183,7 @@ cdef class MachineEdge:
         return 0
 
     def next_work(self, int64_t deadline_ns, size_t enough=1) -> tuple | None:
-        """(kind, what to do); None when the deadline passed or the host closed.
+        """Wait for the next batch, and return (kind, argument); None when the deadline passed or the host closed.
 
         ENTRIES: [(index, term, kind, command), ...], committed and not handed out yet; a command of None is skipped.
             Batches that have piled up are joined until there are `enough` entries.
@@ -212,15 +215,18 @@ cdef class MachineEdge:
         return SnapshotPieces(self, index, term)
 
     def begin_call(self, uint64_t index, int64_t limit_ns) -> None:
-        """`apply` is called now, for the commands from `index` on. After `limit_ns`, the loop takes it for hung."""
+        """Note that `apply` is being called for the commands from `index` on.
+
+        After `limit_ns`, the loop considers it hung.
+        """
         gauge_set(&self.core.member.python.call_index, index)
         gauge_set(&self.core.member.python.call_due_ns, clock_monotonic_ns() + limit_ns)
 
     def end_call(self) -> None:
-        """`apply` has returned or raised."""
+        """Note that `apply` has returned or raised."""
         gauge_set(&self.core.member.python.call_due_ns, 0)
 
-    # ---- what came of it
+    # ---- reporting results
 
     cdef Submission* prepare(self, int kind, uint64_t argument) except NULL:
         cdef Submission* s = <Submission*>calloc(1, sizeof(Submission))
@@ -234,7 +240,7 @@ cdef class MachineEdge:
 
     cdef int submit(self, Submission* s) except -1:
         while not host_submit(self.core.host, s):
-            # acquire: `close` sets this before it closes the queue
+            # acquire: pairs with the store in `HostCore.close`, which precedes the closing of the queue
             if self.core.host.shared.closed.load(memory_order_acquire):
                 submission_free(s)
                 return 0
@@ -243,12 +249,13 @@ cdef class MachineEdge:
         return 0
 
     def applied(self, uint64_t index, list results not None) -> None:
-        """Everything up to `index` is applied.
+        """Report that everything up to `index` is applied.
 
-        `results`: for each of the last entries, in order, None, bytes, or the reason for a refusal, again as bytes, in a tuple.
-        Of any other, and of one that is too large, the caller learns that it is lost.
+        `results` has an item for each of the last entries, in order: None, the answer as bytes, or a tuple with the reason
+        for a refusal as bytes. For any other item, or one that is too large, the command's caller learns that the answer is
+        lost.
         """
-        cdef tuple fixed = tuple(results)     # a private copy
+        cdef tuple fixed = tuple(results)     # a copy, which other threads cannot change
         cdef Submission* s = self.prepare(SUBMIT_APPLIED, index)
         cdef Py_ssize_t i
         cdef bint refused
@@ -275,7 +282,7 @@ cdef class MachineEdge:
         self.submit(self.prepare(SUBMIT_RAISED, index))
 
     def dumped(self, uint64_t index, list pieces) -> None:
-        """The snapshot that was asked for, everything up to `index` applied; None: it could not be taken."""
+        """Hand over the requested snapshot, with everything up to `index` applied. `pieces` is None if it failed."""
         cdef Submission* s = self.prepare(SUBMIT_DUMPED, index)
         try:
             if pieces is not None:
@@ -289,7 +296,7 @@ cdef class MachineEdge:
         self.submit(s)
 
     def hashed(self, uint64_t index, uint64_t state_hash) -> None:
-        """The hash of the state at `index`."""
+        """Report the hash of the state at `index`."""
         cdef Submission* s = self.prepare(SUBMIT_HASHED, index)
         s.hash = state_hash
         self.submit(s)

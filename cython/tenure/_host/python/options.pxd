@@ -14,8 +14,8 @@ cdef struct WalOptions:
     uint64_t max_memory_bytes
     uint64_t max_value_bytes
     uint32_t eviction_policy
-    uint32_t evictable_databases    # a bit for each
-    int64_t grants_wanted_ns    # see `Member`
+    uint32_t evictable_databases    # a bit for each database whose keys may be evicted
+    int64_t grants_wanted_ns    # for how long after a quorum read the member asks for grants; 0 = it never does
     bint tells_address          # peers are told where this member is, and dial it there
 
 

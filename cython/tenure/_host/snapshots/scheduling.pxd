@@ -1,4 +1,4 @@
-"""Schedules a member's snapshots and compacts its log. Loop thread only, once it runs."""
+"""Schedules a member's snapshots and compacts its log. Once the loop runs, only its thread may call these functions."""
 
 from libc.stdint cimport int64_t, uint64_t
 
@@ -9,22 +9,22 @@ from tenure._storage.directory cimport Directory
 from tenure._storage.error cimport StorageError
 from tenure._storage.wal cimport RecoveredGroup
 
-# Begins a dump when one is due, and drops a bounded number of entries that may go. True when there is more to drop.
+# Begins a dump when one is due, and drops a bounded number of unneeded entries from memory. True if there are more to drop.
 cdef bint snapshots_step(Member* m, int64_t monotonic_ns) noexcept nogil
 # Asks for a snapshot of all that is applied. Returns the index that a durable one will cover; 0 when none can be taken.
 cdef uint64_t snapshots_request(Member* m) noexcept nogil
-# The thread of a state machine written in Python has made the dump that it was asked for; null: it could not. Takes it over.
+# Takes over the dump that the thread of a Python state machine was asked for. `dump` is null if that thread failed.
 cdef void snapshots_dumped(Member* m, void* dump, int64_t monotonic_ns) noexcept nogil
-# The snapshot thread is done with a JOB_WRITE. Takes it over. 0, or the code that the member must fail with.
+# Handles a finished JOB_WRITE, and takes the job over. Returns 0, or the code that the member must fail with.
 cdef int snapshots_done(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexcept nogil
 # Recomputes how much of the in-memory log is kept for lagging members.
 cdef void snapshots_forget(Member* m) noexcept nogil
-cdef void snapshots_tick(Member* m, int64_t monotonic_ns) noexcept nogil    # the same, when it is due
+cdef void snapshots_tick(Member* m, int64_t monotonic_ns) noexcept nogil    # calls `snapshots_forget` when that is due
 cdef void snapshots_count_failure(Member* m, int64_t monotonic_ns) noexcept nogil
-cdef bint snapshots_is_harmless(int code) noexcept nogil    # failures that cost a snapshot and nothing else
-# Before the member starts: loads the newest snapshot that the log continues into the machine. `chosen` is that one, or
-# the start of the log (index 0) when there is none and the log is whole. `damaged` counts the files that were skipped.
-# A StorageCode.
+cdef bint snapshots_is_harmless(int code) noexcept nogil    # whether a failure costs only the snapshot, not the member
+# Before the member starts: loads into the machine the newest snapshot that the log continues. `chosen` receives that
+# snapshot, or index 0 if there is none and the log is complete. `damaged` counts the files that were skipped. Returns a
+# StorageCode.
 cdef int snapshots_load(
     Member* m, const Directory* directory, const RecoveredGroup* found, Snapshot* chosen, size_t* damaged,
     StorageError* error) noexcept nogil

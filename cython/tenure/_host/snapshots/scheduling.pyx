@@ -4,11 +4,11 @@ A snapshot is due `every` entries after the last one, or after 64 MiB of command
 dump between two entries; the snapshot thread does the rest. Once the file is durable:
 
     latest = this snapshot, previous = the one before; files older than `previous` are gone
-    the log on disk starts after `previous`: if the newest file turns out damaged, the older one still connects to the
-    log the log in memory starts some entries before `latest`: a member that lags a little is sent entries
+    the log on disk starts after `previous`: if the newest file turns out damaged, the older one still connects to the log
+    the log in memory starts some entries before `latest`: a member that lags a little is sent entries
 
-Entries are kept for members that lag less: TRAILING_ENTRIES always, LAG_ENTRIES while an active member needs them, never more
-than 64 MiB of either. More is kept for a member that is fetching a snapshot: see transfer.pyx.
+For such members, memory keeps entries before `latest`: up to TRAILING_ENTRIES always, and up to LAG_ENTRIES while an active
+member needs them, but never more than 64 MiB. More is kept for a member that is fetching a snapshot: see transfer.pyx.
 
 A snapshot that fails for lack of memory or space is counted and retried later, because the log is complete without it. A
 disk error stops the member, as usual. A machine that cannot dump keeps its whole log. A Python machine makes its dump on
@@ -47,15 +47,16 @@ cdef enum:
     TRAILING_ENTRIES = 10000    # kept in memory before the latest snapshot, at most `every`
     LAG_ENTRIES = 100000        # kept for an active member
     KEPT_BYTES = 64 << 20       # of entries kept in memory before the latest snapshot
-    DROPPED_AT_ONCE = 4096      # entries, or a 32nd of them: each drop moves all remaining entries
+    # entries dropped in one step, or a 32nd of the log if that is more: each step moves all remaining entries
+    DROPPED_AT_ONCE = 4096
     RETRY_NS = 2000000000       # after a snapshot that failed
-    CHECK_NS = 1000000000        # while entries are kept for an active member
+    CHECK_NS = 1000000000        # how often to check whether an active member still needs the kept entries
 
 
 # --------------------------------------------------------------------------------------------------------- compaction
 
 cdef uint64_t back_from_latest(const Member* m, uint64_t most) noexcept nogil:
-    """The index that `most` entries, or KEPT_BYTES of them, reach back to from the latest snapshot."""
+    """Return the index `most` entries before the latest snapshot, or a later one if those entries exceed KEPT_BYTES."""
     cdef uint64_t at = m.snapshots.latest.index, offset = m.raft.log.offset, bytes = 0
     while at > offset and m.snapshots.latest.index - at < most:
         bytes += entry_bytes(&m.raft.log.entries.data[at - offset - 1])
@@ -66,7 +67,7 @@ cdef uint64_t back_from_latest(const Member* m, uint64_t most) noexcept nogil:
 
 
 cdef uint64_t needed_by_active(const Member* m) noexcept nogil:
-    """Active members still need the entries after this index."""
+    """Return the index after which active members still need the entries."""
     cdef uint64_t needed = m.raft.log.applied
     cdef const Progress* p
     cdef size_t i
@@ -95,7 +96,7 @@ cdef uint64_t may_forget(Member* m) noexcept nogil:
     if needed < index:
         index = max(needed, back_from_latest(m, LAG_ENTRIES))
     if m.python.present:
-        index = min(index, m.python.handed)     # a machine that rolled back needs the rest again
+        index = min(index, m.python.handed)     # a Python machine that rolled back needs the later entries again
     if m.raft.role != LEADER:
         return index
     for i in range(m.transfer.peers.size):
@@ -112,7 +113,10 @@ cdef void snapshots_forget(Member* m) noexcept nogil:
 
 
 cdef void snapshots_tick(Member* m, int64_t monotonic_ns) noexcept nogil:
-    """The member that entries are kept for may be gone, and the next snapshot, which would notice that, may be far off."""
+    """Check now and then whether the entries kept for a lagging member are still needed.
+
+    That member may be gone, and the next snapshot, which would notice that, may be far off.
+    """
     if m.snapshots.held_back and monotonic_ns >= m.snapshots.check_ns:
         m.snapshots.check_ns = monotonic_ns + CHECK_NS
         snapshots_forget(m)
@@ -131,7 +135,7 @@ cdef bint compact_some(Member* m) noexcept nogil:
 
 
 cdef bint mark_log(Member* m, const Snapshot* start) noexcept nogil:
-    """Record on disk that the log starts after this snapshot, the older of the two. False without memory."""
+    """Record on disk that the log starts after this snapshot, usually the older of the two. False without memory."""
     cdef WriteJob* job
     if start.index <= m.snapshots.marked:
         return True
@@ -139,7 +143,7 @@ cdef bint mark_log(Member* m, const Snapshot* start) noexcept nogil:
     if job == NULL:
         return False
     job.group = m.group
-    job.number = 0              # it belongs to no Ready
+    job.number = 0              # this write is no part of a Ready, the Raft core's numbered batch of output
     job.queued_ns = clock_monotonic_ns()
     job.snapshot = <Snapshot*>calloc(1, sizeof(Snapshot))
     if job.snapshot == NULL:
@@ -148,7 +152,7 @@ cdef bint mark_log(Member* m, const Snapshot* start) noexcept nogil:
     memcpy(job.snapshot, start, sizeof(Snapshot))
     if not writer_push(m.writer, job):
         write_job_free(job)
-        return True             # the queue is full: the next snapshot marks it
+        return True             # the queue is full: the start is recorded after the next snapshot
     m.snapshots.marked = start.index
     m.writes_in_flight += 1
     if m.oldest_write_ns == 0:
@@ -204,7 +208,7 @@ cdef void begin(Member* m, int64_t monotonic_ns) noexcept nogil:
 
 
 cdef void write(Member* m, void* dump, int64_t monotonic_ns) noexcept nogil:
-    """Hand a dump of everything applied so far to the snapshot thread. Takes it over."""
+    """Hand a dump of everything applied so far to the snapshot thread. Takes over the dump."""
     cdef SnapshotJob* job = <SnapshotJob*>calloc(1, sizeof(SnapshotJob))
     if job == NULL:
         if dump != NULL:
@@ -216,7 +220,7 @@ cdef void write(Member* m, void* dump, int64_t monotonic_ns) noexcept nogil:
     job.machine = m.machine
     job.snapshot.index = m.raft.log.applied
     memcpy(&job.snapshot.configuration, &m.raft.configuration, sizeof(Configuration))
-    # the older of the two files is kept, unless it is damaged
+    # keep `latest` as the older of two files; if it is damaged, keep `previous`
     job.keep_from = m.snapshots.previous.index if m.snapshots.renew else m.snapshots.latest.index
     job.dump = dump
     if dump == NULL or not log_term(&m.raft.log, job.snapshot.index, &job.snapshot.term) or not snapshotter_push(
@@ -230,9 +234,10 @@ cdef void write(Member* m, void* dump, int64_t monotonic_ns) noexcept nogil:
 
 
 cdef bint unpin(Member* m) noexcept nogil:
-    """Release old segments that only this group needs, relying on its newest snapshot alone. False: no memory.
+    """Release old log segments that only this group needs, by starting its log after its newest snapshot. False: no memory.
 
-    What was applied since is in newer ones: a busy group takes one snapshot for this, not one after the other.
+    `pinned` is the applied index at which the log writer asked for this. Later entries are in newer segments, so one
+    snapshot that covers `pinned` is enough, even for a busy group.
     """
     if m.snapshots.latest.index < m.snapshots.pinned:
         m.snapshots.requested = max(m.snapshots.requested, m.snapshots.pinned)
@@ -282,7 +287,7 @@ cdef int written(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexcept nog
         m.snapshots.latest = job.snapshot
         m.snapshots.latest_bytes = m.snapshots.cut_bytes
         m.snapshots.renew = False
-        # the configuration is the one at the cut, whatever was applied since
+        # pass the configuration as of the snapshot's index, whatever was applied since
         raft_note_snapshot(m.raft, job.snapshot.index, &job.snapshot.configuration)
         snapshots_forget(m)
         gauge_add(&m.gauges.snapshots, 1)
@@ -307,7 +312,7 @@ cdef bint joins(const RecoveredGroup* found, const SnapshotName* name) noexcept 
 
 
 cdef int load_file(Member* m, SnapshotSource* source, StorageError* error) noexcept nogil:
-    """Build the state that a file holds and adopt it. A StorageCode; the machine is changed only when it is STORAGE_OK."""
+    """Build the state that a file holds and adopt it. Returns a StorageCode; only STORAGE_OK changes the machine."""
     cdef Vec[char] chunk
     cdef void* load = m.machine.load_begin(m.machine.self)
     cdef int code = STORAGE_OK, machine = MACHINE_OK
@@ -383,7 +388,7 @@ cdef int snapshots_load(
             if damaged[0] == 0:
                 memcpy(&newest, error, sizeof(StorageError))
             damaged[0] += 1
-            code = STORAGE_OK   # an older one may connect to the log
+            code = STORAGE_OK   # an older snapshot may still connect to the log
     names.release()
     if code == STORAGE_OK and chosen.index == 0 and found.has_snapshot:
         if newest.code != 0:

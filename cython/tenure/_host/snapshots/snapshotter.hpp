@@ -1,4 +1,4 @@
-// Memory of the snapshot thread; the logic is in snapshotter.pyx.
+// The snapshot thread's struct; the logic is in snapshotter.pyx.
 #pragma once
 #include <new>
 

@@ -1,4 +1,4 @@
-"""The snapshot thread of a host: the one that reads and writes snapshot files, and whatever else may wait for a disk."""
+"""A host's snapshot thread. It reads and writes snapshot files, and does other small jobs that may wait for a disk."""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
@@ -14,27 +14,28 @@ cdef enum:
     SNAPSHOT_STOPPED = 299      # a job's code: the host stopped before it was done
 
 cdef enum SnapshotJobKind:
-    JOB_WRITE = 1               # `dump` becomes the file of `snapshot`; files below `keep_from` go
+    JOB_WRITE = 1               # writes `dump` as the file of `snapshot`, and removes the files below `keep_from`
     # Reads up to `wanted` bytes at `offset` of `snapshot`'s file into `chunk`, for `peer`. `bytes_of` identifies the
     # peer's partial file, and is set to this file's identity. If they differ, `offset` becomes 0.
     JOB_SERVE = 2
     # Writes `chunk` at `offset` of the file that `bytes_of` identifies. After the last chunk, loads it into `load`.
     JOB_STORE = 3
-    JOB_DISCARD = 4             # `load` is not needed after all. Not given back
+    JOB_DISCARD = 4             # frees `load`. The job is not returned to the loop
     # Finds a partly received file above `snapshot.index`. `snapshot` and `bytes_of` identify it, and `offset` is its
     # valid length. Index 0: there is none, and the group's other partial files are removed.
     JOB_RESUME = 5
-    JOB_FORGET = 6              # removes what was received of the group. Not given back
+    JOB_FORGET = 6              # removes the group's partly received files. The job is not returned to the loop
     JOB_IDENTIFY = 7            # writes `member_id` and `start_counter` to the directory's identity file
-    JOB_NOTE_TIME = 8           # the directory remembers `ahead_ns` of the group (time_note.pxd). Not given back
+    # records the group's `ahead_ns` (_storage/time_note.pxd). The job is not returned to the loop
+    JOB_NOTE_TIME = 8
 
 cdef struct SnapshotJob:
     int32_t kind                # SnapshotJobKind
     uint32_t group
     Snapshot snapshot           # its index and term name the file; JOB_STORE fills in the rest with the last chunk
-    StateMachine machine        # for its functions; `self` only to begin a load
+    StateMachine machine        # for its functions; its `self` is used only to begin a load
     int32_t code                # StorageCode, MachineCode or SNAPSHOT_STOPPED, filled in by the thread
-    void* dump                  # owned until the thread has read it
+    void* dump                  # the job owns the dump until the thread has read it
     uint64_t keep_from
     uint64_t peer
     uint64_t offset
@@ -42,7 +43,7 @@ cdef struct SnapshotJob:
     bint in_full                # the peer's request had a `bytes_of`, so the answer has one too
     size_t wanted
     Vec[char] chunk
-    void* load                  # owned; complete and verified, and its file is durable
+    void* load                  # the job owns this loaded state; it is complete and verified, and its file is durable
     uint64_t bytes
     uint64_t member_id
     uint64_t start_counter
@@ -58,11 +59,11 @@ cdef extern from "tenure/_host/snapshots/snapshotter.hpp" namespace "tenure" nog
     void snapshotter_free(Snapshotter* snapshotter) noexcept
 
 
-# Null without memory or thread; owns neither argument.
+# Starts the thread. Null if memory runs out or no thread can be started. Both arguments are borrowed.
 cdef Snapshotter* snapshotter_start(const Directory* directory, LoopWakeup* loop) noexcept nogil
-# The loop. Takes over the job; False: the caller keeps it.
+# Queues a job, and takes it over. Loop thread only. False: too many jobs are queued, and the caller keeps this one.
 cdef bint snapshotter_push(Snapshotter* snapshotter, SnapshotJob* job) noexcept nogil
-cdef SnapshotJob* snapshotter_take_done(Snapshotter* snapshotter) noexcept nogil      # null: nothing is done
+cdef SnapshotJob* snapshotter_take_done(Snapshotter* snapshotter) noexcept nogil      # the next finished job, or null
 cdef void snapshot_job_free(SnapshotJob* job) noexcept nogil
-# Gives up the running job at its next chunk, ends the thread and joins it. The loop has ended before.
+# Aborts the running job at its next chunk, and joins the thread. Call it after the loop has ended.
 cdef void snapshotter_stop(Snapshotter* snapshotter) noexcept nogil

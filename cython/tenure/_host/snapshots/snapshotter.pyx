@@ -1,9 +1,12 @@
 """The snapshot thread: writes a dump to a file while the loop keeps running, and reports when it is durable.
 
-The loop fixes what is dumped by `dump_begin`, between two entries, and hands the dump over; from then on this thread
-alone reads and closes it, while the loop applies. So the loop never waits for a snapshot and no two threads share one.
-For members that are sent a snapshot the thread reads chunks of the file, and on their side writes them, checks the whole,
-builds the state separately from the machine and makes the file durable; the loop carries the chunks and adopts the state.
+The loop calls `dump_begin` between two entries, which fixes the state to be dumped, and hands the dump over. From then on
+only this thread reads and closes the dump, while the loop applies. So the loop never waits for a snapshot, and no two
+threads share one.
+
+When a snapshot is sent to another member, the sender's thread reads chunks of the file. The receiver's thread writes them,
+verifies the whole file, builds the state separately from the machine, and makes the file durable. The loops carry the
+chunks, and the receiver's loop adopts the state.
 
 Jobs run one at a time, in order. A failed job leaves no file, except for a partly received one, which survives restarts
 and is resumed. The loop decides whether a failure stops the member. A file is verified before it is first served, so that
@@ -36,7 +39,7 @@ from tenure._storage.snapshot_file cimport (
 from tenure._storage.time_note cimport time_note_write
 
 cdef enum:
-    MAX_JOBS = 1024                 # in flight at once, so that neither queue is ever full
+    MAX_JOBS = 1024                 # the most jobs in flight that are returned to the loop, so that `done` is never full
     CHUNK_BYTES = 256 << 10
     SERVED_FOR_NS = 30000000000     # a file that is not requested for this long is closed
 
@@ -53,7 +56,7 @@ cdef struct Incoming:
     SnapshotSink* sink
 
 cdef struct Archive:
-    # What the thread keeps between jobs.
+    # The files that the thread keeps open between jobs.
     Vec[Served] served
     Vec[Incoming] incoming
 
@@ -69,7 +72,7 @@ cdef void snapshot_job_free(SnapshotJob* job) noexcept nogil:
 
 
 cdef bint stopping(Snapshotter* snapshotter) noexcept nogil:
-    # acquire: pairs with the release in snapshotter_stop; what was pushed before it is seen by one more check
+    # acquire: pairs with the release store in `worker_stop`, so the jobs pushed before that store are visible
     return snapshotter.stopping.load(memory_order_acquire) != 0
 
 
@@ -88,7 +91,7 @@ cdef int write_chunks(Snapshotter* snapshotter, SnapshotJob* job, SnapshotSink* 
             if snapshot_append(sink, chunk.data, chunk.size) != STORAGE_OK:
                 code = sink.error.code
     chunk.release()
-    job.machine.dump_close(job.dump)    # before the sync, so that the memory that it holds can be freed
+    job.machine.dump_close(job.dump)    # before the sync, so that the memory which the dump holds can be freed
     job.dump = NULL
     return STORAGE_OK if code == MACHINE_END else code
 
@@ -123,7 +126,7 @@ cdef bint same_bytes(const SnapshotBytes* one, const SnapshotBytes* other) noexc
 
 
 cdef void close_unused(Archive* archive, int64_t now_ns) noexcept nogil:
-    """A file that was removed keeps its room on the disk for as long as it is open."""
+    """Close served files that were not requested lately. A removed file takes disk space for as long as it is open."""
     cdef size_t i = archive.served.size
     while i > 0:
         i -= 1
@@ -142,7 +145,10 @@ cdef int read_through(Snapshotter* snapshotter, SnapshotSource* source, Vec[char
 
 cdef int open_served(
         Snapshotter* snapshotter, Archive* archive, SnapshotJob* job, Served** found) noexcept nogil:
-    """The open file that the job asks for. A StorageCode."""
+    """Set `found` to the file that the job asks for.
+
+    A file that is not open yet is opened and verified. Returns a StorageCode.
+    """
     cdef const Directory* directory = <const Directory*>snapshotter.directory
     cdef StorageError error
     cdef Served added
@@ -201,7 +207,7 @@ cdef int forget(Archive* archive, const Directory* directory, uint32_t group) no
 cdef int receive(
         Archive* archive, const Directory* directory, uint32_t group, const ReceivedName* received, uint64_t offset
 ) noexcept nogil:
-    """Open the one file of the group that is being received, at `offset`. A StorageCode."""
+    """Open the file that the group is receiving, for writing at `offset`. Returns a StorageCode."""
     cdef StorageError error
     cdef Incoming added
     added.group = group
@@ -216,7 +222,7 @@ cdef int receive(
 
 
 cdef SnapshotSink* incoming(Archive* archive, const SnapshotJob* job) noexcept nogil:
-    """The file that the chunk goes into; null if none is open at that offset."""
+    """Return the open file that the job's chunk continues; null if no such file is open at the job's offset."""
     cdef Incoming* found
     cdef size_t i
     for i in range(archive.incoming.size):
@@ -230,7 +236,7 @@ cdef SnapshotSink* incoming(Archive* archive, const SnapshotJob* job) noexcept n
 
 cdef int sound_bytes(
         Snapshotter* snapshotter, SnapshotJob* job, const ReceivedName* received, uint64_t* offset) noexcept nogil:
-    """Find how much of a partly received file is usable: whole chunks, never the footer. A StorageCode."""
+    """Find how much of a partly received file is usable: whole chunks, never the footer. Returns a StorageCode."""
     cdef StorageError error
     cdef SnapshotSource* source = snapshot_open_received(
         <const Directory*>snapshotter.directory, job.group, received, &error)
@@ -276,7 +282,7 @@ cdef int resume(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) no
 
 
 cdef void drop_unfinished(Archive* archive, uint32_t group) noexcept nogil:
-    """Close what is open of the group; the files stay."""
+    """Close the group's partly received files, but keep them on disk."""
     cdef size_t i = archive.incoming.size
     while i > 0:
         i -= 1
@@ -287,7 +293,7 @@ cdef void drop_unfinished(Archive* archive, uint32_t group) noexcept nogil:
 
 cdef int load_received(
         Snapshotter* snapshotter, SnapshotSink* sink, const Directory* directory, SnapshotJob* job) noexcept nogil:
-    """The file is complete: verify it, and build the state."""
+    """Verify a completely received file, and build its state in `job.load`. Returns a job's code."""
     cdef StorageError error
     cdef SnapshotName name = name_of(job)
     cdef SnapshotSource* source = snapshot_check(sink, directory, job.group, &name, &error)
@@ -399,7 +405,7 @@ cdef void* snapshotter_body(void* argument) noexcept nogil:
         if is_answered(job):
             job.code = run(snapshotter, &archive, job)
             job.took_ns = clock_monotonic_ns() - began
-            queue_push(&snapshotter.done, job)      # holds all that are under way: never full
+            queue_push(&snapshotter.done, job)      # cannot fail: `done` has capacity for all jobs in flight
             loop_wakeup_notify(snapshotter.loop)
             continue
         if job.kind == JOB_FORGET:
@@ -422,7 +428,7 @@ cdef Snapshotter* snapshotter_start(const Directory* directory, LoopWakeup* loop
 
 
 cdef bint snapshotter_push(Snapshotter* snapshotter, SnapshotJob* job) noexcept nogil:
-    cdef bint answered = is_answered(job)   # the job is the thread's once it is pushed
+    cdef bint answered = is_answered(job)   # ask before the push, after which the thread may free the job
     if (answered and snapshotter.in_flight >= MAX_JOBS) or queue_push(&snapshotter.todo, job) != PUSHED:
         return False
     snapshotter.in_flight += answered

@@ -7,7 +7,7 @@ from tenure._host.snapshots.snapshotter cimport SnapshotJob
 from tenure._raft.types cimport Message, Snapshot
 
 cdef enum:
-    DATA_SNAPSHOT = 16          # the kind of data frame that carries the following, followed by a chunk of a file
+    DATA_SNAPSHOT = 16          # the kind of data frame that carries a SnapshotData, and perhaps a chunk of a file
 
 cdef enum SnapshotDataKind:
     # Requests `size` bytes from `offset`; size 0 is a keep-alive. A SnapshotBytes follows, which identifies the file
@@ -25,12 +25,14 @@ cdef struct SnapshotData:
     uint64_t offset
     uint64_t size
 
-# The snapshot thread is done with a job of this module. Takes it over. 0, or the code that the member must fail with.
+# Handles a finished JOB_SERVE, JOB_STORE or JOB_RESUME, and takes the job over. Returns 0, or the code that the member must
+# fail with.
 cdef int transfer_done(Member* m, SnapshotJob* job, int64_t now_ns, int64_t monotonic_ns) noexcept nogil
 cdef void transfer_tick(Member* m, int64_t now_ns, int64_t monotonic_ns) noexcept nogil
 # Whether a tick would have nothing to do.
 cdef bint transfer_rest(const Member* m) noexcept nogil
-# A leader says that it has a snapshot for this member. True: the message waits here until a file has come.
+# Handles a leader's message that names a snapshot for this member. True: the Raft core must not get the message now,
+# because it is held until the file has arrived, or was dropped.
 cdef bint transfer_hold(Member* m, const Message* message, int64_t monotonic_ns) noexcept nogil
 cdef uint32_t transfer_data_group(const char* bytes) noexcept nogil
 cdef void transfer_data(Member* m, uint64_t peer, const char* bytes, uint32_t size, int64_t monotonic_ns) noexcept nogil

@@ -1,9 +1,9 @@
 """How a member that is far behind gets a snapshot.
 
-When the entries that a member needs are compacted, the core sends it a message that names the latest snapshot. The
-receiving host holds the message and fetches the file, one chunk at a time. Once the file is verified, loaded and durable,
-the host passes the message to its core, which decides as if it had just arrived. The machine adopts the loaded state on
-the loop thread. The core acknowledges once the log has recorded the snapshot too.
+When the entries that a member needs are compacted, the leader's Raft core sends it a message that names the latest
+snapshot. The receiving host holds the message and fetches the file, one chunk at a time. Once the file is verified, loaded
+and durable, the host passes the message to its own core, which treats the message as newly arrived. The machine adopts the
+loaded state on the loop thread. The core acknowledges once the log has recorded the snapshot too.
 
 **Resuming.** A partial file survives lost connections, changes of leader and restarts. It is identified by the index,
 term, size and checksum of the whole file. The receiver asks for the rest of that file even if the leader has a later
@@ -13,11 +13,11 @@ named.
 
 **Losses and slow links.** A chunk is requested again after twice the time that the last one took, with backoff, because a
 repeated request means a repeated chunk on a slow link. The leader prepares one chunk at a time for each member, and none
-while that much output is still queued.
+while CHUNK_BYTES of output are still queued for that member.
 
-**What the leader keeps.** It keeps the entries after the snapshot being fetched until the member has caught up. It gives
-up if the member is silent for KEEP_NS or the entries exceed `hold_bytes`, and then offers the latest snapshot. It also
-offers that again to a waiting member that is silent for SILENT_NS.
+**What the leader keeps.** The leader keeps the entries after the snapshot being fetched until the member has caught up. It
+gives up if the member is silent for KEEP_NS or the entries exceed `hold_bytes`, and then offers the latest snapshot. It
+also repeats the offer to a waiting member that is silent for SILENT_NS.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -65,7 +65,7 @@ cdef SnapshotPeer* peer_of(Member* m, uint64_t id) noexcept nogil:
 
 
 cdef SnapshotPeer* note_peer(Member* m, const Progress* p, int64_t monotonic_ns) noexcept nogil:
-    """Null without memory: it is noted in the next tick."""
+    """Start tracking a member that needs a snapshot. Returns null without memory; the next tick then tries again."""
     cdef SnapshotPeer added
     memset(&added, 0, sizeof(added))
     added.id = p.id
@@ -77,7 +77,7 @@ cdef SnapshotPeer* note_peer(Member* m, const Progress* p, int64_t monotonic_ns)
 
 
 cdef bint watch_peer(Member* m, SnapshotPeer* peer, Progress* p, int64_t now_ns, int64_t monotonic_ns) noexcept nogil:
-    """False: nothing is kept for it any more."""
+    """Check the progress of a member that was offered a snapshot. Returns False once no entries are kept for it."""
     cdef bint too_much = m.snapshots.total_bytes - peer.bytes > m.transfer.hold_bytes
     if p.state != SNAPSHOT:
         peer.waiting = False
@@ -95,7 +95,7 @@ cdef bint watch_peer(Member* m, SnapshotPeer* peer, Progress* p, int64_t now_ns,
         peer.waiting = True
         peer.offered_ns = monotonic_ns
         if monotonic_ns - peer.heard_ns > KEEP_NS:
-            peer.index = p.pending_snapshot     # it now asks for a different snapshot
+            peer.index = p.pending_snapshot     # after so long a silence, keep entries only for the new offer
             peer.bytes = m.snapshots.latest_bytes
     elif monotonic_ns - max(peer.heard_ns, peer.offered_ns) > SILENT_NS:
         peer.waiting = False
@@ -126,7 +126,7 @@ cdef void watch_peers(Member* m, int64_t now_ns, int64_t monotonic_ns) noexcept 
 
 cdef void send_data(
         Member* m, uint64_t to, const SnapshotData* head, const SnapshotBytes* bytes_of, const Vec[char]* chunk) noexcept nogil:
-    """Best effort: a dropped chunk is requested again."""
+    """Send a frame of the transfer, without a guarantee of delivery: a lost chunk is requested again."""
     cdef Heads heads
     cdef uint32_t size = sizeof(SnapshotData)
     heads.head = head[0]
@@ -170,7 +170,7 @@ cdef void send_chunk(Member* m, const SnapshotJob* job) noexcept nogil:
 
 
 cdef bint may_serve(Member* m, const SnapshotPeer* peer) noexcept nogil:
-    """Serve one chunk at a time, and none while the previous one is still queued."""
+    """Whether a chunk may be read for the peer: only one at a time, and none while the previous one is still queued."""
     cdef PeerStatistics statistics
     return (
         not peer.serving and transport_statistics(m.transport, peer.id, &statistics)
@@ -180,7 +180,10 @@ cdef bint may_serve(Member* m, const SnapshotPeer* peer) noexcept nogil:
 
 cdef void serve_chunk(
         Member* m, uint64_t to, const SnapshotData* head, const SnapshotBytes* bytes_of, int64_t monotonic_ns) noexcept nogil:
-    """`bytes_of` identifies the peer's partial file; null from a member of an older build."""
+    """Handle a peer's request for a chunk, by asking the snapshot thread to read it.
+
+    `bytes_of` identifies the peer's partial file. It is null if the peer runs an older build.
+    """
     cdef Progress* p = progress_of(m.raft, to)
     cdef SnapshotPeer* peer = peer_of(m, to)
     cdef SnapshotJob* job
@@ -212,7 +215,7 @@ cdef void serve_chunk(
     if bytes_of != NULL:
         job.bytes_of = bytes_of[0]
         job.in_full = True
-    # a frame holds two messages of the largest size
+    # the chunk fits into a frame, which can hold two messages of `max_message_bytes`
     job.wanted = min(min(head.size, <uint64_t>CHUNK_BYTES), max(m.raft.config.max_message_bytes, <uint64_t>4096))
     if snapshotter_push(m.snapshots.snapshotter, job):
         peer.serving = True
@@ -229,11 +232,11 @@ cdef void free_held(Transfer* t) noexcept nogil:
 
 
 cdef void forget(Member* m) noexcept nogil:
-    """Give up what was received."""
+    """Abandon the download, and have the snapshot thread remove the partial file."""
     cdef SnapshotJob* job = <SnapshotJob*>calloc(1, sizeof(SnapshotJob))
     memset(&m.transfer.download, 0, sizeof(Download))
     if job == NULL:
-        return                  # it is removed when the next one begins
+        return                  # the partial file is removed when the next download begins
     job.kind = JOB_FORGET
     job.group = m.group
     if not snapshotter_push(m.snapshots.snapshotter, job):
@@ -253,7 +256,7 @@ cdef void choose_download(Member* m) noexcept nogil:
 
 
 cdef void find_partial_download(Member* m) noexcept nogil:
-    """Ask the snapshot thread for what a former process received."""
+    """Ask the snapshot thread to look for a partial file that an earlier process has left."""
     cdef SnapshotJob* job = <SnapshotJob*>calloc(1, sizeof(SnapshotJob))
     if job == NULL:
         return
@@ -289,7 +292,7 @@ cdef bint transfer_hold(Member* m, const Message* message, int64_t monotonic_ns)
             message.to != m.id or message.snapshot == NULL or message.term < m.raft.term or m.raft.failed != OK
             or message.snapshot.index <= m.raft.log.committed
             or log_matches(&m.raft.log, message.snapshot.index, message.snapshot.term)):
-        return False            # the core sees for itself that there is nothing to install
+        return False            # the Raft core finds by itself that there is nothing to install
     if m.machine.load_begin == NULL or t.installing != 0 or (
             t.receiving and message.term < t.held.term):
         return True             # dropped: nothing could be installed now
@@ -313,7 +316,7 @@ cdef bint transfer_hold(Member* m, const Message* message, int64_t monotonic_ns)
 
 
 cdef int resumed(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexcept nogil:
-    """The snapshot thread has looked for what a former process received."""
+    """Handle a finished JOB_RESUME: continue the partial file that it found, if any. Takes over the job."""
     cdef Transfer* t = &m.transfer
     t.storing = t.resuming = False
     if job.code == STORAGE_OK:
@@ -335,7 +338,7 @@ cdef bint same_bytes(const SnapshotBytes* one, const SnapshotBytes* other) noexc
 
 
 cdef bint begins_or_continues(Member* m, const SnapshotData* head, const SnapshotBytes* bytes_of) noexcept nogil:
-    """Whether a chunk is the next one of the file that is received; its first chunk says which file that is."""
+    """Whether a chunk is the next one of the download. A chunk at offset 0 of a different file restarts the download."""
     cdef Download* d = &m.transfer.download
     if head.offset == 0:
         if d.bytes_of.size == 0 or not same_bytes(&d.bytes_of, bytes_of):
@@ -376,8 +379,9 @@ cdef void store_chunk(
         return
     if snapshotter_push(m.snapshots.snapshotter, job):
         t.storing = True
-        # A chunk that was requested twice took longer than the time since the last request, and its second copy delays
-        # the next chunk. So the timeout must shrink by less than the repetition has added, or every chunk is sent twice.
+        # If a chunk was requested twice, it took longer than the time since the last request, and its second copy delays
+        # the next chunk. So the timeout may shrink only by less than the retry has added to it. Otherwise every chunk would
+        # be sent twice.
         t.retry_timeout_ns = max(2 * (monotonic_ns - t.asked_ns), t.retry_timeout_ns * 3 // 4)
         t.retry_timeout_ns = min(max(t.retry_timeout_ns, <int64_t>ASK_AGAIN_NS), <int64_t>MAX_RETRY_TIMEOUT_NS)
     else:
@@ -389,7 +393,10 @@ cdef bint is_of_download(const Download* d, const SnapshotJob* job, uint64_t ind
 
 
 cdef int stored(Member* m, SnapshotJob* job, int64_t now_ns, int64_t monotonic_ns) noexcept nogil:
-    """A chunk is on disk; after the last one the state is loaded and the file durable. Takes over the job."""
+    """Handle a finished JOB_STORE: request the next chunk, or pass the complete snapshot to the Raft core.
+
+    After the last chunk, the job has the loaded state, and the file is durable. Takes over the job.
+    """
     cdef Transfer* t = &m.transfer
     cdef int code = job.code
     t.storing = False
@@ -402,7 +409,7 @@ cdef int stored(Member* m, SnapshotJob* job, int64_t now_ns, int64_t monotonic_n
         return OK
     if code != STORAGE_OK:
         snapshots_count_failure(m, monotonic_ns)
-        memset(&t.download, 0, sizeof(Download))    # the thread has removed it
+        memset(&t.download, 0, sizeof(Download))    # the snapshot thread has removed the file
         free_held(t)            # the leader starts again after a while
         snapshot_job_free(job)
         return OK if snapshots_is_harmless(code) else code
@@ -421,7 +428,11 @@ cdef int stored(Member* m, SnapshotJob* job, int64_t now_ns, int64_t monotonic_n
 
 
 cdef void offer(Member* m, SnapshotJob* job, int64_t now_ns) noexcept nogil:
-    """Pass the snapshot to the core. If the core does not want it, its state goes back into the job."""
+    """Pass the held message to the Raft core.
+
+    If the core accepts the snapshot, its loaded state moves from the job to `Transfer.load`. The caller frees any state
+    that the job has afterwards.
+    """
     cdef Transfer* t = &m.transfer
     cdef const Snapshot* pending
     cdef void* former = t.load
@@ -466,13 +477,13 @@ cdef bint transfer_adopt(Member* m, const Snapshot* snapshot) noexcept nogil:
         m.machine.load_close(t.load)
     else:
         job.machine = m.machine
-        job.load = t.load       # it holds the machine's previous state, which is expensive to free
+        job.load = t.load       # the load holds the machine's previous state, which is expensive to free
         discard(m, job)
     t.load = NULL
     t.installing = snapshot.index
     m.snapshots.latest = snapshot[0]
     m.snapshots.latest_bytes = m.snapshots.total_bytes
-    memset(&m.snapshots.previous, 0, sizeof(Snapshot))      # the log does not reach it any more
+    memset(&m.snapshots.previous, 0, sizeof(Snapshot))      # the log does not reach back to `previous`
     m.snapshots.marked = snapshot.index
     m.snapshots.compact_to = 0
     m.snapshots.applied_bytes = 0
@@ -495,7 +506,7 @@ cdef void watch_download(Member* m, int64_t monotonic_ns) noexcept nogil:
     if not t.receiving:
         return
     if committed >= t.held.snapshot.index:
-        forget(m)               # the entries came after all
+        forget(m)               # the log has caught up without the snapshot
         free_held(t)
     elif monotonic_ns - t.asked_ns > t.retry_timeout_ns:
         t.retry_timeout_ns = min(2 * t.retry_timeout_ns, <int64_t>MAX_RETRY_TIMEOUT_NS)
