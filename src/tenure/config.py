@@ -163,8 +163,8 @@ class Config:
             Values: at least 1.
         max_memory_bytes: The memory that the items of the key-value store may take. At this limit, keys are evicted
             where the next two settings allow it. If there are none, writes that could make the store larger are refused
-            with `StoreFull`; reads and deletions still work. None: the machine's memory. A group never holds more than
-            64 GiB. Values: at least 1.
+            with `StoreFull`; reads and deletions still work. None: 64 GiB, the most that a group can hold, even if the
+            machine has less. Values: at least 1.
         eviction_policy: Which keys are evicted first, as Redis's `maxmemory-policy` says it. It applies to
             `evictable_databases`, or to all databases if that is empty. Values: "noeviction", "allkeys-lru",
             "allkeys-lfu", "allkeys-random", "volatile-lru", "volatile-lfu", "volatile-random" or "volatile-ttl".

@@ -116,7 +116,7 @@ class Conflict(Refused):
 
 
 class Compacted(Refused):
-    """The changes after this version are no longer kept.
+    """The changes after this version have been discarded.
 
     Read the current state with a snapshot, and watch from the version of that snapshot.
     """
@@ -404,9 +404,10 @@ class StateDiverged(MemberFailed):
 
 
 class Unauthorized(Refused):
-    """A token for the admin endpoint is missing or wrong, or PostgreSQL refuses the role.
+    """The admin token or the Redis password is missing or wrong, or PostgreSQL refuses the role.
 
-    Pass the token's file with `--token-file`, or set `TENURE_ADMIN_TOKEN`. For PostgreSQL, do what the message says.
+    For the admin endpoint, pass `--token-file` or set `TENURE_ADMIN_TOKEN`. For a Redis address, give the password in
+    the URL, in `TENURE_REDIS_PASSWORD` or to `tenure.connect`. For PostgreSQL, do what the message says.
     """
 
     code = "unauthorized"

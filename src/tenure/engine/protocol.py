@@ -493,8 +493,21 @@ class Members(Protocol):
 class LeaseProvider(Protocol):
     """An engine that exposes enough for a coordinator to keep a lease. Reading the properties never raises.
 
-    The coordinator extends the lease by commits and by quorum reads. docs/engine.md lists what the engine must
-    guarantee for that.
+    Each commit and each quorum read on the leader extends the lease, from the instant before the call began. For that,
+    the engine must guarantee the following:
+
+    - After a majority has answered a message, no other member can be elected for `lease_duration_ns`, counted from its
+      sending by the leader's clock. That includes drift, and voters that restart.
+    - On the leader, `propose` and `linearizable_read` succeed only after a majority has answered a message that was
+      sent during the call.
+    - No member answers a command, or shows its effects, before the leader has applied it, as `applied_index` reports.
+    - Each callback of `register_leader_loss_callback` is called whenever leadership ends, before a transfer begins, and
+      before the voters change. Create the coordinator before the first transfer.
+    - In `transfer_leadership`, from that callback on, the leader commits nothing while the target can still take over.
+      A late order to take over must be void, too: after a failed transfer, start a new term.
+
+    After a reported loss, quorum reads start no lease until the member commits a command, or leads in a later term.
+    After several reports, a later term counts only if a read has found the member not leading in between.
     """
 
     @property
