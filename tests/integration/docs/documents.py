@@ -13,6 +13,7 @@ RELEASED = Path(__file__).parent / "released"  # by commit, the examples of its 
 RELEASES = ROOT / "tests" / "releases.txt"
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)  # no language: nothing to run
 PORT = re.compile(r"\b7[12]\d\d\b")
+SHARED_FILE = "cluster.toml"  # of three members; `getting-started.md` shows it, and other pages use it
 
 
 @dataclass
@@ -64,6 +65,17 @@ def parsed(document: str, section: str | None = None) -> list[Block]:
 def blocks(document: str, section: str | None = None) -> list[Block]:
     """The same blocks, ready to be run."""
     return with_free_ports(parsed(document, section))
+
+
+def borrowed(document: str) -> list[Block]:
+    """The shared file, if the commands of a page use it and the page does not show it. A release has its own."""
+
+    def shown(page: str) -> list[Block]:
+        return [block for block in parsed(page) if block.text.startswith(f"# {SHARED_FILE}\n")]
+
+    if shown(document) or not any(SHARED_FILE in command.split() for command in commands(parsed(document))):
+        return []
+    return shown(str(Path(document).with_name("getting-started.md")))
 
 
 def with_free_ports(found: list[Block]) -> list[Block]:

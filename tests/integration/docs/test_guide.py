@@ -24,7 +24,20 @@ from tests.harness.waiting import HANG_S
 
 import tenure
 
-from .documents import RELEASED, ROOT, Block, blocks, commands, examples, pages, parsed, released, releases
+from .documents import (
+    RELEASED,
+    ROOT,
+    Block,
+    blocks,
+    borrowed,
+    commands,
+    examples,
+    pages,
+    parsed,
+    released,
+    releases,
+    with_free_ports,
+)
 
 DOCUMENTS = [
     "README.md",
@@ -129,7 +142,7 @@ def test_python_examples(document, folder):
 @pytest.mark.parametrize("document", [page for page in (*DOCUMENTS, *EARLIER) if commands(parsed(page))])
 def test_console_examples(document, folder):
     work, environment = folder
-    found = blocks(document)
+    found = with_free_ports([*borrowed(document), *parsed(document)])
     write_files(found, work)
     typed = commands(found)
     tools = ("redis-cli", "redis-server", "curl", "aws")
@@ -182,6 +195,13 @@ def test_every_page_with_examples_has_a_test():
     assert {page for page in pages() if examples(page)} == {*DOCUMENTS, *ELSEWHERE}
     for page, test in ELSEWHERE.items():
         assert f'"{page}"' in (ROOT / test).read_text(encoding="utf-8")
+
+
+def test_a_page_that_borrows_the_file_of_three_members_links_to_it():
+    borrowers = [page for page in DOCUMENTS if borrowed(page)]
+    assert borrowers
+    for page in borrowers:
+        assert "(getting-started.md#three-machines)" in (ROOT / page).read_text(encoding="utf-8"), page
 
 
 def test_python_blocks_that_become_files_are_run():
