@@ -9,12 +9,13 @@ written by hand.
 from __future__ import annotations
 
 import dataclasses
+import functools
 import inspect
 import re
 import subprocess
 import sys
 import tempfile
-from collections import defaultdict
+from collections import Counter, defaultdict
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -39,7 +40,7 @@ from tenure.config import Config
 from .documents import ROOT
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Callable, Iterable, Iterator, Sequence
 
 MARK = "<!-- made by `make reference` -->\n"
 END = "<!-- until here -->\n"
@@ -68,15 +69,18 @@ FAMILIES = {  # of commands, by how their names begin; the options that a whole 
     "Import and export": ("import", "export"),
     "Measuring and checking": ("bench", "check-history"),
 }
+TEST_LOAD = "Metrics of the test load"
 SUBJECTS = {  # of a member's metrics, by how their names go on after "tenure_"; the last pattern that fits counts
     "Metrics of the member": r"",
     "Metrics of reads and writes": r".*(lease|grant|duration)|awaited_|reads_|proposals_",
     "Metrics of memory and disk": r"memory_|store_|disk_",
     "Metrics of Redis and DynamoDB clients": r"redis_|dynamodb_",
     "Metrics of several groups": r"group_",
-    "Metrics of the test load": r"fence_|latency_",
+    TEST_LOAD: r"fence_|latency_",
     "Metrics of the service": r"keys|locks?_|limits_|problems|job_",
 }
+JSON_OPTION = ("`--json`", "Print JSON, one object per line.")  # stands for the wordings of all commands
+RANGE = re.compile(r"(; | \[)[\d.<=]*x[<>]=?[\d.]+\]$")  # of a number, at the end of an option's help
 SAID_BY_HEADING = re.compile(r"^(with several groups|test load of --exercise): ")
 REFUSAL = re.compile(r"Is refused[:,] (.*)\.")
 # Server commands that work as in Redis, or that the page explains. The others are listed with their summaries.
@@ -162,7 +166,18 @@ def error_row(kind: type[errors.TenureError]) -> tuple[str, ...]:
 
 
 def metrics() -> str:
-    """The Prometheus metrics of a member with every feature enabled, and those of a process that uses a store."""
+    """The Prometheus metrics that users meet."""
+    sections = metric_tables().items()
+    return "".join(f"\n### {subject}\n\n{text}" for subject, text in sections if subject != TEST_LOAD)
+
+
+def metrics_of_test_load() -> str:
+    return metric_tables()[TEST_LOAD]
+
+
+@functools.cache
+def metric_tables() -> dict[str, str]:
+    """By subject, the metrics of a member with every feature enabled, and those of a process that uses a store."""
     with tempfile.TemporaryDirectory() as directory, tenure.open(directory, shared=True) as store:
         run_here(store.every("@daily", name="job", take_part=False)(lambda: None))
         store.settings("flags/", dataclasses.make_dataclass("Flags", []))
@@ -174,7 +189,7 @@ def metrics() -> str:
         *_, subject = (subject for subject, pattern in SUBJECTS.items() if re.match(f"`tenure_({pattern})", name))
         sections[subject].append((name, SAID_BY_HEADING.sub("", text)))
     sections["Metrics of one process"] = list(metric_rows(of_process))
-    return "".join(f"\n### {subject}\n\n{table(('metric', 'meaning'), rows)}" for subject, rows in sections.items())
+    return {subject: table(("metric", "meaning"), rows) for subject, rows in sections.items()}
 
 
 def postgresql_metrics() -> str:
@@ -211,7 +226,7 @@ def full_report() -> dict[str, Any]:
 
 
 def command_line() -> str:
-    """Every command with its arguments and options, as `--help` shows them; once, what a whole family has."""
+    """Every command with its arguments and options, as `--help` shows them; once, what several commands have."""
     found = dict(leaves(app, click.Context(app, info_name="tenure")))
     family_of = {name: family for family, names in FAMILIES.items() for name in names}
     families: dict[str, list[click.Context]] = {family: [] for family in FAMILIES}
@@ -219,21 +234,35 @@ def command_line() -> str:
         name = one.command_path.split()[1]
         assert name in family_of, f"add the command {name} to FAMILIES in {__file__}"
         families[family_of[name]].append(one)
-    text = ""
+    shared_by = {
+        family: [option for option in options(members[0]) if all(option in options(one) for one in members)]
+        for family, members in families.items()
+    }
+    uses = Counter(option for shared in shared_by.values() for option in shared)
     for family, members in families.items():
-        shared = [option for option in options(members[0]) if all(option in options(one) for one in members)]
+        uses.update(option for one in members for option in options(one) if option not in shared_by[family])
+    common = sorted(option for option, count in uses.items() if count > 1 and option[0] != JSON_OPTION[0])
+    common.append(JSON_OPTION)
+    text = "\n## Common options\n\nThe commands below only name these options:\n" + option_list(common)
+    for family, members in families.items():
+        shared = shared_by[family]
         text += f"\n## {family}\n"
         if shared:
-            text += "\nThese commands share the following options:\n" + option_list(shared)
+            text += "\nOptions of all these commands:\n" + option_list(shared, common)
         for one in members:
             arguments = [chunk for chunk in found[one].collect_usage_pieces(one) if chunk != "[OPTIONS]"]
             text += f"\n### `{' '.join([one.command_path, *arguments])}`\n\n{inspect.cleandoc(found[one].help or '')}\n"
-            text += option_list([option for option in options(one) if option not in shared])
+            text += option_list([option for option in options(one) if option not in shared], common)
     return text
 
 
-def option_list(found: list[tuple[str, str]]) -> str:
-    return "\n" + "".join(f"- {option}: {text}\n" for option, text in found) if found else ""
+def option_list(found: list[tuple[str, str]], common: Sequence[tuple[str, str]] = ()) -> str:
+    """An item for each option, and one for all that are explained elsewhere."""
+    named = [one for one in found if one in common or (common and one[0] == JSON_OPTION[0])]
+    items = [f"{option}: {text}" for option, text in found if (option, text) not in named]
+    if named:
+        items.append(", ".join(option for option, _ in named))
+    return "\n" + "".join(f"- {item}\n" for item in items) if items else ""
 
 
 def leaves(group: click.Group, context: click.Context) -> Iterator[tuple[click.Context, click.Command]]:
@@ -252,6 +281,7 @@ def options(context: click.Context) -> list[tuple[str, str]]:
     records = (one.get_help_record(context) for one in context.command.get_params(context) if "--help" not in one.opts)
     # Markdown would take "[default: 1] [required]" for a link.
     found = [(option, " ".join(text.split()).replace("] [", "; ")) for option, text in filter(None, records) if text]
+    found = [(option, RANGE.sub(lambda match: "]" if match[1] == "; " else "", text)) for option, text in found]
     return [(f"`{re.sub('(INTEGER|FLOAT) RANGE', 'NUMBER', option)}`", text) for option, text in found]
 
 
@@ -297,6 +327,7 @@ TABLES: dict[str, Callable[[], str]] = {
     "docs/settings.md": settings,
     "docs/errors.md": error_tables,
     "docs/monitoring.md": metrics,
+    "docs/internals/testing-faults.md": metrics_of_test_load,
     "docs/postgresql.md": postgresql_metrics,
     "docs/command-line.md": command_line,
     "docs/c-interface.md": c_interface,
