@@ -4,5 +4,6 @@ from libc.stdint cimport int64_t
 
 from tenure._host.member cimport Member
 
-# Call periodically for each member `m` of another group. `own` is the first group's member.
+# If `m` leads its group, proposes the next change that brings the group's membership closer to the first group's.
+# Call periodically for each of this host's members except `own`, which is the member of the first group.
 cdef void group_sync_tick(Member* m, const Member* own, int64_t now_ns, int64_t monotonic_ns) noexcept nogil

@@ -1,14 +1,14 @@
 """Group sync: gives each of a host's groups the same members as its first group.
 
-Operators and the rules for lost disks change only the first group. The leader of every other group follows it, one
-committed change at a time:
+Operators, and the replacement of a member that lost its disk, change only the first group's membership. The leader of every
+other group copies that membership, one committed change at a time:
 
 1. A new member of the first group is added as a learner.
 2. When all future voters have caught up, one joint change applies the remaining differences.
 
-Each group changes through its own log, so safety does not depend on this. A host that was down may have an outdated
-configuration of the first group, and would undo others' changes. So it must know that group's leader, and the difference
-must have lasted SETTLE_NS.
+Each group changes through its own log, so safety does not depend on this module. A host that was down may have an outdated
+configuration of the first group, and would undo other hosts' changes. So a host proposes a change only if it knows the
+first group's leader, and the two memberships have differed for SETTLE_NS.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -59,7 +59,7 @@ cdef bint has_caught_up(const Member* m, uint64_t id) noexcept nogil:
 
 
 cdef bint newcomer(const Configuration* c, const uint64_t* ids, int32_t count, ConfChange* change) noexcept nogil:
-    """Add the first of `ids` that is not a member yet as a learner. False if all are members."""
+    """Make `change` add, as a learner, the first of `ids` that configuration `c` lacks. Returns False if `c` has all."""
     cdef int32_t i
     for i in range(count):
         if not is_tracked(c, ids[i]):
@@ -69,7 +69,7 @@ cdef bint newcomer(const Configuration* c, const uint64_t* ids, int32_t count, C
 
 
 cdef void all_differences(const Member* m, const Configuration* to, ConfChange* change) noexcept nogil:
-    """Collect the remaining changes, or none while a future voter lags too far."""
+    """Fill `change` with all that turns `m`'s configuration into `to`; with nothing while a future voter lags too far."""
     cdef const Configuration* c = &m.raft.configuration
     cdef int32_t i
     for i in range(to.voters_count):

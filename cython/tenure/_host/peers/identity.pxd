@@ -1,6 +1,7 @@
 """This host's member id and start counter, which can change at run time. Loop thread only; all pointers are borrowed.
 
 The *start counter* increases with each start of the member. A host is *blank* if it has neither voted nor stored anything.
+The *identity file* in the data directory stores the id and the start counter.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -16,25 +17,27 @@ from tenure._net.transport cimport Transport
 from tenure._storage.directory cimport Directory
 
 cdef struct Identity:
-    Member* member              # of the host's own group
+    Member* member              # this host's member of the first group (group 0)
     const Vec[Replica]* replicas
     Transport* transport
     PeerLinks* peer_links
     PeerInfos* peer_infos
     Snapshotter* snapshotter
-    uint64_t start_counter      # the value sent in handshakes
-    uint64_t wanted_id          # the values to write to the directory next; both 0: none
-    uint64_t wanted_starts
-    uint64_t called             # the id under which peers dial this blank host; 0: none
+    uint64_t start_counter      # the start counter that this host sends in handshakes
+    uint64_t wanted_id          # the member id to write to the identity file next; 0: keep the id
+    uint64_t wanted_starts      # the start counter to write to the identity file next; 0: keep the counter
+    uint64_t called             # the id under which a peer dialled this blank host, for `identity_step` to adopt; 0: none
     bint writing                # the snapshot thread is writing the identity file
     int64_t retry_ns            # CLOCK_MONOTONIC: when a failed write of the identity file may be retried
 
-# Handles a refused handshake with `host`. `here` is true if this host refused it; `to` is the id that was dialled.
+# Handles a refused handshake with the peer `host`. `here` is true if this host refused the peer, and false if the peer
+# refused this host. `to` is the member id that was dialled.
 cdef void identity_refused(
     Identity* i, uint64_t host, uint64_t to, const Refused* refused, bint here, int64_t now_ns) noexcept nogil
 # Handles a DATA_IDENTITY frame, in which a peer reports the id that the group has given this host.
 cdef void identity_assigned(Identity* i, const char* bytes, uint32_t size) noexcept nogil
-# Adopts a pending id, or starts writing it to the directory. Call once a pass, outside of every callback.
+# Adopts the id in `called`, and starts writing a wanted id or start counter to the identity file. Call once in each
+# iteration of the loop, outside of every callback.
 cdef void identity_step(Identity* i, int64_t now_ns, int64_t monotonic_ns) noexcept nogil
 # Handles the snapshot thread's result of writing the identity file. Frees the job.
 cdef void identity_done(Identity* i, SnapshotJob* job, int64_t now_ns, int64_t monotonic_ns) noexcept nogil

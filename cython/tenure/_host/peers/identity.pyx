@@ -1,17 +1,21 @@
-"""Changes this host's member id and start counter at run time (lease rules 10 and 11, H28).
+"""Changes this host's member id and start counter at run time (H28; rules 10 and 11 of docs/internals/lease-safety.md).
 
-    (member id, start counter) in handshakes = in the directory, where every change of it is durable first
+The *start counter* increases with each start of the member. An *incarnation* is the process of one such start. A host is
+*blank* if it has neither voted nor stored anything. A *refusal* is the reply that rejects a handshake (_net/handshake.pxd).
 
-**A peer knows a later start.** The directory is an old copy, or a new one under an old id. The refusal says what the
-later incarnation acknowledged, and the core records that durably. If that incarnation has ended, this host continues with
-a higher start counter. If not, two processes run on copies of one directory: the other one is the member, and this one
-waits until it ends.
+Handshakes carry the member id and the start counter that the data directory stores: a change is made durable first. The
+exception is an id that peers dial (the last case below), which is adopted without a write.
 
-**A new id.** The leader assigns one to a voter that lost its disk. The host is *blank* (it has neither voted nor stored
-anything), so it has no state to carry over.
+**A peer knows a later start.** This host's directory is an old copy, or a new directory under an old id. The peer's refusal
+says what the later incarnation acknowledged, and the Raft core records that durably. If the later incarnation has ended,
+this host continues with a higher start counter. If not, two processes run on copies of one directory: the other process is
+the member, and this process waits until the other ends.
+
+**A new id.** The leader assigns a new id to a voter that lost its disk. That voter is blank, so it has no state to carry
+over.
 
 **An id that peers dial.** The settings may still name an id that was retired after an earlier lost disk. If the group does
-not know a blank host's id but dials the host under another, the host takes the dialled id. The settings may also be
+not know a blank host's id but dials the host under another id, the host takes the dialled id. The settings may also be
 outdated about all other members, so that the host cannot ask any of them. Then the host accepts a dialled id that is higher
 than its own, and that its settings do not name.
 """
@@ -38,11 +42,14 @@ from tenure._storage.error cimport STORAGE_OK
 
 cdef enum:
     RETRY_NS = 1000000000
-    UNREACHED_NS = 5000000000       # longer than connecting takes if the address in the settings is right
+    UNREACHED_NS = 5000000000       # a peer not reached for this long counts as unreachable: connecting is faster
 
 
 cdef bint cannot_ask(const Identity* i, const PeerInfo* caller) noexcept nogil:
-    """Whether this host cannot query the peer that dialled it: the peer is unknown, or answers at no known address."""
+    """Whether this host is unable to connect to `caller`, a peer that has dialled this host.
+
+    Either the transport does not know the peer, or the peer answers at none of its known addresses.
+    """
     cdef PeerStatistics link
     if not transport_statistics(i.transport, caller.id, &link):
         return True
@@ -53,7 +60,10 @@ cdef bint cannot_ask(const Identity* i, const PeerInfo* caller) noexcept nogil:
 
 
 cdef bint is_called(const Identity* i, uint64_t host, uint64_t to) noexcept nogil:
-    """Whether `host`, which does not know this host's id, may be dialling it under another id."""
+    """Whether this host should adopt `to`, the member id under which the peer `host` has dialled this host.
+
+    Only a blank host adopts such an id. The two cases are under "An id that peers dial" in this file's docstring.
+    """
     cdef const PeerInfo* one = peer_info_of(i.peer_infos, host)
     if to == 0 or to == i.member.id or not raft_is_blank(i.member.raft) or i.wanted_id != 0 or one == NULL:
         return False
@@ -108,9 +118,9 @@ cdef void go_on_as(Identity* i, uint64_t id, uint64_t start_counter, int64_t now
     if id != i.member.id:
         rename(i, id, now_ns)
     i.start_counter = start_counter
-    own = i.peer_links.roster.own           # same address, claimed again under the new id
+    own = i.peer_links.roster.own           # announce the unchanged address with the new id and start counter
     roster_claim(&i.peer_links.roster, id, start_counter, own.address, strlen(own.address))
-    peer_info_forget(i.peer_infos)   # the peer info refers to the old id
+    peer_info_forget(i.peer_infos)   # the recorded greetings and refusals concern the old id or start counter
     transport_set_identity(i.transport, i.member.id, start_counter)
 
 
@@ -122,7 +132,9 @@ cdef void identity_step(Identity* i, int64_t now_ns, int64_t monotonic_ns) noexc
     if (i.wanted_id == 0 and i.wanted_starts == 0) or i.writing or monotonic_ns < i.retry_ns:
         return
     if i.member.raft.failed != OK or i.member.writes_in_flight or raft_has_ready(i.member.raft):
-        return      # the record of a lost acknowledgement must be durable before any peer admits the new start counter
+        # Wait for the log's writes. If the Raft core has noted that this directory lacks entries that the member once
+        # acknowledged, that note must be durable before any peer admits the new start counter.
+        return
     job = <SnapshotJob*>calloc(1, sizeof(SnapshotJob))
     if job == NULL:
         return

@@ -1,4 +1,8 @@
-"""Keeps the transport's peers in line with the roster and the configurations. Loop thread only, once it runs."""
+"""Keeps the transport's peers in line with the roster and the configurations. Loop thread only, once the loop runs.
+
+The *roster* is the table of the members' addresses (roster.pxd). A *configuration* is one Raft group's list of voters and
+learners. A *greeting* tells a peer the sender's group and the peer's role in that group (peer_info.pxd).
+"""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
@@ -12,17 +16,17 @@ from tenure._net.transport cimport Transport
 
 cdef struct Leaving:
     uint64_t id
-    int64_t until_ns            # CLOCK_MONOTONIC
+    int64_t until_ns            # CLOCK_MONOTONIC: when this host stops dialling the peer
 
 cdef struct PeerLinks:
     uint64_t self_id
     Roster roster
     uint64_t seen_revision      # the roster's revision when the transport's peers were last updated
-    bint reconfigured           # a configuration has changed since that update
+    bint reconfigured           # a configuration has changed since the transport's peers were last updated
     Vec[RosterEntry] given      # the peers' addresses from this member's settings
-    Vec[RosterEntry] heard      # the addresses that peers last announced themselves
-    Vec[uint64_t] dialled       # the peers that the transport has
-    Vec[Leaving] leaving        # peers that are in no configuration: removed, or not added yet
+    Vec[RosterEntry] heard      # for each peer, the address that the peer last announced as its own
+    Vec[uint64_t] dialled       # the ids of the peers that have been added to the transport
+    Vec[Leaving] leaving        # peers to drop after a delay: removed members, and hosts that `links_meet` dialled
     int64_t tell_at_ns
 
 # Call after applying entries. Connects to new members, and drops removed ones after a delay. Returns whether the roster or
@@ -32,21 +36,21 @@ cdef bint links_follow(
 # Call periodically. Repeats the greeting to the peers.
 cdef void links_tick(
     PeerLinks* n, const PeerInfos* a, const Member* m, Transport* t, int64_t monotonic_ns) noexcept nogil
-# Sends the greeting and the roster to a newly connected peer. They go first, because the peer may not know this host.
+# Sends the greeting and the roster to a newly connected peer. Both go first, as the peer may not know this host.
 cdef void links_greet(
     const PeerLinks* n, const PeerInfos* a, const Member* m, Transport* t, uint64_t peer) noexcept nogil
 # Call when this host has taken a new member id.
 cdef void links_rename(PeerLinks* n, Transport* t, uint64_t id) noexcept nogil
 cdef int64_t links_due_ns(const PeerLinks* n) noexcept nogil
-# Dials a host for a few seconds, to learn its identity.
+# Dials the host at `address`, under `id`, for a few seconds, to learn that host's identity.
 cdef void links_meet(
     PeerLinks* n, Transport* t, uint64_t id, const char* address, size_t size, int64_t monotonic_ns) noexcept nogil
 # Handles a roster from `host`, which is a peer or an unknown host. The roster is merged only with `of_own_group`: the
 # sender is in this member's group, or this member has no group yet.
 cdef void links_data(PeerLinks* n, uint64_t host, const char* bytes, uint32_t size, bint of_own_group) noexcept nogil
-# Adds a peer's address from the settings. False without memory.
+# Adds a peer's address from the settings. Returns False if the address is invalid or memory runs out.
 cdef bint links_give(PeerLinks* n, uint64_t id, const char* address, size_t size) noexcept nogil
-# The state of each peer's connection, for `decode_peers`; null without memory.
+# Encodes the state of each peer's connection, for `decode_peers`. Returns null if memory runs out.
 cdef Blob* links_peers(
     const PeerLinks* n, const Vec[Replica]* replicas, Transport* t, int64_t monotonic_ns) noexcept nogil
 cdef void links_release(PeerLinks* n) noexcept nogil

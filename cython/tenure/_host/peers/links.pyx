@@ -1,13 +1,17 @@
 """`PeerLinks`: decides which peers this host connects to, and at which addresses.
 
-The peers are all other members with an address in the roster. A removed member stays a peer while a configuration here
-names it, and for LEAVE_NS more.
+The *roster* is the table of the members' addresses (roster.pyx). A *configuration* is one Raft group's list of voters and
+learners. A member's *start counter* increases with each start of that member.
 
-That delay lets a removed member learn of its removal from the append that commits it. A member that is in the roster but
-in no local configuration is connected too: it may be the leader of a host that has just joined or lags far behind.
+The peers are all other members with an address in the roster. A removed member stays a peer while a configuration on this
+host names that member, and for LEAVE_NS more.
 
-A peer is dialled at three addresses in turn: the roster's, the one that it last announced, and the one in this member's
-settings. A wrong one (from a false roster, an unroutable address or an outdated file) costs only one attempt.
+That delay lets a removed member learn of its removal from the append that commits the removal. A member that is in the
+roster but in no local configuration is connected too: if this host has just joined or lags far behind, that member may be
+the leader.
+
+A peer is dialled at three addresses in turn: the roster's, the one that the peer last announced, and the one in this
+member's settings. A wrong address (from a false roster, an unroutable address or an outdated file) costs one attempt.
 
 A running peer does not notice when its machine gets another address, but its connections then come from the new one. So if
 a peer connects to this host and cannot be reached at its numeric address, it is also dialled at the source address of its
@@ -40,7 +44,7 @@ from tenure._net.route import DIAL_ERRORS
 cdef enum:
     TELL_EVERY_NS = 2000000000
     LEAVE_NS = 3000000000
-    UNREACHABLE_NS = 1000000000     # longer than a reconnect to the right address takes
+    UNREACHABLE_NS = 1000000000     # a peer disconnected this long counts as unreachable: a normal reconnect is faster
 
 
 cdef struct PeerReport:
@@ -50,7 +54,7 @@ cdef struct PeerReport:
     uint16_t host_bytes         # the length of the host name, which follows this struct
     uint8_t connected
     uint8_t last_error          # an error code of route.pxd
-    uint8_t belongs             # a configuration here names the peer, or none names this host
+    uint8_t belongs             # the peer is in one of this host's configurations, or this host is in none of them
     uint8_t unused
 
 
@@ -143,7 +147,10 @@ cdef void connect(PeerLinks* n, Transport* t, const RosterEntry* entry, const De
 
 
 cdef void dial_back(PeerLinks* n, Transport* t, const RosterEntry* claim, int64_t monotonic_ns) noexcept nogil:
-    """Add the address that an unreachable peer calls from to its route, with the port that the peer has named."""
+    """Also dial an unreachable peer at the IP address from which that peer has connected to this host.
+
+    `claim` is the address that the peer announced as its own, and supplies the port.
+    """
     cdef const RosterEntry* entry = roster_find(&n.roster, claim.id)
     cdef Destination claimed, source
     cdef PeerStatistics link
@@ -172,7 +179,7 @@ cdef void links_meet(
     guest.until_ns = monotonic_ns + LEAVE_NS
     memset(&one, 0, sizeof(one))
     roster_set(&one, id, 0, 0, address, size)
-    # A host that is already dialled because settings name it may now have another address.
+    # Call `connect` also for a host that is dialled already: the address from the settings may be outdated.
     if one.entries.size == 1 and (is_dialled(n, id) or n.leaving.push(guest)):
         connect(n, t, &one.entries.data[0])
     roster_release(&one)
@@ -252,7 +259,7 @@ cdef void links_greet(
 cdef void links_rename(PeerLinks* n, Transport* t, uint64_t id) noexcept nogil:
     cdef size_t i
     n.self_id = id
-    n.seen_revision = 0     # forces an update: the old id counts as a peer until the group removes it
+    n.seen_revision = 0     # makes `links_follow` update the peers: the old id is one until the group removes that id
     for i in range(n.dialled.size):
         if n.dialled.data[i] == id:
             transport_remove_peer(t, id)
@@ -269,7 +276,7 @@ cdef int64_t links_due_ns(const PeerLinks* n) noexcept nogil:
 
 
 cdef void hear(PeerLinks* n, const RosterEntry* word) noexcept nogil:
-    """Record the address that a host announces for itself. The roster may have another."""
+    """Record the address that a host announces for itself. The roster may have a different address for that host."""
     cdef const RosterEntry* known = roster_find(&n.roster, word.id)
     cdef size_t at = 0
     while at < n.heard.size and n.heard.data[at].id != word.id:
@@ -285,8 +292,9 @@ cdef void hear(PeerLinks* n, const RosterEntry* word) noexcept nogil:
 
 
 cdef void links_data(PeerLinks* n, uint64_t host, const char* bytes, uint32_t size, bint of_own_group) noexcept nogil:
-    # A malformed roster changes nothing. The sender knows the cluster's id and is trusted no further. Hosts of another
-    # group, or not yet added, are not dialled. But a member's claim about its own address is worth trying.
+    # A malformed roster changes nothing. That the sender knows the cluster's id is no reason to trust its roster: the
+    # roster of a sender outside this member's group is not merged, so the hosts listed there are not dialled. But if the
+    # local roster lists the sender, the address that the sender announces for itself is worth trying.
     cdef Roster told
     cdef const RosterEntry* word
     memset(&told, 0, sizeof(told))
@@ -294,7 +302,7 @@ cdef void links_data(PeerLinks* n, uint64_t host, const char* bytes, uint32_t si
         if of_own_group:
             roster_merge(&n.roster, bytes, size)
         word = roster_find(&told, host) if of_own_group or roster_find(&n.roster, host) != NULL else NULL
-        # An entry without a start counter is not the host's own announcement, only its configured address.
+        # An entry with start counter 0 is only a configured address, not one that the sender announced for itself.
         if word != NULL and word.address[0] != 0 and word.start != 0:
             hear(n, word)
     roster_release(&told)
@@ -352,7 +360,7 @@ cdef void links_release(PeerLinks* n) noexcept nogil:
     n.leaving.release()
 
 
-# ---- edge
+# ---- the Python interface
 
 def decode_peers(bytes data not None) -> list[tuple[int, str, int, bool, int, str | None, bool]]:
     """Return (id, host, port, connected, nanoseconds in that state, error, whether it is a member) for each peer."""

@@ -1,4 +1,10 @@
-"""Peer info: the greetings and refusals exchanged with other hosts. Loop thread only, once it runs."""
+"""Peer info: the greetings and refusals exchanged with other hosts. Loop thread only, once the loop runs.
+
+A *greeting* tells a peer the sender's group and the peer's role in that group. A *refusal* is the reply that rejects a
+handshake (_net/handshake.pxd). The *roster* is the table of the members' addresses (roster.pxd). A group's *nonce* is a
+random id that tells separately founded groups apart. A *founder* is one of a new group's initial voters. The *report* is
+the summary of all peer info that Python fetches.
+"""
 
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 
@@ -9,7 +15,7 @@ from tenure._host.member cimport Member
 from tenure._net.handshake cimport Refusal, Refused
 
 cdef enum:
-    DATA_IDENTITY = 19          # the kind of data frame by which a group gives a host another id: an `Assignment`
+    DATA_IDENTITY = 19          # the kind of data frame that carries an `Assignment`, which gives a host a new member id
 
 cdef enum Counted:
     # The role that a greeting's sender attributes to its receiver.
@@ -22,18 +28,19 @@ cdef enum Situation:
     # This member's membership status, according to its peers.
     BELONGS = 0
     FOUNDS = 1                  # the group is not founded yet, and a founder is missing
-    LOST_DISK = 2               # a voter that has neither voted nor stored anything: it waits for a new id
-    OUTSIDE = 3                 # the group began without it, and has not added it
+    LOST_DISK = 2               # peers count this member as a voter, but it has no stored state: it waits for a new id
+    OUTSIDE = 3                 # the group was founded without this member, and has not added this member
     REMOVED = 4
-    BEHIND_WORD = 5             # its directory was restored from an older copy
+    BEHIND_WORD = 5             # this member's log lacks entries that it acknowledged: the directory is an old copy
 
 cdef struct Greeting:
-    # The header of every frame that carries a roster. It is sent in its memory layout.
+    # The header of every frame that carries a roster. The struct's bytes are sent as they are in memory.
     uint32_t group
-    uint8_t counted             # Counted
+    uint8_t counted             # a `Counted`: the receiver's role in the sender's configuration
     uint8_t leads               # the sender is the leader
     uint8_t blank               # the sender has neither voted nor stored anything
-    # The highest kind of change that the sender's state machine knows; 0: the kinds of the first build.
+    # The highest kind (type number) of logged change that the sender's state machine understands: `Evaluation.kinds` in
+    # _core/evaluation.pxd. 0: only the kinds that the earliest version of tenure had.
     uint8_t kinds
     uint64_t nonce              # identifies the sender's group; 0: the sender has no group yet
     uint64_t instance           # identifies the sender's process
@@ -41,36 +48,36 @@ cdef struct Greeting:
 cdef struct Assignment:
     uint32_t group
     uint32_t unused
-    uint64_t instance           # the instance of the process that it is meant for
+    uint64_t instance           # `Greeting.instance` of the process that is to take `member_id`
     uint64_t member_id
 
 cdef struct PeerInfo:
     uint64_t id
-    bint greeted                # the host has sent a greeting; `greeting` is the latest
+    bint greeted                # the peer has sent a greeting; `greeting` is the latest
     Greeting greeting
-    int64_t greeted_ns          # CLOCK_MONOTONIC; a greeting is repeated every two seconds
+    int64_t greeted_ns          # CLOCK_MONOTONIC: when `greeting` arrived; peers repeat theirs every two seconds
     Refused here                # this host's last refusal of the peer; code REFUSAL_NONE: none
     Refused there               # the peer's last refusal of this host
-    int64_t here_ns             # CLOCK_MONOTONIC; a refusal is repeated every second while it applies
+    int64_t here_ns             # CLOCK_MONOTONIC: when `here` last occurred; a lasting refusal recurs every second
     int64_t there_ns
-    int64_t here_since_ns       # when this refusal first occurred
+    int64_t here_since_ns       # when this host began to refuse the peer with the code in `here`
     int64_t there_since_ns
 
 cdef struct PeerInfos:
-    Vec[PeerInfo] all       # sorted by id
+    Vec[PeerInfo] all           # one record for each other host, sorted by id
     uint64_t instance           # a random number that identifies this process
-    int64_t began_ns            # CLOCK_MONOTONIC
-    int64_t check_ns             # when the report is next rebuilt and compared with the last one
+    int64_t began_ns            # CLOCK_MONOTONIC: when this host began to listen
+    int64_t check_ns            # when the report is next rebuilt and compared with the last one
     Vec[char] report            # the last report; see `make_report`
-    uint64_t told_nonce         # the `told_` fields are what this host's last greetings said about it
+    uint64_t told_nonce         # the `told_` fields: `nonce`, `blank` and `leads` at the last `greeting_is_due`
     bint told_blank
     bint told_leads
 
 # Builds the greeting that `m` sends to a peer.
 cdef void greeting_make(const PeerInfos* a, const Member* m, uint64_t peer, Greeting* greeting) noexcept nogil
-# Whether something has changed that all peers should hear at once.
+# Whether the greeting's `nonce`, `blank` or `leads` has changed since the last call. If so, greet all peers at once.
 cdef bint greeting_is_due(PeerInfos* a, const Member* m) noexcept nogil
-# Records the greeting of a peer, or of an unknown host that is being refused. False if it is malformed.
+# Records the greeting of a peer, or of an unknown host that is being refused. Returns False for a malformed greeting.
 cdef bint peer_info_greeted(
     PeerInfos* a, const Member* m, uint64_t id, const char* bytes, uint32_t size, bint stranger) noexcept nogil
 cdef void peer_info_refused(PeerInfos* a, uint64_t id, const Refused* refused, bint here) noexcept nogil
@@ -83,13 +90,14 @@ cdef const PeerInfo* peer_info_of(const PeerInfos* a, uint64_t id) noexcept nogi
 cdef bint peer_info_refutes(const PeerInfos* a, const Member* m, uint64_t id) noexcept nogil
 # Whether the roster of host `id` concerns this member's group. Also true if this member has no group yet.
 cdef bint peer_info_shares_group(const PeerInfos* a, const Member* m, uint64_t id) noexcept nogil
-# Whether any host has lately greeted this one as a voter or a learner.
+# Whether a recent greeting from any other host counts this host as a voter or a learner.
 cdef bint peer_info_is_counted(const PeerInfos* a) noexcept nogil
 cdef Situation peer_info_situation(const PeerInfos* a, const Member* m) noexcept nogil
-# Sets `lowest` and `heard` from the greetings of the configuration's members.
+# Sets `builds.lowest` (the highest kind of change that this member and all members that have greeted understand) and
+# `builds.heard` (which of the configuration's members have greeted).
 cdef void peer_info_builds(const PeerInfos* a, const Member* m, Builds* builds) noexcept nogil
 # Call periodically. True if the report has changed.
 cdef bint peer_info_tick(PeerInfos* a, Member* m, int64_t monotonic_ns) noexcept nogil
-# The last report: see `make_report`. Null without memory.
+# Returns a copy of the last report, or null if memory runs out. `make_report` describes the format.
 cdef Blob* peer_info_report(const PeerInfos* a) noexcept nogil
 cdef void peer_info_release(PeerInfos* a) noexcept nogil

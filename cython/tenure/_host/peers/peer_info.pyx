@@ -1,12 +1,16 @@
 """Collects what hosts report about each other, so that a waiting or refused host can tell its operator why.
 
-The core checks every message itself (`_raft/admission.pyx`). But some hosts exchange no Raft messages: a new one that is
-only listed in a settings file, a removed one, or one that founded a separate group. So the first frame after each
-handshake names the sender's group and the role that it attributes to the receiver. Nothing here affects votes or storage:
+The Raft core checks every message itself (`_raft/admission.pyx`). But some hosts exchange no Raft messages: a new host that
+is only listed in a settings file, a removed host, or one that founded a separate group. So the first frame after each
+handshake is a *greeting*, which names the sender's group and the receiver's role in that group. Nothing here affects votes
+or storage:
 
-    situation = f(whether this member is blank, its role according to peers that have a group, what the core awaits)
+    situation = f(whether this member is blank, its role according to peers that have a group, what the Raft core waits for)
 
-The result is one report of a few hundred bytes, rebuilt every CHECK_NS. Python fetches it when it changes.
+The result is one report of a few hundred bytes, rebuilt every CHECK_NS. Python fetches the report when it changes.
+
+A *refusal* is the reply that rejects a handshake (_net/handshake.pxd). A member is *blank* if it has neither voted nor
+stored anything. A *founder* is one of a new group's initial voters. An *incarnation* is one run of a member's process.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
@@ -27,7 +31,7 @@ cdef enum:
     REFUSED_FOR_NS = 4000000000
     FRESH_NS = 5000000000
     PASSING_NS = 5000000000
-    START_NS = 1000000000       # missing founders are reported only after this time, since they may start together
+    START_NS = 1000000000       # missing founders are reported only this long after the start: they may be starting too
 
 
 # ---- greetings and refusals
@@ -130,8 +134,8 @@ cdef bint peer_info_greeted(
     memcpy(&one.greeting, bytes, sizeof(Greeting))
     one.greeted = True
     one.greeted_ns = clock_monotonic_ns()
-    # A blank host (one that has neither voted nor stored anything) may connect if this host's settings name it. It is still
-    # not a member until the group has added it.
+    # A blank peer passes the handshake if this host's settings name the peer. But until the group has added that peer, it
+    # is no member, and so is recorded as refused.
     if stranger or (one.greeting.blank and not raft_is_blank(m.raft) and count_as(m, id) == AS_UNKNOWN):
         memset(&refused, 0, sizeof(refused))
         refused.code = REFUSAL_MEMBER
@@ -166,10 +170,13 @@ cdef bint greeting_is_due(PeerInfos* a, const Member* m) noexcept nogil:
     return True
 
 
-# ---- what follows from it
+# ---- conclusions from the greetings and refusals
 
 cdef bint hear(const PeerInfos* a, const Member* m, const uint64_t* ids, int32_t count, Builds* builds) noexcept nogil:
-    """Lower `builds.lowest` to the kinds of changes that these members know. Returns whether all have greeted."""
+    """Lower `builds.lowest` to the least `Greeting.kinds` of the members `ids`. Returns whether all have greeted.
+
+    `kinds` is the highest type number of logged change that a member's state machine understands.
+    """
     cdef bint all_heard = True
     cdef const PeerInfo* one
     cdef int32_t i
@@ -189,7 +196,7 @@ cdef void peer_info_builds(const PeerInfos* a, const Member* m, Builds* builds) 
     cdef bint voters, learners
     builds.lowest = kinds_of(m)
     voters = hear(a, m, c.voters, c.voters_count, builds) & hear(a, m, c.outgoing, c.outgoing_count, builds)
-    learners = hear(a, m, c.learners, c.learners_count, builds)     # `learners_next` are outgoing voters
+    learners = hear(a, m, c.learners, c.learners_count, builds)     # `learners_next` were covered as part of `outgoing`
     builds.heard = HEARD_SOME if not voters else HEARD_ALL if learners else HEARD_VOTERS
 
 
@@ -233,7 +240,7 @@ cdef Situation peer_info_situation(const PeerInfos* a, const Member* m) noexcept
     for i in range(a.all.size):
         one = &a.all.data[i]
         if blank and one.there.code == REFUSAL_MEMBER and one.there.group_nonce != 0:
-            outside = True      # refused by a member of an existing group
+            outside = True      # a member of an existing group has refused this host as unknown
         if not one.greeted or one.greeting.nonce == 0:
             continue
         if not blank and one.greeting.nonce != m.raft.group_nonce:
@@ -243,7 +250,7 @@ cdef Situation peer_info_situation(const PeerInfos* a, const Member* m) noexcept
         removed = removed or one.greeting.counted == AS_REMOVED
         outside = outside or one.greeting.counted == AS_UNKNOWN
     if removed:
-        return REMOVED          # removal is permanent: a member that disagrees has not heard of it yet
+        return REMOVED          # removal is permanent: a peer that reports another role has not heard of the removal yet
     if not blank:
         return BEHIND_WORD if raft_is_behind(m.raft) else BELONGS
     if votes:
@@ -256,10 +263,10 @@ cdef Situation peer_info_situation(const PeerInfos* a, const Member* m) noexcept
 
 
 cdef Refusal lasting(Refusal code, int64_t since_ns, bint here) noexcept nogil:
-    """Return the refusal to report, or REFUSAL_NONE for a recent one that is expected to pass.
+    """Return the refusal code to report: `code`, or REFUSAL_NONE if the refusal is recent and probably temporary.
 
-    A host that returns with another directory is refused until its earlier incarnation has certainly ended. A joining host
-    is refused until it is added.
+    Two refusals are temporary. A host that restarts with another directory is refused until its earlier process has
+    certainly ended. A joining host is refused until the group has added it.
     """
     if clock_monotonic_ns() - since_ns < PASSING_NS and (
             code == REFUSAL_STALE or code == REFUSAL_DUPLICATE or (here and code == REFUSAL_MEMBER)):
@@ -268,11 +275,19 @@ cdef Refusal lasting(Refusal code, int64_t since_ns, bint here) noexcept nogil:
 
 
 cdef void put_one(Vec[char]* out, const Member* m, const PeerInfo* one) noexcept nogil:
-    """Append one host's record to the report.
+    """Append the record of the peer `one` to the report.
 
-    Three u64: its id, its instance, and the start counter in its refusal. Eight u8: this host's refusal, its refusal, that
-    refusal's `alive`, the role in which it counts this member, whether it is blank, whether it is of another group,
-    `raft_refusal` for it, whether it has greeted. One u32: its number of groups, if a refusal has named that.
+    Three u64: the peer's id; the peer's `Greeting.instance`; the start counter in the peer's refusal of this host.
+    Eight u8:
+        0  the code with which this host refuses the peer's handshake
+        1  the code with which the peer refuses this host's handshake
+        2  the `alive` flag in the peer's refusal of this host
+        3  this member's role according to the peer (`Counted`)
+        4  whether the peer is blank
+        5  whether the peer belongs to another group
+        6  why the peer's Raft core rejected this member in its last reply (`raft_refusal`); not a handshake's code
+        7  whether the peer has greeted
+    One u32: the peer's number of groups, if a refused handshake has named that number.
     """
     cdef uint8_t facts[8]
     cdef uint32_t groups = one.here.groups if one.here.code == REFUSAL_GROUPS else one.there.groups
@@ -294,8 +309,9 @@ cdef void put_one(Vec[char]* out, const Member* m, const PeerInfo* one) noexcept
 cdef uint16_t missing_founders(const Member* m, uint64_t* ids) noexcept nogil:
     """Write the ids of the founders that this member waits for to `ids`. Returns their count.
 
-    Only the first founder polls the others. The Raft core of any other founder reports the first as missing, even while it
-    runs. So those founders list the voters to which they have no connection, if there are any.
+    Only the first founder (the one with the lowest id) polls the others. On any other founder, the Raft core reports the
+    first founder as missing, even while the first founder is running. So if this member is not the first founder, it lists
+    the voters to which it has no connection, if there are any.
     """
     cdef const Configuration* configuration = &m.raft.configuration
     cdef PeerStatistics statistics
@@ -322,7 +338,7 @@ cdef bint make_report(const PeerInfos* a, const Member* m, Vec[char]* out) noexc
     if situation == FOUNDS and clock_monotonic_ns() - a.began_ns > START_NS:
         count = missing_founders(m, missing)
     if situation == FOUNDS and count == 0:
-        situation = BELONGS         # all founders are up, so the group is about to start
+        situation = BELONGS         # no founder is known to be missing, so the group may be about to start
     out.clear()
     if not out.reserve(5 + 8 * <size_t>count + 36 * a.all.size):
         return False

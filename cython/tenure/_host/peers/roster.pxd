@@ -1,4 +1,7 @@
-"""The roster: the addresses of a cluster's members as one host knows them. Loop thread only, once it runs."""
+"""The roster: the addresses of a cluster's members as one host knows them. Loop thread only, once the loop runs.
+
+A member's *start counter* increases with each start of that member, so it orders the addresses that the member announces.
+"""
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 
@@ -6,7 +9,7 @@ from tenure._core.vec cimport Vec
 from tenure._raft.types cimport Entry
 
 cdef enum:
-    ROSTER_ADDRESS_BYTES = 264  # "host:port" and "[host]:port", numeric or a name, NUL-terminated
+    ROSTER_ADDRESS_BYTES = 264  # capacity for "host:port" or "[host]:port" and a NUL; the host is numeric or a name
     ROSTER_MEMBERS = 256        # the most entries of a roster; more are refused
     DATA_ROSTER = 17            # the kind of data frame that carries a greeting (peer_info.pxd) and an encoded roster
 
@@ -18,20 +21,21 @@ cdef enum RosterCode:
 
 cdef struct RosterEntry:
     uint64_t id
-    uint64_t index              # of the log entry that added the member; 0 = known from the start
+    uint64_t index              # the log index at which the member was added or removed; 0 = known from the start
     uint64_t start              # the member's start counter, if it announced this address itself; else 0
-    char address[ROSTER_ADDRESS_BYTES]      # empty: removed, and its id is never used again
+    char address[ROSTER_ADDRESS_BYTES]      # empty: the member was removed, and its id is never used again
 
 cdef struct Roster:
     Vec[RosterEntry] entries    # sorted by id
     uint64_t revision           # grows with every change
-    RosterEntry own             # this host's own announcement; id 0: none
+    RosterEntry own             # the address that this host announces for itself; id 0: none
 
 cdef const RosterEntry* roster_find(const Roster* roster, uint64_t id) noexcept nogil
-# Sets a member's address. A higher log index wins; at the same index, a later start wins. Size 0: it was removed.
+# Sets a member's address, unless the roster's entry is newer. A higher log index is newer; at the same index, a higher
+# start counter is. `size` 0 means that the member was removed.
 cdef RosterCode roster_set(
     Roster* roster, uint64_t id, uint64_t index, uint64_t start, const char* address, size_t size) noexcept nogil
-# Sets this host's own address, which overrides whatever others say about it.
+# Sets this host's own address, which overrides the address that other hosts' rosters have for this host.
 cdef RosterCode roster_claim(Roster* roster, uint64_t id, uint64_t start, const char* address, size_t size) noexcept nogil
 # Applies a committed membership change: added members bring an address, and removed ones are remembered.
 cdef RosterCode roster_learn(Roster* roster, const Entry* entry) noexcept nogil

@@ -1,9 +1,10 @@
 """The roster: which address each member of the cluster has.
 
-The membership change that adds a member carries its address as context. The change that removes it clears the address but
-keeps the entry, because ids are never reused. In between, the member may move. It announces its address with its start
-counter, so a later start overrides an earlier one or a copy of its directory. Hosts that exchange rosters agree, in any
-order:
+The membership change that adds a member carries the member's address in its `context` field. The change that removes the
+member clears the address but keeps the entry, because ids are never reused. In between, the member may move. So a member
+announces its address together with its *start counter*, which increases with each start. The address of a later start
+overrides that of an earlier start, or of an old copy of the member's directory. Hosts that exchange rosters agree, in
+whatever order they merge them:
 
     merge is commutative, associative and idempotent: per member the greatest (index, removed, start) wins
 
@@ -56,7 +57,7 @@ cdef bint is_address(const char* address, size_t size) noexcept nogil:
     cdef uint32_t port = 0
     if size >= ROSTER_ADDRESS_BYTES or colon == 0 or colon >= NAME_BYTES or colon + 1 == size or size - colon > 6:
         return False
-    for i in range(colon):      # addresses are printed in lines of text, which they must not break
+    for i in range(colon):      # addresses are printed in lines of text, so spaces and control characters are invalid
         if not c" " < address[i] <= c"~":
             return False
     if address[0] == c"[" and (colon < 3 or address[colon - 1] != c"]"):
@@ -84,7 +85,7 @@ cdef void roster_split(const RosterEntry* entry, char* host, uint16_t* port) noe
 
 
 cdef int rank_of(const RosterEntry* entry) noexcept nogil:
-    """Precedence at the same log index: a removal wins, and an address beats none."""
+    """Return an entry's precedence among entries of the same log index: 2 for a removal, 1 with an address, else 0."""
     if entry.address[0] != 0:
         return 1
     return 0 if entry.index == 0 else 2
@@ -160,7 +161,7 @@ cdef RosterCode roster_learn(Roster* roster, const Entry* entry) noexcept nogil:
         elif one.context_bytes != 0:
             code = roster_set(roster, one.id, entry.index, 0, one.context, one.context_bytes)
         else:
-            continue        # a promotion does not change the address
+            continue        # a change without an address, such as a learner's promotion, keeps the known address
         worst = max(worst, code)
     return worst
 
@@ -188,7 +189,7 @@ cdef bint roster_encode(const Roster* roster, Vec[char]* out) noexcept nogil:
 
 cdef bint next_entry(
         const char* bytes, uint32_t size, uint32_t* at, RosterEntry* entry, uint16_t* length) noexcept nogil:
-    """Decode the entry at `at` and advance. False if it is truncated or its address is invalid."""
+    """Decode the entry at `at` and advance. Returns False if the entry is truncated, or has an invalid id or address."""
     if size - at[0] < ENTRY_BYTES:
         return False
     memcpy(&entry.id, bytes + at[0], 8)
@@ -232,14 +233,14 @@ cdef void roster_release(Roster* roster) noexcept nogil:
     roster.entries.release()
 
 
-# ---- edge (tests, and the files that Python keeps)
+# ---- the Python interface
 
 class RosterError(ValueError):
     """An invalid roster or address."""
 
 
 cdef class RosterView:
-    """A standalone roster, for tests."""
+    """A standalone roster, with which Python code and tests decode, merge and encode rosters."""
 
     def __dealloc__(self):
         roster_release(&self.roster)

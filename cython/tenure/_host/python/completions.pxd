@@ -1,15 +1,18 @@
-"""The objects that return the outcomes of submissions to Python."""
+"""The objects that return the outcomes of submissions to Python.
+
+A *submission* is a request to the host's loop. A *waiter* is the reference-counted object that carries its outcome.
+"""
 
 from tenure._core.queue cimport Queue
 from tenure._host.waiter cimport Inbox, Waiter
 
 
 cdef class CompletionInbox:
-    cdef Inbox* inbox           # owns one reference; set once
+    cdef Inbox* inbox           # this object owns one reference to the inbox; the pointer is set only once
 
 
 cdef class Claim:
-    cdef Waiter* waiter         # owns one reference; set once
+    cdef Waiter* waiter         # this object owns one reference to the waiter; the pointer is set only once
 
 
 cdef int check_signals(Waiter* waiter) except -1

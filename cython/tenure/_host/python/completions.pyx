@@ -1,4 +1,7 @@
-"""How outcomes of submissions come back to Python: to a thread that waits for one, or many at once to an asyncio loop."""
+"""How outcomes of submissions come back to Python: to a thread that waits for one, or many at once to an asyncio loop.
+
+A *submission* is a request to the host's loop. A *waiter* is the reference-counted object that carries its outcome.
+"""
 
 cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -43,7 +46,7 @@ cdef tuple take_outcome(Waiter* waiter):
 cdef class CompletionInbox:
     """Collects the finished submissions of one asyncio loop, and signals them through one file descriptor.
 
-    Any thread may add to the inbox; that loop's thread drains it.
+    Any thread may add to the inbox; the asyncio loop's thread drains the inbox.
     """
 
     def __cinit__(self):
@@ -60,7 +63,7 @@ cdef class CompletionInbox:
 
     @property
     def capacity(self) -> int:
-        """The most submissions that may be outstanding, so that a completion always fits."""
+        """The most submissions that may be outstanding, so that the inbox has capacity for every outcome."""
         return INBOX
 
     def drain(self, list finished not None) -> None:
@@ -72,7 +75,7 @@ cdef class CompletionInbox:
         cdef Waiter* waiter
         cdef object tag
         loop_wakeup_drain(&self.inbox.wakeup)
-        loop_wakeup_arm(&self.inbox.wakeup)  # before reading the queue, so that later items write the descriptor
+        loop_wakeup_arm(&self.inbox.wakeup)  # arm before popping, so an item pushed later makes the descriptor readable
         while True:
             with cython.critical_section(self):
                 item = popped(&self.inbox.queue)
@@ -91,5 +94,5 @@ cdef class Claim:
         waiter_release(self.waiter)
 
     def give_up(self) -> bool:
-        """Stop waiting for the submission. True if it had not started, and so never will."""
+        """Stop waiting for the submission. Returns True if the submission had not started, and so never will."""
         return bool(waiter_give_up(self.waiter))

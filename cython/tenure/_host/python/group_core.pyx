@@ -1,8 +1,12 @@
 """`GroupCore`: Python's handle of one member, for submitting, waiting and reading its gauges.
 
-A call becomes a *submission*, a request in the queue of the host's loop. The GIL is released while a caller waits. Outcomes
-are `(code, index, term, leader, value)` tuples, which `tenure.engine` turns into results or exceptions. Any thread may call
-anything. A forked child must not use the parent's host: its submissions raise `ForkedProcess`.
+A call becomes a *submission*, a request in the queue of the host's loop. A *waiter* carries the outcome back to the caller
+(_host/waiter.pxd). *Gauges* are the counters and current values that a member publishes for monitoring. A `Lease` holds
+the instant until which local reads are allowed (_core/lease.pxd).
+
+The GIL is released while a caller waits. Outcomes are `(code, index, term, leader, value)` tuples, which `tenure.engine`
+turns into results or exceptions. Any thread may call anything. A forked child must not use the parent's host: the child's
+submissions raise `ForkedProcess`.
 """
 
 import struct
@@ -42,7 +46,9 @@ if not generation_open():
 
 cdef enum:
     WAIT_SLICE_NS = 50000000    # the main thread checks for signals this often while it waits
-    LONG_SLICE_NS = 2000000000  # other threads run no signal handlers, and a thousand waking often would keep the GIL busy
+    # Threads other than the main thread wake only this often. They run no signal handlers, and a thousand threads that woke
+    # often would keep the GIL busy.
+    LONG_SLICE_NS = 2000000000
 
 
 cdef Blob* blob_of(bytes data) except NULL:
@@ -86,15 +92,15 @@ cdef class GroupCore:
     def member_id(self) -> int:
         """This host's member id.
 
-        The group may give a blank member (one without state) an id that differs from its settings.
+        The group may give a blank member (one without state) an id that differs from the id in the member's settings.
         """
         return gauge_get(&self.member.gauges.member_id)
 
     cdef int check_fork(self) except -1:
-        # relaxed, for the load and the store: the word only saves the call of `getpid`
+        # relaxed, for the load and the store: `generation_word` is only a cache that saves the call of `getpid`
         if generation_word.load(memory_order_relaxed) != <uint64_t>self.pid:
             if getpid() != self.pid:
-                this_process()      # closes the inherited directory lock and ports, if no fork hook has
+                this_process()      # closes the inherited directory lock and ports, unless a fork hook has done so
                 raise ForkedProcess("this process is a fork: the host belongs to its parent")
             generation_word.store(self.pid, memory_order_relaxed)
         return 0
@@ -171,7 +177,10 @@ cdef class GroupCore:
         return index if index != 0 else began_ns - clock_monotonic_ns()
 
     cdef bint wait_for(self, Waiter* waiter, int64_t deadline_ns) except -1:
-        """Wait without the GIL. Returns whether the waiter was answered in time. On Ctrl-C, gives it up and raises."""
+        """Wait without the GIL. Returns whether the outcome arrived before the deadline.
+
+        On Ctrl-C, abandons and releases the waiter, and raises.
+        """
         cdef int64_t slice_ns, step_ns = WAIT_SLICE_NS
         cdef int done
         while True:
@@ -191,15 +200,15 @@ cdef class GroupCore:
     def add_dependent(self, Lease lease not None) -> int:
         """Register `lease` to be withdrawn in the same step as the member's own lease. Returns an outcome code.
 
-        Each call is undone by one call of `drop_dependent`. Unless the member leads, with its lease not withdrawn,
-        `lease` is withdrawn at once. If the member fails or closes, `lease` is closed.
+        Each call is undone by one call of `drop_dependent`. `lease` is withdrawn at once if the member is not the leader,
+        or if the member's own lease is withdrawn already. If the member fails or closes, `lease` is closed.
         """
         return self.call(SUBMIT_ADD_DEPENDENT, None, 0, -1, lease)[0]
 
     def drop_dependent(self, Lease lease not None) -> None:
         """Undo one `add_dependent`, without waiting. Does nothing once the host is closed."""
         cdef Waiter* waiter
-        # acquire: pairs with the store in `HostCore.close`
+        # acquire: pairs with the release store of `closed` in `HostCore.close`
         if self.host.shared.closed.load(memory_order_acquire) or getpid() != self.pid:
             return
         try:
@@ -209,7 +218,7 @@ cdef class GroupCore:
         waiter_release(waiter)
 
     def members(self, int64_t deadline_ns) -> dict | None:
-        """The membership as applied here; None if the deadline passed or the member has stopped."""
+        """Return the membership that this member has applied; None if the deadline passed or the member has stopped."""
         outcome = self.call(SUBMIT_MEMBERS, None, 0, deadline_ns)
         if outcome is None or outcome[0] != OK or outcome[4] is None:
             return None
@@ -223,14 +232,15 @@ cdef class GroupCore:
         Without `wakes`, a sleeping host sees the submission only after `wake`, or at its next tick.
         """
         cdef Claim claim = Claim.__new__(Claim)
-        # A waiter has two references. The claim gets the caller's; the host's goes into the inbox with the outcome.
+        # A waiter has two references. `claim` takes the caller's reference. The host's reference goes into the inbox with
+        # the outcome.
         claim.waiter = self.submit(kind, data, argument, inbox, tag, None, wakes)
         return claim
 
     def wake(self) -> None:
         """Wake the host, so that it takes the posted submissions.
 
-        Does nothing in a forked child, where the descriptor may belong to another file by now.
+        Does nothing in a forked child, where the number of the wakeup descriptor may have been reused for another file.
         """
         if getpid() == self.pid:
             loop_wakeup_notify(&self.host.shared.wakeup)
@@ -248,5 +258,5 @@ cdef class GroupCore:
         return gauges
 
     def history(self) -> dict:
-        """The member's latency histograms and the last lapses of its lease; see `_host/timings.pxd`."""
+        """The member's latency histograms, and the last periods in which its lease had lapsed; see `_host/timings.pxd`."""
         return history_report(&self.member.history)

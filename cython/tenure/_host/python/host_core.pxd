@@ -18,7 +18,7 @@ from tenure._storage.wal cimport RecoveredGroup
 cdef class HostCore(GroupCore):
     cdef atomic[uint32_t] running       # 1: the threads run, and no caller has begun to stop them
     cdef object __weakref__
-    cdef readonly uint16_t port         # where peers reach this member
+    cdef readonly uint16_t port         # the TCP port on which this host listens for peers
     cdef readonly tuple further         # the GroupCores of groups 1 and up
 
     cdef int open_log(self, str directory, bytes cluster_id, uint64_t host_id, WalOptions* options) except -1

@@ -2,11 +2,15 @@
 
 A *host* is the threads, log and sockets that run one member of each group. `HostCore` opens and closes them, and is also
 the `GroupCore` of the first group. Any thread may call anything; `close` may be called from several threads and while
-others wait. A forked child must not use the parent's host: its calls raise `ForkedProcess`, and the child's copy of the
-lease is cleared already.
+others wait. A forked child must not use the parent's host: the child's calls raise `ForkedProcess`, and the child's
+copy of the lease is cleared already.
 
-Nothing here needs the GIL: what changes after construction is atomic, and a queue with one consumer is popped under the
-lock of the object that owns it (`cython.critical_section`, which costs nothing where there is a GIL).
+Thread safety does not rely on the GIL. The fields that change after construction are atomic. A single-consumer queue is
+popped under the lock of the object that owns the queue (`cython.critical_section`, which costs nothing where there is a
+GIL).
+
+A *machine* is a group's state machine. The *roster* is the table of the members' addresses (_host/peers/roster.pyx). A
+*further* group is any group after the first. A *submission* is a request in the queue of the host's loop.
 """
 
 import logging
@@ -115,30 +119,30 @@ class CoreError(Exception):
 
 
 def _let_go_in_child(HostCore core, bint has_lock_file) -> None:
-    if has_lock_file:       # otherwise the child has closed its descriptors, and their numbers may belong to other files
+    if has_lock_file:       # otherwise the child has closed the inherited descriptors, and may have reused their numbers
         core.let_go()
 
 
 @cython.final
 cdef class HostCore(GroupCore):
-    """A host: its threads, log, sockets, and one member of each group. It is also the core of the first group's member."""
+    """A host: its threads, log, sockets, and one member of each group. It is also the first group's `GroupCore`."""
 
     def __cinit__(self, NativeMachine machine, *, str directory not None, bytes cluster_id not None, uint64_t member_id,
                   dict addresses not None, tuple voters not None, tuple learners not None, dict options not None,
                   list roster=None, uint64_t base_index=0, tuple listen=None, SecureContext members_tls=None,
                   tuple fronts=(), tuple further=()):
         """Args:
-            machine: a NativeMachine, or None for one that a `MachineEdge` feeds; with the option `dumps` it takes
-                snapshots.
-            addresses: member id -> (host, port) where others reach it, this member included; numeric, or names.
-            voters, learners: the configuration at `base_index`; changes in the log up to there are ignored.
-            roster: (member id, index of the log, start of the member, b"host:port"), b"" for one that was removed; None:
-                `addresses`.
-            listen: (numeric address, port) where this member listens; None: where others reach it.
+            machine: a NativeMachine, or None for a Python state machine, which a `MachineEdge` feeds. A Python machine
+                takes snapshots only with the option `dumps`.
+            addresses: member id -> (host, port) of each member, this one included; a host is numeric or a name.
+            voters, learners: the configuration at `base_index`; membership changes in the log up to that index are ignored.
+            roster: a list of (member id, log index, start counter, b"host:port"), as in `RosterEntry`. A removed member's
+                address is b"". None: the roster is built from `addresses`.
+            listen: (numeric address, port) where this member listens; None: at its own entry in `addresses`.
             options: settings by name; see `set_options`.
             members_tls: how members authenticate; None: no TLS.
-            fronts: each a FrontEnd, opened once, whose protocol this host speaks to clients.
-            further: NativeMachines of further groups, in the order of their numbers from 1 on; as many at every start.
+            fronts: a FrontEnd for each protocol that this host speaks to clients. A FrontEnd can be opened only once.
+            further: the NativeMachines of groups 1, 2 and so on. Their number must be the same at every start.
 
         Raises:
             StorageError: the directory cannot be used.
@@ -175,7 +179,7 @@ cdef class HostCore(GroupCore):
         cores = []
         for one in further:
             core = GroupCore.__new__(GroupCore)
-            # a further group is founded, or recovered, with the same `voters`
+            # a further group is founded, or recovered, with the first group's `voters` and `learners`
             self.open_member(core, one, False, &raft, voters, learners, 0, &wal)
             cores.append(core)
         self.further = tuple(cores)
@@ -201,7 +205,7 @@ cdef class HostCore(GroupCore):
         if self.host.directory == NULL:
             raise storage_exception(&error)
         process.let_go_in_children(self, self.host.directory.lock_fd, _let_go_in_child)
-        if self.host.directory.name_error not in (0, EACCES):   # EACCES: another user made the directory for this one
+        if self.host.directory.name_error not in (0, EACCES):   # EACCES is normal if another user owns the parent
             logger.warning(
                 "member %d: the name of %s could not be synced in its parent directory (%s). After a power cut now the "
                 "directory may be missing: where that matters, run `sync` once, or keep it on another file system", host_id,
@@ -217,7 +221,7 @@ cdef class HostCore(GroupCore):
         return 0
 
     cdef int open_state(self, Member* m, RecoveredGroup* found, Snapshot* chosen) except -1:
-        """Load the newest snapshot that the log continues.
+        """Load the newest snapshot after which the log continues without a gap.
 
         The snapshot's index counts as committed, even if the log does not record that.
         """
@@ -266,7 +270,7 @@ cdef class HostCore(GroupCore):
             self, GroupCore into, NativeMachine machine, bint dumps, const RaftConfig* settings, tuple voters, tuple learners,
             uint64_t base_index, const WalOptions* options
     ) except -1:
-        """Open the next group's member, with `into` as its core."""
+        """Open this host's member of the next group, and make `into` that member's Python handle."""
         cdef RaftConfig config = settings[0]
         cdef Member* m = <Member*>calloc(1, sizeof(Member))
         cdef Replica replica
@@ -332,7 +336,7 @@ cdef class HostCore(GroupCore):
         else:
             chosen.configuration = configuration
             m.snapshots.latest.configuration = m.snapshots.previous.configuration = configuration
-        # there may be hundreds of further groups, so they send as few as three heartbeats per election timeout
+        # there may be hundreds of further groups, so each sends fewer heartbeats: as few as three per election timeout
         if m.group != 0:
             config.heartbeat_ticks = min(3 * config.heartbeat_ticks, max(config.heartbeat_ticks, config.election_ticks // 3))
         config.grant_ns = min(3 * config.heartbeat_ticks * self.host.config.tick_ns, config.promise_ns)
@@ -440,40 +444,41 @@ cdef class HostCore(GroupCore):
             code = host_start(self.host)
         if code != 0:
             raise OSError(code, "the host's threads could not be started")
-        # release: pairs with the exchange in `close`
+        # release: pairs with the exchange of `running` in `close`, so that the closing thread sees the started threads
         self.running.store(1, memory_order_release)
 
     def close(self, bint at_once, int64_t limit_ns=-1) -> None:
         """Stop all threads and answer all callers.
 
         If several threads call this, one stops the host and the others return at once.
-        Unless `at_once`, the shutdown is graceful and takes at most `limit_ns`; negative: the limit in the options.
+        Unless `at_once`, the shutdown is graceful and takes at most `limit_ns`; if that is negative, at most the option
+        `shutdown_limit_ns`.
         """
         self.check_fork()
         # release: pairs with the loads in the `submit` methods, so a caller that the closed queue refuses sees `closed`
         self.host.shared.closed.store(1, memory_order_release)
-        # acq_rel: only the caller that reads 1 joins the threads. It pairs with the store in `start`, and so sees the
-        # threads.
+        # acq_rel: only the caller that reads 1 joins the threads. The exchange pairs with the store in `start`, so that
+        # caller sees the started threads.
         if self.running.exchange(0, memory_order_acq_rel) == 0:
             return
         if limit_ns >= 0:
-            self.host.config.shutdown_limit_ns = limit_ns  # read by the loop once it sees that it must stop
+            self.host.config.shutdown_limit_ns = limit_ns  # the loop reads this limit after it sees the stop request
         with nogil:
             host_stop(self.host, at_once)
         wakeup_notify(&self.host.shared.applies_wakeup)
 
     def hurry(self) -> None:
-        """Force the shutdown that another thread is waiting for in `close`. Harmless afterwards."""
+        """Force the shutdown that another thread is waiting for in `close`. Harmless if the host has stopped already."""
         self.check_fork()
         # release: pairs with the loop's load of `stopping`; 2 means a forced stop
         self.host.shared.stopping.store(2, memory_order_release)
         loop_wakeup_notify(&self.host.shared.wakeup)
 
     cdef void let_go(self) noexcept:
-        """In a forked child: close what would keep the directory locked and the ports taken after the parent's end.
+        """In a forked child: close the inherited directory lock and listening sockets, so they do not outlive the parent.
 
-        This reads only fields that never change while the host runs: the loop may have been modifying any other at the
-        fork.
+        This reads only fields that never change while the host runs: the loop may have been modifying any other field
+        at the fork.
         """
         cdef uint32_t i
         # acquire: pairs with the store in `close`. A closed host's descriptors must not be closed twice.
@@ -493,7 +498,7 @@ cdef class HostCore(GroupCore):
         return item
 
     def set_credentials(self, SecureContext members_tls, SecureContext clients_tls) -> bool:
-        """Replace the credentials for future connections; None keeps the old ones. False: try again later."""
+        """Replace the credentials for future connections; None keeps the old ones. On False, try again later."""
         cdef Submission* s
         self.check_fork()
         s = <Submission*>calloc(1, sizeof(Submission))
@@ -515,13 +520,14 @@ cdef class HostCore(GroupCore):
 
         `changes` is [(kind, member id, context), ...], in the order in which they are applied.
 
-        Kinds and transitions are those of `_raft/types.pxd`; `single`: one change that never makes a joint configuration.
+        `_raft/types.pxd` defines the values of `kind` and `transition`. `single` means that there is one change, which
+        never makes a joint configuration.
         """
         cdef ConfChange change
         cdef Blob* encoded
         cdef bytes context
         cdef int code = OK, i
-        cdef tuple fixed = tuple(changes)     # a private copy, which keeps the contexts alive
+        cdef tuple fixed = tuple(changes)     # a private copy, which keeps each `context` alive while C points into it
         memset(&change, 0, sizeof(change))
         if len(fixed) > MAX_CHANGES:
             raise ValueError(f"more than {MAX_CHANGES} changes at once")
@@ -546,15 +552,18 @@ cdef class HostCore(GroupCore):
             blob_release(encoded)
 
     def membership_report(self, int64_t deadline_ns) -> bytes | None:
-        """Return the encoded report for `tenure.engine._membership.status`.
+        """Return the encoded membership report (_host/peers/peer_info.pyx), for `tenure.engine._membership.status`.
 
-        None: the deadline passed, or the member has stopped.
+        Returns None if the deadline passed, or the member has stopped.
         """
         outcome = self.call(SUBMIT_MEMBERSHIP_STATUS, None, 0, deadline_ns)
         return None if outcome is None or outcome[0] != OK else outcome[4]
 
     def assign(self, uint64_t peer, uint64_t instance, uint64_t member_id) -> None:
-        """Assign `member_id` to a blank peer (one without any state), provided that its process is still `instance`."""
+        """Assign `member_id` to a blank peer (one without any state).
+
+        `instance` is the random id of the peer's process. A peer that has restarted since ignores the assignment.
+        """
         self.call(SUBMIT_ASSIGN, struct.pack("<IIQQ", self.member.group, 0, instance, member_id), peer, -1)
 
     def meet(self, uint64_t id, bytes address not None, int64_t deadline_ns) -> None:
@@ -570,7 +579,7 @@ cdef class HostCore(GroupCore):
             return None
         return decode_peers(outcome[4])
 
-    # ---- events and numbers
+    # ---- events
 
     def next_event(self, int64_t deadline_ns) -> tuple | None:
         """Wait for the next event, and return (kind, role, term, leader, code, group); None when the deadline passed."""

@@ -1,4 +1,8 @@
-"""Declares `MachineEdge`, which connects a host to the thread of a Python state machine."""
+"""Declares `MachineEdge`, which connects a host to the thread of a Python state machine.
+
+A *batch* is one unit of work for that thread. Each restore of a snapshot begins a new *generation* of batches, which voids
+all earlier batches (_host/python_machine.pyx).
+"""
 
 from libc.stdint cimport uint32_t, uint64_t
 
@@ -20,13 +24,13 @@ cdef class SnapshotPieces:
 
 cdef class MachineEdge:
     cdef HostCore core
-    cdef Directory directory        # a copy, because the host frees its own when it stops
-    cdef uint64_t first_index       # of the snapshot that the member begins with; 0 = none
+    cdef Directory directory        # a copy of the host's `Directory`, because the host frees the original when it stops
+    cdef uint64_t first_index       # the index of the snapshot that the member starts from; 0 = none
     cdef uint64_t first_term
     cdef readonly bint has_log      # the directory had entries or a snapshot when it was opened
-    cdef uint32_t generation        # of the batch that was taken last
-    cdef ApplyBatch* ahead          # taken from the queue, but not handed out yet
-    cdef bint raised                # the machine has raised, so the rest of this generation's batches is ignored
+    cdef uint32_t generation        # the generation of the batch that `next_work` returned last
+    cdef ApplyBatch* ahead          # a batch that was popped from the queue, but not returned by `next_work` yet
+    cdef bint raised                # the machine raised an exception, so this generation's remaining batches are dropped
 
     cdef ApplyBatch* pop(self) noexcept
     cdef int gather(self, ApplyBatch* batch, list entries, size_t enough) except -1

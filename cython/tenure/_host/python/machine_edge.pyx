@@ -1,8 +1,11 @@
 """`MachineEdge`: how the thread of a Python state machine gets work from the host and reports the results.
 
+A *batch* holds committed entries, asks for a snapshot (a *dump*), or names a snapshot to restore. A snapshot consists of
+*pieces*, the byte strings that the machine gave for the dump.
+
 One thread takes a batch, applies it and reports, in that order. Each restore of a snapshot begins a new *generation*
-(_host/python_machine.pyx). A report belongs to the generation of the last batch taken, and the loop ignores older
-generations. Only `next_work` waits for the loop; other calls wait only while the submission queue is full.
+(_host/python_machine.pyx). A report belongs to the generation of the last batch taken, and the loop ignores reports of
+older generations. Only `next_work` waits for the loop; other calls wait only while the loop's request queue is full.
 """
 
 cimport cython
@@ -85,7 +88,7 @@ cdef class SnapshotPieces:
         return piece
 
     cdef bytes take(self, uint64_t size):
-        """Read the next `size` bytes, where `size` is at least 1. Returns None if the file ends before."""
+        """Read the next `size` bytes, where `size` is at least 1. Returns None if fewer bytes are left."""
         cdef bytes taken = None
         cdef char* into = NULL
         cdef uint64_t got = 0, part
@@ -136,7 +139,7 @@ cdef size_t append_entries(const ApplyBatch* batch, list entries) except? 0:
 
 @cython.final
 cdef class MachineEdge:
-    """The thread's side of a host whose state machine is written in Python."""
+    """The interface through which the thread of a Python state machine takes work from a host and reports results."""
 
     def __cinit__(self, HostCore core not None):
         """Create the edge. This must happen before the host is started."""
@@ -160,7 +163,7 @@ cdef class MachineEdge:
     cdef ApplyBatch* pop(self) noexcept:
         """Return the next batch, or null.
 
-        After the machine has raised, the remaining batches of that generation are dropped.
+        After the machine has raised an exception, the remaining batches of that generation are dropped.
         """
         cdef ApplyBatch* batch
         while True:
@@ -171,7 +174,7 @@ cdef class MachineEdge:
             apply_batch_free(batch)
 
     cdef int gather(self, ApplyBatch* batch, list entries, size_t enough) except -1:
-        """Append the entries of `batch`, and of the batches that wait behind it until there are `enough`."""
+        """Append the entries of `batch`, then those of the next queued batches, until `entries` has `enough` items."""
         cdef size_t size = append_entries(batch, entries)
         while <size_t>len(entries) < enough and size < GATHERED_BYTES:
             self.ahead = self.pop()
@@ -185,9 +188,11 @@ cdef class MachineEdge:
     def next_work(self, int64_t deadline_ns, size_t enough=1) -> tuple | None:
         """Wait for the next batch, and return (kind, argument); None when the deadline passed or the host closed.
 
+        The argument depends on the kind:
         ENTRIES: [(index, term, kind, command), ...], committed and not handed out yet; a command of None is skipped.
             Batches that have piled up are joined until there are `enough` entries.
-        DUMP: None. RESTORE: (index, term, whether it is a rollback); index 0: the initial state.
+        DUMP: None. The machine is to take a snapshot, and pass it to `dumped`.
+        RESTORE: (index, term, whether the restore is a rollback) of the snapshot to restore. Index 0: the initial state.
         """
         cdef ApplyBatch* batch = self.pop()
         cdef list entries = []
@@ -217,7 +222,7 @@ cdef class MachineEdge:
     def begin_call(self, uint64_t index, int64_t limit_ns) -> None:
         """Note that `apply` is being called for the commands from `index` on.
 
-        After `limit_ns`, the loop considers it hung.
+        If the call takes longer than `limit_ns`, the loop considers the call hung.
         """
         gauge_set(&self.core.member.python.call_index, index)
         gauge_set(&self.core.member.python.call_due_ns, clock_monotonic_ns() + limit_ns)
@@ -251,9 +256,9 @@ cdef class MachineEdge:
     def applied(self, uint64_t index, list results not None) -> None:
         """Report that everything up to `index` is applied.
 
-        `results` has an item for each of the last entries, in order: None, the answer as bytes, or a tuple with the reason
-        for a refusal as bytes. For any other item, or one that is too large, the command's caller learns that the answer is
-        lost.
+        `results` has one item for each of the `len(results)` entries that end at `index`, in log order. An item is None,
+        the answer as bytes, or a tuple that holds, as bytes, the reason why the machine refused the command. For any other
+        item, or one that is too large, the command's caller learns that the answer is lost.
         """
         cdef tuple fixed = tuple(results)     # a copy, which other threads cannot change
         cdef Submission* s = self.prepare(SUBMIT_APPLIED, index)
@@ -277,12 +282,15 @@ cdef class MachineEdge:
         self.submit(s)
 
     def went_wrong(self, uint64_t index) -> None:
-        """Report that the machine raised for the command at `index` (0: for one of several). Its state is unreliable."""
+        """Report that the machine raised an exception, so that the machine's state is unreliable.
+
+        `index` is the index of the command that raised, or 0 if that may have been any of several commands.
+        """
         self.raised = True
         self.submit(self.prepare(SUBMIT_RAISED, index))
 
     def dumped(self, uint64_t index, list pieces) -> None:
-        """Hand over the requested snapshot, with everything up to `index` applied. `pieces` is None if it failed."""
+        """Hand over the requested snapshot, with everything up to `index` applied. `pieces` is None if the dump failed."""
         cdef Submission* s = self.prepare(SUBMIT_DUMPED, index)
         try:
             if pieces is not None:
@@ -302,5 +310,5 @@ cdef class MachineEdge:
         self.submit(s)
 
     def fail(self, int code) -> None:
-        """The machine cannot continue: stop the member."""
+        """Stop the member with the error `code`, because the machine cannot continue."""
         self.submit(self.prepare(SUBMIT_FAIL, code))

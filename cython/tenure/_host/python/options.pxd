@@ -15,9 +15,11 @@ cdef struct WalOptions:
     uint64_t max_value_bytes
     uint32_t eviction_policy
     uint32_t evictable_databases    # a bit for each database whose keys may be evicted
-    int64_t grants_wanted_ns    # for how long after a quorum read the member asks for grants; 0 = it never does
-    bint tells_address          # peers are told where this member is, and dial it there
+    # For how long after a quorum read the member asks the leader for grants; 0 = never. A grant is the leader's permission
+    # for a follower to read locally for a short time (_raft/granting.pyx).
+    int64_t grants_wanted_ns
+    bint tells_address          # this member announces its address, so that peers dial that address
 
 
-# Applies `options`. Raises TypeError for an unknown name.
+# Copies the named settings in `options` into the four structs. Raises TypeError for an unknown name.
 cdef void set_options(RaftConfig* raft, HostConfig* host, WalOptions* wal, TransportConfig* transport, dict options) except *

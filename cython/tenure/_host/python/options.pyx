@@ -39,8 +39,8 @@ cdef void set_options(RaftConfig* raft, HostConfig* host, WalOptions* wal, Trans
     wal.eviction_policy = left.pop("eviction_policy", 0)
     wal.evictable_databases = left.pop("evictable_databases", 0)
     transport.max_frame_bytes = left.pop("max_frame_bytes", 16 << 20)
-    # An entry also holds the value's key and the effect's header. With the headers of a message it must fit into one frame,
-    # or the leader would append an entry that it can never send.
+    # Besides the value, a log entry holds the key and the header of the encoded change. The entry and the headers of a
+    # message must fit into one network frame, or the leader would append an entry that it can never send.
     raft.max_entry_bytes = min(
         wal.max_value_bytes + min(wal.max_value_bytes // 2, <uint64_t>1 << 16),
         transport.max_frame_bytes - min(transport.max_frame_bytes // 4, <uint64_t>1 << 12))

@@ -1,4 +1,7 @@
-"""Schedules a member's snapshots and compacts its log. Once the loop runs, only its thread may call these functions."""
+"""Schedules a member's snapshots and compacts its log. Once the loop runs, only its thread may call these functions.
+
+A *dump* is a state machine's frozen state, which the snapshot thread writes to a snapshot file.
+"""
 
 from libc.stdint cimport int64_t, uint64_t
 
@@ -11,7 +14,7 @@ from tenure._storage.wal cimport RecoveredGroup
 
 # Begins a dump when one is due, and drops a bounded number of unneeded entries from memory. True if there are more to drop.
 cdef bint snapshots_step(Member* m, int64_t monotonic_ns) noexcept nogil
-# Asks for a snapshot of all that is applied. Returns the index that a durable one will cover; 0 when none can be taken.
+# Asks for a snapshot of all that is applied. Returns the index that the snapshot will cover; 0 if the member takes none.
 cdef uint64_t snapshots_request(Member* m) noexcept nogil
 # Takes over the dump that the thread of a Python state machine was asked for. `dump` is null if that thread failed.
 cdef void snapshots_dumped(Member* m, void* dump, int64_t monotonic_ns) noexcept nogil
@@ -21,10 +24,10 @@ cdef int snapshots_done(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexc
 cdef void snapshots_forget(Member* m) noexcept nogil
 cdef void snapshots_tick(Member* m, int64_t monotonic_ns) noexcept nogil    # calls `snapshots_forget` when that is due
 cdef void snapshots_count_failure(Member* m, int64_t monotonic_ns) noexcept nogil
-cdef bint snapshots_is_harmless(int code) noexcept nogil    # whether a failure costs only the snapshot, not the member
-# Before the member starts: loads into the machine the newest snapshot that the log continues. `chosen` receives that
-# snapshot, or index 0 if there is none and the log is complete. `damaged` counts the files that were skipped. Returns a
-# StorageCode.
+cdef bint snapshots_is_harmless(int code) noexcept nogil    # whether the member keeps running after this snapshot error
+# Before the member starts: loads into the machine the newest snapshot after which the log continues without a gap. `chosen`
+# receives that snapshot, or index 0 if there is none and the log is complete. `damaged` counts the corrupt files that were
+# skipped. Returns a StorageCode.
 cdef int snapshots_load(
     Member* m, const Directory* directory, const RecoveredGroup* found, Snapshot* chosen, size_t* damaged,
     StorageError* error) noexcept nogil

@@ -1,17 +1,20 @@
 """Decides when a member takes a snapshot, how much log it keeps afterwards, and which snapshot it starts from.
 
+A *dump* is a state machine's frozen state, which becomes a snapshot file. An *active* member is one that the leader has
+heard from recently. `every` is the option `snapshot_every`.
+
 A snapshot is due `every` entries after the last one, or after 64 MiB of commands, whatever comes first. The loop begins the
 dump between two entries; the snapshot thread does the rest. Once the file is durable:
 
     latest = this snapshot, previous = the one before; files older than `previous` are gone
     the log on disk starts after `previous`: if the newest file turns out damaged, the older one still connects to the log
-    the log in memory starts some entries before `latest`: a member that lags a little is sent entries
+    the log in memory starts some entries before `latest`: a member that lags a little gets entries, not a snapshot
 
-For such members, memory keeps entries before `latest`: up to TRAILING_ENTRIES always, and up to LAG_ENTRIES while an active
-member needs them, but never more than 64 MiB. More is kept for a member that is fetching a snapshot: see transfer.pyx.
+For lagging members, memory keeps entries before `latest`: up to TRAILING_ENTRIES always, and up to LAG_ENTRIES while an
+active member needs them, but never more than 64 MiB. More is kept for a member that is fetching a snapshot (transfer.pyx).
 
 A snapshot that fails for lack of memory or space is counted and retried later, because the log is complete without it. A
-disk error stops the member, as usual. A machine that cannot dump keeps its whole log. A Python machine makes its dump on
+disk error stops the member. A machine that cannot dump keeps its whole log. A Python machine makes its dump on
 its own thread, between two batches.
 """
 
@@ -43,14 +46,15 @@ from tenure._storage.snapshot_file cimport (
 from tenure._storage.wal cimport RecoveredGroup
 
 cdef enum:
-    DUE_BYTES = 64 << 20        # commands applied since the last snapshot
-    TRAILING_ENTRIES = 10000    # kept in memory before the latest snapshot, at most `every`
-    LAG_ENTRIES = 100000        # kept for an active member
-    KEPT_BYTES = 64 << 20       # of entries kept in memory before the latest snapshot
-    # entries dropped in one step, or a 32nd of the log if that is more: each step moves all remaining entries
+    DUE_BYTES = 64 << 20        # a snapshot is due once commands of this total size were applied since the last one
+    TRAILING_ENTRIES = 10000    # how many entries before the latest snapshot stay in memory; `every` if that is less
+    LAG_ENTRIES = 100000        # the most entries before the latest snapshot that stay in memory for an active member
+    KEPT_BYTES = 64 << 20       # the most bytes of entries before the latest snapshot that stay in memory
+    # One compaction step drops this many entries from memory, or a 32nd of the log if that is more. A long log takes larger
+    # steps because each step moves all remaining entries.
     DROPPED_AT_ONCE = 4096
-    RETRY_NS = 2000000000       # after a snapshot that failed
-    CHECK_NS = 1000000000        # how often to check whether an active member still needs the kept entries
+    RETRY_NS = 2000000000       # the delay before a failed snapshot is retried
+    CHECK_NS = 1000000000       # how often to check whether an active member still needs the kept entries
 
 
 # --------------------------------------------------------------------------------------------------------- compaction
@@ -115,7 +119,7 @@ cdef void snapshots_forget(Member* m) noexcept nogil:
 cdef void snapshots_tick(Member* m, int64_t monotonic_ns) noexcept nogil:
     """Check now and then whether the entries kept for a lagging member are still needed.
 
-    That member may be gone, and the next snapshot, which would notice that, may be far off.
+    That member may be gone, and without this check the entries would stay until the next snapshot, which may be far off.
     """
     if m.snapshots.held_back and monotonic_ns >= m.snapshots.check_ns:
         m.snapshots.check_ns = monotonic_ns + CHECK_NS
@@ -135,7 +139,10 @@ cdef bint compact_some(Member* m) noexcept nogil:
 
 
 cdef bint mark_log(Member* m, const Snapshot* start) noexcept nogil:
-    """Record on disk that the log starts after this snapshot, usually the older of the two. False without memory."""
+    """Record on disk that the log starts after the snapshot `start`. Returns False if memory runs out.
+
+    `start` is usually `previous`, the older of the two snapshots that are kept.
+    """
     cdef WriteJob* job
     if start.index <= m.snapshots.marked:
         return True
@@ -143,7 +150,7 @@ cdef bint mark_log(Member* m, const Snapshot* start) noexcept nogil:
     if job == NULL:
         return False
     job.group = m.group
-    job.number = 0              # this write is no part of a Ready, the Raft core's numbered batch of output
+    job.number = 0              # 0: this write belongs to no Ready (a numbered batch of the Raft core's output)
     job.queued_ns = clock_monotonic_ns()
     job.snapshot = <Snapshot*>calloc(1, sizeof(Snapshot))
     if job.snapshot == NULL:
@@ -152,7 +159,7 @@ cdef bint mark_log(Member* m, const Snapshot* start) noexcept nogil:
     memcpy(job.snapshot, start, sizeof(Snapshot))
     if not writer_push(m.writer, job):
         write_job_free(job)
-        return True             # the queue is full: the start is recorded after the next snapshot
+        return True             # the log writer's queue is full: the log's start is recorded after the next snapshot
     m.snapshots.marked = start.index
     m.writes_in_flight += 1
     if m.oldest_write_ns == 0:
@@ -160,7 +167,7 @@ cdef bint mark_log(Member* m, const Snapshot* start) noexcept nogil:
     return True
 
 
-# ----------------------------------------------------------------------------------------------------------- taking one
+# ---------------------------------------------------------------------------------------------------- taking a snapshot
 
 cdef bint takes_any(const Member* m) noexcept nogil:
     return (m.machine.dump_begin != NULL or m.python.dumps) and m.snapshots.every != 0
@@ -220,7 +227,7 @@ cdef void write(Member* m, void* dump, int64_t monotonic_ns) noexcept nogil:
     job.machine = m.machine
     job.snapshot.index = m.raft.log.applied
     memcpy(&job.snapshot.configuration, &m.raft.configuration, sizeof(Configuration))
-    # keep `latest` as the older of two files; if it is damaged, keep `previous`
+    # besides the new file, keep the file of `latest`; if that file is damaged (`renew`), keep the file of `previous`
     job.keep_from = m.snapshots.previous.index if m.snapshots.renew else m.snapshots.latest.index
     job.dump = dump
     if dump == NULL or not log_term(&m.raft.log, job.snapshot.index, &job.snapshot.term) or not snapshotter_push(
@@ -234,10 +241,11 @@ cdef void write(Member* m, void* dump, int64_t monotonic_ns) noexcept nogil:
 
 
 cdef bint unpin(Member* m) noexcept nogil:
-    """Release old log segments that only this group needs, by starting its log after its newest snapshot. False: no memory.
+    """Release old log segments that only this group needs, by starting the group's log after its newest snapshot.
 
-    `pinned` is the applied index at which the log writer asked for this. Later entries are in newer segments, so one
-    snapshot that covers `pinned` is enough, even for a busy group.
+    All groups share the segment files. `pinned` is the group's applied index at the time when the log writer reported that
+    the group keeps old segments alive. Later entries are in newer segments, so one snapshot that covers `pinned` is enough,
+    even for a busy group. Returns False if memory runs out.
     """
     if m.snapshots.latest.index < m.snapshots.pinned:
         m.snapshots.requested = max(m.snapshots.requested, m.snapshots.pinned)
@@ -250,7 +258,7 @@ cdef bint snapshots_step(Member* m, int64_t monotonic_ns) noexcept nogil:
     if m.raft.failed != OK:
         return False
     if m.snapshots.pinned != 0 and not m.snapshots.running and takes_any(m):
-        unpin(m)                # without memory, the log writer asks again
+        unpin(m)                # a failure (out of memory) is ignored: the log writer reports the old segments again
     if due(m) and monotonic_ns >= m.snapshots.retry_ns:
         begin(m, monotonic_ns)
     return m.snapshots.compact_to != 0 and compact_some(m)
@@ -298,7 +306,7 @@ cdef int written(Member* m, SnapshotJob* job, int64_t monotonic_ns) noexcept nog
     return OK if mark_log(m, &m.snapshots.previous) else ERR_MEMORY
 
 
-# -------------------------------------------------------------------------------------------------------------- a start
+# --------------------------------------------------------------------------------------------------- loading at startup
 
 cdef bint joins(const RecoveredGroup* found, const SnapshotName* name) noexcept nogil:
     """Whether the recovered log continues where this snapshot ends."""
@@ -312,7 +320,7 @@ cdef bint joins(const RecoveredGroup* found, const SnapshotName* name) noexcept 
 
 
 cdef int load_file(Member* m, SnapshotSource* source, StorageError* error) noexcept nogil:
-    """Build the state that a file holds and adopt it. Returns a StorageCode; only STORAGE_OK changes the machine."""
+    """Load a snapshot file into the state machine. Returns a StorageCode; after an error, the machine is unchanged."""
     cdef Vec[char] chunk
     cdef void* load = m.machine.load_begin(m.machine.self)
     cdef int code = STORAGE_OK, machine = MACHINE_OK

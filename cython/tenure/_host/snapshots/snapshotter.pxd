@@ -1,4 +1,8 @@
-"""A host's snapshot thread. It reads and writes snapshot files, and does other small jobs that may wait for a disk."""
+"""A host's snapshot thread. It reads and writes snapshot files, and does other small jobs that may wait for a disk.
+
+A *dump* is a state machine's frozen state, which is read out as bytes. A *load* is a state that is built from such bytes,
+apart from the machine's live state (_core/state_machine.pxd). The *loop* is the host's event loop, which queues the jobs.
+"""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
@@ -11,39 +15,42 @@ from tenure._storage.directory cimport Directory
 from tenure._storage.snapshot_file cimport SnapshotBytes
 
 cdef enum:
-    SNAPSHOT_STOPPED = 299      # a job's code: the host stopped before it was done
+    SNAPSHOT_STOPPED = 299      # a value of `SnapshotJob.code`: the host stopped before the job was done
 
 cdef enum SnapshotJobKind:
-    JOB_WRITE = 1               # writes `dump` as the file of `snapshot`, and removes the files below `keep_from`
-    # Reads up to `wanted` bytes at `offset` of `snapshot`'s file into `chunk`, for `peer`. `bytes_of` identifies the
-    # peer's partial file, and is set to this file's identity. If they differ, `offset` becomes 0.
+    JOB_WRITE = 1               # writes `dump` as `snapshot`'s file; removes snapshots with an index below `keep_from`
+    # Reads up to `wanted` bytes at `offset` of `snapshot`'s file into `chunk`, for `peer`. On entry, `bytes_of` has the
+    # size and checksum of the file that the peer has partly received; on return, those of the local file. If the two
+    # files differ, `offset` becomes 0.
     JOB_SERVE = 2
-    # Writes `chunk` at `offset` of the file that `bytes_of` identifies. After the last chunk, loads it into `load`.
+    # Writes `chunk` at `offset` of the file that `bytes_of` identifies. After the last chunk, loads the file into `load`.
     JOB_STORE = 3
     JOB_DISCARD = 4             # frees `load`. The job is not returned to the loop
-    # Finds a partly received file above `snapshot.index`. `snapshot` and `bytes_of` identify it, and `offset` is its
-    # valid length. Index 0: there is none, and the group's other partial files are removed.
+    # Finds a partly received snapshot with an index above `snapshot.index`. On return, `snapshot` and `bytes_of` identify
+    # the file, and `offset` is its valid length. If none can be resumed, `snapshot.index` is 0 and the group's partial
+    # files are removed.
     JOB_RESUME = 5
     JOB_FORGET = 6              # removes the group's partly received files. The job is not returned to the loop
     JOB_IDENTIFY = 7            # writes `member_id` and `start_counter` to the directory's identity file
-    # records the group's `ahead_ns` (_storage/time_note.pxd). The job is not returned to the loop
+    # Records `ahead_ns`: how far the clock that the group's members share is ahead of this host's lease clock
+    # (_storage/time_note.pxd). The job is not returned to the loop.
     JOB_NOTE_TIME = 8
 
 cdef struct SnapshotJob:
     int32_t kind                # SnapshotJobKind
     uint32_t group
     Snapshot snapshot           # its index and term name the file; JOB_STORE fills in the rest with the last chunk
-    StateMachine machine        # for its functions; its `self` is used only to begin a load
+    StateMachine machine        # supplies the dump and load functions; `machine.self` is passed only to `load_begin`
     int32_t code                # StorageCode, MachineCode or SNAPSHOT_STOPPED, filled in by the thread
     void* dump                  # the job owns the dump until the thread has read it
     uint64_t keep_from
     uint64_t peer
     uint64_t offset
     SnapshotBytes bytes_of
-    bint in_full                # the peer's request had a `bytes_of`, so the answer has one too
+    bint in_full                # the peer's request carried a `SnapshotBytes`, so the reply carries one too
     size_t wanted
     Vec[char] chunk
-    void* load                  # the job owns this loaded state; it is complete and verified, and its file is durable
+    void* load                  # owned by the job: a complete, verified state whose snapshot file is durable
     uint64_t bytes
     uint64_t member_id
     uint64_t start_counter
@@ -61,7 +68,7 @@ cdef extern from "tenure/_host/snapshots/snapshotter.hpp" namespace "tenure" nog
 
 # Starts the thread. Null if memory runs out or no thread can be started. Both arguments are borrowed.
 cdef Snapshotter* snapshotter_start(const Directory* directory, LoopWakeup* loop) noexcept nogil
-# Queues a job, and takes it over. Loop thread only. False: too many jobs are queued, and the caller keeps this one.
+# Queues a job, and takes it over. Loop thread only. False: too many jobs are queued, and the caller keeps `job`.
 cdef bint snapshotter_push(Snapshotter* snapshotter, SnapshotJob* job) noexcept nogil
 cdef SnapshotJob* snapshotter_take_done(Snapshotter* snapshotter) noexcept nogil      # the next finished job, or null
 cdef void snapshot_job_free(SnapshotJob* job) noexcept nogil

@@ -1,8 +1,11 @@
 """The snapshot thread: writes a dump to a file while the loop keeps running, and reports when it is durable.
 
+A *dump* is a state machine's frozen state, which is read out as bytes (_core/state_machine.pxd). The *loop* is the host's
+event loop. To *serve* a file is to read chunks of it for another member.
+
 The loop calls `dump_begin` between two entries, which fixes the state to be dumped, and hands the dump over. From then on
-only this thread reads and closes the dump, while the loop applies. So the loop never waits for a snapshot, and no two
-threads share one.
+only this thread reads and closes the dump, while the loop applies entries. So the loop never waits for a snapshot, and no
+two threads share a dump.
 
 When a snapshot is sent to another member, the sender's thread reads chunks of the file. The receiver's thread writes them,
 verifies the whole file, builds the state separately from the machine, and makes the file durable. The loops carry the
@@ -10,8 +13,8 @@ chunks, and the receiver's loop adopts the state.
 
 Jobs run one at a time, in order. A failed job leaves no file, except for a partly received one, which survives restarts
 and is resumed. The loop decides whether a failure stops the member. A file is verified before it is first served, so that
-damage is found where it can be repaired. Served files stay open for a while, so they may be deleted meanwhile. The thread
-never touches a member, the log or a socket.
+the sender finds any damage, and can write a new snapshot. A served file stays open for a while, so a transfer survives the
+file's deletion. The thread never touches a member, the log or a socket.
 """
 
 from libc.stdint cimport int64_t, uint32_t
@@ -39,9 +42,9 @@ from tenure._storage.snapshot_file cimport (
 from tenure._storage.time_note cimport time_note_write
 
 cdef enum:
-    MAX_JOBS = 1024                 # the most jobs in flight that are returned to the loop, so that `done` is never full
+    MAX_JOBS = 1024                 # limits the jobs in flight that return to the loop, so the `done` queue never overflows
     CHUNK_BYTES = 256 << 10
-    SERVED_FOR_NS = 30000000000     # a file that is not requested for this long is closed
+    SERVED_FOR_NS = 30000000000     # a served file is closed once no peer has requested it for this long
 
 cdef struct Served:
     uint32_t group
@@ -112,7 +115,7 @@ cdef int write_file(Snapshotter* snapshotter, SnapshotJob* job) noexcept nogil:
     return code
 
 
-# ---------------------------------------------------------------------------------------------------- for other members
+# ------------------------------------------------------------------------------------------ sending and receiving files
 
 cdef SnapshotName name_of(const SnapshotJob* job) noexcept nogil:
     cdef SnapshotName name
@@ -250,7 +253,7 @@ cdef int sound_bytes(
         if job.chunk.size == 0:
             break
     snapshot_source_close(source)
-    return STORAGE_OK if code == STORAGE_CORRUPT else code     # a partial file always ends with this error
+    return STORAGE_OK if code == STORAGE_CORRUPT else code     # reading a partial file always ends in STORAGE_CORRUPT
 
 
 cdef int resume(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) noexcept nogil:
@@ -277,7 +280,7 @@ cdef int resume(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) no
     names.release()
     job.chunk.clear()
     if job.snapshot.index == 0 and code != SNAPSHOT_STOPPED:
-        forget(archive, directory, job.group)   # several files, an old one or no valid one: start again
+        forget(archive, directory, job.group)   # nothing to resume: several partial files, an outdated one or no valid one
     return SNAPSHOT_STOPPED if code == SNAPSHOT_STOPPED else STORAGE_OK
 
 
@@ -293,7 +296,7 @@ cdef void drop_unfinished(Archive* archive, uint32_t group) noexcept nogil:
 
 cdef int load_received(
         Snapshotter* snapshotter, SnapshotSink* sink, const Directory* directory, SnapshotJob* job) noexcept nogil:
-    """Verify a completely received file, and build its state in `job.load`. Returns a job's code."""
+    """Verify a completely received file, and build its state in `job.load`. Returns a value for `job.code`."""
     cdef StorageError error
     cdef SnapshotName name = name_of(job)
     cdef SnapshotSource* source = snapshot_check(sink, directory, job.group, &name, &error)
@@ -362,7 +365,10 @@ cdef void archive_release(Archive* archive) noexcept nogil:
 
 
 cdef int identify(Snapshotter* snapshotter, const SnapshotJob* job) noexcept nogil:
-    """Rewrite the identity file. Once the log is open, no other thread writes it."""
+    """Store the job's member id and start counter in the directory's identity file.
+
+    Once the log is open, no other thread writes the identity file.
+    """
     cdef int result = directory_identify(
         <Directory*><void*>snapshotter.directory, job.member_id, job.start_counter)
     return <int>STORAGE_OK if result == 0 else <int>storage_code_of(result)

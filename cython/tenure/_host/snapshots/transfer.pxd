@@ -10,11 +10,11 @@ cdef enum:
     DATA_SNAPSHOT = 16          # the kind of data frame that carries a SnapshotData, and perhaps a chunk of a file
 
 cdef enum SnapshotDataKind:
-    # Requests `size` bytes from `offset`; size 0 is a keep-alive. A SnapshotBytes follows, which identifies the file
-    # received so far. Older builds send none, and are answered with DATA_CHUNK.
+    # Requests `size` bytes from `offset`; size 0 is a keep-alive. A SnapshotBytes (a file's size and checksum) follows,
+    # which identifies the partly received file. Older builds send no SnapshotBytes, and are answered with DATA_CHUNK.
     DATA_ASK = 1
-    DATA_CHUNK = 2              # bytes from `offset` of a file of `size` bytes
-    DATA_GONE = 3               # there is no such file, or it is no longer useful
+    DATA_CHUNK = 2              # a reply with the file's bytes from `offset` on; `size` is the size of the whole file
+    DATA_GONE = 3               # a reply: the leader cannot read the requested file, or lacks the log that follows it
     DATA_CHUNK_OF = 4           # like DATA_CHUNK, but a SnapshotBytes precedes the bytes and identifies the file
 
 cdef struct SnapshotData:
@@ -29,13 +29,14 @@ cdef struct SnapshotData:
 # fail with.
 cdef int transfer_done(Member* m, SnapshotJob* job, int64_t now_ns, int64_t monotonic_ns) noexcept nogil
 cdef void transfer_tick(Member* m, int64_t now_ns, int64_t monotonic_ns) noexcept nogil
-# Whether a tick would have nothing to do.
+# Whether `transfer_tick` would have nothing to do.
 cdef bint transfer_rest(const Member* m) noexcept nogil
-# Handles a leader's message that names a snapshot for this member. True: the Raft core must not get the message now,
-# because it is held until the file has arrived, or was dropped.
+# Handles a leader's message that names a snapshot for this member. Returns True if the caller must not pass the message to
+# the Raft core: the message was either dropped, or is held back until the snapshot's file has arrived.
 cdef bint transfer_hold(Member* m, const Message* message, int64_t monotonic_ns) noexcept nogil
 cdef uint32_t transfer_data_group(const char* bytes) noexcept nogil
 cdef void transfer_data(Member* m, uint64_t peer, const char* bytes, uint32_t size, int64_t monotonic_ns) noexcept nogil
-# Makes the state machine adopt the state loaded for this snapshot. False if none was loaded.
+# Makes the state machine adopt the state that was built from the received file of `snapshot`. Returns False if there is no
+# such state, or if the machine fails to adopt it.
 cdef bint transfer_adopt(Member* m, const Snapshot* snapshot) noexcept nogil
 cdef void transfer_release(Member* m) noexcept nogil

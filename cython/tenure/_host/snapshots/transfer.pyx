@@ -1,23 +1,24 @@
 """How a member that is far behind gets a snapshot.
 
-When the entries that a member needs are compacted, the leader's Raft core sends it a message that names the latest
-snapshot. The receiving host holds the message and fetches the file, one chunk at a time. Once the file is verified, loaded
-and durable, the host passes the message to its own core, which treats the message as newly arrived. The machine adopts the
-loaded state on the loop thread. The core acknowledges once the log has recorded the snapshot too.
+When the entries that a member needs are compacted, the leader's Raft core sends that member an *offer*: a message that
+names the latest snapshot. The receiving host *holds* the message (keeps it from its Raft core) and fetches the file, one
+chunk at a time. Once the file is verified, loaded and durable, the host passes the message to its Raft core, which treats
+the message as newly arrived. The state machine adopts the loaded state on the loop thread. The Raft core acknowledges the
+snapshot once the log has recorded the snapshot too.
 
 **Resuming.** A partial file survives lost connections, changes of leader and restarts. It is identified by the index,
 term, size and checksum of the whole file. The receiver asks for the rest of that file even if the leader has a later
-snapshot, since any snapshot is a committed state. A leader with different bytes under that name sends them from the
-start. A leader that lacks the file, or the log after it, says so, and the receiver switches to the snapshot that was
-named.
+snapshot, since any snapshot is a committed state. A leader whose file of that index and term has different bytes sends
+its file from the start. A leader that lacks the file, or the log after the file, replies DATA_GONE, and the receiver
+switches to the offered snapshot.
 
 **Losses and slow links.** A chunk is requested again after twice the time that the last one took, with backoff, because a
 repeated request means a repeated chunk on a slow link. The leader prepares one chunk at a time for each member, and none
 while CHUNK_BYTES of output are still queued for that member.
 
-**What the leader keeps.** The leader keeps the entries after the snapshot being fetched until the member has caught up. It
-gives up if the member is silent for KEEP_NS or the entries exceed `hold_bytes`, and then offers the latest snapshot. It
-also repeats the offer to a waiting member that is silent for SILENT_NS.
+**What the leader keeps.** The leader keeps the entries after the snapshot being fetched until the member has caught up. The
+leader gives up if the member is silent for KEEP_NS or the entries exceed `hold_bytes`, and then offers the latest snapshot.
+The leader also repeats the offer to a waiting member that is silent for SILENT_NS.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -77,7 +78,7 @@ cdef SnapshotPeer* note_peer(Member* m, const Progress* p, int64_t monotonic_ns)
 
 
 cdef bint watch_peer(Member* m, SnapshotPeer* peer, Progress* p, int64_t now_ns, int64_t monotonic_ns) noexcept nogil:
-    """Check the progress of a member that was offered a snapshot. Returns False once no entries are kept for it."""
+    """Check the progress of a member that was offered a snapshot. Returns False once the member needs no tracking."""
     cdef bint too_much = m.snapshots.total_bytes - peer.bytes > m.transfer.hold_bytes
     if p.state != SNAPSHOT:
         peer.waiting = False
@@ -95,7 +96,7 @@ cdef bint watch_peer(Member* m, SnapshotPeer* peer, Progress* p, int64_t now_ns,
         peer.waiting = True
         peer.offered_ns = monotonic_ns
         if monotonic_ns - peer.heard_ns > KEEP_NS:
-            peer.index = p.pending_snapshot     # after so long a silence, keep entries only for the new offer
+            peer.index = p.pending_snapshot     # after so long a silence, keep only the entries after the new offer
             peer.bytes = m.snapshots.latest_bytes
     elif monotonic_ns - max(peer.heard_ns, peer.offered_ns) > SILENT_NS:
         peer.waiting = False
@@ -215,7 +216,7 @@ cdef void serve_chunk(
     if bytes_of != NULL:
         job.bytes_of = bytes_of[0]
         job.in_full = True
-    # the chunk fits into a frame, which can hold two messages of `max_message_bytes`
+    # limit the chunk so that it fits into a network frame, which has capacity for twice `max_message_bytes`
     job.wanted = min(min(head.size, <uint64_t>CHUNK_BYTES), max(m.raft.config.max_message_bytes, <uint64_t>4096))
     if snapshotter_push(m.snapshots.snapshotter, job):
         peer.serving = True
@@ -244,7 +245,7 @@ cdef void forget(Member* m) noexcept nogil:
 
 
 cdef void choose_download(Member* m) noexcept nogil:
-    """Resume a partial download, or else start the snapshot that the leader named."""
+    """Resume a partial download, or else begin to download the snapshot that the leader offered."""
     cdef Transfer* t = &m.transfer
     if t.download.received != 0 and t.download.index > m.raft.log.committed:
         return
@@ -295,7 +296,7 @@ cdef bint transfer_hold(Member* m, const Message* message, int64_t monotonic_ns)
         return False            # the Raft core finds by itself that there is nothing to install
     if m.machine.load_begin == NULL or t.installing != 0 or (
             t.receiving and message.term < t.held.term):
-        return True             # dropped: nothing could be installed now
+        return True             # drop the offer: the machine cannot load, an install is running, or the offer is stale
     copy = <Snapshot*>malloc(sizeof(Snapshot))
     if copy == NULL:
         return True
@@ -345,7 +346,7 @@ cdef bint begins_or_continues(Member* m, const SnapshotData* head, const Snapsho
             d.bytes_of = bytes_of[0]
             d.received = 0
     elif bytes_of.checksum == 0 and d.bytes_of.size != bytes_of.size:
-        # an older build sends a different file, and does not know that it must start at offset 0
+        # The leader runs an older build (no checksum), and sends the middle of a different file. Restart at offset 0.
         memset(&d.bytes_of, 0, sizeof(SnapshotBytes))
         d.received = 0
         return False
@@ -379,9 +380,9 @@ cdef void store_chunk(
         return
     if snapshotter_push(m.snapshots.snapshotter, job):
         t.storing = True
-        # If a chunk was requested twice, it took longer than the time since the last request, and its second copy delays
-        # the next chunk. So the timeout may shrink only by less than the retry has added to it. Otherwise every chunk would
-        # be sent twice.
+        # The next timeout is twice the time since the last request. If this chunk was requested twice, that time is too
+        # short, and the chunk's second copy also delays the next chunk. So the timeout shrinks by at most a quarter, which
+        # is less than a retry's doubling adds. Otherwise every chunk would be sent twice.
         t.retry_timeout_ns = max(2 * (monotonic_ns - t.asked_ns), t.retry_timeout_ns * 3 // 4)
         t.retry_timeout_ns = min(max(t.retry_timeout_ns, <int64_t>ASK_AGAIN_NS), <int64_t>MAX_RETRY_TIMEOUT_NS)
     else:
@@ -410,7 +411,7 @@ cdef int stored(Member* m, SnapshotJob* job, int64_t now_ns, int64_t monotonic_n
     if code != STORAGE_OK:
         snapshots_count_failure(m, monotonic_ns)
         memset(&t.download, 0, sizeof(Download))    # the snapshot thread has removed the file
-        free_held(t)            # the leader starts again after a while
+        free_held(t)            # drop the offer; the leader repeats it after SILENT_NS
         snapshot_job_free(job)
         return OK if snapshots_is_harmless(code) else code
     t.download.received += job.bytes
@@ -421,7 +422,7 @@ cdef int stored(Member* m, SnapshotJob* job, int64_t now_ns, int64_t monotonic_n
         snapshot_job_free(job)
         return OK
     memset(&t.download, 0, sizeof(Download))
-    t.held.snapshot[0] = job.snapshot       # perhaps older than the one that the leader named
+    t.held.snapshot[0] = job.snapshot       # a resumed snapshot may be older than the one that the leader offered
     offer(m, job, now_ns)
     discard(m, job)
     return OK
@@ -430,8 +431,8 @@ cdef int stored(Member* m, SnapshotJob* job, int64_t now_ns, int64_t monotonic_n
 cdef void offer(Member* m, SnapshotJob* job, int64_t now_ns) noexcept nogil:
     """Pass the held message to the Raft core.
 
-    If the core accepts the snapshot, its loaded state moves from the job to `Transfer.load`. The caller frees any state
-    that the job has afterwards.
+    If the core accepts the snapshot, the loaded state moves from `job.load` to `Transfer.load`. The caller frees any state
+    that is in `job.load` afterwards.
     """
     cdef Transfer* t = &m.transfer
     cdef const Snapshot* pending
@@ -446,7 +447,7 @@ cdef void offer(Member* m, SnapshotJob* job, int64_t now_ns) noexcept nogil:
 
 
 cdef void discard(Member* m, SnapshotJob* job) noexcept nogil:
-    """Free the job. An unused state is freed on the snapshot thread."""
+    """Free the job. A job with a loaded state is freed on the snapshot thread, because freeing a state may take long."""
     job.kind = JOB_DISCARD
     if job.load == NULL or not snapshotter_push(m.snapshots.snapshotter, job):
         snapshot_job_free(job)
@@ -459,7 +460,7 @@ cdef void on_gone(Member* m, uint64_t from_, const SnapshotData* head, int64_t m
         return
     forget(m)
     if head.index == t.held.snapshot.index and head.term == t.held.snapshot.term:
-        free_held(t)            # the leader starts again after a while
+        free_held(t)            # drop the offer; the leader makes another after SILENT_NS
         return
     choose_download(m)
     ask(m, True, monotonic_ns)
@@ -477,7 +478,7 @@ cdef bint transfer_adopt(Member* m, const Snapshot* snapshot) noexcept nogil:
         m.machine.load_close(t.load)
     else:
         job.machine = m.machine
-        job.load = t.load       # the load holds the machine's previous state, which is expensive to free
+        job.load = t.load       # after `load_adopt`, the load may hold the machine's previous state, which is slow to free
         discard(m, job)
     t.load = NULL
     t.installing = snapshot.index
