@@ -1,6 +1,9 @@
 // A member's published applied index: its layout, its lifetime, and the one load that a fence (the check before a local
 // read, `fence.hpp`) makes. Publishing and waiting are in `applied_index.pyx`. The memory is reference-counted and outlives
 // its readers.
+//
+// The *applied index* is the last log entry whose effects readers can see. The *lease clock* is the monotonic clock that
+// keeps counting during a suspend (clock.hpp).
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -11,7 +14,7 @@ namespace tenure {
 constexpr int64_t NO_WAITERS = INT64_MAX;
 
 struct AppliedWord {
-    alignas(64) std::atomic<int64_t> index;           // a cache line of its own: every fence reads it
+    alignas(64) std::atomic<int64_t> index;           // has its own cache line, because every fence reads it
     // the last index of the log; kept up to date while the member holds a grant (a follower's lease)
     std::atomic<int64_t> received;
     // an instant of the lease clock: `index` includes every entry that was committed before that instant; 0 = unknown

@@ -9,6 +9,8 @@ unless `round` has changed. The writer (a) stores the applied index, (b) reads `
 increments `round`, and (e) wakes. Steps 2, 3, a and b are sequentially consistent: either b sees the registration, or 3
 sees the index. A registration between b and c is erased unseen, but then d comes after 1, so 4 does not sleep. A
 registration after c counts for the next publication.
+
+The *lease clock* is the monotonic clock that keeps counting during a suspend (clock.hpp).
 """
 
 cimport cython
@@ -33,13 +35,12 @@ cdef void wake_all(AppliedWord* applied) noexcept nogil:
 
 
 cdef void applied_publish(AppliedWord* applied, int64_t index) noexcept nogil:
-    # relaxed: this thread is the only writer
+    # relaxed: only this thread writes the index
     if index <= applied.index.load(memory_order_relaxed):
         return
-    # seq_cst: pairs with the load in `applied_wait` (step a in the module docstring). The store is also a release, so a
-    # reader that sees the index sees the entry's effects.
+    # seq_cst: pairs with the loads of the index, so a reader that sees the new index also sees the entries' effects
     applied.index.store(index, memory_order_seq_cst)
-    # seq_cst: either this load sees a waiter's registration, or that waiter sees the new index (step b)
+    # seq_cst: either this load sees the index that a waiter wants, or that waiter sees the store above
     if index >= applied.lowest_wanted.load(memory_order_seq_cst):
         wake_all(applied)
 
@@ -68,11 +69,12 @@ cdef WaitResult applied_wait(AppliedWord* applied, int64_t index, int64_t deadli
         round = applied.round.load(memory_order_acquire)
         # relaxed: only a first guess, which the compare-and-swap below corrects
         lowest = applied.lowest_wanted.load(memory_order_relaxed)
-        # seq_cst: registers the awaited index for `applied_publish` to see (step 2). Even an unchanged value is written, so
-        # that the registration is part of the total order.
+        # seq_cst: registers the awaited index for `applied_publish` to see (step 2 in the module docstring). Even an
+        # unchanged value is written, so that the registration is part of the total order.
         while not applied.lowest_wanted.compare_exchange_weak(lowest, min(lowest, index), memory_order_seq_cst):
             pass
-        # seq_cst: either this load sees the new index, or `applied_publish` sees the registration (step 3)
+        # seq_cst: either this load sees the new index, or `applied_publish` sees this waiter's registration (step 3 in
+        # the module docstring)
         if applied.index.load(memory_order_seq_cst) >= index:
             return WAIT_REACHED
         # seq_cst: pairs with the swap in `applied_fail`, so this thread either sees the failure or is woken
@@ -118,7 +120,7 @@ cdef class AppliedIndex:
     def fresh_ns(self) -> int:
         """An instant of the lease clock: `index` includes every entry committed before that instant. 0 if unknown.
 
-        Only members whose state machine is written in Python publish it.
+        Only members whose state machine is written in Python publish this instant.
         """
         # acquire: the applied index that belongs to this instant was published first, and is visible after the load
         return self.applied.fresh_ns.load(memory_order_acquire)

@@ -28,7 +28,7 @@ struct BlobBlock {
 };
 
 constexpr int32_t BLOB_IN_BLOCK = 1 << 30;
-// The most that a blob needs in a block in addition to its bytes.
+// The maximum space that a blob takes in a block besides its payload: offset, header and alignment.
 constexpr size_t BLOB_OVERHEAD_BYTES = sizeof(uint64_t) + sizeof(Blob) + 7;
 
 // A new blob of `size` bytes with one reference, or null without memory. `bytes` may be null: the caller fills it in.
@@ -76,14 +76,14 @@ inline Blob* blob_block_add(BlobBlock* block, const char* bytes, uint32_t size) 
     return blob;
 }
 
-// Releases the creator's reference.
+// Releases one reference to the block: the creator's, or that of a blob. The last release frees the block.
 inline void blob_block_release(BlobBlock* block) noexcept {
     // acq_rel: every use before any release happens before the memory is freed
     if (block != nullptr && block->references.fetch_sub(1, std::memory_order_acq_rel) == 1) std::free(block);
 }
 
-// Frees a blob in a block after its last reference is gone. Not inlined: a compiler that sees where another blob was
-// allocated would warn about reading the bytes before it.
+// Releases a blob's share of its block, after the blob's last reference is gone. Not inlined: at a call site that allocated
+// a standalone blob, the compiler would warn about the read of the bytes before that blob.
 __attribute__((noinline)) inline void blob_leave_block(Blob* blob) noexcept {
     uint64_t distance;
     std::memcpy(&distance, reinterpret_cast<char*>(blob) - sizeof(distance), sizeof(distance));

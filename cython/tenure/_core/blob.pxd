@@ -12,7 +12,7 @@ cdef extern from "tenure/_core/blob.hpp" namespace "tenure" nogil:
 
     const size_t BLOB_HEADER_BYTES "sizeof(tenure::Blob)"
     Blob* blob_new(const char* bytes, size_t size) noexcept     # null: no memory, or a size beyond 32 bits
-    # copies `written`; null as for `blob_new`, or if `written.failed`
+    # Copies `written` into a new blob. Returns null if `blob_new` would, or if `written.failed` is set.
     Blob* blob_copy(const Vec[char]* written) noexcept
     # `blob_begin` allocates a blob of `size` bytes and points the writer `out` at them. `blob_finish` returns the blob if
     # exactly `size` bytes were written; otherwise it frees the blob and returns null.

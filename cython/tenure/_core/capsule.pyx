@@ -1,6 +1,9 @@
 """The table behind `tenure.capi`: one static struct of functions, published as the capsule `api`.
 
 It is filled at import and constant afterwards, so any thread may use it until the process exits.
+
+A *fence* is the check of the lease before a read from local memory (fence.hpp). A *read handle* is what a C caller holds to
+make that check (read_source.hpp).
 """
 
 from cpython.pycapsule cimport PyCapsule_New

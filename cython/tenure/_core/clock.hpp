@@ -1,6 +1,6 @@
 // The lease clock: monotonic, counting while the machine is suspended (CLOCK_BOOTTIME on Linux), in nanoseconds.
-// Any thread. A clock that cannot be read gives 0, and 0 never holds a lease. Wall-clock time is a function of its own,
-// so that the two cannot be mixed up.
+// Any thread. A clock that cannot be read gives 0, and no lease is valid at 0. The wall clock has a separate function,
+// so that the two clocks cannot be mixed up.
 #pragma once
 #include <time.h>
 

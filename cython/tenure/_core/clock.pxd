@@ -6,9 +6,10 @@ from libcpp.atomic cimport atomic
 
 cdef extern from "tenure/_core/clock.hpp" namespace "tenure" nogil:
     const int LEASE_CLOCK
-    atomic[int] clock_source                              # the lease clock's id, for tests to change; one per module
+    # the lease clock's id, which tests change; each extension module has its own copy
+    atomic[int] clock_source
 
-    int64_t clock_now_ns() noexcept                       # the lease clock; 0 = cannot be read = no lease
+    int64_t clock_now_ns() noexcept                       # the lease clock; 0 if unreadable, and no lease is valid at 0
     int64_t clock_monotonic_ns() noexcept                 # the clock of timeouts and waits
     int64_t clock_monotonic_coarse_ns() noexcept          # CLOCK_MONOTONIC, cheaper but up to a few milliseconds old
     int64_t clock_wall_ms() noexcept                      # milliseconds since 1970; 0 = cannot be read

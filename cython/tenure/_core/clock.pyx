@@ -1,6 +1,6 @@
 """The lease clock for Python: CLOCK_BOOTTIME on Linux, which keeps counting while the machine is suspended.
 
-Any thread may call anything here. Nothing raises: a clock that cannot be read is 0, and 0 never holds a lease.
+Any thread may call anything here. Nothing raises: a clock that cannot be read gives 0, and no lease is valid at 0.
 """
 
 from libcpp.atomic cimport memory_order_relaxed

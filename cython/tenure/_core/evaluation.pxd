@@ -6,6 +6,12 @@ member, it applies the resulting *entries* (`StateMachine.apply`). See docs/inte
 All functions run on the host's loop thread. Their `self` argument is `StateMachine.self`. Instants are in milliseconds of
 the group's time, a clock that all members share (_raft/group_time.pyx). The *date* is Unix time: the group's time plus an
 offset which the machine keeps in its state.
+
+The *host* (_host/) is the code that runs a member: its threads, disk and network. The *lease clock* is the monotonic clock
+that keeps counting during a suspend (clock.hpp). A *build* is the version of tenure that a member runs. An entry consists
+of changes, whose *kinds* are numbered; newer builds know more kinds. The *open entry* collects the changes that are
+evaluated but not yet in the log. A *ticket* is the number by which the host identifies a request. A *blocked* request waits
+for data, as BLPOP does. A *paused* request is a long one, which is evaluated in slices.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -45,9 +51,9 @@ cdef struct Builds:
 cdef struct Evaluation:
     # The highest kind of change that this build understands, 1 to 255. Members may run different builds.
     uint32_t kinds
-    # Lets the machine decide which kinds of changes it may log; it may evaluate a change that records the decision. Called
-    # on the leader, between entries: after `lead` and at each tick. Until the first call, the machine logs only the kinds
-    # that every build knows.
+    # Lets the machine decide which kinds of changes it may log. The machine may add a change that records the decision.
+    # Called on the leader, between entries: after `lead` and at each tick. Until the first call, the machine logs only the
+    # kinds that every build knows.
     void (*agree)(void* self, const Builds* builds, int64_t now_ms) noexcept nogil
     # Applies one or more consecutive entries as `StateMachine.apply` would, but shows readers only the last state. Stops
     # early at `deadline_ns` (CLOCK_MONOTONIC). Returns how many it applied. 0: nothing changed; apply them one by one.
@@ -70,20 +76,21 @@ cdef struct Evaluation:
     # On any member: reports that the group's time is the local lease clock plus `ahead_ns`.
     void (*clock)(void* self, int64_t ahead_ns) noexcept nogil
     # On any member: reports that the state holds everything that was committed before the lease clock showed `fresh_ns` (0:
-    # unknown). That clock advances by at least `slowest_rate` seconds per real second. See _raft/freshness.pyx.
+    # unknown). The lease clock advances by at least `slowest_rate` seconds per real second. See _raft/freshness.pyx.
     void (*fresh)(void* self, int64_t fresh_ns, double slowest_rate) noexcept nogil
     # Shows the machine an entry that was received and may never be committed. Called on a member that asks for grants
     # (leases for followers), because readers under a grant need to know which keys the entry would change.
     void (*examine)(void* self, uint64_t index, const char* entry, uint32_t size) noexcept nogil
-    # On a member that asks for grants: reports that the log ends at `last`. If `examined` is false, the machine must assume
-    # that any entry of the log may change any key.
+    # On a member that asks for grants (leases for followers): reports that the log ends at `last`. If `examined` is false,
+    # the machine must assume that any entry of the log may change any key.
     void (*received)(void* self, uint64_t last, bint examined) noexcept nogil
-    # Returns the committed state's time and date offset.
+    # Sets `time_ms` to the group's time that the committed state has reached, and `offset_ms` to that state's date minus
+    # the group's time.
     void (*instants)(const void* self, int64_t* time_ms, int64_t* offset_ms) noexcept nogil
-    # On the leader, about once a second: reports the voters' wall clock. The machine adjusts its date if date and wall
-    # clock differ for long.
+    # On the leader, about once a second: passes the median of the voters' wall clocks. The machine adjusts its date if the
+    # date differs from that median for long.
     void (*date)(void* self, int64_t now_ms, int64_t wall_ms) noexcept nogil
-    # Begins evaluation: this member leads in `term`, and has applied all inherited entries, up to `applied`.
+    # Begins evaluation: this member leads in `term`, and has applied all entries of earlier terms, up to `applied`.
     void (*lead)(void* self, uint64_t term, uint64_t applied) noexcept nogil
     # The member has lost leadership or is handing over: forget all uncommitted results and blocked requests.
     void (*follow)(void* self) noexcept nogil
@@ -96,8 +103,9 @@ cdef struct Evaluation:
     bint (*withdraw)(void* self) noexcept nogil
     # Continues the paused request for about a millisecond. With `give_up`, aborts it and undoes its changes.
     int (*resume)(void* self, Vec[char]* answer, bint give_up) noexcept nogil
-    # While a request is paused: tries to answer another one that changes nothing and needs no confirmation by the log (it
-    # kills the paused request, or gets a "busy" reply). False: it has to wait.
+    # Tries to answer `request` while another request is paused. That works only if the answer changes nothing and needs no
+    # confirmation by the log: `request` kills the paused request, or gets a "busy" reply. Returns False if `request` has to
+    # wait.
     bint (*while_paused)(void* self, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil
     # The ticket of a blocked request that may now succeed or has timed out; 0 if none. The host evaluates it again or
     # forgets it.
@@ -119,5 +127,5 @@ cdef struct Evaluation:
     bint (*collect)(void* self, int64_t now_ms) noexcept nogil
     # The instant at which `collect` has something to do next; INT64_MAX: nothing is scheduled.
     int64_t (*due_ms)(const void* self) noexcept nogil
-    # On any member, in any role: frees some of what is no longer needed. True: there is more.
+    # On any member: frees some of the memory that the machine does not need any more. Returns whether more remains.
     bint (*tidy)(void* self) noexcept nogil

@@ -19,15 +19,16 @@ namespace tenure {
 // order matters: load the lease word, read the clock, compare them, and only then load `applied`, so that index and lease
 // belong to the same leadership.
 inline int64_t fence(LeaseWord* lease, AppliedWord* applied) noexcept {
-    const uint64_t word = lease_load(lease);         // an acquire load: the later loads cannot move before it
+    const uint64_t word = lease_load(lease);         // acquire: the lease's expiry is loaded before the index
     const int64_t now_ns = clock_now_ns();
     if (__builtin_expect(!lease_covers(word, now_ns), 0)) return -1;
-    return applied_load(applied);                    // an acquire load: the reader sees what was applied
+    return applied_load(applied);                    // acquire: the caller sees all writes up to this index
 }
 
-// Which local reads a lease or a grant allows now. If `applied >= received`, any read of a state at `applied` or later is
-// linearizable. Otherwise only reads of keys that the entries between the two indexes do not change are linearizable.
-// `applied` is -1 if neither a lease nor a grant is valid.
+// Which local reads a lease or a grant allows now. `applied` is the applied index, or -1 if neither a lease nor a grant is
+// valid. `received` is the last log index under a grant, and 0 under a lease. If `applied >= received`, any read of a state
+// at `applied` or later is linearizable. Otherwise a read is linearizable only if the entries between the two indexes do
+// not change its keys.
 struct Cover {
     int64_t applied;
     int64_t received;
@@ -35,8 +36,9 @@ struct Cover {
 
 constexpr bool is_whole(Cover cover) noexcept { return cover.applied >= cover.received; }
 
-// Checks the lease, or else the grant. Like `fence`, it loads the word, reads the clock, and only then loads the indexes.
-// One word is enough: a leader has no grant, and any other member has cleared its lease.
+// Returns the `Cover` of the lease, or else of the grant. Like `fence`, it loads the lease word (lease.hpp), reads the
+// clock, and only then loads the indexes. Checking one of the two words is enough: a leader has no grant, and any other
+// member has cleared its lease.
 inline Cover cover_of(const LeaseWord* lease, const LeaseWord* grant, const std::atomic<int64_t>* applied,
                       const std::atomic<int64_t>* received) noexcept {
     uint64_t word = lease_load(lease);
@@ -45,7 +47,7 @@ inline Cover cover_of(const LeaseWord* lease, const LeaseWord* grant, const std:
     if (__builtin_expect(!lease_covers(word, clock_now_ns()), 0)) return Cover{-1, 0};
     // acquire: the keys that the entries up to `received` change were published first, and are visible after the load
     const int64_t needed = leads ? 0 : received->load(std::memory_order_acquire);
-    // acquire: the reader sees what was applied
+    // acquire: pairs with the store that publishes the applied index, so the reader sees the entries' effects
     return Cover{applied->load(std::memory_order_acquire), needed};
 }
 

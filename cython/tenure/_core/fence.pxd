@@ -1,6 +1,9 @@
 """The fence, the check before a local read: tests the lease or a grant, and returns the applied index.
 
 Any thread may call it. See `fence.hpp`.
+
+A *grant* is a lease that the leader gives to a follower (_raft/granting.pyx). A *hit* is a read that a lease or a grant
+allowed. A *miss* is a read that had to ask a quorum.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -60,7 +63,7 @@ cdef class FencedRead:
 cdef class ClosableFence:
     cdef Fence fence
     cdef atomic[bint] closed
-    # the `ReadHandle` that is closed with this fence, or None; set once
+    # the C interface's `ReadHandle` (read_source.pyx), which is closed together with this fence, or None; set once
     cdef readonly object read_handle
 
 

@@ -1,6 +1,9 @@
 """`Fence`: the check before a local read, for Python.
 
 Any thread. It keeps the GIL on purpose: the check costs less than handing the GIL over would.
+
+A *lease* is the leader's right to answer reads from its own memory until an expiry. A *grant* is a lease that the leader
+gives to a follower (_raft/granting.pyx).
 """
 
 cimport cython
@@ -59,7 +62,7 @@ cdef class Fence:
         return cover.applied
 
     def note_miss(self) -> None:
-        """Count a read that asks a quorum. A failed check counts nothing, since one read may make several."""
+        """Count a read that asks a quorum. Failed lease checks are not counted, since one read may make several checks."""
         count_miss(&self.counts)
 
     def read_counts(self) -> tuple:

@@ -12,7 +12,7 @@
 // would have to be delayed by exactly that many to be mistaken for a current one.
 //
 // The memory is reference-counted and outlives the last reader. All live words are in a registry, through which a
-// forked child closes its copies before fork() returns there: a child is not the member whose promises back the lease.
+// forked child closes its copies before fork() returns there: the lease belongs to the member in the parent process.
 // The registry belongs to the extension module in which the word was made, and a word remembers its registry, so any
 // module may drop the last reference. This file never reads a clock.
 #pragma once
@@ -40,7 +40,8 @@ struct LeaseWord {
     LeaseWord* next;
 };
 
-// The words made by this extension module. It is never freed: the handlers of fork outlive every owner.
+// The list of lease words made by this extension module. The registry is never freed, because the fork handlers use it
+// until the process exits.
 struct LeaseRegistry {
     pthread_mutex_t lock;
     LeaseWord* first;
@@ -171,8 +172,9 @@ inline void lease_invalidate(LeaseWord* lease) noexcept {
     // relaxed: only a first guess, which the compare-and-swap below verifies
     uint64_t seen = lease->word.load(std::memory_order_relaxed);
     while (seen != LEASE_CLOSED) {
-        // acq_rel: a reader of the new generation sees what came before it; the role change and the replies that
-        // follow are published by release stores, which cannot pass this swap. relaxed on failure: the loop retries
+        // acq_rel: pairs with `lease_load`, so a reader of the new generation sees all writes before this swap. The
+        // member's role change and replies come later, by release stores, and so cannot become visible before the lease is
+        // withdrawn. Relaxed on failure: the loop retries.
         if (lease->word.compare_exchange_weak(seen, lease_pack(lease_next_generation(lease_generation_of(seen)), 0),
                                               std::memory_order_acq_rel, std::memory_order_relaxed))
             return;
@@ -180,8 +182,8 @@ inline void lease_invalidate(LeaseWord* lease) noexcept {
 }
 
 inline void lease_close(LeaseWord* lease) noexcept {
-    // acq_rel: as in `lease_invalidate`, a role change or a reply that follows cannot become visible before this exchange.
-    // Nothing ever replaces the zero.
+    // acq_rel: the member's later role change and replies cannot become visible before this exchange ends the lease. No
+    // thread ever replaces LEASE_CLOSED.
     lease->word.exchange(LEASE_CLOSED, std::memory_order_acq_rel);
 }
 

@@ -2,6 +2,9 @@
 
 Any thread may call any method; each is one atomic load or one compare-and-swap and never blocks. The object is a pointer,
 set once, to memory that it shares with engines and fences and that lives as long as the last of them.
+
+The *lease word* is one atomic that holds the lease's expiry and its *generation*, a counter that each invalidation advances
+(lease.hpp). The *lease clock* is the monotonic clock that keeps counting during a suspend (clock.hpp).
 """
 
 cimport cython

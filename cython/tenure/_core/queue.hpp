@@ -8,7 +8,8 @@
 namespace tenure {
 
 struct QueueCell {
-    std::atomic<uint64_t> turn;   // p: the cell is free for the push at position p; p + 1: that push has filled it
+    // `turn` == p: the cell is free for the push at position p. `turn` == p + 1: that push has filled the cell.
+    std::atomic<uint64_t> turn;
     void* item;
 };
 

@@ -54,7 +54,7 @@ cdef size_t queue_pop_batch(Queue* queue, void** items, size_t limit) noexcept n
         cell.turn.store(position + queue.mask + 1, memory_order_release)
         position += 1
         count += 1
-    # relaxed: others read head for statistics only
+    # relaxed: other threads read `head` only for statistics
     queue.head.store(position, memory_order_relaxed)
     return count
 

@@ -10,6 +10,10 @@
 // owner waits only for reads that have already begun.
 //
 // A source is open in one process only. A forked child finds it closed, and does not wait for its parent's readers.
+//
+// A process's *generation* is a number that distinguishes it from its forked children (generation.hpp). An *attached* store
+// reads the shared memory of a member in another process; hazard A1 is in docs/internals/design/0012-attached-processes.md.
+// A *grant* is a lease that the leader gives to a follower (_raft/granting.pyx).
 #pragma once
 #include <sched.h>
 
@@ -24,14 +28,15 @@
 namespace tenure {
 
 constexpr uint32_t READ_COUNTERS = 64;          // this many threads can read without sharing a cache line
-constexpr uint64_t NO_PROCESS = ~uint64_t{0};   // neither a process's generation nor the zero of a wiped page
+constexpr uint64_t NO_PROCESS = ~uint64_t{0};   // matches no generation, not even the 0 that a forked child starts with
 
 struct ReadTarget {
     const LeaseWord* lease;
     const LeaseWord* grant;
     const std::atomic<int64_t>* applied;
     const std::atomic<int64_t>* received;
-    // Whether the member's process still runs. Null if the member is in this process: it closes the lease when it stops.
+    // Whether the member's process still runs. Null if the member is in this process, because such a member closes its
+    // lease when it stops.
     bool (*is_alive)(const ReadTarget*);
     // Reads a key's value, as `tenure_fence_try_get` in capi.hpp does. Null if the state machine has no keys.
     int64_t (*get)(const ReadTarget*, const char* key, size_t key_size, int64_t max_age_ns, char* buffer, size_t capacity);
@@ -42,7 +47,8 @@ inline ReadTarget fence_target(FenceHandle* fence) noexcept {
     return ReadTarget{fence->lease, fence->grant, &fence->applied->index, &fence->applied->received, nullptr, nullptr, nullptr};
 }
 
-// `fence` for a target: the applied index under a valid lease, or -1.
+// The lease check before a local read (`fence` in fence.hpp), on a target. Returns the applied index under a valid lease,
+// or -1.
 inline int64_t target_fence(const ReadTarget* target) noexcept {
     const uint64_t word = lease_load(target->lease);
     if (!lease_covers(word, clock_now_ns())) return -1;
@@ -134,7 +140,8 @@ inline void handle_release(Handle* handle) noexcept {
     delete handle;
 }
 
-// Ends a read. Release: pairs with the load in `source_withdraw`, so the target is read before its owner sees the zero.
+// Ends a read. Release: pairs with the load in `source_withdraw`, so the read of the target is over before the owner sees
+// the counter at zero.
 inline void read_end(ReadCounter* counter) noexcept { counter->readers.fetch_sub(1, std::memory_order_release); }
 
 // Makes `handle->source->target` readable until `read_end` is called with the result. Null if there is no target.

@@ -1,4 +1,8 @@
-"""The memory that handles of the C interface read from. `read_source.hpp` explains handles, sources and targets."""
+"""The memory that handles of the C interface read from. `read_source.hpp` explains handles, sources and targets.
+
+In short: each user has a *handle*, which refers to one member's *source*. The source points at a *target*: the member's
+lease, applied index and keys. A *fence* is the check of the lease before a read from local memory (fence.hpp).
+"""
 
 from libc.stdint cimport int64_t
 from libcpp cimport bool

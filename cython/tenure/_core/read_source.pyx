@@ -2,6 +2,9 @@
 
 Any thread. A handle refers to no Python object, so it can be used and released without the GIL. The `ReadSource` keeps
 the memory of its target alive, and waits for the reads under way before it drops that memory.
+
+A *target* is what is read: a member's lease, applied index and keys (read_source.hpp). A *fence* is the check of the lease
+before a read from local memory (fence.hpp). TENURE_ASK tells a C caller that the read cannot be answered from local memory.
 """
 
 cimport cython
@@ -52,7 +55,8 @@ cdef class ReadSource:
             source_open(self.source, &target)
 
     def __dealloc__(self):
-        # Only a target in `keeps` is withdrawn. The source itself keeps a fence alive, so its handles can go on reading.
+        # Close the source only if `keeps` owns the target's memory, which may be freed with this object. Otherwise the
+        # target is a fence's, which the source keeps alive, so that remaining handles can go on reading.
         if self.keeps is not None:
             source_withdraw(self.source)
         source_release(self.source)
@@ -61,8 +65,8 @@ cdef class ReadSource:
         return fence_target(self.source.fence)
 
     cdef void point_at(self, const ReadTarget* target, object keeps) noexcept:
-        # The GIL stays held while this waits for readers. Readers never need the GIL, and holding it makes the switch
-        # atomic for other Python threads.
+        # The GIL stays held during the wait for readers. Readers never need the GIL, and holding the GIL makes the change
+        # of target atomic for other Python threads.
         with cython.critical_section(self):
             if target == NULL:
                 source_withdraw(self.source)

@@ -9,6 +9,9 @@ greenlet or a task.
 One compiled call takes the lock, runs the reader's function and releases the lock. No signal handler can run between those
 steps, so nothing leaves the lock held. The lock is reentrant: a nested read is not counted, and proceeds even if the bit is
 set.
+
+A *fence* is the check of the lease before a read from local memory (fence.hpp). A *grant* is a lease that the leader gives
+to a follower (_raft/granting.pyx).
 """
 
 cimport cython
@@ -172,9 +175,9 @@ cdef class StateLock:
     # ---- the apply thread
 
     def lock(self) -> bool:
-        """Admit no more readers. Returns whether none is inside; otherwise `drain` must succeed before any change."""
-        # acquire: pairs with the release in `leave`, so finished reads come before the changes to the state. Release: a
-        # reader that finds the bit never enters.
+        """Block new readers. Returns whether no reader is inside; if one is, `drain` must succeed before any change."""
+        # acq_rel: pairs with the release in `leave`, so finished reads come before the changes to the state. A reader that
+        # finds the WRITER bit never enters.
         return self.word.fetch_or(WRITER, memory_order_acq_rel) & ~WRITER == 0
 
     def drain(self, int64_t limit_ns) -> bool:

@@ -1,5 +1,7 @@
 // Reads the lease clock's offset in this process's time namespace. Two processes on one machine see the same lease clock
 // only if their offsets are equal. Any thread.
+//
+// The *lease clock* is the monotonic clock that keeps counting during a suspend (clock.hpp).
 #pragma once
 #include <cstdint>
 #include <cstdio>

@@ -2,8 +2,10 @@
 
 Waking a thread is the most expensive step of a request, so a thread that is awake is never woken. In both protocols the
 sleeper announces that it will sleep, and the notifier checks that, each with a read-modify-write on the same word. These
-two operations are ordered. If the notifier's comes first, the sleeper acquires it and then finds the work in its queues.
-Otherwise the notifier sees that it must wake the sleeper. No fence is needed.
+two operations are ordered. If the notifier's comes first, the sleeper synchronizes with it and finds the queued work.
+Otherwise the notifier sees that it must wake the sleeper. No separate memory barrier is needed.
+
+The *loop* is a thread that sleeps in epoll. It is *armed* from its announcement until it is notified or disarms.
 """
 
 from libc.stdint cimport uint64_t
@@ -61,8 +63,8 @@ cdef void loop_wakeup_arm(LoopWakeup* wakeup) noexcept nogil:
 
 
 cdef void loop_wakeup_disarm(LoopWakeup* wakeup) noexcept nogil:
-    # acq_rel, and an exchange: a plain store would cut the chain of read-modify-writes through which the next arming
-    # acquires the work of threads that notified before this point and found the loop unarmed
+    # acq_rel: pairs with the exchange in `loop_wakeup_notify`. A plain store would end the release sequence on `armed`. The
+    # next `loop_wakeup_arm` could then miss the work of a notifier that found the loop unarmed before this point.
     wakeup.armed.exchange(0, memory_order_acq_rel)
 
 

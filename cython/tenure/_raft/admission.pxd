@@ -1,4 +1,7 @@
-"""Checks that run before Raft's own rules: founding votes, foreign groups, lost disks and lost acknowledgements."""
+"""Checks that run before Raft's own rules: founding votes, foreign groups, lost disks and lost acknowledgements.
+
+*Founding* is a group's first election, among its initial voters, the *founders* (admission.pyx).
+"""
 
 from libc.stdint cimport int64_t, uint64_t
 
@@ -9,6 +12,6 @@ from tenure._raft.types cimport Message
 # log ends before that entry, the member records the loss durably and stops voting until it has caught up.
 cdef int raft_note_acknowledged(Raft* r, uint64_t term, uint64_t index, int64_t now_ns) noexcept nogil
 
-# Checks a message before Raft's own rules see it. OK: go on with those rules, unless `done` is set. ERR_OTHER_GROUP: ignore
-# the message.
+# Checks a message before Raft's own rules see it. On OK, the caller goes on with those rules, unless `done` says that the
+# message is fully handled. On ERR_OTHER_GROUP, the caller ignores the message.
 cdef int admission_check(Raft* r, const Message* m, bint* done) noexcept nogil

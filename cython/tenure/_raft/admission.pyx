@@ -13,6 +13,10 @@ this id it takes no further part, in this group or in founding another.
 
 A lost acknowledgement. Votes and heartbeats carry the last entry that the receiver has acknowledged, as the sender
 remembers it (`word_term`, `word_index`). So a member notices when its log has lost that entry.
+
+The *founders* are a group's initial voters. An *incarnation* is one run of a member's process. A *promise* is a member's
+pledge to a leader to vote for no other member for a set time (promise.pyx). Numbered rules and hazards (Hnn) are in
+docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -54,7 +58,7 @@ from tenure._raft.types cimport (
 # ---- founding
 
 cdef Refusal objection(const Raft* r, const Message* m) noexcept nogil:
-    """Why this member will not found a group with the candidate's list, regardless of the term."""
+    """Why this member refuses to found a group with the candidate's list of founders, in any term; or REFUSED_NOT."""
     if log_last_index(&r.log) != 0:
         return REFUSED_HAS_ENTRIES
     if r.founders == FOUNDERS_LOST_DISK:
@@ -76,7 +80,7 @@ cdef void on_founding_request(Raft* r, const Message* m) noexcept nogil:
         if vote_is_forbidden(r, m):
             return
         if not pre and m.term == r.term and r.vote == m.from_:
-            return  # answered already; or the candidate lost its disk, and will ask for a later term
+            return  # this vote was granted already; if the candidate has lost its disk since, it will ask for a later term
         granted = m.term > r.term or (not pre and m.term == r.term and r.vote == NO_MEMBER)
         if granted and not pre:
             if m.term > r.term:
@@ -116,7 +120,7 @@ cdef void note_lost_disk(Raft* r) noexcept nogil:
 
 
 cdef void report_lost_disk(Raft* r, const Message* m) noexcept nogil:
-    """Report the lost disk, at the request's term regardless of this member's own."""
+    """Reject `m`, reporting that this member lost its disk. The reply carries the sender's term, not this member's."""
     cdef MessageType type = MSG_APP_RESP
     cdef Message* reply
     if m.type == MSG_TIMEOUT_NOW:

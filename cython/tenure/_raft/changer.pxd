@@ -1,4 +1,8 @@
-"""Computes the configuration that results from a change of membership. Touches no log, clock or progress."""
+"""Computes the configuration that results from a change of membership. Touches no other state.
+
+During a change of membership, a *joint* configuration has two *halves*: the incoming and the outgoing voters. A *Code* is
+OK or one of the ERR_ values of types.pxd.
+"""
 
 from libc.stdint cimport int32_t, uint64_t
 
@@ -6,7 +10,8 @@ from tenure._raft.types cimport MAX_CHANGES, ConfChange, Configuration, MemberCh
 
 cdef struct Changed:
     Configuration configuration
-    # Members that the change removed, each once. If it also added them again, their progress starts over.
+    # The members that the change removed, each listed once. If the change also added a member again, the leader still
+    # forgets how much of the log that member has.
     uint64_t dropped[MAX_CHANGES]
     int32_t dropped_count
 
@@ -22,5 +27,5 @@ cdef int change_simple(
 cdef int change_enter_joint(
     const Configuration* c, bint auto_leave, const MemberChange* changes, int32_t count, Changed* into) noexcept nogil
 cdef int change_leave_joint(const Configuration* c, Changed* into) noexcept nogil
-# Calls whichever of the three functions above the change needs.
+# Calls `change_simple`, `change_enter_joint` or `change_leave_joint`, whichever the change needs.
 cdef int change_apply(const Configuration* c, const ConfChange* change, Changed* into) noexcept nogil

@@ -4,6 +4,15 @@ Every change of role goes through `reset`, which first withdraws a leader's leas
 change the role, and only then send a vote or a reply (lease rule 8). A promise to a leader (promise.pyx) overrides
 everything here. Until the promise has expired, this member grants no vote or pre-vote and starts no campaign, for whatever
 reason. Such a refusal changes neither the term nor the election timer.
+
+Terms:
+- A *promise* is a member's pledge to a leader to vote for no other member for a set time.
+- The promises of a majority give the leader its *lease*, the right to answer reads alone (lease_rule.pyx).
+- A leader that has given up its lease may *release* the promises, so that a successor can be elected at once.
+- A *grant* is a lease that the leader gives to a follower, the grant's *holder* (granting.pyx).
+- *Founding* is a group's first election, among its initial voters, the *founders* (admission.pyx).
+- TimeoutNow is the message by which a leader tells its chosen successor to campaign at once.
+- Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -238,7 +247,10 @@ cdef void hup(Raft* r, uint64_t release_term) noexcept nogil:
 
 
 cdef void step_down(Raft* r) noexcept nogil:
-    """Withdraw the lease for this term, release the promises to the best active voter, and become a follower.
+    """Withdraw the lease for this term, ask the best active voter to take over, and become a follower.
+
+    The request releases the promises made to this leader. The best voter is one whose state machine does not hang, with the
+    longest log.
 
     While grants (leases of followers) are outstanding, this function only withdraws the lease and recalls the grants. It is
     called again until they have ended.
@@ -281,9 +293,9 @@ cdef void re_elect_self(Raft* r) noexcept nogil:
 cdef void refuse(const Raft* r, Message* reply) noexcept nogil:
     """Refuse a vote and report what is committed, because the candidate may be using an outdated configuration.
 
-    Otherwise a removed member with the longer log could block, for ever, candidates that need its vote only because they do
-    not know of the removal. Only an applied index is reported. That is safe, because a leader with a lease has applied
-    whatever any member has applied (lease rule 6).
+    A candidate that does not know of a member's removal may still need that member's vote. Without this report, a removed
+    member with the longer log could block such a candidate for ever. Only an applied index is reported. That is safe,
+    because a leader with a lease has applied whatever any member has applied (lease rule 6).
     """
     cdef uint64_t index = min(r.log.committed, r.log.applied)
     reply.reject = True
@@ -410,7 +422,7 @@ cdef void on_vote_reply(Raft* r, const Message* m) noexcept nogil:
 
 
 cdef bint quorum_is_active(Raft* r) noexcept nogil:
-    """Whether a quorum has replied since the last check. Starts the next interval."""
+    """Whether a quorum has replied since the last call. Clears the peers' `recent_active` flags for the next call."""
     cdef VoteResult result
     cdef size_t i
     r.votes.clear()

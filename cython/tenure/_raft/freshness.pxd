@@ -1,4 +1,7 @@
-"""How far behind the group a member's state can be, by its own clock. See `freshness.pyx`."""
+"""How far behind the group a member's state can be, by its own clock. See `freshness.pyx`.
+
+The *host* is the code that drives the Raft core and does its I/O.
+"""
 
 from libc.stdint cimport int64_t, uint64_t
 

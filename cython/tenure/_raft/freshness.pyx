@@ -10,6 +10,10 @@ from a reading of its own clock that has made a round trip:
 
 The proof is a valid lease, or a majority's answers to messages that were stamped after c arrived, as in a ReadIndex round.
 Everything travels with messages that are sent anyway. Members of an older build ignore the fields and never set them.
+
+A *stamp* is the leader's clock reading in a request, which the reply echoes. A *reading* is a value of a member's clock. A
+waiting reading counts only once its `needs` is reached: an applied index, or an instant at which the leader is proven to
+have led.
 """
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
@@ -54,8 +58,8 @@ cdef void freshness_on_applied(Raft* r) noexcept nogil:
 
 
 cdef void freshness_on_leader_message(Raft* r, const Message* m) noexcept nogil:
-    # Accept only this process's own readings. One of an earlier process may be from before a reboot, which resets the
-    # clock.
+    # Accept only this process's own clock readings. A reading of an earlier process may be from before a reboot, which
+    # resets the clock.
     if m.instance == r.config.nonce and 0 < m.fresh_ns <= r.now_ns:
         freshness_note(r, m.fresh_ns, m.fresh_index)
 

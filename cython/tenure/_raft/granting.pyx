@@ -9,6 +9,12 @@ ends within the lease, and its giver neither votes nor releases promises until t
 meanwhile. G is the grant's length, r the bound on the error of clock rates, and g the clock's resolution.
 
 A member that lacks committed entries is first given time to catch up: commits wait for it, but it has no grant yet.
+
+The *holder* is the member that has a grant. To *recall* a grant is to ask the holder to give it up early. A *promise* is a
+member's pledge to a leader to vote for no other member for a set time (promise.pyx). The promises of a majority give the
+leader its *lease*, the right to answer reads alone (lease_rule.pyx). A leader that has given up its lease may *release* the
+promises, so that a successor can be elected at once. The *proof build* is a build for the simulator, in which *guards*
+(safety checks) can be switched off (guards.pxd). Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -34,9 +40,11 @@ from tenure._raft.types cimport ERR_MEMORY, MSG_GRANT, NO_MEMBER, Message
 cdef enum:
     BEATS = 3                   # the length of a grant, in heartbeats
     LATE_PART = 10              # on average, a holder may delay commits by a heartbeat divided by this number
-    LATE_SAMPLES = 16           # samples in the moving average of the delay while it rises; each is capped at 4 x the limit
-    # Samples in that average while it falls. It must fall slowly, because many quick commits fit between two stalls that
-    # take up most of the time.
+    # The number of samples in the moving average of a holder's delay of commits, while the average rises. Each sample is
+    # capped at four times the allowed delay.
+    LATE_SAMPLES = 16
+    # The number of samples while the average delay falls. The average must fall slowly, because many quick commits fit
+    # between two stalls that take up most of the time.
     TIMELY_SAMPLES = 256
     FIRST_PAUSE_BEATS = 10      # heartbeats for which a member gets no grant after it first delays commits
     LONGEST_PAUSE_BEATS = 640
@@ -175,9 +183,9 @@ cdef int64_t length_now(Raft* r, const Progress* p, const Given* g) noexcept nog
 
 
 cdef Given* begin(Raft* r, Given* g, const Message* m) noexcept nogil:
-    """Make commits wait for the sender of `m`, so that it can catch up. Returns its record, or null if out of memory.
+    """Make commits wait for the sender of `m`, so that it can catch up. Returns the sender's `Given`.
 
-    The wait ends after one heartbeat, unless the sender gets a grant.
+    The result is null if out of memory. The wait ends after one heartbeat, unless the sender gets a grant.
     """
     cdef Given new
     if g == NULL:
@@ -224,7 +232,7 @@ cdef void grants_on_report(Raft* r, const Message* m) noexcept nogil:
     if g != NULL:
         review(r, g)
         # A report is sent before the entries are synced, so it holds only for the process that sent it. If the holder has
-        # restarted, ignore its reports until the old process's grant has expired.
+        # restarted, ignore the new process's reports until the old process's grant has expired.
         if g.until_ns != 0 and g.instance != m.instance:
             return
     if not guard_on(r.config.guards_off, GUARD_GRANT_SYNC):

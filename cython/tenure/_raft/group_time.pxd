@@ -1,4 +1,8 @@
-"""The group's time, which measures TTLs and timeouts independently of wall clocks. `group_time.pyx` has the rules."""
+"""The group's time, which measures TTLs and timeouts independently of wall clocks. `group_time.pyx` has the rules.
+
+"This member's clock" and `now_ns` mean the local monotonic clock that counts during a suspend. The *host* is the code that
+drives the Raft core and does its I/O.
+"""
 
 from libc.stdint cimport int64_t, uint64_t
 
@@ -7,10 +11,11 @@ from tenure._raft.types cimport Message
 
 # ---- what a host may call
 
-# Supplies this machine's wall clock, in nanoseconds since 1970 (0: unreadable). Between calls it is extrapolated with the
-# clock of `now_ns`.
+# Supplies this machine's wall clock, in nanoseconds since 1970 (0: unreadable). Between calls, the wall clock is
+# extrapolated with this member's clock.
 cdef void raft_tell_wall(Raft* r, int64_t wall_ns, int64_t now_ns) noexcept nogil
-# Restores the group's time minus this machine's clock, as saved by an earlier process since the same boot.
+# Restores the group's time from `ahead_ns`: the group's time minus this member's clock, as saved by an earlier process
+# since the same boot.
 cdef void raft_restore_time(Raft* r, int64_t ahead_ns) noexcept nogil
 cdef bint raft_knows_time(const Raft* r) noexcept nogil
 # The group's time at a reading of this member's clock; 0: it is not known yet, or the clock could not be read.

@@ -15,6 +15,8 @@ by as much as two clocks can have drifted apart since the previous message (r bo
 
 Every reply, also to a vote request, carries its sender's wall clock. So a leader knows the wall clocks of a majority as
 soon as it is elected.
+
+In these formulas, `date` is Unix time as the store reports it, and `told` is the group's time in the message.
 """
 
 from libc.stdint cimport int32_t, int64_t
@@ -26,7 +28,7 @@ from tenure._raft.types cimport MAX_MEMBERS, Message
 
 cdef enum:
     LEAST_DRIFT = 1024              # even clocks that are configured as exact drift apart by one part in this many
-    FRESH_NS = 10000000000          # older readings of another member's clocks are ignored
+    FRESH_NS = 10000000000          # a peer's report of its wall clock or of the group's time is ignored after this long
 
 cdef int64_t LATEST_NS = 0x7000000000000000     # in the year 2225: sums with a time below it cannot overflow
 
@@ -141,7 +143,7 @@ cdef void raft_begin_time(Raft* r, int64_t offset_ns, int64_t least_ns, int64_t 
     if now_ns <= 0:
         return
     if not r.time.known and not time_of_others(r, now_ns, &r.time.ahead_ns):
-        # Voters of an older build do not send their wall clocks, so the known ones must suffice.
+        # Use the median of the known wall clocks, even without a majority: voters of an older build do not send theirs.
         count = walls_known(r, now_ns, ahead_ns)
         r.time.ahead_ns = (ahead_ns[(count - 1) // 2] if count else 0) - offset_ns
     r.time.known = True

@@ -2,6 +2,20 @@
 
 They are numbered like the hazards in docs/internals/lease-safety.md: H01 is 1, and the store's hazards begin with S01 at
 41. H40 and later take free bits. Each comment says what holds while the guard is on.
+
+Terms:
+- A *promise* is a member's pledge to a leader to vote for no other member for a set time (promise.pyx).
+- The promises of a majority give the leader its *lease*, the right to answer reads alone (lease_rule.pyx).
+- A leader that has given up its lease may *release* the promises, so that a successor can be elected at once.
+- A *grant* is a lease that the leader gives to a follower, the grant's *holder* (granting.pyx).
+- The leader is the grant's *giver*, and the grant *stands* until it has ended by the giver's clock.
+- A holder's *report* asks for a grant and names the holder's last log index.
+- A *round* is a numbered broadcast of heartbeats that confirms reads (reads.pyx).
+- During a change of membership, a *joint* configuration has two *halves*: the incoming and the outgoing voters.
+- *Founding* is a group's first election, among its initial voters, the *founders* (admission.pyx).
+- The *group's time* is a clock for TTLs that all members share (group_time.pyx).
+- To *evaluate* a request is to run it on the leader, which logs only its effects (_core/evaluation.pxd).
+- "Reader's side", "host's side" and "client's side" say which code outside the Raft core has the guard.
 """
 
 from libc.stdint cimport uint64_t
@@ -11,36 +25,36 @@ cdef enum Guard:
     GUARD_DEADLINE = 2              # H02: every read compares an explicit deadline (reader's side)
     GUARD_TRANSFER_CLEARS = 3       # H03: the lease is withdrawn in the step that queues TimeoutNow
     GUARD_RESTART = 4               # H04: a restarted member waits out the longest promise
-    GUARD_OWN_FIELD = 5             # H05: a promise does not depend on knowing a leader
+    GUARD_OWN_FIELD = 5             # H05: a promise binds a member even while it knows no leader
     GUARD_CLOCK_NOT_TICKS = 6       # H06: deadlines are compared with a clock, not with counted ticks (reader's side)
-    GUARD_PROMISED = 7              # H07: what was promised counts, not what was asked
-    GUARD_FRESH_CLOCK = 8           # H08: the promise starts at a reading taken after receipt (host's side)
-    GUARD_RATE = 10                 # H10: a peer whose clock rate contradicts the bound is not counted
-    GUARD_CHECK_EVERY_READ = 11     # H11: one check serves one call (reader's side)
-    GUARD_NONE_AHEAD = 12         # H12: no commit index above the leader's applied index leaves it
+    GUARD_PROMISED = 7              # H07: the lease uses the length that a peer promised, not the length asked for
+    GUARD_FRESH_CLOCK = 8           # H08: a promise starts at a clock reading after the request arrived (host's side)
+    GUARD_RATE = 10                 # H10: a peer whose clock runs too fast or too slow does not count towards the lease
+    GUARD_CHECK_EVERY_READ = 11     # H11: every read checks the lease anew (reader's side)
+    GUARD_NONE_AHEAD = 12         # H12: the leader sends no commit index above its own applied index
     GUARD_OWN_TERM = 13             # H13: a leader has no lease until it has applied an entry of its own term
-    GUARD_SOLE_VOTER = 14           # H14: "sole voter" means this member, and no outgoing half
-    GUARD_REMOVED_LEADER = 15       # H15: a removed or demoted leader has no lease, its own acknowledgement no longer counts
-    GUARD_JOINT = 16                # H16: the lease is the minimum over both halves, recomputed at a switch
+    GUARD_SOLE_VOTER = 14           # H14: a leader acts alone only if it is itself the one voter, with no outgoing half
+    GUARD_REMOVED_LEADER = 15       # H15: a removed or demoted leader has no lease, and does not count towards a quorum
+    GUARD_JOINT = 16                # H16: the lease needs a majority of both halves, and is recomputed when voters change
     GUARD_ONE_CHANGE = 17           # H17: one membership change at a time; no campaign while a committed one is unapplied
-    GUARD_FORGET = 18               # H18: replies are forgotten when a member leaves
+    GUARD_FORGET = 18               # H18: the leader forgets a member's replies when that member is removed
     GUARD_WITHDRAW_FIRST = 19       # H19: the lease is withdrawn before the role changes
-    GUARD_GENERATION = 20           # H20: a late extension needs the generation it was computed under
-    GUARD_OWN_ROUND = 22            # H22: an acknowledgement confirms the rounds up to its own, not a later attempt
+    GUARD_GENERATION = 20           # H20: an extension fails if the lease was invalidated after the extension was computed
+    GUARD_OWN_ROUND = 22            # H22: a heartbeat's reply confirms only that heartbeat's round and earlier ones
     GUARD_OPEN_ROUND = 23           # H23: a read joins a round only before its heartbeats leave
-    GUARD_STALL = 26                # H26: a leader whose disk stalls gives up (host's side)
+    GUARD_STALL = 26                # H26: a leader whose disk stalls gives up leadership (host's side)
     GUARD_ACKNOWLEDGEMENT = 27      # H27: the reply to a vote request does not count as a promise
     GUARD_FOUNDED_BY_ALL = 32       # H32: the first election needs every founder
     GUARD_NONCE = 33                # H33: a group that was founded again is a different group, despite its name
     GUARD_LOST_DISK = 34            # H34: a voter that has neither voted nor stored anything takes no part
     GUARD_INHERITED = 41            # S01: a new leader evaluates no request until it has applied the inherited log
     GUARD_REFUSED = 44              # S04: the effects of an entry that the log refused are undone
-    GUARD_FENCED = 45               # S05: an answer that changed nothing needs proof that this member still led
+    GUARD_FENCED = 45               # S05: a request that changed nothing is answered only with proof of leadership
     GUARD_SEEN = 46                 # S06: an answer is sent only when all that its request has read is committed
     GUARD_DEPOSED = 47              # S07: a deposed leader forgets what it evaluated
     GUARD_ONCE = 51                 # S11: a repeated request is carried out once (client's side)
     GUARD_WALL_CLOCK = 54           # S14: no wall clock touches the group's time
-    GUARD_FINAL = 59                # S19: a retried request is marked as such, so its answer is final (client's side)
+    GUARD_FINAL = 59                # S19: a retried request is marked as a retry, so its answer is final (client's side)
     GUARD_WORD = 35                 # H35: a member whose log has lost acknowledged entries does not vote
     GUARD_GRANT_IN_LEASE = 36       # H36: a grant ends within the lease
     GUARD_GRANT_RELEASE = 37        # H37: no promise is released while a grant stands
@@ -49,10 +63,10 @@ cdef enum Guard:
     GUARD_GRANT_ENDS = 48           # H40: commits wait for a holder only until its grant has run out
     GUARD_GRANT_RECEIVED = 49       # H41: a member gets a grant only if it has received all that is committed
     GUARD_GRANT_BINDS = 50          # H42: a giver neither votes nor campaigns while its grant stands
-    GUARD_GRANT_CLEARED = 52        # H43: a holder that gave up its grant accepts none that it asked for earlier
+    GUARD_GRANT_CLEARED = 52        # H43: a holder that gave up its grant ignores grants that answer its earlier reports
     GUARD_GRANT_CHANGE = 53         # H44: no change of membership is committed while a grant stands
     GUARD_GRANT_SYNC = 55           # H45: a holder's report, sent before its sync, does not count towards a quorum
-    GUARD_GRANT_PAUSE = 56          # H46: a member that has delayed commits waits for its next grant
+    GUARD_GRANT_PAUSE = 56          # H46: a member that has delayed commits gets no grant for a while
 
 
 cdef extern from "tenure/_raft/guards.hpp" nogil:

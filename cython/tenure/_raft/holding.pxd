@@ -1,8 +1,12 @@
 """The holder's side of grants (rules 13 and 15 to 17 in docs/internals/lease-safety.md).
 
-A grant is a follower's lease. A host that wants grants gives the member a lease word (_core/lease.hpp) to hold them. Before
-the host sends the messages of a Ready, it publishes the last index of the log to its readers. A reader that finds the word
-valid may then read a state that has everything up to that index.
+A grant is a follower's lease. A host that wants grants gives the member a *lease word*: an atomic from which reader
+threads load the grant's expiry (_core/lease.hpp). Before the host sends the messages of a Ready, it publishes the last
+index of the log to its readers. A reader that finds the word valid may then read a state that has everything up to that
+index.
+
+The *holder* is the follower that has the grant. The *host* is the code that drives the Raft core and does its I/O. A
+*Ready* is one batch of the Raft core's output (types.pxd).
 """
 
 from libc.stdint cimport int64_t

@@ -15,6 +15,11 @@ A host may make other lease words depend on this leadership. Each withdrawal cle
 switch of configuration, since one of the words may be the copy of the lease that attached processes read.
 
 The only state outside `Raft` are the lease words, which reader threads load at any time.
+
+A lease word's *generation* advances with each invalidation, and an extension succeeds only in the generation that it names.
+An *attached* process reads this member's store through shared memory. The *host* is the code that drives the Raft core and
+does its I/O. The *proof build* is a build for the simulator, in which *guards* (safety checks) can be switched off
+(guards.pxd). Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
@@ -81,7 +86,7 @@ cdef void lease_withdraw(Raft* r) noexcept nogil:
 
 
 cdef void next_generation(Raft* r) noexcept nogil:
-    """End the current lease. The term continues with the next generation, unless another thread invalidated the word."""
+    """End the current lease, but allow a new one in this term, unless another thread has invalidated the lease word."""
     cdef uint32_t before = <uint32_t>r.lease_generation, after
     if before == 0 or lease_generation(r.lease) != before:
         return
@@ -175,7 +180,7 @@ cdef void check_rate(Raft* r, Progress* p, const Message* m) noexcept nogil:
 
 
 cdef void lease_on_reply(Raft* r, Progress* p, const Message* m) noexcept nogil:
-    """Note what a reply of this term promises. Any such reply counts, rejections included (H27)."""
+    """Record the promise in a reply to an append or heartbeat of this term, even in a rejection (H27)."""
     cdef int64_t stamp = m.stamp_ns, promised = m.promised_ns, until
     if r.config.promise_ns == 0 or stamp <= 0 or stamp > r.now_ns:
         return
@@ -223,7 +228,7 @@ cdef int64_t reached(Raft* r, const uint64_t* voters, int32_t count) noexcept no
             p = progress_of(r, voters[i])
             until[i] = 0 if p == NULL else p.lease_until_ns
         until[count] = r.now_ns + r.config.promise_ns
-        quorum_selection(until, count + 1)  # sorts them
+        quorum_selection(until, count + 1)  # called only to sort `until`
         return until[count + 1 - (count // 2 + 1)]
     for i in range(count):
         if voters[i] == r.config.id:

@@ -6,6 +6,9 @@ running member. Indexes move one way only, except that a follower's uncommitted 
     offset <= applied <= applying <= committed <= last      stable <= persisting <= last
 
 One thread at a time. A Code other than OK means that a peer broke the protocol or memory ran out: the member fails.
+
+`applying` and `persisting` are the last indexes handed out to be applied and to be written. `stable` is the last durable
+index. A *Code* is OK or one of the ERR_ values of types.pxd.
 """
 
 from libc.stdint cimport uint64_t

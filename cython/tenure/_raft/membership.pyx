@@ -15,6 +15,12 @@ but the last was applied by the leader that proposed the next change, and so is 
 A switch updates, in this order: the lease word, the configuration, all members' progress, and then what depends on the
 new quorum (commits, reads, the new lease). A leader that is no longer a voter has no lease for the rest of its term
 (H15).
+
+A *switch* is the step in which a member adopts a new configuration. A member's *progress* is the leader's record of how
+much of the log that member has (progress.pyx). A *lease word* is the atomic from which reader threads load the expiry of a
+lease (_core/lease.hpp). A *transfer* hands leadership to a chosen voter, by the message TimeoutNow. The *proof build* is a
+build for the simulator, in which *guards* (safety checks) can be switched off (guards.pxd). Numbered rules and hazards
+(Hnn) are in docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -137,7 +143,7 @@ cdef void note_departed(Raft* r, const Changed* to) noexcept nogil:
     cdef Progress* p
     cdef size_t i
     if not tells_applied_only(r):
-        return  # all members learned of the commit before it was applied here
+        return  # this leader announces commits before applying them, so the removed members were notified already
     for i in range(r.progress.size):
         p = &r.progress.data[i]
         if p.id == r.config.id or is_tracked(&to.configuration, p.id):
@@ -178,7 +184,10 @@ cdef bint is_demoted(const Raft* r) noexcept nogil:
 
 
 cdef void abort_transfer(Raft* r) noexcept nogil:
-    """Cancel a transfer whose target has stopped being a voter. Once TimeoutNow is sent, only a new term can (H03)."""
+    """Cancel a transfer whose target has stopped being a voter.
+
+    Once TimeoutNow is sent, only a new term can end the transfer (H03).
+    """
     if r.transferee != NO_MEMBER and not is_voter(r, r.transferee) and not r.transfer_sent:
         r.transferee = NO_MEMBER
 
@@ -232,7 +241,7 @@ cdef int apply_change(Raft* r, const Entry* entry) noexcept nogil:
     if entry.kind == ENTRY_FOUNDING:
         if founding_decode(entry, NULL, &founders) != OK:
             fail(r, ERR_INVARIANT)
-        r.configuration_index = entry.index     # its configuration was adopted when the entry was stored
+        r.configuration_index = entry.index     # the founders' configuration was adopted when the entry was stored
         return r.failed
     if entry.index > r.log.applying or conf_change_decode(entry, &change) != OK:
         fail(r, ERR_INVARIANT)
@@ -253,10 +262,10 @@ cdef void leave_joint(Raft* r) noexcept nogil:
 
 
 cdef void hand_over(Raft* r) noexcept nogil:
-    """Step down once a quorum of the remaining members knows that the change is committed.
+    """Step down once a quorum of the remaining voters knows that this leader's removal or demotion is committed.
 
-    Until then they may need this member's vote, which it may refuse if its log is longer. The lease was withdrawn when the
-    change that removed this leader was applied.
+    Until then those voters may need this member's vote, and this member may refuse the vote if its own log is longer. The
+    lease was already withdrawn when the change was applied.
     """
     if r.log.applied < r.leaving_index or quorum_stored(r) < r.leaving_index:
         return
@@ -281,7 +290,7 @@ cdef int raft_rename(Raft* r, uint64_t id, int64_t now_ns) noexcept nogil:
     r.now_ns = now_ns
     become_follower(r, r.term, NO_MEMBER)
     r.config.id = id
-    r.vote = NO_MEMBER                      # that vote belonged to the old id, which never votes again
+    r.vote = NO_MEMBER                      # any earlier vote belonged to the old id, which never votes again
     r.word_term = r.word_index = 0
     memset(&empty, 0, sizeof(empty))
     if not adopt(r, &empty, 0):
@@ -309,7 +318,7 @@ cdef void membership_on_start(Raft* r) noexcept nogil:
 
 
 cdef void membership_on_applied(Raft* r) noexcept nogil:
-    """The applied index has advanced: a leader may announce it and resume what waited for it."""
+    """On a leader, continue the steps of a membership change that waited for the applied index to advance."""
     if r.role == LEADER:
         leave_joint(r)
         if r.departed.size:

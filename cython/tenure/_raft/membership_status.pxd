@@ -1,4 +1,11 @@
-"""A member's membership status: whether it is founding, is blank, or has lost acknowledged entries."""
+"""A member's membership status: whether it is founding, is blank, or has lost acknowledged entries.
+
+*Founding* is a group's first election, among its initial voters, the *founders* (admission.pyx). The *founding entry* is
+the first entry of the log, and lists the founders. A member is *blank* if it has never stored a vote or an entry. A
+*promise* is a member's pledge to a leader to vote for no other member for a set time (promise.pyx). The *host* is the code
+that drives the Raft core and does its I/O. The *proof build* is a build for the simulator, in which *guards* (safety
+checks) can be switched off (guards.pxd). Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
+"""
 
 from libc.stdint cimport int32_t, uint64_t
 
@@ -13,12 +20,13 @@ cdef bint raft_is_founding(const Raft* r) noexcept nogil
 # Fills `ids` (capacity MAX_MEMBERS) with the founders that this member waits for, and returns their count. The founder with
 # the lowest id waits for those that have not agreed recently. The others wait for that founder.
 cdef int32_t raft_missing_founders(const Raft* r, uint64_t* ids) noexcept nogil
-# Whether no vote and no entry was ever stored here. A blank voter in a group with entries has lost its disk. Once it
-# learns of such a group, it never takes part under this id again.
+# Whether no vote and no entry was ever stored here. A blank voter in a group with entries has lost its disk. Once such a
+# voter learns that its group has entries, the voter never takes part under this id again.
 cdef bint raft_is_blank(const Raft* r) noexcept nogil
 # Whether the log ends before an entry that this member once acknowledged.
 cdef bint raft_is_behind(const Raft* r) noexcept nogil
-# The Refusal in the last reply of peer `id`.
+# Why peer `id` rejected this member's request in its last reply (`Refusal` in types.pxd); REFUSED_NOT if the peer gave no
+# such reason.
 cdef Refusal raft_refusal(const Raft* r, uint64_t id) noexcept nogil
 # Sets `term` and `index` to the last entry that peer `id` acknowledged to this process. Returns False if none is known.
 cdef bint raft_acknowledged_by(const Raft* r, uint64_t id, uint64_t* term, uint64_t* index) noexcept nogil
@@ -27,7 +35,8 @@ cdef bint raft_acknowledged_by(const Raft* r, uint64_t id, uint64_t* term, uint6
 
 # Copies ids from Python into a list of a configuration, sorted. Needs the GIL.
 cdef int fill_ids(uint64_t* into, int32_t* count, object ids) except -1
-cdef uint64_t founders_digest(const Configuration* c) noexcept nogil       # never 0 or FOUNDERS_LOST_DISK
+# A hash of the voters and learners of `c`; never 0 or FOUNDERS_LOST_DISK.
+cdef uint64_t founders_digest(const Configuration* c) noexcept nogil
 cdef Blob* founding_encode(uint64_t nonce, const Configuration* founders) noexcept nogil   # null without memory
 # Returns ERR_BAD_CHANGE unless `entry` is a valid founding entry. `nonce` may be null.
 cdef int founding_decode(const Entry* entry, uint64_t* nonce, Configuration* founders) noexcept nogil
@@ -41,7 +50,10 @@ cdef bint is_founding(const Raft* r) noexcept nogil            # as `raft_is_fou
 cdef bint is_first_founder(const Raft* r) noexcept nogil
 # Whether this log ends before the entry (term, index). As in elections, terms are compared first, then indexes.
 cdef bint ends_before(const Raft* r, uint64_t term, uint64_t index) noexcept nogil
-# Records that this log ends before the acknowledged entry (term, index), and assumes a lost vote and promise.
+# Records that this log has lost the acknowledged entry (term, index). The member may have lost a vote and a promise too, so
+# it acts as if it had made both.
 cdef void lost_ack_note(Raft* r, uint64_t term, uint64_t index) noexcept nogil
-cdef void ack_remember(Raft* r, Progress* p) noexcept nogil   # call when `match` has grown
-cdef void lost_ack_clear(Raft* r) noexcept nogil               # call when the log has grown
+# Records the last entry that peer `p` has acknowledged. Call this when `p.match` has grown.
+cdef void ack_remember(Raft* r, Progress* p) noexcept nogil
+# Lets this member vote again if its log has regained the lost entries. Call this when the log has grown.
+cdef void lost_ack_clear(Raft* r) noexcept nogil

@@ -7,8 +7,11 @@ entry, compared as in votes: by term, then index.
 
     founding entry   nonce u64 | voters u16 | learners u16 | their ids, u64 each       little-endian
 
-A member adopts this entry's configuration as soon as it stores it, whatever its settings say. New members start without
-one.
+A member adopts the founding entry's configuration as soon as it stores the entry, whatever the member's settings say. New
+members start without a configuration.
+
+The *nonce* is the group's random id. A *promise* is a member's pledge to a leader to vote for no other member for a set
+time (promise.pyx). Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport int32_t, uint16_t, uint32_t, uint64_t

@@ -1,4 +1,4 @@
-"""How messages leave the state machine."""
+"""Queues the messages that the Raft core sends."""
 
 from libc.stdint cimport uint64_t
 

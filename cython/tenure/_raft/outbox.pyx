@@ -4,6 +4,9 @@ A leader's message carries its clock reading (the *stamp*) and the promise that 
 the current input was handled, hence before the message can reach the transport (lease rule 1). Votes and append
 acknowledgements wait until what they vouch for is durable. `outbox` queues a message and returns a pointer to it, which is
 valid until the next call.
+
+A *promise* is a member's pledge to a leader to vote for no other member for a set time (promise.pyx). Numbered rules and
+hazards (Hnn) are in docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport uint64_t
@@ -34,7 +37,7 @@ from tenure._raft.types cimport (
 
 
 cdef void identify(Raft* r, Message* message) noexcept nogil:
-    """Fill in the sender's group, and what this member remembers of the receiver (lease rules 9 to 12).
+    """Fill in the random id of this member's group, and what this member remembers of the receiver (lease rules 9 to 12).
 
     A leader reports only what the receiver acknowledged in this term, because those entries cannot have been overwritten.
     """

@@ -1,4 +1,7 @@
-"""The leader's view of one member's log, and flow control for it."""
+"""The leader's view of one member's log, and flow control for it.
+
+That view is called the member's *progress*.
+"""
 
 from libc.stdint cimport int32_t, uint64_t
 
@@ -15,8 +18,8 @@ cdef inline Progress* progress_of(Raft* r, uint64_t id) noexcept nogil:
     return NULL
 
 cdef bint progress_add(Vec[Progress]* all, uint64_t id, bint is_learner, uint64_t next) noexcept nogil
-# Updates `all` to a new configuration. Remaining members keep their progress. New or re-added ones start at `next` and
-# count as active. False without memory.
+# Updates `all` to a new configuration. Remaining members keep their progress. For a new or re-added member, appends start
+# at index `next`, and the member counts as recently active. Returns False if out of memory.
 cdef bint progress_follow(Vec[Progress]* all, const Changed* to, uint64_t next, uint64_t self_id) noexcept nogil
 cdef void progress_reset(Progress* p, uint64_t last_index, bint is_self) noexcept nogil
 cdef void progress_release(Vec[Progress]* all) noexcept nogil

@@ -4,6 +4,9 @@ The leader first probes a member, one append at a time, until an append is accep
 *window* that bounds the count and the bytes of appends in flight. While a snapshot is on its way, it sends no appends.
 
     match < next      PROBE: at most one append in flight      REPLICATE: window_count <= max_inflight_messages
+
+`match` is the last index known to be durable on the member, and `next` is the first index to send. A *promise* is a
+member's pledge to a leader to vote for no other member for a set time (promise.pyx).
 """
 
 from libc.stdint cimport int32_t, uint64_t
@@ -47,7 +50,7 @@ cdef bint add_missing(
             return False
         for at in range(all.size if all.size > before else 0):
             if all.data[at].id == ids[i]:
-                # Otherwise a quorum check could depose the leader before this member has replied.
+                # Count the new member as active, or a quorum check could depose the leader before that member has replied.
                 all.data[at].recent_active = True
     return True
 
@@ -72,7 +75,7 @@ cdef bint progress_follow(Vec[Progress]* all, const Changed* to, uint64_t next, 
 
 
 cdef void progress_reset(Progress* p, uint64_t last_index, bint is_self) noexcept nogil:
-    """Reset the progress for a new term or role. The member's promises are forgotten, too."""
+    """Reset the progress for a new term or role. The promises received from the member are forgotten, too."""
     cdef Progress before = p[0]
     memset(p, 0, sizeof(Progress))
     p.id = before.id
@@ -138,7 +141,7 @@ cdef void enter(Progress* p, int state) noexcept nogil:
 
 
 cdef void become_probe(Progress* p) noexcept nogil:
-    # A member that was sent a snapshot is probed right after it, even if its reply was lost.
+    # After a snapshot was sent, probe from the index that follows the snapshot, even if the member's reply was lost.
     cdef uint64_t next = max(p.match + 1, p.pending_snapshot + 1) if p.state == SNAPSHOT else p.match + 1
     enter(p, PROBE)
     p.next = next
@@ -158,7 +161,7 @@ cdef void become_snapshot(Progress* p, uint64_t index) noexcept nogil:
 
 
 cdef void progress_begin_anew(Progress* p, uint64_t last_index) noexcept nogil:
-    """Reset a member that has lost acknowledged entries, so that only its log up to `last_index` counts."""
+    """Forget all acknowledgements of a member that has lost entries, and probe its log from `last_index`."""
     p.match = 0
     p.sent_commit = 0
     p.acked_round = 0
@@ -178,7 +181,10 @@ cdef bint progress_matched(Progress* p, uint64_t index) noexcept nogil:
 
 
 cdef bint progress_rejected(Progress* p, uint64_t rejected, uint64_t hint) noexcept nogil:
-    """The append after `rejected` was refused; retry after `hint`. False if the reply is stale."""
+    """Move `next` back, because the member rejected the append that follows index `rejected`.
+
+    `hint` is the last index at which the two logs may agree. Returns False, and changes nothing, if the rejection is stale.
+    """
     if p.state == REPLICATE:
         if rejected <= p.match:
             return False

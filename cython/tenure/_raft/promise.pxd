@@ -1,4 +1,9 @@
-"""This member's promise to a leader (lease rules 2 to 4)."""
+"""This member's promise to a leader (lease rules 2 to 4).
+
+A *promise* is a member's pledge to a leader to vote for no other member for a set time (promise.pyx). The *bound* is a
+stored upper limit on the length of this member's promises. A restarted member has forgotten its promises, so it waits that
+long before it votes. Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
+"""
 
 from libc.stdint cimport int64_t, uint64_t
 
@@ -13,5 +18,6 @@ cdef int64_t promise_remaining(
 cdef bint promise_covers(Raft* r, int64_t length_ns) noexcept nogil
 cdef void promise_on_start(Raft* r) noexcept nogil
 cdef void promise_on_clock(Raft* r) noexcept nogil
-# Starts a wait for the longest possible promise. Call it when the disk has lost data, so the stored bound may be too low.
+# Forbids this member to vote for the length of the longest possible promise. Call this when the disk has lost data, because
+# the stored bound may then be too low.
 cdef void promise_forgotten(Raft* r) noexcept nogil

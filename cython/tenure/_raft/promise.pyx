@@ -10,6 +10,9 @@ length, the *bound*, is part of the hard state. A promise is never longer than t
 leader that asks for more gets less until the higher bound is on disk.
 
 A grant (granting.pyx) binds the member that gave it like a promise, but without the two exceptions (rule 14).
+
+The *hard state* is what a member stores on disk besides its log (types.pxd). A *grant* is a lease that a leader gives to a
+follower. Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
@@ -38,7 +41,7 @@ cdef void grow_or_shrink_bound(Raft* r, int64_t asked) noexcept nogil:
 cdef int64_t durable_bound(const Raft* r) noexcept nogil:
     cdef int64_t bound = min(r.promise_bound_ns, r.promise_bound_durable_ns)
     cdef size_t i
-    for i in range(r.writes.size):  # a crash may find any of these bounds on the disk
+    for i in range(r.writes.size):  # after a crash, the disk may hold the bound of any of these pending writes
         bound = min(bound, r.writes.data[i].promise_bound_ns)
     return bound
 

@@ -23,7 +23,7 @@ cdef int64_t quorum_selection(int64_t* values, int32_t count) noexcept nogil:
             values[j + 1] = values[j]
             j -= 1
         values[j + 1] = value
-    # ascending: count - position members reach values[position]; a majority is count // 2 + 1
+    # In ascending order, `count - i` values are at least `values[i]`. A majority is `count // 2 + 1`.
     return values[count - (count // 2 + 1)]
 
 

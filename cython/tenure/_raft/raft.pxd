@@ -16,6 +16,16 @@ connects to every member of the configuration and keeps receiving from every hos
 leader before it knows any configuration, and a removed member is told in one last heartbeat. A leader that applied its
 own removal refuses proposals with ERR_REMOVED and steps down when the remaining members know of it (`on_removal`); its
 host should keep running until then.
+
+Terms:
+- The *host* is the code that drives the Raft core and does its I/O.
+- A *Code* is OK or one of the ERR_ values of types.pxd.
+- A *promise* is a member's pledge to a leader to vote for no other member for a set time (promise.pyx).
+- The promises of a majority give the leader its *lease*, the right to answer reads alone (lease_rule.pyx).
+- A leader that has given up its lease may *release* the promises, so that a successor can be elected at once.
+- A *grant* is a lease that the leader gives to a follower, the grant's *holder* (granting.pyx).
+- A *lease word* is the atomic from which reader threads load the expiry of a lease (_core/lease.hpp).
+- Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -31,8 +41,8 @@ cdef void raft_default_config(RaftConfig* config) noexcept nogil
 
 # Creates a member. `snapshot` (may be null) and `entries` are what storage recovered. `applied` is the last index that the
 # state machine contains, and `configuration` is the one at that index. Takes its own reference to `lease` (may be null).
-# Returns null if out of memory, or if the arguments contradict each other. A member whose hard state holds a promise bound
-# neither votes nor campaigns until that bound has passed (H04).
+# Returns null if out of memory, or if the arguments contradict each other. The member neither votes nor campaigns for
+# `hard.promise_bound_ns`, the longest promise that it may have made before the restart (H04).
 cdef Raft* raft_new(
     const RaftConfig* config, const HardState* hard, const Configuration* configuration, const Snapshot* snapshot,
     const Vec[Entry]* entries, uint64_t applied, LeaseWord* lease, int64_t now_ns) noexcept nogil
@@ -42,8 +52,8 @@ cdef void raft_free(Raft* r) noexcept nogil            # clears the lease word, 
 # message, if it is a reply from a member outside the configuration.
 cdef int raft_step(Raft* r, const Message* message, int64_t now_ns) noexcept nogil
 cdef int raft_tick(Raft* r, int64_t now_ns) noexcept nogil
-# How many ticks the caller may sleep for, and then deliver at once: a lower bound on the ticks up to and including the next
-# one that does more than count. The result is at least 1. Any input may shorten it.
+# How many ticks the caller may sleep through, and then deliver at once. All but the last of those ticks would only advance
+# counters. The result is at least 1. Any input may shorten the allowed sleep.
 cdef int32_t raft_rest_ticks(const Raft* r) noexcept nogil
 # Whether heartbeats become due within the next `ticks` ticks.
 cdef bint raft_beats(const Raft* r, int32_t ticks) noexcept nogil
@@ -55,23 +65,25 @@ cdef int raft_campaign(Raft* r, int64_t now_ns) noexcept nogil
 cdef int raft_propose(Raft* r, Blob** payloads, size_t count, int64_t now_ns, uint64_t* first_index) noexcept nogil
 # Appends an entry of kind ENTRY_HOST, which is exempt from `max_uncommitted_bytes`. Takes its own reference to `payload`.
 cdef int raft_propose_host(Raft* r, Blob* payload, int64_t now_ns) noexcept nogil
-# Proposes a change of membership. OK: an entry was appended at `index`; it carries the change if `refused` is OK. Otherwise it
-# is an empty entry in the change's place, and `refused` says why: ERR_CHANGE_PENDING (a change may be unapplied here: try again
-# when more is applied), ERR_ALREADY_JOINT (leave the joint configuration first: propose an empty change), ERR_NOT_JOINT (an
-# empty change, and nothing to leave). Not OK: nothing was appended. ERR_NOT_LEADER, ERR_REMOVED, ERR_TRANSFER, ERR_OVERLOADED,
-# ERR_TOO_LARGE as with raft_propose; ERR_BAD_CHANGE (malformed); ERR_NEEDS_JOINT, ERR_NO_VOTERS, ERR_TOO_MANY_MEMBERS (it can
-# not be applied to this configuration). Contexts are copied.
+# Proposes a change of membership, and copies the change's contexts. On OK, an entry was appended at `index`. If `refused`
+# is OK too, the entry carries the change. Otherwise the entry is empty, and `refused` says why: ERR_CHANGE_PENDING (an
+# earlier change may be unapplied here: try again when more is applied), ERR_ALREADY_JOINT (first leave the joint
+# configuration, by proposing an empty change), or ERR_NOT_JOINT (an empty change, but no joint configuration to leave). Any
+# other result means that nothing was appended: ERR_NOT_LEADER, ERR_REMOVED, ERR_TRANSFER, ERR_OVERLOADED or ERR_TOO_LARGE,
+# as with `raft_propose`; ERR_BAD_CHANGE (malformed); or ERR_NEEDS_JOINT, ERR_NO_VOTERS, ERR_TOO_MANY_MEMBERS or
+# ERR_LEARNER_FIRST (the change cannot be applied to this configuration).
 cdef int raft_propose_conf_change(
     Raft* r, const ConfChange* change, int64_t now_ns, uint64_t* index, int32_t* refused) noexcept nogil
 # Starts a quorum read. A later Ready has a ReadState with this id and the outcome, unless the request is forwarded to the
 # leader and lost. The caller must never reuse a `read_id`.
 cdef int raft_read_index(Raft* r, uint64_t read_id, int64_t now_ns) noexcept nogil
 cdef int raft_transfer(Raft* r, uint64_t target, int64_t now_ns) noexcept nogil
-# Withdraws the lease for the rest of the term, releases the promises to the best follower, and steps down. Used for a
-# graceful stop or a stalled disk. If grants are outstanding, the member leads until they have ended, and refuses proposals.
+# Withdraws the lease for the rest of the term, releases the promises, asks the best follower to take over, and steps down.
+# Used for a graceful stop or a stalled disk. If grants are outstanding, the member leads until they have ended, and refuses
+# proposals.
 cdef int raft_step_down(Raft* r, int64_t now_ns) noexcept nogil
-# Call this when the state machine rolls back below `applied`. There is no lease until `raft_resume_lease` reports that it
-# has caught up.
+# Call this when the state machine rolls back below the applied index. The member has no lease until the host calls
+# `raft_resume_lease`, once the state machine has caught up.
 cdef void raft_suspend_lease(Raft* r, int64_t now_ns) noexcept nogil
 cdef void raft_resume_lease(Raft* r, int64_t now_ns) noexcept nogil
 cdef void raft_forget_leader(Raft* r) noexcept nogil   # does nothing while leases are on
@@ -82,17 +94,17 @@ cdef bint raft_has_ready(const Raft* r) noexcept nogil
 cdef int raft_ready(Raft* r, Ready* ready) noexcept nogil     # fills a zeroed Ready, to be given to ready_release
 cdef int raft_appended(Raft* r, uint64_t number, int64_t now_ns) noexcept nogil
 cdef int raft_applied(Raft* r, uint64_t index, int64_t now_ns) noexcept nogil
-# To be called for every committed entry that `is_change`, in order, when the host applies it and before raft_applied says
-# so (a host that forgets is failed with ERR_INVARIANT). Afterwards `configuration` is the new one: connect to new
-# members, disconnect from removed ones (`conf_change_decode` gives the contexts), persist it with the next snapshot. OK:
-# the configuration is that of this entry, or of a later one that a snapshot brought. ERR_BAD_CHANGE, ERR_ALREADY_JOINT,
-# ERR_NOT_JOINT, ERR_SIMPLE_IN_JOINT, ERR_NEEDS_JOINT, ERR_NO_VOTERS, ERR_TOO_MANY_MEMBERS: the change is impossible, here
-# as everywhere, and changes nothing (only without validation, in `disable_change_validation`). ERR_INVARIANT: it cannot
-# be read (a later version, damage); the member has failed.
+# Applies a change of membership. The host must call this for every committed entry that `is_change`, in order, before it
+# reports the entry with `raft_applied`; otherwise the member fails with ERR_INVARIANT. On OK, `r.configuration` is that of
+# this entry, or a later one that a snapshot brought. The host then connects to new members (`conf_change_decode` gives
+# their contexts), disconnects from removed ones, and stores the configuration with the next snapshot. ERR_BAD_CHANGE,
+# ERR_ALREADY_JOINT, ERR_NOT_JOINT, ERR_SIMPLE_IN_JOINT, ERR_NEEDS_JOINT, ERR_NO_VOTERS and ERR_TOO_MANY_MEMBERS mean that
+# the change is impossible on every member, and changes nothing; they occur only with `disable_change_validation`.
+# ERR_INVARIANT means that the entry cannot be decoded (a later version, or damage); the member has then failed.
 cdef int raft_apply_conf_change(Raft* r, const Entry* entry, int64_t now_ns) noexcept nogil
-# Reports a durable snapshot of the state machine at `index` <= applied. Lagging members are sent this snapshot from here
-# on.
-# `configuration` is the one at `index`; null = the current one (ERR_UNAVAILABLE when that is of a later index).
+# Reports a durable snapshot of the state machine at `index` <= applied. The leader sends this snapshot to lagging members.
+# `configuration` is the one at `index`. Null means the current configuration; the result is then ERR_UNAVAILABLE if the
+# current configuration is of a later index.
 cdef int raft_note_snapshot(Raft* r, uint64_t index, const Configuration* configuration) noexcept nogil
 # Drops the entries up to and including `index`, which must not exceed the latest snapshot's.
 cdef int raft_compact(Raft* r, uint64_t index) noexcept nogil

@@ -2,6 +2,17 @@
 
 `raft_step` holds all rules about terms. One function per role handles the messages of the current term. The code is
 deterministic: members are visited in id order, and randomness comes from a seeded generator.
+
+Terms:
+- A *Ready* is one batch of the Raft core's output (types.pxd).
+- A *promise* is a member's pledge to a leader to vote for no other member for a set time (promise.pyx).
+- The promises of a majority give the leader its *lease*, the right to answer reads alone (lease_rule.pyx).
+- A *grant* is a lease that the leader gives to a follower, the grant's *holder* (granting.pyx).
+- A *stamp* is the leader's clock reading in a request, which the reply echoes.
+- *Founding* is a group's first election, among its initial voters, the *founders* (admission.pyx).
+- The *group's time* is a clock for TTLs that all members share (group_time.pyx).
+- The *proof build* is a build for the simulator, in which *guards* (safety checks) can be switched off (guards.pxd).
+- Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport UINT64_MAX, int32_t, int64_t, uint8_t, uint64_t
@@ -272,7 +283,7 @@ cdef inline bint is_leader_message(uint8_t type) noexcept nogil:
 
 
 cdef void on_lower_term(Raft* r, const Message* m) noexcept nogil:
-    """Handle a message of an older term. Its sender may need to learn the new term; no stamp is echoed."""
+    """Reply to a message of an older term if its sender needs to learn the new term. The reply echoes no stamp."""
     cdef Message* reply
     if (r.config.check_quorum or r.config.pre_vote) and (m.type == MSG_HEARTBEAT or m.type == MSG_APP):
         # Reply with the higher term, which makes the sender step down. Otherwise a deposed leader, and a member whose term
@@ -285,7 +296,7 @@ cdef void on_lower_term(Raft* r, const Message* m) noexcept nogil:
 
 
 cdef inline bint counts_are_possible(const Message* m) noexcept nogil:
-    """No real term or index reaches 2^62. Such a value from a broken peer could make sums overflow."""
+    """Whether the message's terms and indexes are below 2^62. A larger value, from a broken peer, could overflow sums."""
     cdef uint64_t all_bits = m.term | m.index | m.log_term | m.commit | m.reject_hint
     if m.snapshot != NULL:
         all_bits |= m.snapshot.index | m.snapshot.term
@@ -314,7 +325,8 @@ cdef int raft_step(Raft* r, const Message* m, int64_t now_ns) noexcept nogil:
         on_lower_term(r, m)
         return r.failed
     if m.type == MSG_VOTE or m.type == MSG_PRE_VOTE:
-        # A member that hears its leader does not help to depose it, except when that leader itself asked for the election.
+        # A member that has recently heard from its leader ignores requests for votes, unless that leader itself asked for
+        # the election.
         sticky = r.config.check_quorum and r.lead != NO_MEMBER and r.election_elapsed < r.config.election_ticks
         if vote_is_forbidden(r, m):
             return r.failed
@@ -353,7 +365,7 @@ cdef void step_leader(Raft* r, const Message* m) noexcept nogil:
         grants_on_report(r, m)
         resume_after_grants(r)
     elif m.type == MSG_VOTE_RESP or m.type == MSG_PRE_VOTE_RESP:
-        # A vote is not a promise, however late it arrives.
+        # A vote that arrives after the election does not count towards the lease, because a vote is not a promise.
         if not m.reject and not guard_on(r.config.guards_off, GUARD_ACKNOWLEDGEMENT):
             lease_on_vote(r, p)
 
@@ -408,7 +420,8 @@ cdef void step_other(Raft* r, const Message* m) noexcept nogil:
         refuse_remote_read(r, m)
     elif m.type == MSG_READ_INDEX_RESP:
         if not m.reject and m.from_ == r.lead and m.term == r.term:
-            # The heartbeat of the read's round carries the group's time too, but a full queue may drop that heartbeat.
+            # Take the group's time from this answer. The heartbeat that confirmed the read carries the time too, but a full
+            # queue may have dropped that heartbeat.
             time_heard(r, m)
         read_answer_here(r, m.read_id, m.index, ERR_STEPPED_DOWN if m.reject else OK)
 
@@ -417,7 +430,7 @@ cdef int raft_tick(Raft* r, int64_t now_ns) noexcept nogil:
     if r.failed != OK:
         return r.failed
     take_clock(r, now_ns)
-    if r.lease_late_clear:  # proof build, H19 switched off
+    if r.lease_late_clear:  # only in the proof build, with the guard of H19 off: the lease is withdrawn a tick late
         r.lease_late_clear = False
         if r.role != LEADER and r.lease != NULL:
             lease_invalidate(r.lease)
@@ -526,7 +539,7 @@ cdef void tick_leader(Raft* r) noexcept nogil:
         # Heartbeats repeat the latest ReadIndex round, so a lost heartbeat delays that round's reads by one interval at
         # most. Repeating is safe for the reads already in the round. A read that arrives later needs a new round.
         broadcast_heartbeat(r, r.round)
-        freshness_confirm(r)    # a sole voter gets no replies
+        freshness_confirm(r)    # replies usually trigger this call, but a sole voter gets none
     lease_update(r)
     grants_review(r)
     resume_after_grants(r)
@@ -684,9 +697,10 @@ cdef int raft_report_snapshot(Raft* r, uint64_t id, bint delivered, int64_t now_
     if r.role != LEADER or p == NULL or p.state != SNAPSHOT:
         return OK
     if not delivered:
-        p.pending_snapshot = 0  # probe from what is known to match
+        p.pending_snapshot = 0  # probe from `p.match`, not from the snapshot's index
     become_probe(p)
-    # Delivered: wait for the acknowledgement of its installation. Failed: wait for a heartbeat before trying again.
+    # Pause appends. After a delivered snapshot, wait until the member acknowledges its installation. After a failed one,
+    # wait for a heartbeat's reply before trying again.
     p.paused = True
     return OK
 
@@ -873,7 +887,8 @@ cdef int raft_applied(Raft* r, uint64_t index, int64_t now_ns) noexcept nogil:
     if index <= r.log.applied:
         return OK
     if index > r.log.applying or (index >= r.change_handed and r.change_handed > r.configuration_index):
-        # An index that was not handed out, or a change that was not applied to the configuration.
+        # The host reports an index that no Ready has handed out, or has not called `raft_apply_conf_change` for a change of
+        # membership.
         raft_fail(r, ERR_INVARIANT)
         return ERR_INVARIANT
     if r.uncommitted_bytes:

@@ -11,6 +11,10 @@ never reused, so a late acknowledgement cannot confirm a later read (H22). A lea
 own term does not know what its predecessor acknowledged. Reads wait for that commit, and their number is bounded (H13).
 With leases on, another member's read is answered only when this leader has applied the read's index, so that no member
 reads what the lease holder cannot (H12).
+
+The *host* is the code that drives the Raft core and does its I/O. The *proof build* is a build for the simulator, in which
+*guards* (safety checks) can be switched off (guards.pxd). Numbered rules and hazards (Hnn) are in
+docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
@@ -120,7 +124,7 @@ cdef int reads_add(Raft* r, uint64_t read_id, uint64_t from_) noexcept nogil:
 
 
 cdef void reads_on_own_term_commit(Raft* r) noexcept nogil:
-    """The first entry of this term is committed: reads that waited for it get their index and their round."""
+    """Give an index and a round to the reads that waited for the first commit of this term."""
     cdef bint asked = False, sole = is_sole_voter(r)
     cdef size_t i
     for i in range(r.reads.size):

@@ -1,4 +1,9 @@
-"""Log replication: the leader's appends and commits, the follower's answers."""
+"""Log replication: the leader's appends and commits, the follower's answers.
+
+A *promise* is a member's pledge to a leader to vote for no other member for a set time (promise.pyx). The promises of a
+majority give the leader its *lease*, the right to answer reads alone (lease_rule.pyx). A leader that has given up its lease
+may *release* the promises, so that a successor can be elected at once.
+"""
 
 from libc.stdint cimport uint8_t, uint64_t
 
@@ -18,7 +23,9 @@ cdef void on_heartbeat(Raft* r, const Message* m) noexcept nogil
 cdef void on_heartbeat_reply(Raft* r, Progress* p, const Message* m) noexcept nogil
 cdef void on_snapshot(Raft* r, const Message* m) noexcept nogil
 cdef void join_group(Raft* r, uint64_t nonce) noexcept nogil
-cdef bint may_release(const Raft* r) noexcept nogil     # whether this leader may release the promises made to it
+# Whether this leader may release its followers from their promises not to vote for another member. It may not while a grant
+# (a lease that it gave to a follower, granting.pyx) still relies on those promises.
+cdef bint may_release(const Raft* r) noexcept nogil
 cdef bint maybe_commit(Raft* r) noexcept nogil
 cdef uint64_t quorum_stored(Raft* r) noexcept nogil     # the greatest index that a quorum has stored
 cdef bint adopt(Raft* r, const Configuration* c, uint64_t index) noexcept nogil

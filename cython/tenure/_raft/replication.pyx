@@ -5,6 +5,17 @@ own term once a quorum has made it durable. A follower accepts entries that foll
 Otherwise it replies with a hint of where the logs may agree. Messages carry the commit index from `commit_to_tell`, which
 with leases on never exceeds the leader's applied index. The leader's own acknowledgement counts, like every member's, only
 after its write is durable.
+
+Terms:
+- A member's *progress* is the leader's record of how much of the log that member has (progress.pyx).
+- A *probe* is a single append that tests where a member's log agrees with the leader's.
+- A *promise* is a member's pledge to a leader to vote for no other member for a set time (promise.pyx).
+- The promises of a majority give the leader its *lease*, the right to answer reads alone (lease_rule.pyx).
+- A leader that has given up its lease may *release* the promises, so that a successor can be elected at once.
+- A *grant* is a lease that the leader gives to a follower, the grant's *holder* (granting.pyx).
+- A group's *nonce* is its random id, and its *founders* are its initial voters (admission.pyx).
+- The *host* is the code that drives the Raft core and does its I/O.
+- Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
@@ -158,7 +169,7 @@ cdef bint maybe_send_append(Raft* r, Progress* p, bint even_if_empty) noexcept n
     if not log_term(&r.log, previous, &previous_term):
         return send_snapshot(r, p)
     # If the window is full, only an empty append is sent. Should all appends in the window be lost, the reply to the empty
-    # one frees the window, whether it accepts or rejects.
+    # append frees the window, whether that reply accepts or rejects.
     last = previous
     if p.state != REPLICATE or not window_full(p, r.config.max_inflight_messages, r.config.max_inflight_bytes):
         last = log_last_index(&r.log)
@@ -208,7 +219,7 @@ cdef bint can_bump_commit(const Raft* r, const Progress* p) noexcept nogil:
 
 
 cdef void tell_commit(Raft* r) noexcept nogil:
-    """The commit index that may be announced has grown: send it to every member that can use it."""
+    """Send the commit index to every member for which `can_bump_commit` holds. Call this when `commit_to_tell` grows."""
     cdef size_t i
     for i in range(r.progress.size):
         if r.progress.data[i].id != r.config.id and can_bump_commit(r, &r.progress.data[i]):
@@ -233,7 +244,10 @@ cdef uint64_t quorum_stored(Raft* r) noexcept nogil:
 
 
 cdef bint maybe_commit(Raft* r) noexcept nogil:
-    """Commit what a quorum stored, if it is of the own term (Raft, section 5.4.2) and all holders of grants have it."""
+    """Commit up to the last entry that a quorum has stored and all holders of grants have received.
+
+    That entry must be of this leader's term (Raft, section 5.4.2). Returns whether the commit index advanced.
+    """
     cdef bint first_of_term = not own_term_committed(r)
     cdef uint64_t index = quorum_stored(r)
     if r.given.size:
@@ -247,14 +261,18 @@ cdef bint maybe_commit(Raft* r) noexcept nogil:
 
 
 cdef bint may_release(const Raft* r) noexcept nogil:
-    """Whether this leader may release the promises made to it. Grants rest on them, and must end first (rule 16)."""
+    """Whether this leader may release the promises made to it.
+
+    Grants rely on those promises, so all grants must have ended first (rule 16).
+    """
     return grants_remaining_ns(r) == 0 or not guard_on(r.config.guards_off, GUARD_GRANT_RELEASE)
 
 
 cdef bint hand_over_if_caught_up(Raft* r) noexcept nogil:
-    """Queue TimeoutNow once the transferee has everything and is alive (H03).
+    """Tell the target of a leadership transfer to campaign, once it has the whole log and has replied recently (H03).
 
-    The lease is withdrawn in this same step, before the message that allows another leader exists.
+    The message, TimeoutNow, allows another leader to be elected. So the lease is withdrawn before the message is queued.
+    Returns whether this call sent the message.
     """
     cdef Progress* p = progress_of(r, r.transferee)
     cdef Message* message
@@ -328,7 +346,7 @@ cdef void on_append_reply(Raft* r, Progress* p, const Message* m) noexcept nogil
 
 
 cdef bint may_be_in_flight(const Raft* r, Progress* p, const Message* m) noexcept nogil:
-    """Whether the probe that this member is paused for, or its answer, may still be in flight, given this reply.
+    """Whether the last probe to peer `p`, or the answer to that probe, may still be in flight, given heartbeat reply `m`.
 
     Messages arrive in order. But over a slow link a large append takes many heartbeat intervals, and replies to heartbeats
     do not wait for the disk. So the first reply to a later heartbeat proves nothing, and only sets `overtaken_ns`. The
@@ -372,9 +390,9 @@ cdef void truncate(Raft* r, uint64_t last) noexcept nogil:
 
 
 cdef bint admit_gap(Raft* r, const Message* m) noexcept nogil:
-    """Reject the message if this log lacks an entry that the leader remembers as acknowledged. Returns whether it did.
+    """Reject the message if this log lacks an entry that the leader remembers as acknowledged.
 
-    The rejection reports the loss. It makes no promise and confirms no read.
+    Returns whether the message was rejected. The rejection reports the loss, makes no promise and confirms no read.
     """
     cdef Message* reply
     if m.word_term == 0 or not ends_before(r, m.word_term, m.word_index):
@@ -392,8 +410,7 @@ cdef bint admit_gap(Raft* r, const Message* m) noexcept nogil:
 
 
 cdef void join_group(Raft* r, uint64_t nonce) noexcept nogil:
-    """Adopt the group's nonce and the founders' configuration, once this log has entries from the leader.
-    """
+    """Adopt the group's nonce and the founders' configuration, once this log has entries from the leader."""
     cdef Configuration founders
     if not r.config.found_by_all:
         return
@@ -475,7 +492,7 @@ cdef void on_heartbeat(Raft* r, const Message* m) noexcept nogil:
     if admit_gap(r, m):
         return
     if r.config.found_by_all:
-        # The last heartbeat to a removed member may name entries that it lacks, if its disk was replaced meanwhile.
+        # The last heartbeat to a removed member may name entries that the member lacks, if its disk was replaced meanwhile.
         commit = min(commit, log_last_index(&r.log))
     if log_commit_to(&r.log, commit) != OK:
         fail(r, ERR_INVARIANT)

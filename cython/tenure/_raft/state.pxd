@@ -2,6 +2,25 @@
 
     offset <= applied <= applying <= committed <= last          stable <= persisting <= last
     commit index sent to any peer <= applied here                 (while leases are asked for)
+
+Terms:
+- A *promise* is a member's pledge to a leader to vote for no other member for a set time (promise.pyx).
+- The *bound* is a stored upper limit on the length of a member's promises.
+- The promises of a majority give the leader its *lease*, the right to answer reads alone (lease_rule.pyx).
+- A leader that has given up its lease may *release* the promises, so that a successor can be elected at once.
+- A *lease word* is the atomic from which reader threads load the expiry of a lease (_core/lease.hpp).
+- A *grant* is a lease that the leader gives to a follower, the grant's *holder* (granting.pyx).
+- A holder's *report* asks for a grant and names the holder's last log index.
+- A *stamp* is the leader's clock reading in a request, which the reply echoes.
+- A *round* is a numbered broadcast of heartbeats that confirms reads (reads.pyx).
+- The *group's time* is a clock for TTLs that all members share (group_time.pyx).
+- *Founding* is a group's first election, among its initial voters, the *founders* (admission.pyx).
+- The *host* is the code that drives the Raft core and does its I/O.
+- A *Ready* is one batch of the Raft core's output (types.pxd).
+- An *attached* process reads a member's store through shared memory.
+- TimeoutNow is the message by which a leader tells its chosen successor to campaign.
+- The *proof build* is a build for the simulator, in which *guards* (safety checks) can be switched off (guards.pxd).
+- Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
@@ -28,7 +47,7 @@ cdef struct Inflight:
 
 cdef struct Reading:
     int64_t clock_ns        # a reading of a member's clock (freshness.pyx); 0 = none
-    uint64_t needs          # the index or the instant that must be reached before the reading counts
+    uint64_t needs          # the reading counts once this index is applied, or leadership is proven up to this instant
 
 cdef struct WaitingReadings:
     # Clock readings that do not count yet. Only the oldest and the newest are kept. The oldest stays, so that a steady
@@ -46,7 +65,7 @@ cdef struct Progress:
     uint8_t state           # ProgressState
     bint paused             # send no append until the member answers an append or a heartbeat
     int64_t probed_ns       # in state PROBE: when the append in flight was sent; 0 = there is none
-    int64_t overtaken_ns    # when the reply to a later heartbeat overtook the reply to that append; 0 = not yet
+    int64_t overtaken_ns    # when a later heartbeat was answered before the append of `probed_ns`; 0 = not yet
     bint recent_active      # replied since the last check of the quorum
     bint is_learner
     uint64_t acked_round    # highest ReadIndex round confirmed in this term
@@ -59,7 +78,8 @@ cdef struct Progress:
     WaitingReadings unconfirmed
     int64_t fresh_ns        # the member's latest confirmed clock reading; sent as `Message.fresh_ns`
     uint64_t fresh_index
-    # H10: the stamp, the member's clock and the arrival time of the reply from which the member's clock rate is measured
+    # The reply from which the member's clock rate is measured (H10): the stamp that it echoed, the member's clock reading
+    # in it, and its arrival by the local clock.
     int64_t rate_stamp_ns
     int64_t rate_peer_ns
     int64_t rate_received_ns
@@ -67,7 +87,7 @@ cdef struct Progress:
     # These fields describe the member, not this leadership, so they outlast the term.
     uint64_t word_term      # the last entry that the member acknowledged to this process (rule 11); 0 = none
     uint64_t word_index
-    uint8_t refusal         # Refusal: the reason given in the member's last reply
+    uint8_t refusal         # why the member rejected a request in its last reply (`Refusal` in types.pxd)
     bint is_hung            # the member reported that its state machine hangs, so other voters are better successors
     uint8_t agreed          # while founding: for how many more rounds of pre-votes the member's consent counts as recent
     int64_t wall_ahead_ns   # the member's wall clock minus the local clock
@@ -84,10 +104,10 @@ cdef struct Given:
     # The grants (leases for followers, granting.pyx) that this member gave to one peer, the *holder*. No change of role or
     # term touches this struct. Instants are by the local clock, except `clock_ns`.
     uint64_t id
-    uint64_t instance       # the holder's process
+    uint64_t instance       # identifies the holder's process, so that a restart is noticed
     int64_t until_ns        # commits wait for the holder until this instant; 0 = they do not wait
     uint64_t received       # the last log index that the holder has reported
-    int64_t clock_ns        # the holder's latest clock reading that a grant has answered; 0 = it is still catching up
+    int64_t clock_ns        # the holder's clock in the latest report that got a grant; 0 = the holder is catching up
     int64_t given_ns
     bint recalled
     uint64_t awaited_index  # an index that a quorum has stored but the holder has not reported; 0 = none
@@ -124,7 +144,7 @@ cdef struct Write:
 
 cdef struct SelfMessage:
     uint64_t number         # the number of the Ready that must be durable before this member receives the message
-    uint64_t behind         # how many of that Ready's messages to peers were queued before it
+    uint64_t behind         # how many `after_append` messages of Ready `number` were queued before `message`
     Message message
 
 cdef struct Departed:
@@ -158,7 +178,7 @@ cdef struct RaftConfig:
     uint64_t group          # the group's number on the host
     bint async_storage      # committed entries are handed out only once durable here
     uint8_t on_removal      # OnRemoval
-    bint commit_in_votes    # the refusal of a vote carries the voter's commit index
+    bint commit_in_votes    # a reply that rejects a vote request carries the voter's commit index
     bint leader_applies_first       # never announce a commit that the leader has not applied, even without leases
     bint found_by_all       # enables lease rules 9 to 11, on founding and lost disks (admission.pyx); off: as in etcd/raft
     uint64_t nonce          # identifies this process, and the group if this process founds it; 0 = drawn from `seed`
@@ -217,14 +237,14 @@ cdef struct Raft:
     Vec[Vote] votes         # in order of arrival, one per member
     Vec[Departed] departed  # as leader: removed members that have not been notified of their removal
     uint64_t leaving_index  # as leader that hands over: index of the change that removed it; 0 = none
-    # the heartbeat round whose replies prove that members know of that change's commit; 0 = not started yet
+    # the round whose replies prove that members know the entry at `leaving_index` to be committed; 0 = not started yet
     uint64_t leaving_round
     uint64_t pending_change_index   # as leader: no change may be proposed before everything up to here is applied
     uint64_t transferee
     bint transfer_sent      # TimeoutNow was queued in this term
     # the `release_term` of a TimeoutNow that waits for a committed change of membership to be applied; 0 = none
     uint64_t delayed_release
-    uint64_t release_term   # the term whose leader released its promises for this member's campaign; 0 = none
+    uint64_t release_term   # the term whose leader released the promises so that this member could campaign; 0 = none
     int32_t election_elapsed
     int32_t heartbeat_elapsed
     int32_t election_timeout        # randomised, election_ticks <= x < 2 election_ticks
@@ -244,14 +264,14 @@ cdef struct Raft:
     # when all promises under the old, longer bound have expired, so that the bound may shrink
     int64_t bound_shrink_at_ns
     int64_t bound_shrink_to_ns
-    # a wait after a restart that has not begun yet, because it needs a clock reading; 0 = none
+    # how long this member must not vote after a restart, while that wait cannot begin for lack of a clock reading; 0 = none
     int64_t restart_wait_ns
 
     GroupTime time          # outlives terms and roles
 
     # For reads with `max_age` (freshness.pyx). These fields outlive terms and roles, too.
     int64_t fresh_ns        # everything committed before this reading of the local clock is applied here; 0 = unknown
-    WaitingReadings unapplied       # later readings; each needs an index to be applied
+    WaitingReadings unapplied       # clock readings that become `fresh_ns` once their index is applied
 
     # this member's lease, as leader
     LeaseWord* lease        # shared with readers; may be null
@@ -259,8 +279,8 @@ cdef struct Raft:
     int64_t lease_generation
     Vec[LeaseWord*] dependents      # other lease words that are withdrawn with this lease; one reference each
     bint lease_cleared      # the lease is withdrawn for the rest of the term
-    bint lease_suspended    # the state machine is behind `applied` for a while: no lease covers a read of it
-    bint abstains           # its state machine hangs, so it does not stand for election
+    bint lease_suspended    # the state machine has rolled back below `applied`; no lease or grant until it catches up
+    bint abstains           # this member's state machine hangs, so the member does not stand for election
     bint lease_late_clear   # proof build with the guard of H19 off: withdraw the lease only at the next tick
     uint64_t told_commit    # highest commit index any message carried in this term
     uint64_t rate_alarms    # counts how often a peer began to be ignored because of its clock's rate (H10)
@@ -294,7 +314,7 @@ cdef inline bint grant_stands(const Raft* r, const Given* g) noexcept nogil:
 
 
 cdef inline int64_t grants_remaining_ns(const Raft* r) noexcept nogil:
-    """How much longer the grants that this member gave bind it; 0 if all have ended."""
+    """The time until the last grant that this member gave has ended; 0 if all have ended."""
     cdef int64_t remaining_ns = 0
     cdef size_t i
     for i in range(r.given.size):

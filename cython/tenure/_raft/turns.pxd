@@ -1,4 +1,8 @@
-"""When a voter stands for election after its leader has fallen silent. See `turns.pyx`."""
+"""When a voter stands for election after its leader has fallen silent. See `turns.pyx`.
+
+Voters campaign one after another, in a fixed order. A voter's *turn* is its moment to campaign. After two election timeouts
+without a leader, the turns end and random timeouts apply.
+"""
 
 from libc.stdint cimport int32_t, uint64_t
 

@@ -5,13 +5,15 @@ know each other, so a fixed order can keep them apart without that delay:
 
     order       the voters without the leader, by id, rotated by term + group
     first turn  T + MARGIN_TICKS + position x T / 10 of silence
-    next turns  whenever all have had theirs, until 2 T
+    next turns  the order repeats after every voter has had its turn, until 2 T of silence
 
 A turn only asks for pre-votes, which spends no term. So a voter that is behind or dead costs one turn (H61). Promises, votes
-and the comparison of logs are untouched (H59). The rotation keeps one host from inheriting all groups.
+and the comparison of logs are untouched (H59). The rotation keeps one server from becoming the leader of all groups.
 
 Over slow links, turns overlap, and two pre-candidates would split the vote every time. So a pre-candidate that grants a
 pre-vote to an earlier voter gives up its own turns (H62).
+
+A *promise* is a member's pledge to a leader to vote for no other member for a set time (promise.pyx).
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t

@@ -3,6 +3,19 @@
 Plain structs without behaviour, except for ownership: an entry owns one reference to its payload, a message owns its
 entries and its snapshot, a Ready owns everything in it. `*_release` gives up what is owned. A zeroed struct is empty.
 Nothing here is thread-safe except the payloads (`tenure._core.blob`).
+
+Terms:
+- The *core* is the Raft logic of this package.
+- The *host* is the code that drives the core and does its I/O.
+- A *promise* is a member's pledge to a leader to vote for no other member for a set time (promise.pyx).
+- The promises of a majority give the leader its *lease*, the right to answer reads alone (lease_rule.pyx).
+- A *grant* is a lease that the leader gives to a follower, the grant's *holder* (granting.pyx).
+- During a change of membership, a *joint* configuration has two *halves*: the incoming and the outgoing voters.
+- *Founding* is a group's first election, among its initial voters, the *founders* (admission.pyx).
+- A group's *nonce* is its random id.
+- The *group's time* is a clock for TTLs that all members share (group_time.pyx).
+- In the comments of `Message`, names such as APP and VOTE are the message types (MSG_APP, MSG_VOTE) that use the field.
+- Numbered rules and hazards (Hnn) are in docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
@@ -12,10 +25,10 @@ from tenure._core.blob cimport Blob, blob_release, blob_retain
 from tenure._core.vec cimport Vec
 
 cdef enum:
-    NO_MEMBER = 0               # no leader, no vote, no holder
-    MAX_MEMBERS = 32            # of each kind: incoming voters, outgoing voters, learners
+    NO_MEMBER = 0               # the id that means no member, for example as leader or as vote
+    MAX_MEMBERS = 32            # the limit for each of: incoming voters, outgoing voters, learners
     ENTRY_OVERHEAD_BYTES = 64   # a message holds at most `max_message_bytes` / this many entries, but at least one
-    MAX_CHANGES = 64            # in one change of membership
+    MAX_CHANGES = 64            # the most `MemberChange` items in one `ConfChange`
     MAX_CHANGE_CONTEXT_BYTES = 1024     # per MemberChange
 
 cdef enum:
@@ -29,7 +42,7 @@ cdef enum Code:
     ERR_NO_LEADER = 4       # a follower knows no leader to forward to
     ERR_OVERLOADED = 5      # uncommitted bytes or pending reads are at their limit; try again
     ERR_TRANSFER = 6        # leadership is being handed over; try again
-    ERR_TOO_LARGE = 7       # one entry is larger than a message may be
+    ERR_TOO_LARGE = 7       # an entry's payload exceeds `max_entry_bytes`
     ERR_REMOVED = 8         # this member is not in the configuration
     ERR_COMPACTED = 9       # the index is no longer in the log
     ERR_UNAVAILABLE = 10    # the index is not yet in the log
@@ -40,7 +53,7 @@ cdef enum Code:
     ERR_CHANGE_PENDING = 14         # an earlier change may not be applied yet; try again
     ERR_ALREADY_JOINT = 15          # the configuration is joint: it must be left before the next change
     ERR_NOT_JOINT = 16              # there is no joint configuration to leave
-    ERR_SIMPLE_IN_JOINT = 17        # a change without a joint configuration, while in one
+    ERR_SIMPLE_IN_JOINT = 17        # a simple (non-joint) change was attempted in a joint configuration
     ERR_NEEDS_JOINT = 18            # more than one voter would change at once
     ERR_NO_VOTERS = 19              # no voters would be left
     ERR_JOINT_WITHOUT_VOTERS = 20   # a configuration without voters cannot become joint
@@ -61,18 +74,18 @@ cdef enum EntryKind:
     ENTRY_CONF_CHANGE = 1
     ENTRY_CONF_CHANGE_V2 = 2
     ENTRY_FOUNDING = 3      # a log's first entry: the group's nonce and founders; applied like a membership change
-    ENTRY_HOST = 4          # for the hosts; opaque to the core and the state machine
+    ENTRY_HOST = 4          # an entry that the hosts write for each other; opaque to the core and the state machine
 
 cdef enum ChangeKind:
-    CHANGE_ADD_VOTER = 0        # a learner is promoted
+    CHANGE_ADD_VOTER = 0        # adds a voter, or promotes a learner
     CHANGE_REMOVE = 1
-    CHANGE_UPDATE = 2           # changes nothing here; only the host uses its context
-    CHANGE_ADD_LEARNER = 3      # a voter is demoted
+    CHANGE_UPDATE = 2           # leaves the configuration unchanged; only the host uses the change's `context`
+    CHANGE_ADD_LEARNER = 3      # adds a learner, or demotes a voter
 
 cdef enum Transition:
-    TRANSITION_AUTO = 0         # joint, and left automatically, only when there is more than one change
-    TRANSITION_IMPLICIT = 1     # joint, left automatically
-    TRANSITION_EXPLICIT = 2     # joint, left by proposing an empty change
+    TRANSITION_AUTO = 0         # one change is applied directly; several go through TRANSITION_IMPLICIT
+    TRANSITION_IMPLICIT = 1     # enters a joint configuration, which the leader leaves automatically
+    TRANSITION_EXPLICIT = 2     # enters a joint configuration, which is left by proposing an empty change
 
 cdef enum MessageType:
     MSG_APP = 1
@@ -87,13 +100,14 @@ cdef enum MessageType:
     MSG_TIMEOUT_NOW = 10
     MSG_READ_INDEX = 11
     MSG_READ_INDEX_RESP = 12
-    # Only between members that know grants (granting.pyx).
+    # The next two types are sent only between members whose version supports grants (granting.pyx).
     MSG_GRANT_REPORT = 13   # the sender has the log up to `index` and asks for a grant; with `reject`: it gave its grant up
     # a grant of `grant_ns`, counted from the receiver's clock reading `peer_clock_ns`; `grant_ns` 0 recalls the grant
     MSG_GRANT = 14
 
 cdef enum Refusal:
-    # Reasons for a refusal, beyond Raft's own rules and promises, that an operator should know about.
+    # Why a member rejected a request, where an operator should know the reason. Ordinary rejections, by Raft's own rules or
+    # because of a promise, have REFUSED_NOT.
     REFUSED_NOT = 0
     REFUSED_OTHER_FOUNDERS = 1      # the member was configured with a different list of founders
     REFUSED_HAS_ENTRIES = 2         # the member has entries of an existing group, so it will not found another
@@ -145,7 +159,8 @@ cdef struct Snapshot:
     Configuration configuration
 
 cdef enum:
-    # a value of `HardState.founders`: this member was empty when it met its group, which had entries
+    # A special value of `HardState.founders`: this member had stored nothing when it learned that its group had entries, so
+    # it must have lost its disk.
     FOUNDERS_LOST_DISK = 1
 
 cdef struct HardState:
@@ -153,10 +168,13 @@ cdef struct HardState:
     uint64_t term
     uint64_t vote
     uint64_t commit
-    int64_t promise_bound_ns    # no promise that may still be running is longer; a restart waits this long to vote (H04)
-    uint64_t founders       # digest of the list for which this member gave its founding vote; 0 = it never did
+    # the maximum length of this member's unexpired promises; after a restart, it waits this long before voting (H04)
+    int64_t promise_bound_ns
+    uint64_t founders       # hash of the list of founders that this member voted to found the group with; 0 = it never did
     uint64_t group_nonce    # the random id of the group whose entries this member has; 0 = none yet
-    uint64_t word_term      # the last entry that this member acknowledged, while its log ends before it (rule 11); 0 = none
+    # With `word_index`: the last entry that this member acknowledged, if its log has lost that entry (rule 11); 0 = nothing
+    # is lost.
+    uint64_t word_term
     uint64_t word_index
 
 cdef struct Message:
@@ -167,7 +185,9 @@ cdef struct Message:
     uint64_t from_
     uint64_t to
     uint64_t term
-    uint64_t index          # APP: index before `entries`; *VOTE: last index; APP_RESP: match, or the rejected index
+    # APP: the index before `entries`; VOTE, PRE_VOTE: the candidate's last index; APP_RESP: the last index that matches the
+    # leader's log, or the `index` of the rejected append
+    uint64_t index
     uint64_t log_term       # term at `index`; rejected APP_RESP: at `reject_hint`; rejected *VOTE_RESP: at `commit`
     uint64_t commit         # never above the leader's own applied index while leases are asked for (lease rule 6)
     uint64_t reject_hint
@@ -179,20 +199,22 @@ cdef struct Message:
     # the random id of the sender's group; 0 = none yet. In a founding vote: the id of the future group, which a voter that
     # agrees sends back.
     uint64_t nonce
-    uint64_t founders       # founding vote: digest of the candidate's list
+    uint64_t founders       # founding vote: hash of the candidate's list of founders
     uint64_t word_term      # what the sender remembers as the last entry that the receiver acknowledged; 0 = nothing
     uint64_t word_index
     int64_t stamp_ns        # APP, HEARTBEAT, SNAP: the sender's clock before sending; echoed by the reply; 0 = none
-    int64_t promise_ns      # APP, HEARTBEAT, SNAP: promise asked for; 0 = none
-    int64_t promised_ns     # reply: promise really made; 0 = none
+    int64_t promise_ns      # APP, HEARTBEAT, SNAP: the length of the promise that the leader asks for; 0 = none
+    int64_t promised_ns     # reply: the length of the promise that the replier made; 0 = none
     int64_t peer_clock_ns   # reply: the replier's clock when it read the message; 0 = unknown
     int64_t remaining_ns    # rejected PRE_VOTE_RESP: how long a promise still forbids the vote; 0 = another reason
     int64_t time_ns         # APP, HEARTBEAT, SNAP, READ_INDEX_RESP, reply: the group's time (group_time.pyx); 0 = unknown
     int64_t wall_ns         # reply: the replier's wall clock, nanoseconds since 1970; 0 = unknown
     uint64_t instance       # the process that read `peer_clock_ns` (reply) or `fresh_ns` (leader's message); 0 = unknown
-    int64_t fresh_ns        # APP, HEARTBEAT, SNAP: a `peer_clock_ns` of the receiver, confirmed (freshness.pyx); 0 = none
+    # APP, HEARTBEAT, SNAP: a clock reading that the receiver sent earlier, returned once the sender has proved that it
+    # still led when the reading arrived (freshness.pyx); 0 = none
+    int64_t fresh_ns
     uint64_t fresh_index    # nothing above this index was committed when the receiver read `fresh_ns`
-    int64_t grant_ns        # APP, HEARTBEAT, SNAP: the longest grant that this leader gives; GRANT: its length
+    int64_t grant_ns        # APP, HEARTBEAT, SNAP: the longest grant that this leader gives; GRANT: this grant's length
     Vec[Entry] entries
     Snapshot* snapshot      # SNAP
 
