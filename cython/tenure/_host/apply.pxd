@@ -1,4 +1,7 @@
-"""The apply loop of one member. Only the host's loop thread calls it, without the GIL."""
+"""The apply loop of one member. Only the host's loop thread calls it, without the GIL.
+
+The *Python thread* applies the entries of a state machine that is written in Python (`python_machine.pyx`).
+"""
 
 from libc.stdint cimport int64_t, uint64_t
 
@@ -10,6 +13,6 @@ cdef void member_applied(Member* m, uint64_t index, Applied* results, size_t cou
 # Handles each Ready (a batch of work from the Raft core), and applies entries until `deadline_ns` (CLOCK_MONOTONIC).
 # Returns whether work is left.
 cdef bint member_process(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept nogil
-# Hands the waiting messages to the transport, unless there are entries to write or apply. Returns whether it did.
-# `member_process` must follow.
+# Hands Raft's queued messages to the transport, unless there are entries to write or apply. Returns whether the messages
+# were handed over. Call `member_process` afterwards.
 cdef bint member_send_early(Member* m, int64_t now_ns) noexcept nogil

@@ -2,11 +2,14 @@
 
 Those three steps always come in this order, so a client that has its answer reads a state at least as new.
 
-The entry at a proposal's index decides its outcome. With the proposal's term, the proposal took effect; with another
-term it never will. Nor will a proposal behind the first entry of a later term.
+The entry at a proposal's index decides its outcome. If that entry has the proposal's term, the proposal took effect;
+otherwise it never will. A proposal is also lost once an entry of a later term commits at a lower index.
 
 A compiled machine is applied here, on the host's loop thread. A machine in Python is applied by a thread of its own
 (`python_machine.pyx`), whose results come back through `member_applied`.
+
+A *pass* is one iteration of the host's loop (`loop.pyx`). A *Ready* is one batch of work from the Raft core. *Gauges* are
+the numbers that a member publishes to other threads (`gauges.pxd`).
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -60,8 +63,9 @@ cdef void fail_proposals_of_older_terms(Member* m, const Entry* entry) noexcept 
 
 
 cdef void resolve_proposals(Member* m, const Entry* entry, int32_t code, Blob* value) noexcept nogil:
-    """Decide the proposals up to an applied entry. Success is reported only after the applied index is published. waits
-    until the applied index is published.
+    """Decide the outcomes of the proposals up to the applied `entry`. Takes ownership of `value`, the entry's result.
+
+    The answer to the entry's own proposal waits in `m.answers` until the applied index is published.
     """
     cdef PendingProposal* pending
     cdef Answer answer
@@ -119,7 +123,7 @@ cdef void drop_applied(Member* m) noexcept nogil:
 cdef bint follow_change(Member* m, const Entry* entry, int64_t now_ns) noexcept nogil:
     """Apply a committed change of membership. Returns False if the change has made this member fail.
 
-    A change that is impossible changes nothing, on any member; its proposer learns only that its entry was applied.
+    Every member ignores a change that is impossible. The proposer then learns only that the entry was applied.
     """
     if raft_apply_conf_change(m.raft, entry, now_ns) == OK and m.group == 0:
         roster_learn(m.roster, entry)   # an invalid address only makes the member unreachable
@@ -143,7 +147,7 @@ cdef inline bint is_command(const Entry* entry) noexcept nogil:
 
 
 cdef size_t apply_batch(Member* m, int64_t deadline_ns) noexcept nogil:
-    """Offer the machine the next commands in one call. Returns how many it applied; 0 means: apply them one by one."""
+    """Offer the machine the next commands in one call. Returns the number applied; after 0, apply them one by one."""
     cdef Committed batch[MAX_TOGETHER]
     cdef const Entry* waiting = &m.to_apply.data[m.apply_head]
     cdef size_t count = 0, limit = min(m.to_apply.size - m.apply_head, <size_t>MAX_TOGETHER), i
@@ -176,7 +180,7 @@ cdef inline int apply_entry(Member* m, int64_t now_ns) noexcept nogil:
 
 
 cdef inline bint is_understood(const Member* m, const Entry* entry) noexcept nogil:
-    """Whether this build can read the command. If not, a newer build has written it."""
+    """Whether this version of tenure can decode the command. If not, a newer version has written the command."""
     return m.machine.evaluation == NULL or m.machine.evaluation.understands(
         m.machine.self, entry.data.bytes(), entry.data.size)
 
@@ -239,7 +243,7 @@ cdef void member_applied(Member* m, uint64_t index, Applied* results, size_t cou
     cdef size_t used = 0, i
     cdef uint64_t last = 0
     memset(&none, 0, sizeof(none))
-    # After a rollback, the first results may belong to entries that were already answered.
+    # After a rollback (`skipped_commands.pyx`), the first results may be for replayed entries, which were already answered.
     if m.apply_head < m.to_apply.size and m.to_apply.data[m.apply_head].index + count > index + 1:
         used = m.to_apply.data[m.apply_head].index + count - index - 1
     while m.apply_head < m.to_apply.size and m.to_apply.data[m.apply_head].index <= index:
@@ -283,7 +287,7 @@ cdef bint process_python(Member* m, int64_t now_ns) noexcept nogil:
 cdef inline bint may_take_ready(const Member* m) noexcept nogil:
     """Whether the member is running, and the log writer has capacity for another Ready.
 
-    While the disk is behind, entries accumulate in the Raft core. They become one write when the next job is done.
+    While the disk is behind, entries accumulate in the Raft core. They become one write once the writer finishes a job.
     """
     return m.raft.failed == OK and m.writes_in_flight < MAX_WRITES_IN_FLIGHT and writer_has_capacity(m.writer)
 

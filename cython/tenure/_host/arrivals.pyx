@@ -1,4 +1,7 @@
-"""Dispatches messages from peers to the parts of the host. The transport calls it on the loop thread."""
+"""Dispatches messages from peers to the parts of the host. The transport calls it on the loop thread.
+
+A *greeting* is the frame in which a host describes itself to a peer, first on each connection (`peers/peer_info.pyx`).
+"""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
@@ -47,7 +50,8 @@ cdef void unreachable(void* context, uint64_t peer) noexcept nogil:
     cdef PeerStatistics link
     cdef Replica* r
     cdef uint32_t group
-    # If only a full queue dropped a message, the earlier ones still arrive, and the peer reports the gap.
+    # If the peer is still connected, a full send queue dropped the message. Earlier messages still arrive, and the peer
+    # reports the gap in its log.
     if transport_statistics(host.transport, peer, &link) and link.connected:
         return
     for group in range(host.replicas.size):
@@ -68,7 +72,8 @@ cdef void reconnected(Host* host, uint64_t peer, bint inbound) noexcept nogil:
         if inbound:
             forwarder_answers_lost(r.forwarder, peer)
         else:
-            forwarder_commands_lost(r.forwarder, peer)      # the transport does not report a break right after a full queue
+            # needed because `unreachable` is not called for a connection that breaks right after its send queue was full
+            forwarder_commands_lost(r.forwarder, peer)
 
 
 cdef bint is_first_greeting(Host* host, uint64_t peer) noexcept nogil:

@@ -1,4 +1,4 @@
-"""Detects a leader whose disk is slower than its followers', so that it can hand over.
+"""Detects a leader whose disk is slower than its followers', so that the leader can transfer its leadership.
 
 A leader answers a write only once its own disk has the entry, so a slow disk delays every client. A disk that is only
 sometimes slow never counts as stalled (H26). So the leader adds up the time during which a majority of the voters, not
@@ -6,6 +6,8 @@ counting itself, had entries that its own disk lacked. The sum decays while the 
 hands over.
 
 Only the loop thread calls this module, which allocates no memory.
+
+H26 is a hazard in docs/internals/lease-safety.md: a leader whose disk has stalled keeps sending heartbeats.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -16,7 +18,7 @@ from tenure._raft.state cimport Raft
 cdef struct DiskLag:
     int64_t checked_ns           # the time of the last check
     int64_t behind_ns           # since when a majority has been ahead of this disk; 0 = no majority is ahead
-    int64_t lost_ns             # the accumulated lag
+    int64_t lost_ns             # the accumulated lag: the time spent behind a majority, less the decay
 
 # Call at every tick. Returns the voter that should lead instead, or 0.
 cdef uint64_t disk_lag_successor(DiskLag* lag, const Raft* r, int64_t monotonic_ns) noexcept nogil

@@ -6,10 +6,10 @@ from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport LEADER
 
 cdef enum:
-    TOLERATED_NS = 100000000    # normal variation between disks
-    HAND_OVER_NS = 3000000000   # this much lost time costs more than an election
+    TOLERATED_NS = 100000000    # a shorter lag is normal variation between disks, and is not counted
+    HAND_OVER_NS = 3000000000   # the lag at which leadership is transferred: it costs more than an election
     FADES = 8                   # the lag decays this many times more slowly than it grows
-    LONGEST_GAP_NS = 500000000 # longer gaps mean a paused process, not a slow disk
+    LONGEST_GAP_NS = 500000000 # a longer gap between two checks means a paused process, not a slow disk
 
 
 cdef uint64_t best_without(const Raft* r) noexcept nogil:

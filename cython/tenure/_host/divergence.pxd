@@ -14,6 +14,6 @@ cdef void divergence_add(Member* m, uint64_t index, uint64_t hash) noexcept nogi
 cdef void divergence_tick(Member* m, int64_t monotonic_ns) noexcept nogil
 # The group that a frame is for, or 0xFFFFFFFF if the frame is malformed.
 cdef uint32_t divergence_group(const char* bytes, uint32_t size) noexcept nogil
-# Compares a peer's hashes with this member's. Returns False if the states differ and the peer leads: this member must then
-# fail.
+# Compares a peer's hashes with this member's. Returns False if the states differ and the peer is the leader.
+# This member must then fail.
 cdef bint divergence_agrees(Member* m, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil

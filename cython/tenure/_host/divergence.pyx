@@ -1,14 +1,14 @@
 """Detects that a member's state differs from the leader's at the same index, and stops that member.
 
-Every member keeps the state hashes of the last KEPT indexes at which applying paused. About once a second the leader
-sends its last SENT hashes, and a follower compares those of the same index:
+Every member keeps the state hashes of the last KEPT indexes at which a run of applied entries ended.
+About once a second the leader sends its last SENT hashes, and a follower compares those of the same index:
 
     own index = leader's index  =>  own hash = leader's hash
 
-A follower applies up to the commit indexes that the leader sent. With leases, those are indexes at which the leader
-paused, so most hashes are comparable under load. An idle group compares its last index. Other indexes are ignored, as are
-frames from a non-leader or of another term or version. A Python state machine with `state_hash` reports hashes at indexes
-that are the same on all members.
+A follower applies up to the commit indexes that the leader sent. With leases, the leader's own runs ended at those
+indexes, so most hashes are comparable under load. An idle group compares its last index. An index that only one side has
+hashed is ignored, as are frames from a non-leader or of another term or version. A Python state machine with `state_hash`
+reports hashes at indexes that are the same on all members.
 
 Equal 64-bit hashes are good evidence, not proof. A difference is fatal: the machine is not deterministic, or memory, disk
 or program are faulty, so any further answer may be wrong. It is impossible to tell which side is wrong, and the leader
@@ -96,7 +96,7 @@ cdef bint divergence_agrees(Member* m, uint64_t peer, const char* bytes, uint32_
         return True
     oldest = number - min(number, <uint64_t>HASHES_KEPT)
     i = head.count
-    while i > 0 and number > oldest:   # both are sorted by index; compare from the end
+    while i > 0 and number > oldest:   # both members' hashes are sorted by index; compare from the end
         memcpy(&told, bytes + sizeof(head) + (i - 1) * sizeof(told), sizeof(told))
         own = kept_at(m, number - 1)
         if own.index > told.index:

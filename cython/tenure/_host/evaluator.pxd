@@ -2,7 +2,12 @@
 
 To *evaluate* a request is to run it against the leader's latest state, so that the log carries only its effects.
 
-Only the loop thread.
+Only the host's loop thread calls this module.
+
+A *pass* is one iteration of the host's loop (`loop.pyx`). A *blocked* request waits on the leader for an event, such as the
+release of a lock. A batch is *unfenced* until this member has proved that it still led after the batch's requests arrived.
+The *group's time* is the clock that the members share for TTLs and timeouts (`_raft/group_time.pyx`). The *date* is the
+group's time plus a replicated offset, which follows the voters' wall clocks.
 """
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
@@ -14,8 +19,8 @@ from tenure._host.member cimport Member
 from tenure._host.waiter cimport Caller, Completion
 
 cdef enum:
-    # The caller gave up before the request was evaluated. OUTCOME_GIVEN_UP promises more: that no earlier copy of the
-    # request had left a stored answer.
+    # The caller gave up before the request was evaluated, so an earlier send of the request may still have been executed.
+    # OUTCOME_GIVEN_UP guarantees more: that the store had no saved answer from an earlier send.
     OUTCOME_DROPPED = 110
 
 cdef struct Request:
@@ -40,9 +45,9 @@ cdef struct Evaluator:
     Member* member
     const Evaluation* machine   # the state machine's functions; each takes `member.machine.self`
     uint64_t term               # the term in which this member evaluates; 0 = none
-    Builds builds               # which kinds of changes the members understand; the host updates it
+    Builds builds               # which kinds of store changes the members' versions can apply; the host updates this
     uint64_t last_ticket
-    uint64_t last_logged        # the index of the last entry that was evaluated here, or inherited from earlier terms
+    uint64_t last_logged        # the index of the last entry that this evaluator logged, or inherited from earlier terms
     Vec[Request] held           # from `held_from` on: requests that wait for evaluation; no later one overtakes them
     size_t held_from
     uint64_t held_bytes
@@ -50,16 +55,16 @@ cdef struct Evaluator:
     int64_t gather_until_ns     # CLOCK_MONOTONIC: held requests wait for a larger batch until then; 0: not waiting
     Request paused              # a long request that continues in the next pass; `paused.request` is null if none
     Vec[Request] waiting        # blocked requests, sorted by ticket
-    Vec[char] answer            # scratch, or a paused request's answer so far
+    Vec[char] answer            # the buffer for the current request's answer; keeps a paused request's partial answer
     Vec[char] aside             # the answer of a request served while another is paused
     int64_t aside_at_ns         # when to try answering held requests while one is paused
     Batch* open                 # the requests evaluated since the last entry; null: none
     Vec[Batch*] unfenced        # batches that changed nothing, so no entry proves that this member still led
-    Vec[Batch*] followed        # unfenced batches after leadership ended, which a later entry may still confirm
+    Vec[Batch*] followed        # batches left unfenced when leadership ended; confirmed if this member's next entry commits
     uint64_t own_term           # the term of this member's last entry
-    uint64_t own_last           # the index of that entry
+    uint64_t own_last           # the index of this member's last entry
     uint64_t own_committed      # the index of this member's last entry that took effect
-    int32_t own_loss            # the outcome of its first entry that did not succeed; OUTCOME_OK: none was lost
+    int32_t own_loss            # the outcome of this member's first failed entry in `own_term`; OUTCOME_OK: none failed
     int64_t collect_at_ns       # CLOCK_MONOTONIC: when to remove expired keys next
     int64_t check_at_ns          # when to check for callers that have given up
     int64_t now_ms              # the group's time when last read; never decreases while this member leads
@@ -72,7 +77,7 @@ cdef void evaluator_free(Evaluator* e) noexcept nogil
 
 # Whether this member leads and has applied the first entry of its term, and so all inherited entries.
 cdef bint evaluator_leads(const Evaluator* e) noexcept nogil
-# Evaluates requests, or holds them back for a moment; each caller is answered once. Takes ownership of the requests.
+# Evaluates requests, or queues them in `held`; each caller is answered once. Takes ownership of the requests.
 cdef void evaluator_propose(Evaluator* e, Blob** requests, Caller* callers, size_t count, int64_t now_ns) noexcept nogil
 
 # The CLOCK_MONOTONIC deadline for evaluating held requests; INT64_MAX if no batch is being gathered. Accepts null.
@@ -83,7 +88,7 @@ cdef inline int64_t evaluator_gathers_until_ns(const Evaluator* e) noexcept nogi
 # is ready at once.
 cdef bint evaluator_step(Evaluator* e, int64_t now_ns) noexcept nogil
 cdef void evaluator_tick(Evaluator* e, int64_t now_ns, int64_t monotonic_ns) noexcept nogil
-# The instant of CLOCK_MONOTONIC at which a tick is wanted next; INT64_MAX: none is needed now.
+# When `evaluator_tick` is next needed (CLOCK_MONOTONIC); INT64_MAX: no tick is needed.
 cdef int64_t evaluator_due_ns(const Evaluator* e) noexcept nogil
 # Whether any accepted request, other than a blocked one, has no outcome yet.
 cdef bint evaluator_busy(const Evaluator* e) noexcept nogil

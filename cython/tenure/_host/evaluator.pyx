@@ -1,4 +1,4 @@
-"""Evaluates requests on the leader in order, logs their changes as entries, and holds their answers until then.
+"""Evaluates requests on the leader in order, logs their changes as entries, and answers once that is safe.
 
 A *batch* is the requests evaluated between two entries. They are answered together, once everything that they saw or
 changed is applied here, and a *fence* (a proof that this member still leads) that began after their arrival has succeeded:
@@ -8,15 +8,16 @@ changed is applied here, and a *fence* (a proof that this member still leads) th
 
 When leadership ends, the machine forgets what it evaluated. A batch whose entry is in the log shares that entry's outcome.
 So does a batch that changed nothing and precedes such an entry: the commit proves that this member led when it evaluated
-both. If the next leader evaluated the earlier batch again, that batch could see later commands of its own connection. All
+both batches. Evaluated again by the next leader, the earlier batch could see later commands of its own connection. All
 other requests are refused with "not leader", and the forwarder takes them to the next leader.
 
-A pass evaluates for about a millisecond and holds the rest. Heartbeats must go out on time, and followers need about as
-long to apply the entry.
+A pass evaluates for about a millisecond, and queues (*holds*) the remaining requests. Heartbeats must go out on time, and
+followers need about as long to apply an entry as the leader needed to evaluate it.
 
 One request, such as a long script, may pause. Other requests are held until it ends, unless the machine can answer them
-independently. A paused request never shares an entry with earlier requests, which would have to wait for it. Instead it is
-aborted, and restarted after their entry. A request that would make their entry too large is restarted in the same way.
+independently. A paused request never shares an entry with earlier requests, which would have to wait for it. Instead the
+paused request is aborted, and restarted once the earlier requests' entry is logged. So is a request that would make that
+entry too large.
 
 Under load, requests are *gathered*, because every entry has a fixed cost on each member. While this leader's entries are
 in flight, new requests are held until there are as many as are in flight:
@@ -27,6 +28,11 @@ Requests that turn out to change nothing wait too, because none may overtake ano
 come here. A single client never waits, because nothing is in flight when it asks. No request waits for ever: `under_way`
 falls with each applied entry, and the time limit covers a silent quorum. Held requests are treated like other unevaluated
 ones. They are refused when leadership ends, the member stops or a transfer begins, and a graceful stop waits for them.
+
+To *evaluate* a request is to run it against the leader's latest state, so that the log carries only its effects. A *pass*
+is one iteration of the host's loop (`loop.pyx`). A *blocked* request waits on the leader for an event, such as the release
+of a lock. The *group's time* is the clock that the members share for TTLs and timeouts (`_raft/group_time.pyx`). The *date*
+is the group's time plus a replicated offset, which follows the voters' wall clocks.
 """
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
@@ -89,7 +95,7 @@ cdef void evaluator_free(Evaluator* e) noexcept nogil:
 
 
 cdef inline bint guarded(const Evaluator* e, int guard) noexcept nogil:
-    """Whether a safety check is enabled. Only the proof build can disable one (`_raft/guards.pxd`)."""
+    """Whether a safety check is enabled. Only the simulator's proof build can disable one (`_raft/guards.pxd`)."""
     return guard_on(e.member.raft.config.guards_off, guard)
 
 
@@ -123,11 +129,11 @@ cdef void batch_answer(Batch* b, int32_t code, uint64_t index) noexcept nogil:
 cdef void batch_deposed(Batch* b) noexcept nogil:
     """Decide a batch that changed nothing, after this member has lost leadership.
 
-    The batch's answers are valid only if the entry that this member logged after it commits.
+    The batch's answers are valid only if this member logged an entry after the batch, and that entry commits.
     """
     cdef Evaluator* e = b.evaluator
     if e.own_term != b.term or e.own_last <= b.seen:
-        batch_answer(b, ERR_NOT_LEADER, 0)          # no entry follows the batch, so another leader may evaluate it
+        batch_answer(b, ERR_NOT_LEADER, 0)          # no entry follows the batch, so the next leader may evaluate the batch
     elif e.own_committed > b.seen:
         batch_answer(b, OUTCOME_OK, e.own_committed)
     elif e.own_loss != OUTCOME_OK:
@@ -137,7 +143,10 @@ cdef void batch_deposed(Batch* b) noexcept nogil:
 
 
 cdef void note_outcome(Evaluator* e, const Batch* b, int32_t code) noexcept nogil:
-    """Record an entry's outcome, before any of its callers is answered."""
+    """Record the outcome of batch `b`'s entry, and decide the batches in `followed` that waited for that outcome.
+
+    Call before answering any of `b`'s callers.
+    """
     cdef Vec[Batch*] followed = e.followed
     cdef size_t i
     if b.term != e.own_term:
@@ -238,7 +247,7 @@ cdef void answer_unfenced(Evaluator* e, int64_t now_ns) noexcept nogil:
     cdef bint led
     if e.unfenced.size == 0:
         return
-    # One lease check covers all these batches, because it reads the clock after they were evaluated.
+    # One lease check covers all these batches, because the check reads the clock after the batches were evaluated.
     led = fence(e.member.lease, e.member.applied) >= 0 or not guarded(e, GUARD_FENCED)
     while i < e.unfenced.size:              # answering a batch may append new batches to the list
         b = e.unfenced.data[i]
@@ -300,7 +309,7 @@ cdef void check_clock(Evaluator* e, int64_t now_ns) noexcept nogil:
 
 
 cdef void begin_time(Evaluator* e, int64_t now_ns) noexcept nogil:
-    """Start the group's time and date from the inherited state."""
+    """As a new leader, resume the group's time and date from the values in the replicated state."""
     cdef int64_t time_ms = 0, offset_ms = 0
     e.machine.instants(e.member.machine.self, &time_ms, &offset_ms)
     raft_begin_time(e.member.raft, offset_ms * MS, time_ms * MS, now_ns)
@@ -328,7 +337,7 @@ cdef bint follow_role(Evaluator* e, int64_t now_ns) noexcept nogil:
 # ---------------------------------------------------------------------------------------------------------- evaluating
 
 cdef void note_answer(Evaluator* e, const Request* r) noexcept nogil:
-    """Save `e.answer` for this request until it may be sent."""
+    """Copy `e.answer`, the answer to `r`, into the open batch, where the answer waits until it may be sent."""
     cdef Batch* b = open_batch(e)
     cdef Evaluated one
     one.caller = r.caller
@@ -346,7 +355,7 @@ cdef void refuse_request(Evaluator* e, const Request* r, int code) noexcept nogi
 
 
 cdef void park(Evaluator* e, const Request* r) noexcept nogil:
-    """Add a blocked request to `waiting`. If its caller gives up there, the request certainly had no effect."""
+    """Add a blocked request to `waiting`. A caller that gives up during that wait learns that the request had no effect."""
     cdef size_t at = e.waiting.size
     if not caller_put_back(&r.caller):
         e.machine.forget(e.member.machine.self, r.ticket)
@@ -362,7 +371,7 @@ cdef void park(Evaluator* e, const Request* r) noexcept nogil:
 
 
 cdef inline bint undo_for_own_entry(Evaluator* e, int code) noexcept nogil:
-    """Undo the request that was just evaluated if it cannot share the open entry. Returns whether it did."""
+    """Undo the request that was just evaluated if it needs a log entry of its own. Returns whether it was undone."""
     if code == EVALUATION_PAUSED and e.open != NULL:
         e.machine.resume(e.member.machine.self, &e.answer, True)
         return True
@@ -502,7 +511,7 @@ cdef inline bint time_is_up(int64_t deadline_ns, size_t count) noexcept nogil:
 cdef inline bint batch_is_small(const Evaluator* e, size_t count, uint64_t bytes) noexcept nogil:
     """Whether the held requests, plus `count` new ones of `bytes` in total, are few enough to wait for more.
 
-    They must be fewer than the requests in flight, and too small to fill an entry.
+    Together they must be fewer than the requests in flight (`under_way`), and too small to fill an entry.
     """
     return e.held.size - e.held_from + count < e.under_way and e.held_bytes + bytes < ENTRY_BYTES
 
@@ -513,7 +522,7 @@ cdef inline bint gathers(const Evaluator* e) noexcept nogil:
 
 
 cdef void begin_gathering(Evaluator* e, Blob** requests, size_t count, int64_t monotonic_ns) noexcept nogil:
-    """Start gathering if these requests, which are first in line, should wait."""
+    """Start gathering a larger batch if `requests` are too few. Call only when no earlier request is held."""
     cdef uint64_t bytes = 0
     cdef size_t i
     e.gather_until_ns = 0
@@ -580,7 +589,7 @@ cdef bint go_on(Evaluator* e, int64_t now_ns) noexcept nogil:
         r = e.held.data[e.held_from]
         e.held_from += 1
         e.held_bytes -= r.request.size
-        if caller_gave_up(&r.caller):       # a blocking command must take nothing for a client that has left
+        if caller_gave_up(&r.caller):       # a blocking command must not take a lock or a job for a client that has left
             blob_release(r.request)
             tell(e, &r.caller, OUTCOME_DROPPED)
         else:

@@ -1,8 +1,8 @@
 """`Exporter`: lets other processes of this machine read a member's store. The other side is `_store/views/attached.pyx`.
 
-The exporter is a front end without sockets, so a member that is not shared pays nothing for it. On the loop thread, it
-copies the lease and the applied index into the store's memory. It also reports to the store which states the attached
-processes still read, and never waits for such a process.
+The exporter is a front end without sockets, so a member that is not shared pays nothing for it. On the loop thread, the
+exporter copies the lease and the applied index into the store's memory. It also reports to the store which states the
+reading (*attached*) processes still use, and never waits for such a process.
 
 Each process has a shared *slot page*. There it records its *pins*, which keep a state during one short read and can be
 revoked, and its *holds*, which keep a state for longer. A1 to A9 are the hazards in
@@ -13,6 +13,11 @@ dependent, together with the member's own lease. Raft itself extends and clears 
 permission for a follower to read locally.
 
 A store that has a `Driver` instead of a host exports no lease. The driver's thread calls `begin`, `tend` and `end`.
+
+A *pass* is one iteration of the host's loop (`loop.pyx`). A *dependent* is a separate lease word that Raft invalidates
+together with the member's own lease. The *alive word* in shared memory shows whether the member still runs. The *journal*
+is a ring of recently applied entries, which *watchers* of keys read (`_store/views/journal.pxd`). A *cell* is the word of a
+slot page that records one hold.
 """
 
 import os
@@ -78,7 +83,8 @@ cdef enum:
 
 cdef struct Attachment:
     Attachment* next
-    int fd                      # the slot page's file. The process locks it through its own open file description
+    # the slot page's file. The attached process locks the file through a separate open file description
+    int fd
     SlotPage* page
     Vec[Hold*] holds            # by cell; null: the cell is free
     uint64_t cells_changes      # the page's change counter when `holds` was last updated
@@ -97,7 +103,8 @@ cdef struct Export:
     uint32_t shared_offset
     uint32_t words_offset
     uint32_t journal_offset
-    atomic[AttachmentPointer] arrivals      # admitted by any thread, and not yet seen by the loop
+    # a list of processes that any thread has admitted, and the loop has not seen yet
+    atomic[AttachmentPointer] arrivals
     atomic[uint64_t] attached
     atomic[uint64_t] revoked
     # Only the loop thread uses the fields below.
@@ -105,7 +112,7 @@ cdef struct Export:
     Member* member              # null with a driver
     Attachment* attachments
     bint guarded                # the kernel marks the alive word if the loop thread dies; otherwise no lease is exported
-    int64_t now_ns              # at the beginning of this pass; 0 before the first
+    int64_t now_ns              # CLOCK_MONOTONIC at the beginning of this pass; 0 before the first pass
     int64_t swept_ns
     int64_t announced           # the applied index when sleeping readers were last woken
     uint64_t examined           # the end of the journal when watchers were last notified
@@ -148,7 +155,10 @@ cdef void detach(Export* x, Attachment** link) noexcept nogil:
 
 
 cdef void revoke_pins(Export* x, Attachment* a) noexcept nogil:
-    """Revoke all pins on replaced states. Otherwise each thread of a stopped process would get its own allowance."""
+    """Revoke all of a process's pins on replaced states.
+
+    If only the oldest pin were revoked, each thread of a stopped process could stall the store for another STALL_NS.
+    """
     cdef uint64_t version
     cdef int i
     for i in range(READERS):
@@ -233,8 +243,8 @@ cdef uint64_t everything_pinned(void* self) noexcept nogil:
 
 cdef void wake_sleepers(Export* x) noexcept nogil:
     cdef Attachment* a
-    # seq_cst: pairs with `sleep_until_applied` (attached.pyx). Either the reader sees the new round, or the load of
-    # `sleepers` below sees the reader.
+    # seq_cst: pairs with `sleep_until_applied` (attached.pyx). Either the reader sees this increment of the futex word
+    # `round`, or the load of `sleepers` below sees the reader.
     x.words.round.fetch_add(1, memory_order_seq_cst)
     a = attachments(x)
     while a != NULL and a.page.sleepers.load(memory_order_seq_cst) == 0:
@@ -244,8 +254,8 @@ cdef void wake_sleepers(Export* x) noexcept nogil:
 
 
 cdef void notify_watchers(Export* x) noexcept nogil:
-    """Wake only the processes that watch a key of the new records."""
-    cdef uint64_t newest = x.journal.newest.load(memory_order_relaxed)      # relaxed: this thread stores it
+    """Wake only the processes that watch a key that the journal's new records change."""
+    cdef uint64_t newest = x.journal.newest.load(memory_order_relaxed)      # relaxed: only this thread stores `newest`
     cdef Attachment* a = attachments(x) if newest != x.examined else NULL
     while a != NULL:
         journal_notify(x.journal, x.examined, &a.page.prefix_filter)
@@ -350,8 +360,8 @@ cdef void export_close(void* self) noexcept nogil:
     announce_end(x)
     if x.is_open:
         x.store.versions.pinned_elsewhere = everything_pinned
-        # Clear AddressSanitizer's marks here. After closing, a forked child does not call `let_go`, and may map another
-        # store at these addresses.
+        # Unpoison the store's memory for AddressSanitizer here. A child that is forked after the close does not call
+        # `export_let_go`, and may map another store at these addresses.
         block_taken(x.store.space.base, <size_t>x.store.space.region.slabs_cut * SLAB_BYTES)
     while attachments(x) != NULL:
         detach(x, &x.attachments)
@@ -359,7 +369,7 @@ cdef void export_close(void* self) noexcept nogil:
 
 cdef void export_release(void* self) noexcept nogil:
     cdef Export* x = <Export*>self
-    if x.holders.fetch_sub(1, memory_order_acq_rel) == 1:       # acq_rel: each holder's uses happen before the free
+    if x.holders.fetch_sub(1, memory_order_acq_rel) == 1:       # acq_rel: all uses of `x` happen before the free
         export_close(x)
         store_release(x.store)
         free(x)
@@ -391,7 +401,8 @@ cdef int open_page(const Export* x, Attachment* a) noexcept nogil:
     if a.page == NULL:
         return errno
     slots_begin(&a.page.slots)
-    read_log_follow(&a.page.reads, x.store.reads.databases.load(memory_order_relaxed))      # relaxed: each tick corrects it
+    # relaxed: `gather_reads` corrects a stale value at the next tick
+    read_log_follow(&a.page.reads, x.store.reads.databases.load(memory_order_relaxed))
     a.page.layout = x.layout
     a.page.clock_ns = clock_now_ns()
     a.page.clock_offset_ns = clock_offset_ns()
@@ -457,7 +468,7 @@ cdef int protect(Space* space) except -1:
 
 
 @cython.final
-@cython.no_gc_clear             # its destructor needs the view
+@cython.no_gc_clear             # `__dealloc__` needs `view`
 cdef class Exporter(FrontEnd):
     """Shares the memory of `machine`. Create the exporter first, then give both to the same host.
 
@@ -485,7 +496,7 @@ cdef class Exporter(FrontEnd):
         self.x = <Export*>calloc(1, sizeof(Export))
         if self.x == NULL:
             raise MemoryError("no memory to share the store")
-        self.x.holders.store(1, memory_order_relaxed)           # relaxed: no other thread has it yet
+        self.x.holders.store(1, memory_order_relaxed)           # relaxed: no other thread has `x` yet
         self.x.store = store_retain(machine.store)
         self.x.words = words
         self.x.journal = self.view.journal
@@ -562,5 +573,5 @@ cdef class Exporter(FrontEnd):
 
     @property
     def revoked(self) -> int:
-        """How many pins were revoked so far."""
+        """How many pins were revoked so far, because a reader kept an outdated state for too long."""
         return self.x.revoked.load(memory_order_relaxed)        # relaxed: statistics

@@ -1,4 +1,7 @@
-"""The data frames between a follower's forwarder and the leader's `peer_requests`. Declarations only."""
+"""The data frames between a follower's forwarder and the leader's `peer_requests`. Declarations only.
+
+The follower sends a command to the leader, and the leader sends the outcome back. Each send of a command is a *copy*.
+"""
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 from libc.string cimport memcpy
@@ -6,10 +9,11 @@ from libc.string cimport memcpy
 cdef enum:
     DATA_FORWARD = 1            # the kind of data frame that carries a ForwardHead and a command
     DATA_ANSWER = 2             # carries an AnswerHead and the state machine's answer
-    DATA_GIVE_UP = 3            # carries a ForwardHead: cancel that copy of a command, if it blocks
+    # carries a ForwardHead: cancel the copy with this request id, if the command is a blocking one
+    DATA_GIVE_UP = 3
 
 cdef enum ForwardFlags:
-    # Releases up to 39ca597c send none of these flags, and ignore them.
+    # Builds up to commit 39ca597c send none of these flags, and ignore them.
     FORWARD_FLAGGED = 1         # the sender knows the flags, and the codes ANSWER_EMPTY and OUTCOME_DROPPED
     FORWARD_MAY_BLOCK = 2
 
@@ -21,7 +25,7 @@ cdef struct ForwardHead:
     uint32_t flags
     uint64_t incarnation
     uint64_t request_id
-    uint64_t term               # only this term's leader may accept it
+    uint64_t term               # only this term's leader may accept the command
 
 cdef struct AnswerHead:
     uint64_t incarnation

@@ -1,4 +1,10 @@
-"""The forwarder takes commands to the leader's log, on this host or another. Loop thread only, once created."""
+"""The forwarder takes commands to the leader's log, on this host or another. Loop thread only, once created.
+
+A *pass* is one iteration of the host's loop (`loop.pyx`). A command is *in doubt* if an earlier send of it has an unknown
+outcome. An *interruption* is a pause in sending, after a change of leader or a broken connection (`forwarder.pyx`). A
+*session* is a sequence of request numbers by which the store recognizes a resent request (`_store/deduplication.pxd`). Each
+request that may block gets a private session; all other requests share one.
+"""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
@@ -11,18 +17,18 @@ from tenure._host.waiter cimport Caller, Completion
 from tenure._net.transport cimport Transport
 
 cdef enum:
-    # A *line* is a sequence of commands that keep their order, such as those of one connection. Lines that share a slot get
-    # more refusals and unknown outcomes, but no wrong outcomes.
+    # A *line* is a sequence of commands that keep their order, such as those of one connection. Lines that share a slot of
+    # `Forwarder.answered` get more refusals and unknown outcomes, but no wrong outcomes.
     LINE_SLOTS = 1024
 
 cdef struct Delivery:
     # One command, from its caller to its outcome.
-    Completion completion       # must be first: the log's callback casts it to the delivery
+    Completion completion       # must be first: the log's callback casts this field's address to the Delivery
     Forwarder* forwarder
     Blob* command               # an owned reference, kept for resending
     const Envelope* envelope    # how to repeat a front end's command; null: the command is a plain request
     Caller caller
-    uint64_t number             # in order of arrival
+    uint64_t number             # the command's position in the order of arrival at this forwarder
     uint64_t term               # the term whose leader last got the command
     bint here                   # the command was last proposed to this member's own log
     uint32_t flags              # SubmitFlags
@@ -31,16 +37,17 @@ cdef struct Delivery:
     int64_t doubted_ns          # since when the command may have been executed (suspend-aware clock); 0: not in doubt
     uint64_t line               # commands of one line keep their order, even when resent
     # For a command that may block.
-    Shorten shorten             # null: the command does not block
+    Shorten shorten             # reduces the command's timeout before a resend; null: the command does not block
     int64_t timed_from_ns       # CLOCK_MONOTONIC: when the timeout in `command` began; 0: not sent yet
     # For a command that took effect but is not applied here yet.
     uint64_t index
     uint64_t index_term
     Blob* value
     # For a NUMBERED command.
-    uint64_t dedup_number       # 0: the command has not left this process
+    # the number by which the store recognizes a resend; 0: the command has not left this process
+    uint64_t dedup_number
     uint64_t seat               # the private session of a request that may block; 0: the shared session
-    Delivery* older             # list of the open commands of the shared session, in order
+    Delivery* older             # links in the list of the shared session's commands that have no outcome yet
     Delivery* newer
     Delivery* next              # link in the free list
 
@@ -53,7 +60,7 @@ cdef struct Sent:
     bint given_up               # the peer was told that the caller has given up
 
 cdef struct AbandonedCopy:
-    # A send of a blocking command whose answer will be ignored.
+    # One send of a blocking command, which the forwarder has stopped waiting for. The peer must be asked to cancel it.
     uint64_t peer
     uint64_t request_id
 
@@ -66,26 +73,26 @@ cdef struct Forwarder:
     int64_t awake_ns            # the suspend-aware clock at the last tick
     bint closing                # the loop is shutting down
     uint64_t last_number
-    Vec[Delivery*] waiting      # not sent yet, in order
+    Vec[Delivery*] waiting      # the commands that were not sent yet, in order of arrival
     size_t waiting_head
     uint64_t waiting_bytes
-    Vec[Delivery*] returned     # to be sent again, in any order; they go before `waiting`
+    Vec[Delivery*] returned     # the commands to resend, unsorted; they are sent before those in `waiting`
     uint64_t term               # the last term for which anything was sent
     uint64_t ended_term         # the leaders of this and earlier terms accept no more commands
     uint32_t under_way          # the number of commands sent to the leader of `term` that have no outcome yet
     int64_t repeat_ns           # when the unanswered commands are resent after an interruption; INT64_MAX: none
-    Vec[AbandonedCopy] abandoned    # the leader of `term` must cancel these before it gets anything else
+    Vec[AbandonedCopy] abandoned    # no command is sent until the leader of `term` was asked to cancel these
     Vec[Sent] sent
     Vec[uint32_t] free_slots
     uint32_t sent_count
     uint32_t patient_count      # how many sent commands may block, and so have no deadline
     Vec[Delivery*] to_apply     # commands that took effect, but are not applied here yet
     uint64_t last_dedup_number
-    Delivery* oldest_numbered   # the ends of the list of open commands in the shared session
+    Delivery* oldest_numbered   # the ends of the list of the shared session's commands that have no outcome yet
     Delivery* newest_numbered
     uint64_t seats              # the number of private sessions
     Vec[uint64_t] free_seats
-    Vec[Blob*] payloads         # scratch
+    Vec[Blob*] payloads         # `payloads` and `callers` are reusable buffers for `propose_here`
     Vec[Caller] callers
     Delivery* free
     uint64_t answered[LINE_SLOTS]   # for each line, the highest `number` that has an answer
@@ -96,7 +103,7 @@ cdef Forwarder* forwarder_new(
 # Call after `forwarder_end`, or before the loop has started. Accepts null.
 cdef void forwarder_free(Forwarder* f) noexcept nogil
 
-# Submits a command, and takes ownership of it. The caller is answered exactly once, at once or later. `waiter.pxd`
+# Submits a command, and takes ownership of the blob. The caller is answered exactly once, at once or later. `waiter.pxd`
 # describes how a caller gives up.
 cdef void forwarder_submit(Forwarder* f, Blob* command, const Caller* caller, uint32_t flags) noexcept nogil
 # Like `forwarder_submit`, for commands that must keep their order, such as those of one connection.
@@ -104,11 +111,11 @@ cdef void forwarder_submit_in_line(
     Forwarder* f, Blob* command, const Caller* caller, uint32_t flags, uint64_t line, const Envelope* envelope) noexcept nogil
 # Call once a pass. Sends waiting commands if a leader accepts them.
 cdef void forwarder_step(Forwarder* f, int64_t monotonic_ns) noexcept nogil
-# Call after applying entries. Answers the callers that waited for them. Returns whether waiting commands could be proposed
-# at once.
+# Call after applying entries. Answers the callers that waited until their commands were applied here. Returns whether
+# waiting commands could be proposed at once.
 cdef bint forwarder_applied(Forwarder* f) noexcept nogil
 cdef void forwarder_tick(Forwarder* f, int64_t monotonic_ns) noexcept nogil
-# The instant of CLOCK_MONOTONIC at which a tick is wanted next; 0: at once, INT64_MAX: none is needed now.
+# When `forwarder_tick` is next needed (CLOCK_MONOTONIC); 0: at once, INT64_MAX: no tick is needed.
 cdef int64_t forwarder_due_ns(const Forwarder* f) noexcept nogil
 # Whether any command of this host's own callers is in progress.
 cdef bint forwarder_busy(const Forwarder* f) noexcept nogil
@@ -119,5 +126,5 @@ cdef void forwarder_end(Forwarder* f) noexcept nogil
 cdef void forwarder_answer(Forwarder* f, const char* bytes, uint32_t size) noexcept nogil
 # Call when the connection to this peer has broken or was replaced, so commands may be lost. Answers may still arrive.
 cdef void forwarder_commands_lost(Forwarder* f, uint64_t peer) noexcept nogil
-# Call when a new connection from this peer has opened: answers on the previous one may be lost.
+# Call when a new connection from this peer has opened: answers on the previous connection may be lost.
 cdef void forwarder_answers_lost(Forwarder* f, uint64_t peer) noexcept nogil

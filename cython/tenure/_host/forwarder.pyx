@@ -7,16 +7,18 @@ took effect, it was refused and never will, or its outcome is unknown.
        ^                            |
        +--- certainly not done -----+
 
-Nothing is executed twice. A command is sent for a term, and only that term's leader accepts it, while it leads. So "not
-leader" and "entry overwritten" are certain, and such a command waits for the next leader as long as its caller does. A
-command on a broken connection has an unknown outcome, and is resent only if it is marked as repeatable.
+Nothing is executed twice. A command is sent for a term, and is accepted only by a member that still leads that term. So
+"not leader" and "entry overwritten" prove that the command was not executed, and the command waits for the next leader as
+long as its caller does. A command on a broken connection has an unknown outcome, and is resent only if it is marked as
+repeatable.
 
 A repeatable request has a number for `_store/deduplication.pxd`. Either the caller has numbered it, or the forwarder does
 when the request first leaves this process. The request keeps that number wherever it is evaluated. A request that is only
 evaluated here needs none. After a send of unknown outcome, the request is marked as a repetition, because the leader may
 still have the earlier copy.
 
-The store keeps answers for a day. A command is not resent after half a day of suspension or without a leader.
+The store keeps answers for a day. So a command is not resent once its outcome has been unknown for half a day, as after a
+long suspension of the process or a long time without a leader.
 
 A refusal applies to one send only. So a command with an earlier send of unknown outcome is *in doubt*: its outcome stays
 unknown unless a leader evaluates it and reports the result.
@@ -26,6 +28,10 @@ Nothing overtakes. Commands reach a leader in their order of arrival. A new lead
 repeatable ones are resent, in order and ahead of the others. A command that a former leader returns after that is refused,
 because later ones of the same caller may have gone ahead. A peer's commands are never forwarded again, since they could travel
 in circles. See docs/internals/design/0022-repetition.md; `peer_requests.pyx` is the leader's side.
+
+A *delivery* is the record of one command. A *line* is a sequence of commands that keep their order, such as those of one
+connection. A *copy* is one send of a command. A *session* is a sequence of deduplication numbers. A *pass* is one iteration
+of the host's loop (`loop.pyx`). The flags ONCE, REPEATABLE and NUMBERED are defined in `repetition.pxd`.
 """
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t
@@ -56,17 +62,20 @@ from tenure._store.deduplication cimport (
 from tenure._store.locks cimport lock_shortened, lock_wait_ms
 
 cdef enum:
-    WAITING_BYTES = 64 << 20            # the limit for commands that were not sent yet
-    RETURN_TIMEOUT_NS = 200000000       # the wait for a former leader; a dead machine's connections may still look open
-    ANSWER_LIMIT_NS = 60000000000       # for callers without a timeout: an answer can be lost on an open connection
+    WAITING_BYTES = 64 << 20            # the most bytes of commands that may wait to be sent
+    # how long to wait for a former leader's answers: a dead machine's connections may still look open
+    RETURN_TIMEOUT_NS = 200000000
+    # the longest wait for an answer, even if the caller has no timeout: an answer can be lost on an open connection
+    ANSWER_LIMIT_NS = 60000000000
     CHECK_EVERY_NS = 50000000            # how often to check for callers that gave up a blocked request
-    # A ONCE command is not resent after losing its answer under more leaders than this, in case it crashes them.
+    # A ONCE command whose answer was lost in more terms than this is not resent: the command may be crashing the leaders.
     MAX_LOST = 2
     MS = 1000000                        # nanoseconds
     # How long to wait for a disconnected peer's answers, which may already be in this host's sockets.
     LAST_ANSWERS_NS = 50000000
     SUSPENDED_NS = 60000000000          # a tick this late means that the process was suspended
-    CAME_BACK = 1 << 16                 # a delivery flag: a leader received it and did not execute it
+    # a delivery flag: the command was handed to a leader, and then requeued for a resend
+    CAME_BACK = 1 << 16
 
 cdef uint64_t SPREAD = <uint64_t>0x9E3779B97F4A7C15      # spaces out the session ids of one process
 
@@ -131,10 +140,10 @@ cdef Delivery* delivery_new(Forwarder* f, Blob* command) noexcept nogil:
 
 
 cdef bint give_number(Forwarder* f, Delivery* d) noexcept nogil:
-    """Number a command that leaves this process for the first time. False without memory."""
+    """Give a deduplication number to a command that first leaves this process. Returns False if out of memory."""
     if d.flags & REPEATABLE:
-        # A request that may block gets a reusable private session. In the shared session, it would keep the answers of all
-        # later requests stored.
+        # A request that may block gets a reusable private session. In the shared session, the store would have to keep the
+        # answers of all later requests until the blocked request ends.
         if f.free_seats.size == 0:
             if not f.free_seats.reserve(f.seats + 1):   # so that releasing a session never allocates
                 return False
@@ -155,7 +164,7 @@ cdef bint give_number(Forwarder* f, Delivery* d) noexcept nogil:
 
 
 cdef void forget_number(Forwarder* f, Delivery* d) noexcept nogil:
-    """Release the number of a command that has an outcome."""
+    """Remove a finished command from the shared session's list, or free its private session for reuse."""
     if d.dedup_number == 0:
         return
     if d.seat:
@@ -181,7 +190,7 @@ cdef uint32_t write_number(const Forwarder* f, const Delivery* d, char* into) no
 
 
 cdef Blob* request_of(const Forwarder* f, Delivery* d) noexcept nogil:
-    """Build the request for a local evaluation. Null without memory."""
+    """Return the command to propose here, with its deduplication header if it has a number. Null if out of memory."""
     cdef char head[MAX_HEAD_BYTES]
     if d.dedup_number == 0:
         return blob_retain(d.command)
@@ -189,7 +198,11 @@ cdef Blob* request_of(const Forwarder* f, Delivery* d) noexcept nogil:
 
 
 cdef bint is_answer(const Delivery* d, int32_t code, uint64_t index, Blob* value) noexcept nogil:
-    """Whether the outcome is the state machine's own answer. A refusal counts only if it has a log index."""
+    """Whether the outcome is the result of executing the command, and so ends any doubt about earlier sends.
+
+    OUTCOME_OK is such a result, unless the front end reports that `value` only rejects this send. OUTCOME_REFUSED and
+    OUTCOME_SKIPPED are such results only if they have a log index.
+    """
     if d.envelope != NULL and d.envelope.is_refusal != NULL and value != NULL and d.envelope.is_refusal(value):
         return False
     return code == OUTCOME_OK or (index != 0 and (code == OUTCOME_REFUSED or code == OUTCOME_SKIPPED))
@@ -204,7 +217,8 @@ cdef void delivery_end(
         blob_release(value)
         value = NULL
     elif code == OUTCOME_REFUSED and index == 0 and d.flags & CAME_BACK and not d.flags & FROM_PEER:
-        code = ERR_NOT_LEADER                             # the store found that later commands of its line have overtaken it
+        # the store found that later commands of the same line have overtaken this command
+        code = ERR_NOT_LEADER
     elif code == OUTCOME_DROPPED and not d.flags & FROM_PEER:
         code = OUTCOME_GIVEN_UP
     caller_answer(&d.caller, code, index, term, leader, value)
@@ -219,7 +233,7 @@ cdef void refuse(Delivery* d, int32_t code) noexcept nogil:
 
 
 cdef bint term_is_over(int32_t code) noexcept nogil:
-    """Whether the receiver no longer leads the command's term, so that another leader may take it."""
+    """Whether `code` shows that the leader of the command's term is gone, so that a later leader may take the command."""
     return code == ERR_NOT_LEADER or code == OUTCOME_LOST or code == OUTCOME_CLOSED
 
 
@@ -232,7 +246,10 @@ cdef void put_back(Delivery* d) noexcept nogil:
 
 
 cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
-    """Requeue a command that was not executed. False if its caller is gone or later commands have gone ahead."""
+    """Requeue a command for a resend. Returns False if the command must end instead.
+
+    That is the case if, for example, its caller is gone or later commands have gone ahead.
+    """
     cdef Forwarder* f = d.forwarder
     cdef Blob* copy
     # A thread that blocks on this command has submitted no later one, so no order can be violated.
@@ -261,7 +278,7 @@ cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
 cdef bint may_repeat(Delivery* d) noexcept nogil:
     """Whether to resend a command of unknown outcome. Also marks the command as in doubt."""
     if d.flags & NUMBERED and d.dedup_number == 0:
-        # it was evaluated here without a number, so it cannot be deduplicated
+        # the command was evaluated here without a number, so the store could not recognize a resend
         return False
     d.lost += d.doubted_term != d.term
     d.doubted_term = d.term
@@ -271,12 +288,12 @@ cdef bint may_repeat(Delivery* d) noexcept nogil:
 
 
 cdef bint mark_repetition(Delivery* d) noexcept nogil:
-    """Mark a request that its caller has numbered as a repetition. Returns False if out of memory.
+    """If the request's caller has numbered it, mark the request as a repetition. Returns False if out of memory.
 
     `write_number` marks the requests that the forwarder numbers.
     """
     cdef Blob* marked
-    if d.flags & NUMBERED or d.forwarder.evaluator == NULL:     # a user's machine has its own format
+    if d.flags & NUMBERED or d.forwarder.evaluator == NULL:     # a user's state machine has no such mark in its commands
         return True
     if d.envelope != NULL and d.envelope.repetition != NULL:
         marked = d.envelope.repetition(d.command)
@@ -301,13 +318,13 @@ cdef void outcome(
     if is_over:
         f.ended_term = max(f.ended_term, d.term)
     if code == OUTCOME_GIVEN_UP and d.term > d.doubted_term:
-        # The command blocked at a later leader, which had no record of an execution. That ends the doubt.
+        # The command blocked at a later leader, which had no record of an execution. So no earlier send took effect.
         d.doubted_term = 0
     if is_over or code == ERR_TRANSFER or code == ERR_REMOVED:      # a leader that is about to hand over refuses too
         if take_back(d, is_over):
             return
     elif (code == OUTCOME_GIVEN_UP or code == OUTCOME_DROPPED) and not d.here and d.flags & REPEATABLE:
-        # if the caller still waits, a broken connection cancelled the copy
+        # If the caller still waits, the leader cancelled this copy only because a connection broke. So resend.
         if take_back(d, False):
             return
     elif code == OUTCOME_UNKNOWN and may_repeat(d) and mark_repetition(d) and take_back(d, False):
@@ -382,7 +399,11 @@ cdef int32_t code_of_the_end(const Forwarder* f) noexcept nogil:
 # -------------------------------------------------------------------------------------------------------- handing on
 
 cdef bint leads(const Forwarder* f) noexcept nogil:
-    """Whether this member leads, and only its limits could refuse a proposal."""
+    """Whether this member leads and is ready for proposals.
+
+    The member is not ready during a transfer of leadership or its own removal, or before its evaluator has caught up. A
+    proposal may still be refused for its size, or because too many bytes are uncommitted or unapplied.
+    """
     cdef const Member* m = f.member
     return (
         m.raft.role == LEADER and m.raft.transferee == NO_MEMBER and m.raft.leaving_index == 0
@@ -398,12 +419,12 @@ cdef inline bint is_repeatable(const Delivery* d) noexcept nogil:
 
 
 cdef void interrupt(Forwarder* f, int64_t wait_ns) noexcept nogil:
-    """Send nothing until the commands under way have their outcomes. After `wait_ns`, repeat those that have none."""
+    """Send nothing until the commands under way have their outcomes. After `wait_ns`, unanswered ones are resent."""
     f.repeat_ns = min(f.repeat_ns, f.pass_ns + wait_ns)
 
 
 cdef bint end_interruption(Forwarder* f) noexcept nogil:
-    """End an interruption, if any, and take back the repeatable commands that have no answer.
+    """End an interruption, if any, and requeue the repeatable commands that have no answer.
 
     Returns False while the commands in flight still have time to be answered.
     """
@@ -420,7 +441,7 @@ cdef bint end_interruption(Forwarder* f) noexcept nogil:
 
 
 cdef bint may_hand_on(Forwarder* f) noexcept nogil:
-    """Whether commands wait, a leader accepts them now, and no earlier command may still come back."""
+    """Whether commands wait, a leader accepts them now, and no interruption delays them."""
     cdef uint64_t term = f.member.raft.term
     cdef bint has_leader = term > f.ended_term and (
         leads(f) if f.member.raft.role == LEADER else f.member.raft.lead != NO_MEMBER)
@@ -442,7 +463,7 @@ cdef int compare_arrivals(const void* left, const void* right) noexcept nogil:
 
 
 cdef bint line_up(Forwarder* f) noexcept nogil:
-    """Put returned commands ahead of the waiting ones, in their order of arrival. False without memory."""
+    """Put returned commands ahead of the waiting ones, in their order of arrival. Returns False if out of memory."""
     cdef size_t count = f.returned.size, behind = f.waiting.size - f.waiting_head, i
     if count == 0:
         return True
@@ -458,7 +479,7 @@ cdef bint line_up(Forwarder* f) noexcept nogil:
 
 
 cdef inline int64_t aware_ns() noexcept nogil:
-    """The suspend-aware clock."""
+    """Read the clock that keeps running while the machine is suspended, plus any suspension that a test simulates."""
     return clock_now_ns() + suspended_ns.load(memory_order_relaxed)     # relaxed: only tests set this offset
 
 
@@ -470,13 +491,13 @@ cdef bint is_too_old(const Delivery* d) noexcept nogil:
 cdef inline bint is_overtaken(const Forwarder* f, const Delivery* d) noexcept nogil:
     """Whether a later command of the same line has an answer.
 
-    The forwarder checks this because the store remembers only commands that changed something.
+    The store cannot always detect such overtaking, because it remembers only commands that changed something.
     """
     return d.flags & ONCE and f.answered[d.line % LINE_SLOTS] > d.number
 
 
 cdef bint keep_deadline(Forwarder* f, Delivery* d) noexcept nogil:
-    """Shorten the timeout of a waiting command by the time since its first send. False without memory."""
+    """Shorten the timeout of a waiting command by the time since its first send. Returns False if out of memory."""
     cdef int64_t waited_ms = (f.pass_ns - d.timed_from_ns) // MS
     cdef Blob* shorter
     if d.shorten == NULL or waited_ms <= 0:
@@ -505,7 +526,7 @@ cdef int32_t prepare(Forwarder* f, Delivery* d) noexcept nogil:
 
 
 cdef Delivery* next_waiting(Forwarder* f) noexcept nogil:
-    """The first command that may be handed on, or null. Refuses the unsendable commands before it."""
+    """The first command that may be handed on, or null. Refuses the commands at the front that fail `prepare`."""
     cdef Delivery* d
     cdef int32_t code
     while f.waiting_head != f.waiting.size:
@@ -580,7 +601,7 @@ cdef bint send(Forwarder* f, Delivery* d, uint64_t leader) noexcept nogil:
     cdef uint32_t slot, head_size = sizeof(ForwardHead)
     memset(&empty, 0, sizeof(empty))
     if f.free_slots.size == 0:
-        # Both lists grow together, so that releasing a slot never allocates.
+        # `free_slots` and `sent` grow together, so that releasing a slot never allocates.
         if not f.free_slots.reserve(f.sent.size + 1) or not f.sent.push(empty):
             return False
         f.free_slots.push(<uint32_t>(f.sent.size - 1))
@@ -595,7 +616,7 @@ cdef bint send(Forwarder* f, Delivery* d, uint64_t leader) noexcept nogil:
         if d.dedup_number == 0 and not give_number(f, d):
             return False
         head_size += write_number(f, d, head.once)
-        if head_size == sizeof(ForwardHead):        # without its number it could be executed twice
+        if head_size == sizeof(ForwardHead):        # without its number, the command could be executed twice
             return False
     if not transport_send_data(
             f.transport, leader, DATA_FORWARD, <const char*>&head, head_size, d.command.bytes(), d.command.size):
@@ -635,7 +656,10 @@ cdef void send_there(Forwarder* f, uint64_t leader) noexcept nogil:
 
 
 cdef void refuse_some(Forwarder* f, Vec[Delivery*]* list, size_t begin, int32_t code) noexcept nogil:
-    """Refuse peers' commands (ERR_NOT_LEADER), or those whose caller is gone (OUTCOME_DROPPED)."""
+    """Refuse with `code`, and remove, some of the commands in `list` from position `begin` on.
+
+    ERR_NOT_LEADER selects the commands that peers forwarded. OUTCOME_DROPPED selects the commands whose caller is gone.
+    """
     cdef size_t i, kept = begin
     cdef Delivery* d
     for i in range(begin, list.size):
@@ -688,7 +712,7 @@ cdef bint send_give_up(Forwarder* f, uint64_t peer, uint64_t request_id) noexcep
 
 
 cdef void abandon(Forwarder* f, uint32_t slot) noexcept nogil:
-    """Stop waiting for the answer to a send. Its command is repeated, or its outcome is unknown."""
+    """Stop waiting for the answer to a send. The command is then resent, or ends with an unknown outcome."""
     cdef const Sent* entry = &f.sent.data[slot]
     if entry.delivery.shorten != NULL:
         f.abandoned.push(AbandonedCopy(entry.peer, request_id_of(f, slot)))
@@ -761,7 +785,7 @@ cdef void forwarder_commands_lost(Forwarder* f, uint64_t peer) noexcept nogil:
 
 
 cdef void forwarder_answers_lost(Forwarder* f, uint64_t peer) noexcept nogil:
-    """Take back the repeatable commands at once: an answer on the new connection would overtake the lost ones."""
+    """Requeue the repeatable commands at once: an answer on the new connection would overtake the lost answers."""
     note_loss(f, peer, 0)
     end_interruption(f)
 
@@ -784,7 +808,10 @@ cdef bint forwarder_applied(Forwarder* f) noexcept nogil:
 
 
 cdef bint give_up_there(Forwarder* f, uint32_t slot) noexcept nogil:
-    """Ask the leader to cancel a request that may block; its answer gives the outcome. False for other requests."""
+    """Ask the leader to cancel a request that may block. Returns False, and does nothing, for any other request.
+
+    The leader's answer still decides the request's outcome.
+    """
     cdef Sent* entry = &f.sent.data[slot]
     if not entry.delivery.flags & REPEATABLE:
         return False
@@ -795,9 +822,9 @@ cdef bint give_up_there(Forwarder* f, uint32_t slot) noexcept nogil:
 
 
 cdef void note_time(Forwarder* f) noexcept nogil:
-    """Detect that this process was suspended, and date the doubt about its sent commands from before the suspension.
+    """Detect a suspension of this process, and set the sent commands' `doubted_ns` to the last tick before the suspension.
 
-    A leader may have executed those commands that early, and keeps their answers for a limited time.
+    A leader may have executed those commands as early as that tick, and keeps their answers for a limited time.
     """
     cdef int64_t now_ns = aware_ns()
     cdef Delivery* d

@@ -6,6 +6,9 @@ every acknowledged write. Python creates a `FrontEnd` and gives it to a host, wh
 
 All functions run on the loop thread, with these exceptions: `start` runs before the loop, `close` and `free` after it,
 and `let_go` in a forked child.
+
+A *front end* is a protocol server, such as the one for Redis clients. A *pass* is one iteration of the host's loop
+(`loop.pyx`). The *forwarder* takes commands to the leader (`forwarder.pxd`).
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -18,12 +21,12 @@ from tenure._net.tls cimport TlsContext
 from tenure._net.transport cimport Transport
 
 cdef enum:
-    FIRST_FRONT_TAG = 0x60      # the top byte of front end n's epoll tokens is this + n
+    FIRST_FRONT_TAG = 0x60      # the top byte of front end n's epoll tokens is FIRST_FRONT_TAG + n
     MAX_FRONT_ENDS = 8
-    FIRST_FRONT_DATA = 0x100    # front end n owns the 16 data frame kinds from this + 16 n
+    FIRST_FRONT_DATA = 0x100    # front end n owns the 16 data frame kinds that start at FIRST_FRONT_DATA + 16 * n
 
 cdef struct HostContext:
-    # What a front end is given when it opens. All of it lives as long as the front end.
+    # What a front end is given when it opens. Every pointer stays valid as long as the front end lives.
     uint32_t number
     uint32_t groups             # the number of the host's groups; the front end serves the first
     int epoll_fd
@@ -35,16 +38,19 @@ cdef struct HostContext:
 
 cdef struct FrontCalls:
     void* self                  # the front end's state, passed to each callback; null: no front end
-    int (*start)(void* self) noexcept nogil                 # starts its threads, before the loop. Returns 0 or an errno
+    # starts the front end's threads, before the loop. Returns 0 or an errno
+    int (*start)(void* self) noexcept nogil
     void (*on_event)(void* self, uint64_t token, uint32_t events) noexcept nogil
-    bint (*has_mail)(const void* self) noexcept nogil       # its own threads have queued work, so the loop must not sleep
+    # whether the front end's threads have queued work, so that the loop must not sleep
+    bint (*has_mail)(const void* self) noexcept nogil
     void (*serve)(void* self, int64_t monotonic_ns) noexcept nogil      # handles requests for about a millisecond
     # Sends replies, after entries were applied. Returns whether more work is ready at once.
     bint (*flush)(void* self) noexcept nogil
     void (*tick)(void* self, int64_t monotonic_ns) noexcept nogil
     int64_t (*due_ns)(const void* self) noexcept nogil      # when a tick is wanted next; 0: at once, INT64_MAX: none
-    void (*reached)(void* self, uint64_t peer) noexcept nogil           # this peer is now connected
-    void (*data)(void* self, uint64_t peer, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil   # kind: 0 .. 15
+    void (*reached)(void* self, uint64_t peer) noexcept nogil           # called when a connection to `peer` has opened
+    # handles a frame from the same front end on `peer`; `kind` is 0 to 15
+    void (*data)(void* self, uint64_t peer, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil
     void (*set_tls)(void* self, TlsContext* context) noexcept nogil
     void (*stop)(void* self) noexcept nogil                 # accept no new clients; finish what is in progress
     void (*end)(void* self) noexcept nogil                  # the loop's last call: answer all clients

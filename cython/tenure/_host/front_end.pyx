@@ -47,7 +47,7 @@ cdef class FrontEnd:
     """A protocol server on a host's loop. Compiled subclasses implement `open`."""
 
     cdef int open(self, const HostContext* context, FrontCalls* calls) except -1:
-        """Fills in hooks that do nothing. A subclass replaces those that it needs."""
+        """Fill `calls` with callbacks that do nothing. A subclass then replaces the callbacks that it needs."""
         calls.start = start_nothing
         calls.on_event = ignore_event
         calls.has_mail = has_no_mail

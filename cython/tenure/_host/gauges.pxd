@@ -1,4 +1,4 @@
-"""The numbers that a member publishes. The loop thread writes them, and any thread reads them.
+"""Gauges: the numbers that a member publishes. The loop thread writes them, and any thread reads them.
 
 `MemberGauges` is the only list of them: a new field appears under its own name in `GroupCore.gauges()`, in `Status.counters`
 and in /status. Every field is a uint64_t, and is accessed only through the functions below.
@@ -8,7 +8,8 @@ from libc.stdint cimport uint64_t
 from libc.stdlib cimport calloc, free
 
 cdef struct MemberGauges:
-    # The target of a leadership transfer; 0 = none. Stored after `term`, so it must be copied before `term`.
+    # The target of a leadership transfer; 0 = none. The loop stores this field after `term`, and a reader must
+    # load it before `term`: a reader that sees the end of a transfer then also sees the new term.
     uint64_t transferee
     uint64_t member_id
     uint64_t term
@@ -20,7 +21,7 @@ cdef struct MemberGauges:
     uint64_t first_index
     uint64_t last_index
     uint64_t proposals
-    uint64_t waiting            # blocked requests, on a leader
+    uint64_t waiting            # on a leader: the requests that are blocked, such as those that wait for a lock
     uint64_t forwarded          # commands sent to the leader
     uint64_t applied_entries
     uint64_t reads
@@ -30,16 +31,16 @@ cdef struct MemberGauges:
     uint64_t lapses_withdrawn
     uint64_t rate_alarms
     uint64_t grants_given       # on a leader: the grants (followers' permissions to read locally) that are in force
-    uint64_t awaited_holder     # the member whose report a commit waits for; 0 = none
+    uint64_t awaited_holder     # the holder of a grant whose acknowledgement a commit waits for; 0 = none
     uint64_t grant_pauses       # how often a member was refused grants for delaying commits
     uint64_t state_hash
     uint64_t state_hash_index
     uint64_t hashes_compared
-    uint64_t diverged_index     # where this member's state differed from the leader's; 0 = nowhere
+    uint64_t diverged_index     # the index at which this member's state differed from the leader's; 0 = nowhere
     uint64_t diverged_hash      # this member's hash at `diverged_index`
     uint64_t leader_hash
-    uint64_t raised_index       # of the last command for which the state machine raised an exception
-    uint64_t hung_index         # of the command for which `apply` has run longer than its limit; 0 = none
+    uint64_t raised_index       # the index of the last command for which the state machine raised an exception
+    uint64_t hung_index         # the index of the command for which `apply` has exceeded its time limit; 0 = none
     uint64_t hung_applies
     uint64_t hung_peers         # the number of other members that report a hung `apply`
     uint64_t snapshots

@@ -1,9 +1,11 @@
 """`Greeter`: accepts the connections to `member.sock` in a thread that never needs the GIL.
 
 The process that runs a shared member, its *holder*, may be a server's worker that keeps the GIL throughout a long call.
-Meanwhile its Python threads cannot answer the handshake of a new process. That process then connects again, from a socket
-that is bound to an address. This thread answers such a connection with a prepared handshake reply (`welcome`), and the
-descriptors that Python would send. Every other connection is passed on to Python.
+Meanwhile the holder's Python threads cannot answer the handshake of a new process. The new process then connects again,
+from a socket that is bound to an address. The greeter answers such a connection with a prepared handshake reply
+(`welcome`), and the descriptors that Python would send. Every other connection is passed on to Python.
+
+A3 is a hazard in docs/internals/design/0012-attached-processes.md.
 """
 
 cimport cython
@@ -52,7 +54,8 @@ cdef extern from * nogil:
     # Sends `bytes` with at most three descriptors. After a failure, the other process sees its connection end, and connects
     # again.
     void send_with_descriptors(int to, const char* bytes, size_t size, const int* fds, size_t count) noexcept
-    bint await_connection(int listener) noexcept        # False: the listener was shut down
+    # waits for a connection; returns False if the listener was shut down
+    bint await_connection(int listener) noexcept
     void delay_forks() noexcept
     void allow_forks() noexcept
     int watch_forks() noexcept
@@ -105,7 +108,8 @@ cdef void* greeter_body(void* argument) noexcept nogil:
     cdef const Greeting* g = <const Greeting*>argument
     cdef bint accepted
     while await_connection(g.listener):
-        delay_forks()           # A3: a forked child's copy of the connection would keep it open after the holder exits
+        # A3: a forked child's copy of the descriptor would keep the connection open after the holder exits
+        delay_forks()
         accepted = accept_one(g)
         allow_forks()
         if not accepted:

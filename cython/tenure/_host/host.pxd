@@ -1,9 +1,13 @@
-"""The functions that create, start, stop and free a host."""
+"""The functions that create, start, stop and free a host.
+
+A *host* runs the threads, sockets and log of a process's members, one member for each Raft group.
+"""
 
 from tenure._host.host_state cimport Host, HostConfig
 
 cdef Host* host_new(const HostConfig* config) noexcept nogil
-# Starts the log writer, the snapshot thread and the loop. Returns 0, an errno, or -1 if one of the first two fails.
+# Starts the log writer, the snapshot thread and the loop. Returns 0, an errno, or -1 if the log writer or the
+# snapshot thread cannot start.
 cdef int host_start(Host* host) noexcept nogil
 # Ends and joins every thread, answers all callers, closes log and sockets. `at_once` skips the hand-over of leadership.
 cdef void host_stop(Host* host, bint at_once) noexcept nogil

@@ -1,4 +1,7 @@
-"""A host's lifecycle: create, start, stop, free. Its threads are joined before anything that they use is freed."""
+"""A host's lifecycle: create, start, stop, free. Its threads are joined before anything that they use is freed.
+
+A *host* runs the threads, sockets and log of a process's members, one member for each Raft group.
+"""
 
 from libc.stdint cimport uint32_t
 from libc.stdlib cimport calloc, free
@@ -87,7 +90,7 @@ cdef int host_start(Host* host) noexcept nogil:
         code = thread_start(&host.shared.thread, b"tenure-loop", STACK_BYTES, loop_body, host)
     if code != 0:
         for i in range(host.fronts_count):
-            host.fronts[i].close(host.fronts[i].self)     # ends their threads
+            host.fronts[i].close(host.fronts[i].self)     # ends the front ends' threads
         end_helpers(host)
     return code
 
@@ -97,7 +100,7 @@ cdef void host_stop(Host* host, bint at_once) noexcept nogil:
     cdef uint32_t running = 0
     queue_close(&host.shared.submissions)
     # release: pairs with the acquire in `loop_body`, which then sees the closed queue. A graceful stop uses
-    # compare-exchange, so that it cannot overwrite a forced stop.
+    # compare-exchange, so that it cannot overwrite an earlier stop with `at_once`.
     if at_once:
         host.shared.stopping.store(2, memory_order_release)
     else:

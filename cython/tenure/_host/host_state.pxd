@@ -1,4 +1,8 @@
-"""The structs of a host. Except for `shared`, only the loop thread uses them while it runs."""
+"""The structs of a host. Except for `shared`, only the loop thread uses them while it runs.
+
+A *host* runs the threads, sockets and log of a process's members, one member for each Raft group. A *pass* is one iteration
+of the host's loop (`loop.pyx`). A *tick* is the loop's periodic timer.
+"""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
@@ -27,7 +31,8 @@ cdef struct HostConfig:
     int64_t stall_limit_ns
     int64_t shutdown_limit_ns   # how long a graceful stop may take
     int64_t busy_poll_ns        # for how long the loop polls for work before it sleeps; 0: not at all
-    int64_t trial_ns            # how long all members must know a new kind of change before one is written
+    # how long all members must have supported a new kind of store change before the leader logs such a change
+    int64_t trial_ns
 
 
 cdef extern from "tenure/_host/host_state.hpp" namespace "tenure" nogil:
@@ -39,7 +44,7 @@ cdef extern from "tenure/_host/host_state.hpp" namespace "tenure" nogil:
         Queue applies           # of ApplyBatch*, for a state machine written in Python
         Wakeup applies_wakeup
         pthread_t thread
-        atomic[uint32_t] stopping       # 1 = graceful, 2 = at once
+        atomic[uint32_t] stopping       # the requested stop: 0 = none, 1 = graceful, 2 = at once
         atomic[uint32_t] closed         # no more submissions are accepted
         atomic[uint64_t] passes
         atomic[uint64_t] late_passes    # passes that took longer than a tick
@@ -63,7 +68,7 @@ cdef struct Host:
     Snapshotter* snapshotter
     Vec[Replica] replicas       # indexed by group number
     size_t turn                 # the group that goes first in a pass
-    int64_t check_ns             # CLOCK_MONOTONIC: when every group next gets a turn, even if idle
+    int64_t check_ns             # CLOCK_MONOTONIC: when a pass next visits every group, even the idle ones
     PeerLinks peer_links
     PeerInfos peer_infos
     Identity identity
@@ -75,7 +80,7 @@ cdef inline Member* own_member(const Host* host) noexcept nogil:
 
 
 cdef inline Replica* replica_of(Host* host, uint32_t group) noexcept nogil:
-    """Return a group's replica and schedule a turn for it. Null if the host has no such group."""
+    """Return a group's replica and make the next pass visit the group. Null if the host has no such group."""
     if group >= host.replicas.size:
         return NULL
     host.replicas.data[group].awake = True

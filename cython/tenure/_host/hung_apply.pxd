@@ -5,7 +5,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from tenure._host.member_state cimport Member
 
 cdef enum:
-    DATA_HUNG = 21              # the kind of data frame that says whether its sender's machine hangs: one byte
+    DATA_HUNG = 21              # the kind of data frame whose one byte says whether the sender's state machine hangs
 
 # Call at every tick. Returns whether the gauge `hung_index` has changed.
 cdef bint hung_apply_tick(Member* m, int64_t now_ns, int64_t monotonic_ns) noexcept nogil

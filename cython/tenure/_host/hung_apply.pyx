@@ -3,9 +3,10 @@
 A leader applies each entry first, so one hung call there stops all writes, while its heartbeats continue.
 
 The loop watches the call, since Python may be stuck as well: the call may hold the GIL, or the lock of a log handler. A
-member whose call is overdue reports that to its peers. If it leads, it hands over to a voter that has reported nothing.
-It does so once for a log index, and then does not stand for election until the call returns. A command that is slow
-everywhere keeps running wherever it began, and the last member to begin it stays the leader, unless another finishes.
+member whose call is overdue reports the hang to its peers. A hung leader hands over to a voter that has reported no hang.
+The member does so once for each log index, and then does not stand for election until the call returns. A command that is
+slow on every member keeps running wherever it began. The last member to begin that command stays the leader, unless
+another member finishes the command first.
 
 If the next leader fails, the hung member may have the longest log, so that nobody else can be elected. After a long time
 without a leader, the hung member therefore starts over: it stands for election, and hands over again.
@@ -22,12 +23,12 @@ from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport LEADER, NO_MEMBER, OK
 
 cdef enum:
-    REPORT_EVERY_NS = 1000000000    # a report can be lost, and a peer can join
+    REPORT_EVERY_NS = 1000000000    # reports are repeated, because a report can be lost and a new peer can join
     PATIENCE = 4                    # election timeouts without a leader before a hung member stands for election again
 
 
 cdef uint64_t overdue_index(const Member* m, int64_t monotonic_ns) noexcept nogil:
-    """The index of the running call if it is overdue; else 0."""
+    """The log index of the running `apply` call, if that call has exceeded its time limit; else 0."""
     cdef uint64_t due_ns = gauge_get(&m.python.call_due_ns)
     cdef uint64_t index = gauge_get(&m.python.call_index)
     if due_ns == 0 or due_ns > <uint64_t>monotonic_ns or due_ns != gauge_get(&m.python.call_due_ns):

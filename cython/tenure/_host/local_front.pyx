@@ -12,6 +12,10 @@ this code, except for `exchange`, which the client calls.
 
 A connection that would use a reserved descriptor (`_core/reserve.pxd`) is refused, by a reply with tag 1. One byte
 accompanies each socket through the channel listener. That byte is 1 if the process cannot work without the connection.
+
+An *attached process* reads the member's store through shared memory (`exporter.pyx`). A *fence* is a request that is
+answered once that store shows every write acknowledged before the request. A *pass* is one iteration of the host's loop
+(`loop.pyx`).
 """
 
 cimport cython
@@ -77,7 +81,7 @@ cdef enum:
     KIND_GIVE_UP = 3
     READ_BYTES = 1 << 14
     FIRST_BYTES = 1 << 10       # the size of the first read of a reply; most replies are shorter
-    KEPT_BYTES = 1 << 17        # an empty buffer above this size is freed
+    KEPT_BYTES = 1 << 17        # an empty buffer with a larger capacity is freed
 
 CALL = KIND_CALL
 FENCE = KIND_FENCE
@@ -117,7 +121,7 @@ cdef struct Client:
 cdef struct Local:
     HostContext context
     int channel_listener
-    Vec[Client*] clients        # by descriptor
+    Vec[Client*] clients        # indexed by file descriptor; null: no client
     Client* due
     bint stopping
     bint gave_up                # some request was given up in this pass
@@ -221,7 +225,7 @@ cdef bint take_request(Client* c, const RequestHead* head, const char* body) noe
 # --------------------------------------------------------------------------------------------------------- connections
 
 cdef void refuse(int fd) noexcept nogil:
-    """Refuse a connection. Its first request is answered unread, so that the client knows it had no effect."""
+    """Refuse a connection. The first request is answered unread, so the client knows that the request had no effect."""
     cdef const char* reason = b"the process that holds it has too many open files: raise its limit (ulimit -n)"
     cdef ReplyHead head = ReplyHead(<uint32_t>strlen(reason), OUTCOME_CLOSED, 1, 0, 0)
     cdef char frame[FIRST_BYTES]

@@ -1,4 +1,7 @@
-"""The log writer: the one thread of a host that waits for the disk."""
+"""The log writer: the one thread of a host that waits for the disk.
+
+A *job* is one write that the loop asks for. Most jobs come from a *Ready*, one batch of work from the Raft core.
+"""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
@@ -11,7 +14,7 @@ from tenure._storage.wal cimport Wal
 
 cdef enum:
     MAX_JOBS = 4096     # the most jobs in flight, for all groups together. Each queue has this capacity
-    SPARED_JOBS = 1024  # reserved for jobs other than Readys
+    SPARED_JOBS = 1024  # how many of MAX_JOBS are reserved for jobs that do not come from a Ready
 
 cdef struct WriteJob:
     uint32_t group
@@ -19,7 +22,7 @@ cdef struct WriteJob:
     bint has_hard
     HardState hard
     Vec[Entry] entries
-    Snapshot* snapshot          # a snapshot to record in the log; its own file is already written. null = none
+    Snapshot* snapshot          # a snapshot to record in the log; the snapshot's file is already written. null = none
     int32_t code                # StorageCode, filled in by the writer
     int64_t queued_ns           # CLOCK_MONOTONIC
 
@@ -31,7 +34,8 @@ cdef extern from "tenure/_host/log_writer.hpp" namespace "tenure" nogil:
         atomic[int64_t] busy_since_ns   # CLOCK_MONOTONIC when the running write began; 0 = idle
         # If the log has many segments: 1 + the number of the group that still needs the oldest one. Otherwise 0.
         atomic[int64_t] pinned_by
-        atomic[int32_t] idle_failure    # a StorageCode that the writer has found while it had no job to report it with
+        # the StorageCode of an error that the writer found while idle, with no job to carry the code
+        atomic[int32_t] idle_failure
         void* wal               # Wal*; touched by the writer's thread only
 
     Writer* writer_new() noexcept

@@ -1,8 +1,8 @@
 """The log writer: takes every job that is queued, writes them as one batch, syncs once, and hands them back in order.
 
 While one fdatasync runs, new jobs queue up; the next batch takes them all. That is all that group commit needs: no timer,
-no tuning, and an idle disk never waits. A failed write or sync is never repeated: this job and all later ones come back
-with the code, and the loop fails their members. An idle writer checks once a second that its file was not removed.
+no tuning, and an idle disk never waits. A failed write or sync is never repeated: its jobs and all later jobs come back
+with the error code, and the loop fails their members. An idle writer checks once a second that the log file still exists.
 """
 
 from libc.stdint cimport int64_t, uint32_t
@@ -19,7 +19,8 @@ from tenure._storage.file_seam cimport file_await_descriptors
 from tenure._storage.wal cimport Wal, wal_add, wal_add_snapshot, wal_check_name, wal_flush, wal_segments
 
 cdef enum:
-    MAX_SEGMENTS = 8   # above this, the group that needs the oldest segment is asked for a snapshot; rarely reached
+    # With more segment files than this, which is rare, the group that needs the oldest one is asked for a snapshot.
+    MAX_SEGMENTS = 8
     IDLE_CHECK_NS = 1000000000
 
 
@@ -48,7 +49,7 @@ cdef int write_batch(Wal* wal, WriteJob** jobs, size_t count) noexcept nogil:
 cdef void find_oldest_pin(Writer* writer) noexcept nogil:
     cdef uint32_t group = 0
     cdef bint pinned = wal_segments(<Wal*>writer.wal, &group) > MAX_SEGMENTS
-    # relaxed: the loop polls this, and a stale value costs at most a snapshot
+    # relaxed: the loop polls `pinned_by`, and a stale value costs at most a snapshot
     writer.pinned_by.store(1 + <int64_t>group if pinned else 0, memory_order_relaxed)
 
 
@@ -60,7 +61,8 @@ cdef void rest(Writer* writer) noexcept nogil:
     cdef int64_t until_ns = clock_monotonic_ns() + IDLE_CHECK_NS
     wakeup_wait(&writer.wakeup, until_ns)
     if clock_monotonic_ns() >= until_ns and wal_check_name(<Wal*>writer.wal) == STORAGE_REMOVED:
-        writer.idle_failure.store(STORAGE_REMOVED, memory_order_relaxed)    # relaxed: the loop polls it, and it orders nothing
+        # relaxed: the loop polls `idle_failure`, which orders no other memory
+        writer.idle_failure.store(STORAGE_REMOVED, memory_order_relaxed)
 
 
 cdef void* writer_body(void* argument) noexcept nogil:

@@ -17,6 +17,9 @@ the new request leaves before the late replies to the last one are read. Two pas
 
 A pass visits only the groups that may have work, and a tick visits all, so an idle group costs only its ticks. A group
 that missed its turn because time ran out goes first in the next pass.
+
+A *tick* is the periodic timer that drives Raft's timeouts. A *submission* is a request from another thread
+(`submissions.pxd`). H06 is a hazard in docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t
@@ -65,17 +68,19 @@ cdef extern from "<sched.h>" nogil:
     int sched_yield() noexcept
 
 cdef enum:
-    MAX_DONE = 256              # finished writes taken at once
+    MAX_DONE = 256              # the most finished log writes that one pass takes
     MAX_EPOLL = 64
     APPLY_NS = 1000000
     CHECK_NS = 1000000000
-    SHARE_READS_NS = 50000000   # each frame wakes a peer, which costs more than the reads in it
-    REST_TICKS = 15             # longer than the usual heartbeat interval, far below an election timeout
+    # The interval between calls of `share_reads`. Each of its frames wakes a peer, which costs more than handling the
+    # frame.
+    SHARE_READS_NS = 50000000
+    REST_TICKS = 15             # the longest sleep: above the usual heartbeat interval, far below an election timeout
 
 
 cdef struct Pace:
     int64_t next_tick_ns        # CLOCK_MONOTONIC
-    int64_t planned             # ticks that this pass may count
+    int64_t planned             # the most ticks that this pass may count; any further ticks were missed
     bint more                   # something is left to do: do not sleep
     bint skipped                # the last pass did not read the sockets
 
@@ -173,7 +178,7 @@ cdef void tick_one(Host* host, Replica* r, int64_t count, int64_t now_ns, int64_
         transfer_tick(m, now_ns, monotonic_ns)
         snapshots_tick(m, monotonic_ns)
         divergence_tick(m, monotonic_ns)
-        if monotonic_ns % SHARE_READS_NS < count * host.config.tick_ns:     # a new period began during these ticks
+        if monotonic_ns % SHARE_READS_NS < count * host.config.tick_ns:     # once in each SHARE_READS_NS
             share_reads(m)
         if m.group != 0:
             group_sync_tick(m, own_member(host), now_ns, monotonic_ns)
@@ -187,7 +192,7 @@ cdef void tick_one(Host* host, Replica* r, int64_t count, int64_t now_ns, int64_
 
 
 cdef void note_builds(Host* host) noexcept nogil:
-    """Report to the evaluators which kinds of changes the members understand."""
+    """Report to the evaluators which kinds of store changes the members' versions of tenure can apply."""
     cdef Builds builds
     cdef size_t i
     peer_info_builds(&host.peer_infos, own_member(host), &builds)
@@ -211,7 +216,7 @@ cdef void tick(Host* host, int64_t count, int64_t monotonic_ns) noexcept nogil:
     note_builds(host)
     for i in range(host.replicas.size):
         tick_one(host, &host.replicas.data[i], count, now_ns, monotonic_ns)
-    if monotonic_ns >= host.check_ns:        # delayed retries have no other wakeup
+    if monotonic_ns >= host.check_ns:        # visit idle groups too, since nothing else triggers their delayed retries
         host.check_ns = monotonic_ns + CHECK_NS
         for i in range(host.replicas.size):
             host.replicas.data[i].awake = True
@@ -232,7 +237,7 @@ cdef int64_t rest_ticks(const Host* host, int64_t next_tick_ns) noexcept nogil:
     cdef int64_t rest = REST_TICKS, due_ns = transport_due_ns(host.transport)
     cdef const Replica* r
     cdef size_t i
-    # relaxed: only the speed of a shutdown depends on it
+    # relaxed: a stale `stopping` only slows the shutdown
     if host.shared.stopping.load(memory_order_relaxed):
         return 1
     for i in range(host.replicas.size):
@@ -252,7 +257,7 @@ cdef int64_t rest_ticks(const Host* host, int64_t next_tick_ns) noexcept nogil:
 
 
 cdef int sleep_ms(Host* host, int64_t until_ns) noexcept nogil:
-    """How long epoll may sleep; call with the wakeup armed."""
+    """How many milliseconds epoll may sleep. Call after `loop_wakeup_arm`, so that later work ends the sleep."""
     cdef int64_t left
     cdef size_t i
     if queue_size(&host.shared.submissions) or queue_size(&host.writer.done) or queue_size(&host.snapshotter.done):
@@ -298,8 +303,9 @@ cdef int poll_busily(Host* host, Pace* pace, epoll_event* events) noexcept nogil
 
 
 cdef inline void send_early(Host* host) noexcept nogil:
-    """In a quiet pass, a round of heartbeats or its reply leaves before the housekeeping, since a read waits for it.
+    """Send Raft's queued messages before the rest of the pass. Called in passes that have at most one epoll event.
 
+    The messages may be heartbeats or their replies, for which a quorum read waits.
     With several groups, messages always wait for the end of the pass, where they share one system call.
     """
     cdef Member* m = own_member(host)
@@ -322,7 +328,7 @@ cdef void one_pass(Host* host, Pace* pace) noexcept nogil:
     elif pace.more:
         count = epoll_wait(host.epoll_fd, events, MAX_EPOLL, 0)
     else:
-        loop_wakeup_arm(&host.shared.wakeup)    # before reading `stopping`, so that a later stop writes the descriptor
+        loop_wakeup_arm(&host.shared.wakeup)    # before reading `stopping`, so that a later `host_stop` wakes epoll
         pace.planned = rest_ticks(host, pace.next_tick_ns)
         count = epoll_wait(
             host.epoll_fd, events, MAX_EPOLL, sleep_ms(host, pace.next_tick_ns + (pace.planned - 1) * host.config.tick_ns))
@@ -368,8 +374,8 @@ cdef void hand_over(Host* host) noexcept nogil:
 
     A *promise* is a follower's commitment not to elect another leader for a while.
 
-    A sole voter skips this: it has no successor, would re-elect itself at the next tick, and finishes more writes by
-    staying. A follower releases its grant (its permission to read locally), so that writes need not wait for the grant's
+    A sole voter keeps leading: it has no successor, would re-elect itself at the next tick, and finishes more writes as the
+    leader. A follower releases its grant (its permission to read locally), so that writes need not wait for the grant's
     expiry.
     """
     cdef int64_t now_ns = clock_now_ns()

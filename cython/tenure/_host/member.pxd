@@ -1,4 +1,8 @@
-"""One group's replica on this host. Only the loop thread calls anything here, except for reading the gauges."""
+"""One group's replica on this host. Only the loop thread calls anything here, except for reading the gauges.
+
+A *Ready* is one batch of work from the Raft core. The *roster* is the table of the members' addresses (`peers/roster.pxd`).
+*Gauges* are the numbers that a member publishes to other threads (`gauges.pxd`).
+"""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
@@ -38,16 +42,17 @@ cdef Blob* member_members(const Member* m) noexcept nogil
 cdef void member_members_changed(Member* m) noexcept nogil
 cdef void member_status_changed(Member* m) noexcept nogil
 cdef void member_read(Member* m, const Caller* caller, int64_t now_ns) noexcept nogil
-# One quorum read on behalf of `count` reads of clients.
+# Starts one quorum read (ReadIndex) on behalf of `count` client reads.
 cdef void member_read_batch(Member* m, const Caller* caller, uint64_t count, int64_t now_ns) noexcept nogil
 cdef void member_receive(Member* m, Message* message, int64_t now_ns) noexcept nogil
 # Call when a connection to or from this peer has opened. Repeats the requests for reads and votes that the peer has not
 # answered.
 cdef void member_reconnected(Member* m, uint64_t peer) noexcept nogil
-# Counts a lease that has ended since the last check. Call before handling messages that may renew it.
+# Records in the statistics whether the lease was renewed or has ended since the last call. Call before handling messages
+# that may renew the lease.
 cdef void member_watch_lease(Member* m, int64_t now_ns) noexcept nogil
 cdef void member_tick(Member* m, int64_t now_ns, int64_t monotonic_ns, int64_t stall_limit_ns) noexcept nogil
-# The number of ticks up to and including the next one that has an effect.
+# For how many ticks the loop may sleep: up to and including the next tick that does more than advance counters.
 cdef int32_t member_rest_ticks(const Member* m) noexcept nogil
 # When a tick is needed to detect a stalled disk (CLOCK_MONOTONIC), regardless of `member_rest_ticks`. INT64_MAX: never.
 cdef int64_t member_due_ns(const Member* m, int64_t stall_limit_ns) noexcept nogil
@@ -57,7 +62,8 @@ cdef void member_release(Member* m) noexcept nogil
 
 # ---- for the apply loop
 
-# Sends and writes what Raft's next Ready asks for, and queues its committed entries. False: the member has failed.
+# Sends and writes what Raft's next Ready asks for, and queues its committed entries. Returns False if the member has
+# failed.
 cdef bint take_ready(Member* m, int64_t now_ns) noexcept nogil
 # Answers the confirmed reads whose index is applied.
 cdef void answer_reads(Member* m) noexcept nogil

@@ -3,9 +3,13 @@
 A *Ready* is one batch of work from the Raft core. Its messages leave at once. What must be durable becomes a job of the log
 writer. The acknowledgements of that Ready, and of every later one, wait in `outgoing` until the jobs before them are done:
 
-    outgoing is ordered by Ready number; its front is released while it is not waiting for a job of its own
+    outgoing is ordered by Ready number; its first element is sent as soon as that Ready has no unfinished job
 
 Proposals that are open when the member stops get an unknown outcome.
+
+*Gauges* are the numbers that a member publishes to other threads (`gauges.pxd`). The *roster* is the table of the members'
+addresses (`peers/roster.pxd`). A *dependent* is a separate lease word that Raft invalidates together with the member's own
+lease. H03, H24 and H26 are hazards in docs/internals/lease-safety.md.
 """
 
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int32_t, int64_t, uint16_t, uint64_t
@@ -50,13 +54,13 @@ from tenure._raft.types cimport (
 )
 
 cdef enum:
-    MAX_PENDING_READS = 131072      # the limit for all callers of this member together
+    MAX_PENDING_READS = 131072      # the most unanswered quorum reads, for all callers of this member together
 
 
 # ------------------------------------------------------------------------------------------------------------ events
 
 cdef void emit(Member* m, int kind, int32_t code) noexcept nogil:
-    """Queue an event, best effort. A slow reader misses some, but the gauges still show the current state."""
+    """Queue an event, best effort. A slow consumer misses some events, but the gauges still show the current state."""
     cdef Event* event = <Event*>calloc(1, sizeof(Event))
     if event == NULL:
         return
@@ -97,7 +101,7 @@ cdef void publish_grants(Member* m) noexcept nogil:
 cdef void publish_gauges(Member* m) noexcept nogil:
     gauge_set(&m.gauges.term, m.raft.term)
     gauge_set(&m.gauges.leader, m.raft.lead)
-    # After the term: a thread that sees the end of a transfer also sees the term that it brought.
+    # After the term: a thread that sees the end of a transfer also sees the new leader's term.
     gauge_set(&m.gauges.transferee, m.raft.transferee)
     gauge_set(&m.gauges.role, m.raft.role)
     gauge_set(&m.gauges.commit_index, m.raft.log.committed)
@@ -115,11 +119,11 @@ cdef void publish_gauges(Member* m) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ inputs
 
 cdef void note_proposals(Member* m, const Caller* callers, size_t count, uint64_t first, int64_t now_ns) noexcept nogil:
-    """Record the callers of the entries from `first` on. Space is reserved; `proposals` stays sorted by index.
+    """Record the callers of the entries from `first` on. `proposals` must have the capacity, and stays sorted by index.
 
-    A re-elected leader may still have callers at these or higher indexes from its earlier term. Their entries are gone
-    from its log but may survive in others. So their outcome is open until an entry of a later term commits at or before
-    their index.
+    A re-elected leader may still have proposals from its earlier term at these or higher indexes. The old entries are gone
+    from this log, but may survive in other members' logs. So an old proposal stays undecided until an entry of a later
+    term commits at or before the proposal's index.
     """
     cdef PendingProposal pending
     cdef size_t left = m.proposals.size, to = m.proposals.size + count
@@ -139,7 +143,10 @@ cdef void note_proposals(Member* m, const Caller* callers, size_t count, uint64_
 
 
 cdef size_t refuse_too_large(Member* m, Blob** payloads, Caller* callers, size_t count) noexcept nogil:
-    """An append is all or nothing, so first refuse the commands that can never be appended. Returns how many are left."""
+    """Refuse and remove the commands that exceed `max_entry_bytes`. Returns how many commands are left.
+
+    An append is all or nothing, so one oversized command would otherwise fail the others.
+    """
     cdef size_t i, kept = 0
     for i in range(count):
         if payloads[i].size > m.raft.config.max_entry_bytes:
@@ -292,7 +299,7 @@ cdef void member_receive(Member* m, Message* message, int64_t now_ns) noexcept n
 cdef void member_reconnected(Member* m, uint64_t peer) noexcept nogil:
     """Repeat the vote request and the unconfirmed reads that the peer may have lost.
 
-    A read keeps its id. Each of its requests was sent after the read began, so the answer to any of them confirms it.
+    A repeated read keeps its id. Every request with that id was sent after the read began, so any answer confirms the read.
     """
     cdef size_t i
     raft_repeat_vote_request(m.raft, peer)
@@ -389,7 +396,8 @@ cdef bint write_out(Member* m, Ready* ready) noexcept nogil:
     job.number = ready.number
     job.has_hard = ready.hard_changed
     job.hard = ready.hard
-    if m.python.present:        # a restart must not treat as applied what no leader's machine has applied
+    # Cap the stored commit index: a restart must not treat as applied what no leader's machine has applied.
+    if m.python.present:
         job.hard.commit = min(job.hard.commit, max(m.python.passed, m.raft.log.applied))
         if not skip_entries_note(m, ready.entries.data, ready.entries.size):
             free(job)
@@ -450,7 +458,7 @@ cdef void refuse_reads(Member* m) noexcept nogil:
     """Answer the reads that can no longer be confirmed, in one pass: there may be very many."""
     cdef PendingRead read
     cdef size_t i = 0, kept = 0
-    while i < m.reads.size:     # an answer may append a new read at once
+    while i < m.reads.size:     # answering a read may append a new one to the list
         read = m.reads.data[i]
         i += 1
         if read.code == OK:
@@ -542,7 +550,8 @@ cdef bint take_ready(Member* m, int64_t now_ns) noexcept nogil:
         m.last_lead = ready.lead
         drop_unconfirmed_reads(m, UINT64_MAX)
     enough = m.to_apply.reserve(m.to_apply.size + ready.committed.size)
-    for i in range(ready.committed.size if enough else 0):      # all or none: each reference has one owner
+    # move all entries or none, so that each payload has one owner
+    for i in range(ready.committed.size if enough else 0):
         m.to_apply.push(ready.committed.data[i])
         m.unapplied_bytes += entry_bytes(&ready.committed.data[i])
     if enough:

@@ -1,4 +1,12 @@
-"""The structs of a group's replica on this host, and its outcome and event codes. `member.pxd` has the functions."""
+"""The structs of a group's replica on this host, and its outcome and event codes. `member.pxd` has the functions.
+
+The *machine* is the member's state machine. A *skip entry* is a log entry that makes all members skip a command for which a
+Python machine raised an exception (`skipped_commands.pyx`). A *generation* of a Python machine begins with each restore of
+a snapshot, and voids the earlier batches. *Gauges* are the numbers that a member publishes to other threads (`gauges.pxd`).
+A *grant* is the leader's permission for a follower to read locally. The *group's time* is the clock that the members share
+for TTLs and timeouts (`_raft/group_time.pyx`). The *lease clock* is the local monotonic clock that keeps running during a
+suspension.
+"""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
@@ -30,22 +38,22 @@ cdef enum Outcome:
     OUTCOME_LOST = 104          # another leader overwrote the proposal's entry: it never takes effect
     OUTCOME_DIVERGED = 105      # why a member failed: its state is not the leader's
     OUTCOME_GIVEN_UP = 106      # the request timed out before it started, and never will start
-    OUTCOME_FULL = 107          # refused: the store has reached its limit of memory
+    OUTCOME_FULL = 107          # refused: the store has reached its memory limit
     OUTCOME_BEGUN_ANEW = 108    # why a member failed: it founded a new group although its old one still exists
     OUTCOME_NEWER = 109         # why a member failed: the log has a kind of change that this build does not know
     OUTCOME_REFUSED = 121       # the state machine refused the command; the value says why
     OUTCOME_SKIPPED = 122       # the state machine raised for the command, and all members skip it
     OUTCOME_RAISED = 123        # why a member failed: its machine raised and cannot roll back
     OUTCOME_NO_ANSWER = 124     # the command took effect, but the machine's answer cannot be passed on
-    OUTCOME_HUNG_TARGET = 125   # refused: the state machine of a transfer's target hangs
+    OUTCOME_HUNG_TARGET = 125   # refused: the target of a leadership transfer has a hung state machine
 
 cdef enum EventKind:
     EVENT_ROLE = 1              # role, leader or term changed
     EVENT_LEADER_LOST = 2       # this member was the leader and is no longer
     EVENT_FAILED = 3
     EVENT_MEMBERS = 5           # the configuration or a member's address changed
-    EVENT_STALLED = 4           # the disk stalled past its limit; leadership was given up
-    EVENT_MEMBERSHIP_STATUS = 6          # this member's membership status changed
+    EVENT_STALLED = 4           # a log write took longer than `stall_limit_ns`; leadership was given up
+    EVENT_MEMBERSHIP_STATUS = 6          # the report of `peers/peer_info.pyx` on this member's membership changed
     EVENT_SLOW_DISK = 7         # this disk was slower than the others': leadership is being handed over
     EVENT_HUNG_APPLY = 8        # the gauge `hung_index` changed
 
@@ -69,7 +77,7 @@ cdef struct ApplyBatch:
     Vec[Entry] entries
     uint64_t index
     uint64_t term
-    bint back                   # a rollback: readers may still be reading a later state
+    bint back                   # the restore is a rollback, so readers may still be reading a later state
 
 cdef struct Applied:
     # The result of one entry.
@@ -86,27 +94,28 @@ cdef struct PythonMachine:
     bint present                # the member has such a machine, so `machine.apply` is null
     bint dumps                  # the machine supports snapshots
     bint dumping                # the machine's thread was asked for a snapshot
-    bint restoring              # its thread must be sent the snapshot at `restore_index` next
+    bint restoring              # the machine's thread must next be asked to restore the snapshot at `restore_index`
     bint going_back
     uint32_t generation
-    uint64_t restore_index      # of the snapshot that this generation began with
+    uint64_t restore_index      # the index of the snapshot that this generation began with
     uint64_t restore_term
-    uint64_t handed             # the last entry that its thread was given
+    uint64_t handed             # the index of the last entry that the machine's thread was given
     uint64_t behind             # no reads until this index is applied again; 0 = the machine is up to date
     # See skipped_commands.pyx.
     Vec[SkipEntry] marks
-    uint64_t passed             # a leader has announced commits up to here
-    uint64_t first_term         # of the first leader that this process has known; 0 = none yet
-    uint64_t raised             # the machine raised at this index, and no decision is known; 0 = none
+    uint64_t passed             # the highest commit index that any leader has announced
+    uint64_t first_term         # the term of the first leader that this process has known; 0 = none yet
+    uint64_t raised             # the index of a command that raised and is not yet known to be skipped; 0 = none
     uint64_t proposed_term      # the term in which this member proposed a skip entry
     uint64_t asked_id           # the id of the ReadIndex for `raised`; `asked_index` is its answer, or 0
     uint64_t asked_index
     int64_t asked_ns            # CLOCK_MONOTONIC
-    # See hung_apply.pyx. Times are CLOCK_MONOTONIC. The machine's thread writes the first two, as gauges.
-    uint64_t call_index         # of the first command of the latest call of `apply`
+    # See hung_apply.pyx. Times are CLOCK_MONOTONIC. The machine's thread writes `call_index` and `call_due_ns`, with
+    # `gauge_set`.
+    uint64_t call_index         # the index of the first command of the latest call of `apply`
     uint64_t call_due_ns        # when the running call counts as hung; 0 = none is running
-    uint64_t offered_index      # the hung command for which this member last began to hand over
-    uint64_t yielded_index      # the last hung command for which another member took over
+    uint64_t offered_index      # the index of the last hung command for which this member began a leadership transfer
+    uint64_t yielded_index      # the index of the last hung command for which another member became leader
     int64_t report_due_ns
 
 cdef struct PendingProposal:
@@ -118,15 +127,16 @@ cdef struct PendingProposal:
 cdef struct PendingRead:
     uint64_t read_id
     uint64_t index
-    int32_t code                # OK, or why it will not be confirmed
+    int32_t code                # OK, or why the read will not be confirmed
     bint confirmed
     uint64_t tick               # the member's `ticks` when the read arrived
-    uint64_t count              # the number of client reads that it covers
+    uint64_t count              # the number of client reads that this quorum read serves
     int64_t began_ns
     Caller caller
 
 cdef struct Outgoing:
-    # A Ready (a batch of work from the Raft core) whose acknowledgements wait until it and all earlier ones are durable.
+    # A Ready (a batch of work from the Raft core) whose messages `after_append` wait for the disk. They are sent once this
+    # Ready and all earlier Readys are durable.
     uint64_t number
     bint writing
     Vec[Message] after_append
@@ -140,39 +150,40 @@ cdef struct Answer:
     Blob* value
 
 cdef struct SnapshotPeer:
-    # A member that the leader sent a snapshot, until it has caught up; see transfer.pyx.
+    # The leader's record of a member that is sent a snapshot, kept until that member has caught up; see transfer.pyx.
     uint64_t id
     uint64_t index              # the log keeps the entries after this index for the peer
     uint64_t bytes              # `MemberSnapshots.total_bytes` at `index`
     uint64_t floor              # partial downloads of snapshots below this index are useless
-    int64_t heard_ns            # CLOCK_MONOTONIC, like the next field
+    int64_t heard_ns            # when the peer was last heard from; CLOCK_MONOTONIC, like `offered_ns`
     int64_t offered_ns
     bint waiting                # the Raft core waits for the peer to install a snapshot
     bint serving                # the snapshot thread is reading a chunk for the peer
 
 cdef struct Download:
-    # The snapshot file that is being received, which may be older than the snapshot that the leader last named. index 0 =
-    # none.
+    # The snapshot file that is being received, which may be older than the snapshot that the leader last named.
+    # An `index` of 0 means that there is no download.
     uint64_t index
     uint64_t term
-    SnapshotBytes bytes_of      # size 0 = not known yet
+    SnapshotBytes bytes_of      # the file's size and checksum; a size of 0 = not known yet
     uint64_t received           # the number of bytes received so far
 
 cdef struct Transfer:
     # As leader.
     Vec[SnapshotPeer] peers
-    uint64_t hold_bytes         # the most bytes of entries that the log keeps for one such peer
+    uint64_t hold_bytes         # the most bytes of entries that the log keeps for one of `peers`
     # As the receiver. The leader's message is held until the file is complete, durable and loaded.
     bint receiving
     bint storing                # the snapshot thread has a job for this download
-    bint resuming               # that job looks for a partial file that an earlier process received
-    Message held                # owns its snapshot
+    bint resuming               # the snapshot thread's job looks for a partial file that an earlier process received
+    Message held                # the leader's MSG_SNAP; this struct owns the message's `snapshot`
     Download download
-    uint64_t left_index         # of a partial file that an earlier process left; 0 = none, or already checked
-    int64_t told_ns             # CLOCK_MONOTONIC, like the next field: when the leader last heard of this member
-    int64_t asked_ns            # when the leader was last asked for a chunk
-    int64_t retry_timeout_ns    # the time after which that request is repeated
-    void* load                  # the state loaded for `loaded`; null = none
+    # the snapshot index of a partial file that an earlier process left; 0 = none, or already checked
+    uint64_t left_index
+    int64_t told_ns             # CLOCK_MONOTONIC: when the leader was last sent a chunk request or a keep-alive
+    int64_t asked_ns            # CLOCK_MONOTONIC: when the leader was last asked for a chunk
+    int64_t retry_timeout_ns    # the time after which a chunk request is repeated
+    void* load                  # the machine state that was read from the snapshot `loaded`; null = none
     Snapshot loaded
     uint64_t installing         # the index of a snapshot that is adopted, but not yet durable in the log; 0 = none
 
@@ -182,19 +193,19 @@ cdef struct MemberSnapshots:
     uint64_t every              # entries between two snapshots; 0 = none are taken
     uint64_t applied_bytes      # bytes of commands applied since the last snapshot began
     uint64_t requested          # a snapshot that covers this index was requested
-    uint64_t total_bytes        # of entries applied since the start, including their overhead
+    uint64_t total_bytes        # bytes of entries applied since the member started, including their overhead
     uint64_t cut_bytes          # `total_bytes` when the running snapshot began
     uint64_t latest_bytes       # `total_bytes` when `latest` began
-    Snapshot latest             # whole and durable in a file; index 0 = none
+    Snapshot latest             # the newest snapshot whose file is complete and durable; index 0 = none
     Snapshot previous           # the snapshot before `latest`
     uint64_t marked             # the log on disk starts after this index
-    uint64_t compact_to         # entries up to here may leave memory; 0 = nothing to do
+    uint64_t compact_to         # entries up to this index may be dropped from memory; 0 = nothing to do
     int64_t retry_ns            # CLOCK_MONOTONIC: after a failure, no snapshot begins before this
     bint running                # this member is taking a snapshot
     bint held_back              # entries are kept for a lagging member that seems to be up
     int64_t check_ns             # CLOCK_MONOTONIC: when `held_back` is checked again
-    bint renew                  # the file of `latest` is damaged
-    uint64_t pinned             # this group's entries up to here keep many old segments alive; 0 = none
+    bint renew                  # the file of `latest` is damaged, so a new snapshot is due
+    uint64_t pinned             # this group's entries up to this index prevent the removal of old log segments; 0 = none
 
 cdef enum:
     HASHES_KEPT = 1024
@@ -213,7 +224,7 @@ cdef struct MemberTime:
     # The offset by which the group's time is ahead of this machine's lease clock; see timekeeper.pyx.
     int64_t told_ahead_ns       # the offset that the state machine last got
     int64_t noted_ahead_ns      # the offset that is stored in the data directory
-    int64_t noted_ns            # when that offset was stored; 0 = none is stored
+    int64_t noted_ns            # when `noted_ahead_ns` was stored; 0 = none is stored
 
 cdef struct Member:
     uint32_t group
@@ -222,11 +233,11 @@ cdef struct Member:
     LeaseWord* lease
     LeaseWord* grant
     int64_t grants_wanted_ns    # how long after a quorum read the member asks for grants to read locally; 0 = never
-    bint has_examined_all       # each new entry is being shown to readers under a grant; see receipts.pyx
+    bint has_examined_all       # the store is shown each received entry, for reads under a grant; see receipts.pyx
     AppliedWord* applied
-    StateMachine machine        # `apply` null: entries go to a Python thread
+    StateMachine machine        # if `machine.apply` is null, a Python thread applies the entries
     PythonMachine python
-    Queue* apply_queue          # of ApplyBatch*, with its wakeup; null with a native machine
+    Queue* apply_queue          # of ApplyBatch*, for the Python thread; null with a compiled machine
     Wakeup* apply_wakeup
     Queue* events               # of Event*
     Wakeup* events_wakeup
@@ -239,7 +250,7 @@ cdef struct Member:
     MemberGauges* gauges
     Vec[PendingProposal] proposals
     size_t proposals_head
-    uint64_t applied_term       # of the last entry that was applied
+    uint64_t applied_term       # the term of the last entry that was applied
     uint64_t hashed             # 1 + the index of the state hash in the gauges; 0 = none
     Vec[PendingRead] reads      # in the order of their ids
     uint64_t ticks
@@ -260,4 +271,4 @@ cdef struct Member:
     DiskLag disk_lag
     History history
     bint stalled
-    bint stopped                # failed or closed, and all callers were answered
+    bint stopped                # the member has failed or closed, and all callers were answered

@@ -8,13 +8,13 @@ from tenure._host.forwarder cimport Forwarder
 from tenure._host.waiter cimport Completion
 
 cdef struct PeerRequest:
-    Completion completion       # must be first: the forwarder's callback casts it to the request
+    Completion completion       # must be first: the forwarder's callback casts this field's address to the PeerRequest
     PeerRequests* requests
     uint64_t peer
     uint64_t incarnation
     uint64_t request_id
     uint32_t flags              # ForwardFlags
-    bint is_cut_off             # a connection to or from its peer has broken since it arrived
+    bint is_cut_off             # a connection to or from `peer` has broken since the request arrived
     PeerRequest* older
     PeerRequest* newer          # also the link in the free list
 
@@ -31,13 +31,13 @@ cdef struct PeerRequests:
 
 # Returns null if out of memory.
 cdef PeerRequests* peer_requests_new(Forwarder* forwarder) noexcept nogil
-cdef void peer_requests_free(PeerRequests* p) noexcept nogil        # once every request has its outcome; accepts null
+cdef void peer_requests_free(PeerRequests* p) noexcept nogil        # call once every request has its outcome; accepts null
 
 # Handles a frame of the kind DATA_FORWARD or DATA_GIVE_UP. Other kinds are ignored.
 cdef void peer_requests_data(PeerRequests* p, uint64_t peer, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil
-# Cancels the peer's blocking commands, after a connection to or from it has broken or opened. The peer repeats the commands
-# whose clients still wait.
+# Cancels the peer's blocking commands, after a connection to or from the peer has broken or opened. The peer repeats the
+# commands whose clients still wait.
 cdef void peer_requests_cancel(PeerRequests* p, uint64_t peer) noexcept nogil
 cdef void peer_requests_tick(PeerRequests* p) noexcept nogil
-# 0 if a tick is wanted at once, otherwise INT64_MAX.
+# When `peer_requests_tick` is next needed: 0 (at once) if `lost` has answers to send, otherwise INT64_MAX.
 cdef int64_t peer_requests_due_ns(const PeerRequests* p) noexcept nogil

@@ -1,8 +1,9 @@
 """The leader's side of forwarding: submits a peer's commands to this member's forwarder, and sends the answers back.
 
-A blocked command takes a job or a lock long after it has arrived, so the leader must not keep a copy that nobody waits
-for. A copy is cancelled when its sender says so, and when a connection between the two breaks, since that message or the
-answer could be lost. See docs/internals/design/0022-repetition.md.
+Each send of a command is a *copy*. A blocked command may take a job or a lock long after its arrival, so the leader must
+not keep a copy that no client waits for. A copy is cancelled when its sender sends DATA_GIVE_UP. A copy is also cancelled
+when a connection between sender and leader breaks, since a DATA_GIVE_UP or the answer could be lost.
+See docs/internals/design/0022-repetition.md.
 
 A request's claim (`waiter.pyx`) begins as IN_DOUBT, because the peer may have sent an earlier copy. The claim is OPEN only
 while the request is blocked.
@@ -94,8 +95,9 @@ cdef void request_done(
     cdef PeerRequest* r = <PeerRequest*>completion
     cdef PeerRequests* p = r.requests
     if code == OUTCOME_GIVEN_UP and r.is_cut_off and not r.flags & FORWARD_FLAGGED:
-        code = OUTCOME_UNKNOWN                  # releases before 39ca597c repeat a command only after this code
-    # A closing member reports unknown outcomes by closing the connection, before the peer sends anything else here.
+        code = OUTCOME_UNKNOWN                  # builds before commit 39ca597c resend a command only after OUTCOME_UNKNOWN
+    # A closing member sends no OUTCOME_UNKNOWN. The peer infers that outcome when the connection closes, and so does not
+    # resend the command to this member.
     if code != OUTCOME_UNKNOWN or p.forwarder.member.raft.failed != OUTCOME_CLOSED:
         answer(r, code, index, term, leader, value)
     blob_release(value)
@@ -114,7 +116,7 @@ cdef void request_done(
 # ------------------------------------------------------------------------------------------------------------ arrivals
 
 cdef PeerRequest* request_new(PeerRequests* p, const PeerRequest* arrived) noexcept nogil:
-    """A copy of `arrived`, as the newest request. Null without memory."""
+    """Copy `arrived` to the end of the list of open requests, and return the new element. Null if out of memory."""
     cdef PeerRequest* r = p.free
     if r != NULL:
         p.free = r.newer

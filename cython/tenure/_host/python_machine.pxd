@@ -1,4 +1,7 @@
-"""Decides what work the thread of a Python state machine gets, and in what order. Loop thread only."""
+"""Decides what work the thread of a Python state machine gets, and in what order. Loop thread only.
+
+A *dump* is the machine's state, serialized for a snapshot. A *load* reads a snapshot's file back.
+"""
 
 from libc.stddef cimport size_t
 from libc.stdint cimport int64_t, uint64_t
@@ -20,15 +23,16 @@ cdef struct Pieces:
     Vec[char*] data
     Vec[size_t] sizes
     size_t next
-    size_t at                   # bytes already read of the chunk at `next`, including its size
+    size_t at                   # bytes already read of the chunk at `next`, including the 8 bytes of its size prefix
     bint begun
 
-cdef Pieces* pieces_new() noexcept nogil                # if out of memory, this returns null and `pieces_add` False
+# returns null if out of memory; `pieces_add` returns False in that case
+cdef Pieces* pieces_new() noexcept nogil
 cdef bint pieces_add(Pieces* pieces, const char* bytes, size_t size) noexcept nogil
 cdef void pieces_free(Pieces* pieces) noexcept nogil    # accepts null
 
-# Call after opening the member. Its state includes all entries up to `applied`, and a leader has announced commits up to
-# `passed`. Returns False if out of memory.
+# Call after opening the member. The machine's state includes all entries up to `applied`, and a leader has announced
+# commits up to `passed`. Returns False if out of memory.
 cdef bint python_open(Member* m, uint64_t applied, uint64_t passed) noexcept nogil
 # Queues the entries that may be applied for the machine's thread. Returns OK, or the code that the member must fail with.
 cdef int python_hand(Member* m) noexcept nogil
@@ -36,7 +40,7 @@ cdef int python_hand(Member* m) noexcept nogil
 cdef void python_install(Member* m, const Snapshot* snapshot) noexcept nogil
 # Rolls the machine back to this member's last snapshot, and replays the later entries.
 cdef void python_go_back(Member* m, int64_t now_ns) noexcept nogil
-# Abandons a machine that has a half-applied command and no snapshots. It is never read again.
+# Abandons a machine that has a half-applied command and no snapshots. The machine's state is never read again.
 cdef void python_give_up(Member* m, int64_t now_ns) noexcept nogil
 # Call when the machine's thread has applied everything up to `index`, which may complete a rollback.
 cdef void python_caught_up(Member* m, uint64_t index, int64_t now_ns) noexcept nogil

@@ -1,11 +1,11 @@
 """The loop's side of a state machine that is written in Python.
 
-The machine's thread pulls batches in order and submits their results; the loop never waits for it. A batch holds
+The machine's thread pulls batches in order and submits their results; the loop never waits for that thread. A batch holds
 committed entries, asks for a snapshot, or names a snapshot to restore. Each restore begins a new *generation*, which
 voids all earlier batches and their results.
 
-    handed = the last entry given out;  offset of the log <= handed
-    behind = what the machine has to apply again before it may be read; 0 = it is at `applied`
+    handed = the index of the last entry given to the machine's thread;  log.offset <= handed
+    behind = the index that the machine must reach before it may be read; 0 = the machine is up to date
 
 While the machine is behind, this member has no lease and answers no reads. That happens during a rollback
 (skipped_commands.pyx) and while it restores another member's snapshot. A machine without snapshots cannot roll back, so
@@ -113,7 +113,7 @@ cdef void nothing(void* self) noexcept nogil:
     pass
 
 
-cdef char placeholder = 0            # a placeholder for the machine, which no native thread may touch
+cdef char placeholder = 0            # `face.self` points here, because no native thread may touch the Python machine
 
 
 cdef StateMachine python_face() noexcept nogil:
@@ -166,7 +166,10 @@ cdef bint python_open(Member* m, uint64_t applied, uint64_t passed) noexcept nog
 
 
 cdef bint fill(Member* m, ApplyBatch* batch, uint64_t last) noexcept nogil:
-    """Batch the entries after `handed`, up to `last`, a size limit or an undecided command. False without memory."""
+    """Add the entries after `handed`, up to `last`, to `batch`. Returns False if out of memory.
+
+    Stops early when the batch is full, or at a command that may yet be skipped.
+    """
     cdef size_t bytes = 0
     cdef Entry entry
     cdef int result

@@ -1,6 +1,8 @@
 """Shows newly received entries to the store, so that readers under a grant know which keys may change.
 
 A member examines entries only while it asks for grants, so other members pay nothing.
+
+A *grant* is the leader's permission for a follower to read locally. A *Ready* is one batch of work from the Raft core.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -29,5 +31,5 @@ cdef void receipts_publish(Member* m, const Ready* ready) noexcept nogil:
     if m.machine.evaluation != NULL:
         tell_store(m, ready, last)
     m.has_examined_all = True
-    # release: a reader that sees this index also sees what the store has recorded about the entries up to it
+    # release: a reader that sees this index also sees what the store has recorded about the entries up to `last`
     m.applied.received.store(<int64_t>last, memory_order_release)

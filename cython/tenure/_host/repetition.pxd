@@ -1,6 +1,9 @@
 """What a submitter tells the forwarder about repeating its command. Declarations only.
 
 The rules are in docs/internals/design/0022-repetition.md.
+
+A *deduplicated* request has a number by which the store recognizes a resend. A *repetition* is a resend while an earlier
+send (*copy*) has no outcome. A *line* is a sequence of commands that keep their order, such as those of one connection.
 """
 
 from libc.stdint cimport uint64_t
@@ -14,18 +17,18 @@ cdef enum SubmitFlags:
     REPEATABLE = 2
     # A deduplicated request that does not block. It is resent as long as no later request of its line has overtaken it.
     ONCE = 4
-    # Together with REPEATABLE or ONCE: a request to the native store that has no deduplication number yet. It gets one when
-    # it leaves this process. A request evaluated here needs none.
+    # Together with REPEATABLE or ONCE: a request to the native store that has no deduplication number yet. The forwarder
+    # numbers the request when sending it to another process. A request evaluated here needs no number.
     NUMBERED = 8
-    FROM_PEER = 16              # a peer forwarded it, so only this member's own log may take it
+    FROM_PEER = 16              # a peer forwarded the command, so it may go only into this member's own log
 
 cdef enum DeliverArgument:
     # The argument of SUBMIT_DELIVER, which Python's calls use.
     DELIVER_REPEATABLE = 1
     DELIVER_NUMBERED = 2        # submit with both REPEATABLE and NUMBERED
 
-# Returns a new reference to a blocking command, with `waited_ms` less to wait. It still waits for at least a millisecond.
-# Null without memory.
+# Returns a new reference to a blocking command, with its timeout reduced by `waited_ms`, to no less than a millisecond.
+# Returns null if out of memory.
 ctypedef Blob* (*Shorten)(Blob* command, uint64_t waited_ms) noexcept nogil
 
 cdef struct Envelope:
@@ -35,4 +38,4 @@ cdef struct Envelope:
     Blob* (*repetition)(Blob* command) noexcept nogil
     # Whether this answer only rejects the command, and so says nothing about other copies of the request.
     bint (*is_refusal)(Blob* answer) noexcept nogil
-    Shorten shorten             # not null: the command may block
+    Shorten shorten             # reduces the timeout of a command that may block; null: the command does not block

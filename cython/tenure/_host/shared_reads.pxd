@@ -2,7 +2,7 @@
 
     frame      the group u32, then up to MAX_SHARED_READS records u64 (`_store/state/read_log.pxd`)
 
-A lost frame is not sent again, and builds that do not know the kind ignore it. Loop thread only.
+A lost frame is not sent again, and builds that do not know DATA_READS ignore the frame. Loop thread only.
 """
 
 from libc.stdint cimport int64_t, uint32_t
@@ -10,7 +10,7 @@ from libc.stdint cimport int64_t, uint32_t
 from tenure._host.member_state cimport Member
 
 cdef enum:
-    DATA_READS = 20             # the kind of data frame
+    DATA_READS = 20             # the kind of data frame that carries the records of reads
     MAX_SHARED_READS = 512
 
 cdef void share_reads(Member* m) noexcept nogil

@@ -9,7 +9,7 @@ from tenure._raft.types cimport OK
 
 cdef enum:
     SAMPLED_READS = 256         # the most records that one call sends to a member that does not lead
-    LONGEST_REST_NS = 50000000  # the loop's longest sleep while reads are recorded: readers do not wake it
+    LONGEST_REST_NS = 50000000  # the loop's longest sleep while reads are recorded: readers do not wake the loop
 
 
 cdef inline bint has_store(const Member* m) noexcept nogil:
@@ -31,7 +31,7 @@ cdef void send_records(Member* m, uint64_t peer, const uint64_t* records, size_t
 cdef void share_reads(Member* m) noexcept nogil:
     """Send the new records of reads to the other members.
 
-    The leader gets all records. The others need them only in case they lead later, so under heavy load they get a sample.
+    The leader gets all records. Other members need records only if they lead later, so under heavy load they get a sample.
     """
     cdef const uint64_t* records = NULL
     cdef size_t count = m.machine.evaluation.own_reads(m.machine.self, &records) if has_store(m) else 0, i

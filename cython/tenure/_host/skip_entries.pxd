@@ -12,9 +12,10 @@ cdef enum SkipDecision:
     DECISION_PENDING = 1         # undecided: neither this command nor later entries may be applied yet
     DECISION_SKIP = 2            # all members skip this command
 
-cdef Blob* skip_entry_encode(uint64_t index) noexcept nogil  # the data of an entry of kind ENTRY_HOST; null without memory
+# Returns the payload of the ENTRY_HOST entry that skips the command at `index`, or null if out of memory.
+cdef Blob* skip_entry_encode(uint64_t index) noexcept nogil
 cdef bint has_skip_entry(const Member* m, uint64_t index) noexcept nogil
 cdef int skip_decision(const Member* m, uint64_t index) noexcept nogil
-# Updates the index of skip entries for `entries`, which are being appended to the log and overwrite any at their indexes.
-# Returns False if out of memory.
+# Updates the member's list of skip entries. Call when `entries` are appended to the log, where they overwrite any older
+# entries at the same indexes. Returns False if out of memory.
 cdef bint skip_entries_note(Member* m, const Entry* entries, size_t count) noexcept nogil

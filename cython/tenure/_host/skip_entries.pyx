@@ -1,6 +1,7 @@
-"""An index of the skip entries in this member's log, committed or not, consulted before commands are applied.
+"""A list of the skip entries in this member's log, committed or not, consulted before commands are applied.
 
-The index is almost always empty. A skip entry is dropped when it is overwritten or a snapshot covers it.
+A *skip entry* makes all members skip the command at an earlier index (`skipped_commands.pyx`). The list is almost always
+empty. A skip entry leaves the list when it is overwritten in the log, or covered by a snapshot.
 """
 
 from libc.stddef cimport size_t

@@ -7,6 +7,6 @@ from tenure._host.member_state cimport Member
 # Call when the machine has raised an exception for the command at `index`. An index of 0 means one of several commands,
 # which the machine then applies one by one.
 cdef void skipping_raised(Member* m, uint64_t index, int64_t now_ns) noexcept nogil
-# Advances a pending decision. Call in every pass, before handing out entries. Sets `more` if the core has new output.
-# Returns OK, or the code that the member must fail with.
+# Advances a pending decision. Call in every iteration of the loop, before `python_hand`. Sets `more` if the Raft core has
+# new output. Returns OK, or the code that the member must fail with.
 cdef int skipping_step(Member* m, int64_t now_ns, int64_t monotonic_ns, bint* more) noexcept nogil

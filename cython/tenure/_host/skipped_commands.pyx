@@ -11,16 +11,17 @@ the skip entry:
     passed >= index          =>  some leader's machine has taken the command, or the skip entry was committed before
     term(index) < first_term =>  some leader's machine may have: the command predates the first leader known here
 
-Every leader message updates `passed`, but it is not durable: a commit index is written only along with other data. So
-commands from before this process started count as applied, whenever this member received them. Their callers may have
-been answered, and erasing an acknowledged write is worse than stopping needlessly.
+`passed` is the highest commit index that a leader has announced, and `first_term` the term of the first leader that this
+process has known. `passed` is not durable: a commit index is written only along with other data. So commands from before
+this process started count as applied, whenever this member received them. Their callers may have been answered, and erasing
+an acknowledged write is worse than stopping needlessly.
 
-A member that raises at such an index uses a ReadIndex to learn how far into the log a skip entry could be. If there is
-none, its machine differs from the one that applied the command, and the member stops as diverged. It never decides to
-skip such a command, even if it becomes leader.
+A member whose machine raises for a command that counts as applied uses a ReadIndex to learn how far into the log a skip
+entry could be. If the log has no skip entry up to there, this machine differs from the one that applied the command, and
+the member stops as diverged. The member never decides to skip such a command, even as leader.
 
-If a leader dies before its skip entry commits, the next leader's machine raises too, and that leader decides. If it does
-not raise, the machine is not deterministic. Should the skip entry still commit, members that applied the command roll
+If a leader dies before its skip entry commits, the next leader's machine raises too, and that leader decides. If that
+machine does not raise, it is not deterministic. Should the skip entry still commit, members that applied the command roll
 back.
 """
 
@@ -37,7 +38,7 @@ from tenure._raft.raft cimport raft_propose_host, raft_read_index
 from tenure._raft.types cimport LEADER, OK
 
 cdef enum:
-    ASK_AGAIN_NS = 300000000    # the leader may have died with the request
+    ASK_AGAIN_NS = 300000000    # when to repeat an unanswered ReadIndex: the leader may have died before answering
 
 
 cdef int diverged(Member* m, uint64_t index) noexcept nogil:
@@ -87,7 +88,7 @@ cdef bint propose(Member* m, int64_t now_ns) noexcept nogil:
         return False
     payload = skip_entry_encode(m.python.raised)
     if payload == NULL:
-        return False            # tried again in the next pass
+        return False            # out of memory: the next `skipping_step` tries again
     code = raft_propose_host(m.raft, payload, now_ns)
     blob_release(payload)
     if code == OK:

@@ -1,7 +1,10 @@
 """Submissions: a queue that any thread pushes to and the loop empties once a pass.
 
-A push costs a descriptor write only when the loop sleeps. Consecutive proposals for one group become one append. A caller
+A push makes a system call only if the loop is asleep. Consecutive proposals for one group become one append. A caller
 that gave up before its submission was taken knows for certain that the operation never began.
+
+A *pass* is one iteration of the host's loop (`loop.pyx`). A *claim* records whether a caller's operation has begun, and
+whether the caller has given up (`waiter.pyx`).
 """
 
 from libc.stdint cimport int64_t, uint32_t
@@ -41,7 +44,7 @@ from tenure._raft.raft cimport raft_campaign, raft_step_down, raft_transfer
 from tenure._raft.types cimport ERR_CHANGE_PENDING, ERR_MEMORY, LEADER, OK
 
 cdef enum:
-    MAX_SUBMISSIONS = 1024      # per pass
+    MAX_SUBMISSIONS = 1024      # the most submissions that one pass handles
 
 
 cdef bint host_submit(Host* host, Submission* submission) noexcept nogil:
@@ -82,7 +85,7 @@ cdef void take_one(Host* host, Member* m, Submission* s, int64_t now_ns) noexcep
         answer(s, m, OUTCOME_HUNG_TARGET)
     elif s.kind == SUBMIT_TRANSFER:
         code = raft_transfer(m.raft, s.argument, now_ns)
-        # A caller that sees the answer, and no transferee, knows that the transfer failed.
+        # Publish the target before answering: a caller that then sees no `transferee` knows that the transfer is over.
         gauge_set(&m.gauges.transferee, m.raft.transferee)
         answer(s, m, code)
     elif s.kind == SUBMIT_STEP_DOWN:
@@ -93,8 +96,9 @@ cdef void take_one(Host* host, Member* m, Submission* s, int64_t now_ns) noexcep
     elif s.kind == SUBMIT_CAMPAIGN:
         answer(s, m, raft_campaign(m.raft, now_ns))
     elif s.kind == SUBMIT_CHANGE:
-        # The proposer validated the change against the configuration at that index and its roster. The core checks less:
-        # it knows neither addresses nor former members.
+        # The proposer validated the change against the configuration whose index is in `argument`, and against the members'
+        # addresses. Refuse if that configuration is outdated: the Raft core knows neither addresses nor former members, so
+        # it cannot repeat the check.
         if m.raft.role == LEADER and s.argument >> 1 != m.raft.configuration_index:
             answer(s, m, ERR_CHANGE_PENDING)
             return
@@ -143,7 +147,7 @@ cdef void take_from_machine(Member* m, Submission* s, int64_t now_ns) noexcept n
     elif s.kind == SUBMIT_RAISED:
         skipping_raised(m, s.argument, now_ns)
     elif s.kind == SUBMIT_DUMPED:
-        # The dump is outdated if another member's snapshot was installed since it was requested.
+        # The dump is outdated if another member's snapshot was installed after the dump was requested.
         if s.argument == m.raft.log.applied:
             snapshots_dumped(m, s.dump, clock_monotonic_ns())
             s.dump = NULL
@@ -180,7 +184,7 @@ cdef bint still_wanted(Submission* s) noexcept nogil:
 
 
 cdef size_t take_proposals(Replica* r, Submission** taken, size_t count, int64_t now_ns) noexcept nogil:
-    """Propose the leading proposals in `taken` for this group as one append. Returns how many it consumed."""
+    """Propose, as one append, the run of this group's proposals at the start of `taken`. Returns the run's length."""
     cdef Blob* payloads[MAX_SUBMISSIONS]
     cdef Caller callers[MAX_SUBMISSIONS]
     cdef size_t run = 0, wanted = 0

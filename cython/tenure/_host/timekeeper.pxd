@@ -1,4 +1,7 @@
-"""Keeps the group's time running on one host. Loop thread only, once it runs."""
+"""Keeps the group's time running on one host. Loop thread only, once it runs.
+
+The *group's time* is the clock that the members share for TTLs and timeouts (`_raft/group_time.pyx`).
+"""
 
 from libc.stdint cimport int64_t
 

@@ -6,6 +6,8 @@ The Raft core gets a reading of the wall clock, and reports it to the leader. Th
 group's time from this machine's clock, so that any thread can compute the time. The directory stores that offset for the
 next process, so the time continues without a gap even if all members restart. The snapshot thread writes the offset, since
 the loop must not wait for a disk.
+
+The *group's time* is the clock that the members share for TTLs and timeouts (`_raft/group_time.pyx`).
 """
 
 from libc.stdint cimport int64_t
@@ -57,7 +59,7 @@ cdef inline void set_machine_clock(Member* m) noexcept nogil:
 
 
 cdef void timekeeper_catch_up(Member* m) noexcept nogil:
-    # A decrease of the offset waits for the next tick, since each write of it invalidates a cache line of the readers.
+    # A decrease of the offset waits for the next tick, since each update invalidates a cache line in the reading threads.
     if m.raft.time.known and m.raft.time.ahead_ns > m.time.told_ahead_ns:
         set_machine_clock(m)
 

@@ -1,7 +1,7 @@
 """What a member remembers for operators: how long its work took, and the last *lapses* (periods without a lease).
 
 The loop thread records; any thread may ask for a report. No decision depends on anything here, and a lease read never
-touches it. Instants are readings of the lease clock.
+touches it. Times are readings of the lease clock, which is monotonic and keeps running during a suspension.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -10,8 +10,8 @@ from tenure._host.gauges cimport MemberGauges
 from tenure._raft.state cimport Raft
 
 cdef enum:
-    HISTOGRAM_BOUNDS = 19       # 10, 20, 50, 100 ... microseconds, up to 10 seconds
-    LAPSE_SLOTS = 17            # the slot that is overwritten next is never reported
+    HISTOGRAM_BOUNDS = 19       # the number of bucket bounds: 10, 20, 50, 100 ... microseconds, up to 10 seconds
+    LAPSE_SLOTS = 17            # the size of the ring of lapses; the slot that is overwritten next is never reported
 
 # The fields of Histogram and Lapse are gauges: access them only through the functions of `gauges.pxd`.
 cdef struct Histogram:
@@ -30,12 +30,12 @@ cdef struct History:
     Histogram quorum_read       # from the request until it is confirmed and its index is applied
     Histogram write             # on a leader, from the proposal of an entry until it is applied
     Histogram log_write         # from handing entries to the log writer until it reports them durable
-    Lapse lapses[LAPSE_SLOTS]   # a ring
+    Lapse lapses[LAPSE_SLOTS]   # a ring; lapse number n is at n % LAPSE_SLOTS
     uint64_t lapse_count        # the number of lapses so far; a gauge
     # Private to the loop thread:
-    Lapse* open_lapse           # null = none
+    Lapse* open_lapse           # the lapse in progress; null = none
     int64_t watched_ns
-    int64_t expiry_ns           # of the lease at `watched_ns`; 0 = it was not valid
+    int64_t expiry_ns           # the lease's expiry at the last check (`watched_ns`); 0 = the lease was not valid
     uint64_t lease_term
 
 cdef void histogram_add(Histogram* histogram, int64_t duration_ns, uint64_t count) noexcept nogil

@@ -1,7 +1,8 @@
-"""Records a member's latencies and lease lapses. The Raft core does not say why a lease ended, so the cause is read from
-its state right afterwards.
+"""Records a member's latencies and lease lapses. A *lapse* is a period without a lease.
 
-A leader that crashes takes its records with it. So its successor records the time between the two leases, too.
+The Raft core does not say why a lease ended, so the cause is read from the core's state right afterwards.
+
+A leader that crashes takes its records with it. So the next leader also records the gap between the old lease and its own.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -69,7 +70,7 @@ cdef void begin_lapse(History* h, Cause cause, uint64_t term, int64_t began_ns) 
 
 
 cdef bint succeeds_another(const History* h, const Raft* r) noexcept nogil:
-    """Whether this member is taking over from the leader that it heard last, and has not recorded that yet."""
+    """Whether this member is taking over from the leader that it heard last, and has recorded no lapse for that yet."""
     cdef uint64_t count = gauge_get(&h.lapse_count)
     if not (r.role == LEADER or (r.role == CANDIDATE and r.release_term != 0)) or r.config.promise_ns == 0:
         return False

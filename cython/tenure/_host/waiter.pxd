@@ -25,7 +25,7 @@ cdef extern from "tenure/_host/waiter.hpp" namespace "tenure" nogil:
         int32_t code                # an Outcome (member_state.pxd)
         uint64_t index
         uint64_t term
-        uint64_t leader             # hint with NOT_LEADER; 0 = unknown
+        uint64_t leader             # the leader's id, as a hint with ERR_NOT_LEADER; 0 = unknown
         Blob* value                 # owned; null = none
         Inbox* inbox                # null: the caller waits on `done`
         void* tag                   # opaque; for the caller's use
@@ -40,7 +40,7 @@ cdef enum Claim:
     CLAIM_OPEN = 0              # nothing has begun: the caller may still cancel the operation
     CLAIM_TAKEN = 1             # the operation has begun, so its outcome may become unknown
     CLAIM_GIVEN_UP = 2          # the caller does not wait any more
-    CLAIM_IN_DOUBT = 3          # an earlier send has an unknown outcome; only an answer ends the doubt
+    CLAIM_IN_DOUBT = 3          # an earlier send of the operation may have been executed; only an answer resolves that
 
 cdef struct Caller
 
@@ -51,7 +51,7 @@ cdef struct Completion:
     void (*done)(
         Completion* self, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil
     uint32_t claim              # a Claim; not atomic, because only the loop thread uses it
-    const Caller* behind        # the caller on whose behalf this acts, and whose claim applies; null: `claim` applies
+    const Caller* behind        # the caller that this completion acts for, whose claim replaces `claim`; null: none
 
 cdef struct Caller:
     # The receiver of an outcome: a waiter, a completion, or neither.
@@ -70,9 +70,10 @@ cdef int waiter_wait(Waiter* waiter, int64_t deadline_ns) noexcept nogil
 cdef bint waiter_give_up(Waiter* waiter) noexcept nogil
 # Call before beginning the caller's operation. Returns False if the caller has given up; the operation must not begin.
 cdef bint caller_take(const Caller* caller) noexcept nogil
-# The operation was certainly never executed, so reopen the claim. False if the caller has given up.
+# Reopens the claim. Call only if the operation was certainly never executed. Returns False if the caller has given up.
 cdef bint caller_put_back(const Caller* caller) noexcept nogil
-# The operation is resent although its outcome is unknown. A caller that gives up from now on gets "unknown".
+# Marks the claim as in doubt. Call when resending an operation of unknown outcome. A caller that gives up afterwards gets
+# OUTCOME_UNKNOWN.
 cdef void caller_doubt(const Caller* caller) noexcept nogil
 cdef bint caller_gave_up(const Caller* caller) noexcept nogil
 # Delivers an outcome to the caller's waiter or completion. Takes ownership of `value`.

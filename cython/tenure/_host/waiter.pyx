@@ -5,9 +5,9 @@ caller finds the waiter in its event loop's inbox; one descriptor write signals 
 A caller that gives up drops its reference, and the last holder frees the memory. One atomic word, the *claim*, decides
 whether the operation proceeds:
 
-    the loop     OPEN -> TAKEN        before it hands the operation on; TAKEN -> OPEN when it came back unexecuted
-                 any  -> IN_DOUBT     when its outcome is unknown and it is handed on again
-    the caller   any  -> GIVEN_UP     what was OPEN never begins; of everything else the outcome is unknown to the caller
+    the loop     OPEN -> TAKEN        before starting the operation; TAKEN -> OPEN if the operation returns unexecuted
+                 any  -> IN_DOUBT     when an operation of unknown outcome is resent
+    the caller   any  -> GIVEN_UP     an OPEN operation never begins; any other has an unknown outcome for the caller
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
