@@ -8,6 +8,8 @@ changed nothing, and is sent to the next leader when leadership changes.
     signal     a touched key, and the last ticket that was named for that key; the next higher ticket is retried next
 
 Only the store's writer uses the table.
+
+The *group's time* is a clock that all members share (`_raft/group_time.pyx`).
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -22,12 +24,12 @@ cdef enum:
 cdef struct Waiter:
     uint64_t ticket
     int64_t until_ms            # the deadline, in the group's time; INT64_MAX: none
-    bint even_gone              # also retried when a key is deleted
+    bint even_gone              # the waiter is also retried when one of its keys is deleted
     uint32_t database
     uint32_t count
     Key* keys                   # stored after the struct, in one allocation with the keys' bytes and the note
-    Key note                    # the command's data for its retry
-    uint64_t id                 # the id of its request, see `blocked_identify`; 0: none
+    Key note                    # bytes that the blocked command saved, and gets back when it is retried
+    uint64_t id                 # a number by which the waiter can be signalled without a key (`blocked_identify`); 0: none
 
 cdef struct WaitedKey:
     uint64_t digest
@@ -55,12 +57,12 @@ cdef bint blocked_add(
 # Gives a waiter an id, which `blocked_signal` accepts instead of a key. False without memory.
 cdef bint blocked_identify(BlockedRequests* w, uint64_t ticket, uint64_t id) noexcept nogil
 cdef void blocked_forget(BlockedRequests* w, uint64_t ticket) noexcept nogil
-# Withdraws the waiters with this key and note. They are retried soon, with WITHDRAWN as their deadline.
+# Cancels the wait of the waiters with this key and note. Their deadline becomes WITHDRAWN, so they time out at once.
 cdef void blocked_withdraw(BlockedRequests* w, uint32_t database, Key key, Key note) noexcept nogil
 cdef void blocked_clear(BlockedRequests* w) noexcept nogil         # drops all waiters and frees all memory
 
-# `blocked_touch` reports that a key was changed, and `blocked_touch_database` that any key of a database may have been.
-# `blocked_signal` takes a key's digest, or a waiter's id.
+# `blocked_touch` reports that a key was changed, and `blocked_touch_database` that any key of a database may have changed.
+# `blocked_signal` takes a key's digest or a waiter's id, and marks the matching waiters for a retry.
 cdef void blocked_touch(BlockedRequests* w, uint32_t database, Key key) noexcept nogil
 cdef void blocked_touch_database(BlockedRequests* w, uint32_t database) noexcept nogil
 cdef void blocked_signal(BlockedRequests* w, uint64_t digest) noexcept nogil
@@ -73,5 +75,5 @@ cdef void blocked_pass(BlockedRequests* w, const WaitedKey* key) noexcept nogil
 cdef void blocked_drop(BlockedRequests* w) noexcept nogil
 # Removes a waiter that has timed out and returns its ticket; 0 if none.
 cdef uint64_t blocked_name_late(BlockedRequests* w, int64_t now_ms) noexcept nogil
-# The saved waiter of the ticket being retried; null on a request's first attempt.
+# Returns the waiter of `ticket` if that request is being retried; null on a request's first attempt.
 cdef const Waiter* blocked_named(const BlockedRequests* w, uint64_t ticket) noexcept nogil

@@ -1,4 +1,8 @@
-"""Keeps blocked requests in arrays sorted by ticket and by key, and finds those that a write wakes."""
+"""Keeps blocked requests in arrays sorted by ticket and by key, and finds those that a write wakes.
+
+A *waiter* is a blocked request, and its *ticket* is the increasing number that the host gave it. A *signal* records that a
+key has changed, so that the key's waiters are retried (`blocked_requests.pxd`).
+"""
 
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free, malloc
@@ -20,7 +24,8 @@ cdef enum:
     # This many of the latest signals are searched for a duplicate. A missed duplicate only costs a retry.
     RECENT_SIGNALS = 32
 
-cdef uint64_t DONE = UINT64_MAX     # in `Signal.named`: no waiter is left to retry. Such signals come first.
+# In `Signal.named`: the key has no waiter left to retry. Such signals precede all others in the array.
+cdef uint64_t DONE = UINT64_MAX
 
 
 cdef bint precedes(WaitedKey a, WaitedKey b) noexcept nogil:
@@ -190,7 +195,7 @@ cdef void blocked_clear(BlockedRequests* w) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------- signals
 
 cdef Signal* first_signal(BlockedRequests* w) noexcept nogil:
-    """Return the first signal that is not DONE. There is one unless the array is empty."""
+    """Return the first signal that is not DONE. A non-empty `signals` array always has such a signal."""
     cdef size_t low = 0, high = w.signals.size - 1, middle
     while low < high:
         middle = (low + high) // 2

@@ -1,4 +1,9 @@
-"""Iterates over the effects in a log entry, for code that applies or reports them. `effects.pxd` has the format."""
+"""Iterates over the effects in a log entry, for code that applies or reports them. `effects.pxd` has the format.
+
+An *effect* is one change as the log records it. A collection's *element* has a key and a value, and that key may begin with
+an 8-byte *sort prefix*, such as a score (`elements.pxd`). The *group's time* is a clock that all members share
+(`_raft/group_time.pyx`). The *date* is Unix time as the group sees it: the group's time plus a replicated offset.
+"""
 
 from libc.stdint cimport uint32_t, uint64_t
 
@@ -6,30 +11,31 @@ from tenure._store.tree.codec cimport Reader
 from tenure._store.tree.node cimport Key
 
 cdef enum:
-    ALL_DATABASES = 0xFF        # in EFFECT_FLUSH: all client databases
+    ALL_DATABASES = 0xFF        # as the database of an EFFECT_FLUSH: all client databases
     MAX_VALUE = 1 << 29        # bytes, as in Redis: the largest value that any build may have stored
 
 cdef enum Effect:
     # These numbers are stored in logs, so their meanings must never change. Each comment lists the effect's fields.
     EFFECT_ATOMIC_WRITE = 1
     EFFECT_TIME = 2             # the group's time in milliseconds
-    EFFECT_STRING = 3           # database, key, expiry, value
-    EFFECT_DROP = 4             # database, key
-    EFFECT_END = 5              # database, key, expiry
-    EFFECT_SPLICE = 6           # database, key, offset, number of bytes removed, bytes inserted
-    EFFECT_ELEMENT = 7          # database, key, type, element's key, value
-    EFFECT_LOSE = 8             # database, key, element's key without its sort prefix
+    EFFECT_STRING = 3           # database, key, expiry, value; sets a string
+    EFFECT_DROP = 4             # database, key; deletes the key
+    EFFECT_END = 5              # database, key, expiry; sets or removes the key's TTL
+    EFFECT_SPLICE = 6           # database, key, offset, number of bytes removed, bytes inserted; edits a string
+    EFFECT_ELEMENT = 7          # database, key, type, element's key, value; puts an element into a collection
+    EFFECT_LOSE = 8             # database, key, element's key without its sort prefix; removes that element
     EFFECT_MOVE = 9             # database, key, database, key; overwrites the target
     EFFECT_COPY = 10            # database, key, database, key; overwrites the target and keeps the source
-    EFFECT_FLUSH = 11           # database or ALL_DATABASES
-    EFFECT_SWAP = 12            # database, database
-    EFFECT_MESSAGE = 13         # kind, channel, text; each member delivers it when applying, and no key changes
-    # Not all builds know the following kinds. Each is written only once every member knows it (`Head.kinds`).
-    EFFECT_MORE = 14            # element's key, value: into the collection of the ELEMENT or MORE right before it
-    EFFECT_DATE = 15            # the date's offset from the group's time, encoded by `offset_number`
-    EFFECT_FIELD_END = 16       # database, key, expiry, field of a hash
-    EFFECT_LOSE_RANGE = 17      # database, key, rank of the first element, how many; not of a hash
-    EFFECT_LOSE_MORE = 18       # element's key: from the collection of the LOSE or LOSE_MORE right before it
+    EFFECT_FLUSH = 11           # database or ALL_DATABASES; deletes all keys there
+    EFFECT_SWAP = 12            # database, database; exchanges the contents of the two
+    EFFECT_MESSAGE = 13         # kind, channel, text; a Pub/Sub message that each member delivers; no key changes
+    # Not all builds know the following kinds. A leader writes such a kind only after every member knows it (`Head.kinds`).
+    EFFECT_MORE = 14            # element's key, value; put into the collection of the preceding EFFECT_ELEMENT or _MORE
+    EFFECT_DATE = 15            # the date minus the group's time, in ms, encoded by `offset_number` (effects.pxd)
+    EFFECT_FIELD_END = 16       # database, key, expiry, field; sets or removes the TTL of a hash's field
+    EFFECT_LOSE_RANGE = 17      # database, key, rank of the first element, count; removes elements, except from a hash
+    # element's key; removes that element from the collection of the preceding EFFECT_LOSE or EFFECT_LOSE_MORE
+    EFFECT_LOSE_MORE = 18
     EFFECT_KINDS = 19
 
 cdef struct Change:

@@ -1,4 +1,7 @@
-"""`Chunks` reads a committed state as a dump, and `Loading` builds one from a dump. The store may change meanwhile."""
+"""`Chunks` reads a committed state as a dump, and `Loading` builds one from a dump. The store may change meanwhile.
+
+A *dump* is the store's state as bytes (`dump.pxd`).
+"""
 
 cimport cython
 from libc.string cimport memset
@@ -73,7 +76,8 @@ cdef int check(int code, str otherwise) except -1:
 cdef class Loading(OfStore):
     """A state that is being built from a dump.
 
-    No reader sees the state until the store's owner adopts it. The methods raise ValueError for an invalid dump.
+    No reader sees the state until the store's writer publishes it (`load_adopt`). The methods raise ValueError for an
+    invalid dump.
     """
 
     def __dealloc__(self):

@@ -1,7 +1,10 @@
-"""Removes expired keys and fields in bounded steps, on the leader. Commands do not wait for that: they skip expired data.
+"""Removes expired keys and fields in bounded steps, on the leader. Commands skip expired data that is still stored.
 
 A step is bounded in items and in bytes. All keyspaces with expired items get an equal share of a step, so a cache's backlog
 delays neither the handover of an expired lock nor another database's events.
+
+A *keyspace* is a database, or the TTLs of one database's hash fields (`field_ends.pxd`). The *head* is the store's newest
+state, which the writer is changing. An *atomic write* is a set of changes that take effect together, under one new version.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -11,8 +14,8 @@ from tenure._store.tree.node cimport Key
 
 # Does one step of removal, in the current atomic write. Returns True if another step would remove more.
 cdef bint collect_expired(Store* store) noexcept nogil
-# Does steps until the head takes at most `goal_bytes`. The number of steps is small, and grows with `written`, the size of
-# the preceding write. Returns True if the goal was not met and further steps would remove more.
+# Does steps of removal until the head takes at most `goal_bytes` of memory. The number of steps is small, and grows with
+# `written`, the size of the preceding write. Returns True if the goal was not met and further steps would remove more.
 cdef bint collect_for_room(Store* store, uint64_t goal_bytes, uint64_t written) noexcept nogil
 # Does one step of removal for the expired fields of one hash.
 cdef void collect_fields_of(Store* store, uint32_t database, Key key) noexcept nogil

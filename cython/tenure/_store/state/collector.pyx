@@ -1,4 +1,8 @@
-"""Chooses the expired keys and fields that one step removes."""
+"""Chooses the expired keys and fields that one step removes.
+
+A *step* is one bounded batch of removals, which are recorded in the log entry that the leader is writing. A *keyspace* is a
+database, or the TTLs of one database's hash fields (`field_ends.pxd`).
+"""
 
 from libc.stdint cimport INT64_MAX, uint64_t
 
@@ -15,16 +19,19 @@ from tenure._store.tree.tree cimport tree_select
 cdef enum:
     STEP_ITEMS = 200
     STEP_BYTES = 256 << 10
-    ROOM_STEPS = 4              # steps of one `collect_for_room` call: about a millisecond
+    ROOM_STEPS = 4              # the steps that `collect_for_room` may take after a small write: about a millisecond
     MAX_ROOM_STEPS = 48
-    BYTES_PER_STEP = 4096  # written bytes per extra step: a large write may need the memory of many small keys
+    # One more step is allowed for this many written bytes, since a large write may need the memory of many small keys.
+    BYTES_PER_STEP = 4096
     EFFECT_BYTES = 48           # the logged size of a removal or an event, without its key and field
-    NAME_BYTES = 60 << 10       # bytes that the log accepts in an entry beyond the largest value
+    # the bytes by which a log entry may exceed the largest value, which leaves space for a key and a field
+    NAME_BYTES = 60 << 10
 
 cdef enum Result:
     REMOVED
-    POSTPONED                   # the entry is full; the removal waits for the next one
-    IMPOSSIBLE                  # no memory, or `max_unit_bytes` was lowered below the size of the key and field
+    POSTPONED                   # the log entry or the step is full; the removal waits for the next step
+    # no memory, or the setting `max_unit_bytes` was lowered so far that the key and field do not fit into a log entry
+    IMPOSSIBLE
 
 
 cdef inline const Item* expiring_at(const Store* s, uint32_t keyspace, uint64_t rank) noexcept nogil:
@@ -125,7 +132,8 @@ cdef bint collect_step(Store* s, uint64_t max_entry_bytes) noexcept nogil:
         count += expired_at(s, due[count], 0) != NULL
     for i in range(count):
         more = collect_keyspace(s, due[i], STEP_ITEMS // count, max_entry_bytes) or more
-    # Rotate the starting keyspace: long keys in the first one may have filled the entry, and would starve the others.
+    # Rotate the starting keyspace: long keys in the first keyspace may have filled the entry, and would starve the other
+    # keyspaces.
     s.collects_first = due[0] + 1 if more else 0
     return more
 

@@ -10,6 +10,10 @@ A slab serves one block size, so a few surviving blocks can keep many slabs of a
 
 A store below its limit does none of this. See docs/internals/design/0004-memory-in-the-long-run.md.
 Only the store's writer calls these functions.
+
+A *slab* is 1 MiB of the allocator's addresses. A *sweep* is one pass over the slabs that have free blocks. The *head* is
+the store's newest state, which the writer is changing. The head is *sealed* when it becomes the state of a log entry. A
+*hold* keeps an older state for a slow reader (`tree/versions.pxd`).
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -18,21 +22,21 @@ from tenure._store.state.relocation cimport Relocation
 from tenure._store.tree.versions cimport Versions
 
 cdef struct Compaction:
-    uint64_t least_free_bytes   # resident but not in use: the minimum since the last sweep
-    uint32_t next_slab          # where the sweep continues; 0: no sweep is running
+    uint64_t least_free_bytes   # the smallest amount of resident but unused memory since the last sweep
+    uint32_t next_slab          # the slab at which the sweep continues; 0: no sweep is running
     bint drains                 # the running sweep is the second one, which marks slabs as draining
     uint64_t sparse_bytes       # the free bytes of the sparse slabs swept so far: what relocation would gain
     bint relocates
     Relocation relocation
-    uint64_t changes            # `changes_made` after the last step
-    uint64_t oldest_hold        # the version of the oldest hold (tree/versions.pxd) at the last step
-    uint64_t moved_before_hold  # the bytes that had been moved before that hold became the oldest
+    uint64_t changes            # the value of `changes_made` (tree/versions.pxd) after the last step of relocation
+    uint64_t oldest_hold        # the version of the oldest hold at the last step of relocation
+    uint64_t moved_before_hold  # the bytes that relocation had moved when `oldest_hold` became the oldest hold
     uint64_t relocated_version  # the head's version when relocation ended; 0 again once the next sweep begins
 
 
 # Does a bounded step of sweeping, if a sweep is due. Returns True if there is more to do.
 cdef bint compaction_sweep(Compaction* c, Versions* v, uint64_t limit_bytes) noexcept nogil
-# Does a step of relocation, in proportion to the entry's own changes. Call it while `relocates` is set, just before the
-# head is sealed. The originals count as in use until they are freed, so nothing is moved while the memory in use is close
-# to `full_bytes`, where writes would be refused.
+# Does a step of relocation, whose size grows with the number of blocks that the current log entry has changed. Call it
+# while `relocates` is set, just before the head is sealed. The originals of moved blocks count as in use until they are
+# freed, so nothing is moved while the memory in use is close to `full_bytes`, where writes would be refused.
 cdef void compaction_relocate(Compaction* c, Versions* v, uint64_t full_bytes) noexcept nogil

@@ -1,4 +1,9 @@
-"""Decides when slabs are swept and blocks are moved, and how much at a time."""
+"""Decides when slabs are swept and blocks are moved, and how much at a time.
+
+A *sweep* passes over the slabs and returns their free pages. It may mark sparse slabs as *draining*, so that they get no
+new blocks. *Relocation* then walks the trees and moves the blocks out of those slabs (`compaction.pxd`). A *hold* keeps an
+older state for a slow reader (`tree/versions.pxd`).
+"""
 
 from libc.stdint cimport int64_t
 
@@ -11,9 +16,9 @@ cdef enum:
     SWEEP_BUDGET = 32768        # the cost that one step of sweeping may have; each block of a swept slab costs 1
     SLAB_COST = 16
     PAGE_COST = 64              # the cost of returning one page to the system
-    MIN_VISITS = 256            # the fewest items that one step of relocation may visit, unless memory is short
+    MIN_VISITS = 256            # the base number of items that one step of relocation may visit; fewer if memory is short
     MAX_VISITS = 65536
-    # more visits for each change, since a walk must end before writes have replaced much of the store
+    # Extra visits for each block that writes have changed, since a walk must end before writes replace much of the store.
     VISITS_PER_CHANGE = 16
     BYTES_PER_VISIT = 64        # copying this many bytes costs as much as one visit
 
@@ -59,7 +64,8 @@ cdef uint64_t sweep_slab(Compaction* c, Space* s, uint32_t number) noexcept nogi
         space_return_pages(s, number)
         cost += (before - s.resident) // PAGE_BYTES * PAGE_COST
     if slab.draining and not c.relocates:
-        # Do not count this slab as sparse. Its remaining blocks could not be moved, and would cause walk after walk.
+        # Do not count this slab as sparse. Its remaining blocks could not be moved, and would start relocation again and
+        # again.
         space_set_draining(s, number, False)
     elif is_sparse(slab):
         c.sparse_bytes += free_bytes_in(slab)
@@ -97,7 +103,8 @@ cdef bint compaction_sweep(Compaction* c, Versions* v, uint64_t limit_bytes) noe
 cdef uint64_t movable_bytes(Compaction* c, const Versions* v, uint64_t full_bytes) noexcept nogil:
     """Return how many bytes the next step of relocation may move.
 
-    A hold keeps the originals in memory, so all steps share one allowance while the same hold stays the oldest.
+    A hold keeps the originals of moved blocks in memory. So all steps share one allowance of bytes while the same hold
+    stays the oldest.
     """
     cdef uint64_t in_use = v.space.in_use, margin = tolerance(v.space)
     cdef bint is_about_full = in_use - min(margin, in_use) < full_bytes < in_use + 2 * margin
@@ -107,10 +114,11 @@ cdef uint64_t movable_bytes(Compaction* c, const Versions* v, uint64_t full_byte
 
 
 cdef void compaction_relocate(Compaction* c, Versions* v, uint64_t full_bytes) noexcept nogil:
-    cdef uint64_t changes = changes_made(v) - min(c.changes, changes_made(v))      # a rollback lowers the count
+    # `min`, because a rollback lowers `changes_made`
+    cdef uint64_t changes = changes_made(v) - min(c.changes, changes_made(v))
     cdef uint64_t visits = min(MIN_VISITS + VISITS_PER_CHANGE * changes, <uint64_t>MAX_VISITS)
     if v.head.version == (v.sealed.data[v.sealed.size - 1].record.version if v.sealed.size > v.sealed_from else v.committed):
-        return  # the entry made no new version, and readers of the current one must keep finding the originals
+        return  # the entry made no new version, and readers of the current version must keep finding the original blocks
     visits = min(visits, movable_bytes(c, v, full_bytes) // BYTES_PER_VISIT)
     if visits and relocation_step(&c.relocation, v, <int64_t>visits):
         relocation_reset(&c.relocation)

@@ -1,7 +1,8 @@
 """Dumps: the store's state as bytes, for snapshots, lagging members and restarts.
 
-A dump reads a held state (`tree/versions.pxd`) on any one thread while the writer continues. A load builds a state
-concurrently, in its own space within the same address range. The writer then adopts that state in a few steps.
+A dump reads a committed state, which a *hold* keeps from being freed (`tree/versions.pxd`), on any one thread while the
+writer continues. A load builds a state concurrently, with an allocator (*space*) of its own in the store's address range.
+The writer then *adopts* that state: it publishes the state without copying it.
 
     dump     "tenureDB", format u8 = 1 or 2, then numbers (tree/codec.pxd): version, index, time;
              in format 2, the date's offset follows
@@ -10,8 +11,11 @@ concurrently, in its own space within the same address range. The writer then ad
                                                             value
              0, digest of the state u64
 
-The TTLs of hash fields follow the databases, as the keys of their own keyspaces (`field_ends.pxd`). A state without field
-TTLs has the dump that all releases read.
+The TTLs of hash fields follow the databases, as the keys of their own keyspaces (`field_ends.pxd`). The dump of a state
+without field TTLs has no such keys, so releases that do not know field TTLs can read it.
+
+The *group's time* is a clock that all members share (`_raft/group_time.pyx`). The *date* is Unix time as the group sees it:
+the group's time plus a replicated offset.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
@@ -42,17 +46,17 @@ cdef struct Dump:
     bint over
 
 cdef struct Load:
-    Space* space                # a separate space in the same address range
-    Head head                   # the state that is being built in that space
+    Space* space                # the load's own allocator, in the store's address range
+    Head head                   # the state that is being built in `space`
     Vec[char] waiting           # buffered bytes of an incomplete record
     uint64_t version            # the version of the dumped state
     uint64_t index
     uint32_t database           # the database of the current key
     uint64_t birth              # the version that last changed the current key
-    uint32_t type               # of the collection that is being loaded
+    uint32_t type               # the data type of the collection that is being loaded
     Vec[char] key
     int64_t end_ms              # the collection's expiry, which is set after the elements are loaded
-    uint64_t elements           # elements still to come
+    uint64_t elements           # how many elements of the current collection are still to be loaded
     uint8_t stage               # what comes next: 0 = the header, 1 = keys, 2 = nothing
     bint bad
 
@@ -64,8 +68,9 @@ cdef void dump_free(Dump* d) noexcept nogil
 cdef Load* load_new(Versions* target) noexcept nogil                # null without memory
 cdef int load_feed(Load* load, const char* bytes, size_t size) noexcept nogil          # returns a DumpCode
 cdef int load_end(Load* load) noexcept nogil                           # checks that the dump is complete and valid
-# Publishes the loaded state. Call it only on the writer's thread, and not while evaluating. The old state is freed later.
-# Returns False without memory, or if the loaded state is older than the committed one. Nothing has changed then, unless
-# `v.failed` is set.
+# Publishes the loaded state. Call it only on the writer's thread, and not while this member executes requests as the
+# leader. The old state is freed later. Returns False without memory, or if the loaded state is older than the committed
+# one. Nothing has changed then, unless `v.failed` is set.
 cdef bint load_adopt(Load* load, Versions* v) noexcept nogil
-cdef void load_free(Load* load) noexcept nogil                         # call it whether or not the state was adopted
+# frees the load; call it whether or not the state was adopted
+cdef void load_free(Load* load) noexcept nogil

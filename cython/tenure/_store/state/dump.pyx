@@ -1,7 +1,10 @@
-"""Serialises a held state, and builds a state from such bytes. `dump.pxd` has the format.
+"""Serialises a committed state, and builds a state from such bytes. `dump.pxd` has the format.
 
-A load makes the same changes that applying would, key after key in order, and compares the digest at the end. Bytes come
-in chunks that are cut anywhere: an incomplete record is buffered until the next chunk.
+A load inserts the keys in order, by the same functions that apply log entries, and compares the digest at the end. Bytes
+come in chunks that are cut anywhere: an incomplete record is buffered until the next chunk.
+
+The *group's time* is a clock that all members share (`_raft/group_time.pyx`). The *date* is Unix time as the group sees it:
+the group's time plus a replicated offset.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t, uint8_t
@@ -28,7 +31,7 @@ from tenure._store.tree.versions cimport (
 
 cdef enum:
     FORMAT = 1
-    FORMAT_WITH_DATE = 2                # the date's offset follows the time
+    FORMAT_WITH_DATE = 2                # in this format, the header ends with the date's offset from the group's time
     MAGIC_BYTES = 8
     FIELDS_BYTES = 8 * NUMBER_BYTES     # an upper bound on the encoded numbers of one record
 
@@ -63,7 +66,7 @@ cdef bint put_head(Dump* d, Vec[char]* out) noexcept nogil:
     if not out.reserve(out.size + MAGIC_BYTES + FIELDS_BYTES):
         return False
     out.put(MAGIC, MAGIC_BYTES)
-    # without an offset, write the old format, which members of older builds can read
+    # If the date's offset is 0, write format 1, which members of older builds can read.
     put_number(out, FORMAT_WITH_DATE if d.hold.root.offset_ms else FORMAT)
     put_number(out, d.hold.root.version)
     put_number(out, d.hold.root.index)
@@ -256,7 +259,8 @@ cdef int take_key(Load* load, Reader* r) noexcept nogil:
     load.bad = (
         database > KEYSPACES or type < TYPE_STRING or type > TYPE_STREAM or birth == 0 or birth > load.version or end >> 63 != 0
         or (TYPE_STRING < type < TYPE_STREAM and load.elements == 0)
-        or (type != TYPE_SORTED_SET if database > DATABASES else load.database >= DATABASES))      # TTLs of fields come last
+        # the keyspaces of field TTLs must follow all databases
+        or (type != TYPE_SORTED_SET if database > DATABASES else load.database >= DATABASES))
     if load.bad:
         return DUMP_MORE
     load.database = <uint32_t>database - 1
@@ -292,7 +296,7 @@ cdef bint put_empty(Load* load) noexcept nogil:
 cdef void set_birth(Load* load, Key key) noexcept nogil:
     """Restore the version that a loaded key has in the dump.
 
-    All nodes get the dump's version, so no node is older than a key in it.
+    The tree's nodes all get the dump's version, so no node is older than a key that the node contains.
     """
     key_find(load.head.versions.base, &load.head.versions.head, load.database, key).birth = load.birth
 
@@ -302,7 +306,7 @@ cdef int take_one(Load* load, Reader* r) noexcept nogil:
     if load.stage == 0:
         return take_head(load, r)
     if load.stage == 2:
-        load.bad = True            # bytes after the end
+        load.bad = True            # there are bytes after the dump's end
         return DUMP_MORE
     if load.elements == 0:
         return take_key(load, r)
@@ -352,7 +356,8 @@ cdef bint load_adopt(Load* load, Versions* v) noexcept nogil:
     versions_forget(v, v.head.index)
     if load.version < v.committed or not versions_ready(v, 0, 1):
         return False
-    if load.version > v.committed:         # an equal version is the same state, after later entries that changed nothing
+    # With an equal version, the store already has the loaded data: the entries in between changed nothing.
+    if load.version > v.committed:
         for i in range(<uint32_t>KEYSPACES):
             retire_tree(v, v.head.databases[i].ends)
             retire_tree(v, v.head.databases[i].keys)

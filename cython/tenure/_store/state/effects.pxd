@@ -7,9 +7,14 @@ key, changes nothing and is not recorded. In the names here, a key's *end* is it
     entry      format u8 = 1, and ENTRY_TELLS if there are messages in it; effects until the end
     effect     kind u8, then the fields of that kind (changes.pxd); the first is an EFFECT_ATOMIC_WRITE
 
-An atomic write increments the version, and everything that it changes gets that version. Every function returns False if
-memory runs out or a size limit is exceeded (`Head.too_large`). The caller must then undo the whole atomic write, by
-returning to a savepoint (`versions_save`).
+An *atomic write* is a set of changes that take effect together. It increments the version, and everything that it changes
+gets that version. Every function returns False if memory runs out or a size limit is exceeded (`Head.too_large`). The
+caller must then undo the whole atomic write, by returning to a savepoint (`versions_save`).
+
+*Evaluation* is the leader's execution of requests, which produces the effects. The *group's time* is a clock that all
+members share (`_raft/group_time.pyx`). The *date* is Unix time as the group sees it: the group's time plus a replicated
+offset. A *sort prefix* is 8 bytes before an element's key, such as a score (`elements.pxd`). A *held* state is a committed
+state that a reader keeps from being freed (`tree/versions.pxd`).
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -29,7 +34,7 @@ cdef enum:
 
 cdef enum EffectCode:
     EFFECTS_DONE = 0
-    EFFECTS_MALFORMED = 1       # damage, or a kind that this build does not know
+    EFFECTS_MALFORMED = 1       # the entry is damaged, or has a kind of effect that this build does not know
     EFFECTS_FULL = 2
 
 cdef struct Head:
@@ -41,18 +46,20 @@ cdef struct Head:
     BlockedRequests blocked     # notified of every key that is changed while evaluating
     Uses* uses                  # notified of every key that is written or removed; null: no database is tracked
     uint32_t event_flags        # which keyspace events to emit (keyspace_events.pxd); 0: none
-    Vec[char] changed  # changes that await their keyspace event; each is: effect, whether the key existed, database, key
-    # The largest value that evaluation may create; a larger one makes the effect return False. Logged effects always
-    # apply.
+    # The changes whose keyspace events are still to be emitted. Each record has the kind of effect, whether the key
+    # existed, the database and the key.
+    Vec[char] changed
+    # The size of the largest value that evaluation may create; a larger value makes the effect return False. Effects that
+    # are applied from the log are not checked against this size.
     uint64_t max_value_size
     # Why an effect was refused: the size that a value would have had, or WHOLE_WRITE, or 0 for lack of memory.
     uint64_t too_large
     uint32_t kinds              # the highest kind of effect that may be written (level.pxd); 0: those that all builds know
     # The last effect on an element in `written`. If the next effect is on the same collection, it can omit the key.
-    size_t element_end          # the offset of that effect's end; 0: there is none in this atomic write
-    size_t element_key          # the offset of the collection's key, which begins with its size
+    size_t element_end          # where in `written` the last effect on an element ends; 0: this atomic write has none
+    size_t element_key          # where in `written` that effect has the collection's key, encoded as size and bytes
     uint32_t element_database
-    uint32_t element_type       # TYPE_NONE: the element was removed
+    uint32_t element_type       # the collection's type, or TYPE_NONE if that effect removed the element
 
 cdef inline int64_t end_of(const Item* item) noexcept nogil:
     """A key's expiry in milliseconds; NEVER if it has none."""
@@ -63,8 +70,9 @@ cdef Item* key_find(const char* base, const Root* root, uint32_t database, Key k
 
 cdef void head_release(Head* h) noexcept nogil
 
-# Whether the size limits allow a value of `before` bytes to become `size` bytes. A value that is already too large may keep
-# its size, or shrink. If not allowed, sets `Head.too_large`.
+# Whether the limits on the size of a value (`Head.max_value_size`) and of an entry allow a value of `before` bytes to
+# become `size` bytes. A value that is already too large may keep its size, or shrink. If not allowed, sets
+# `Head.too_large`.
 cdef bint may_have(Head* h, uint32_t database, uint64_t size, uint64_t before) noexcept nogil
 
 cdef bint put_string(Head* h, uint32_t database, Key key, int64_t end_ms, Key value) noexcept nogil
@@ -72,8 +80,8 @@ cdef bint drop_key(Head* h, uint32_t database, Key key) noexcept nogil
 cdef bint set_end(Head* h, uint32_t database, Key key, int64_t end_ms) noexcept nogil
 # Replaces `gone` bytes at `at` in a string, creating it if needed and padding it with zeros up to `at`.
 cdef bint splice_string(Head* h, uint32_t database, Key key, uint64_t at, uint64_t gone, Key bytes) noexcept nogil
-# Puts an element into a collection, creating that if needed. `element` includes its sort prefix, and replaces an element
-# with the same key after the prefix.
+# Puts an element into a collection, and creates the collection if needed. `element` is the element's key, including any
+# sort prefix. An existing element is replaced if the two keys are equal apart from the sort prefix.
 cdef bint put_element(Head* h, uint32_t database, Key key, uint32_t type, Key element, Key value) noexcept nogil
 # Removes an element by its key without the sort prefix. An emptied collection is deleted, unless it is a stream.
 cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcept nogil
@@ -82,14 +90,14 @@ cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcep
 # may be gone.
 cdef bint drop_range(Head* h, uint32_t database, Key key, uint64_t first, uint64_t count) noexcept nogil
 # Sets the expiry of an existing field of a hash; NEVER removes its TTL. The TTL is removed with the field, and follows a
-# hash that is moved or copied. A first TTL is allowed only once every member knows EFFECT_FIELD_END.
+# hash that is moved or copied. A field may be given a TTL only after every member knows EFFECT_FIELD_END.
 cdef bint set_field_end(Head* h, uint32_t database, Key key, Key field, int64_t end_ms) noexcept nogil
 cdef bint move_key(Head* h, uint32_t database, Key key, uint32_t to_database, Key to) noexcept nogil
 cdef bint copy_key(Head* h, uint32_t database, Key key, uint32_t to_database, Key to) noexcept nogil
 cdef bint flush_database(Head* h, uint32_t database) noexcept nogil
 cdef bint swap_databases(Head* h, uint32_t one, uint32_t other) noexcept nogil
 
-# Logs the group's time, as the first effect of every atomic write does. All members then agree on what has expired.
+# Begins the atomic write even if no key changes, which logs the group's time. All members then agree on what has expired.
 cdef bint log_time(Head* h) noexcept nogil
 # Sets the offset of the date from the group's time. Allowed only once every member knows EFFECT_DATE.
 cdef bint move_date(Head* h, int64_t offset_ms) noexcept nogil
@@ -100,7 +108,7 @@ cdef inline uint64_t offset_number(int64_t offset_ms) noexcept nogil:
 cdef inline int64_t offset_of(uint64_t number) noexcept nogil:
     return <int64_t>(number >> 1) ^ -<int64_t>(number & 1)
 
-# Publishes a message to a channel's subscribers on every member, once it and this batch's earlier changes commit.
+# Publishes a message to a channel's subscribers on every member, once the log entry that contains the message is committed.
 cdef bint put_message(Head* h, uint32_t kind, Key channel, Key text) noexcept nogil
 
 # Finds the next message in an applied entry. `at` is a cursor, and starts at 0. Returns False if there is no further

@@ -1,4 +1,13 @@
-"""Applies each kind of effect to the store's head, and records it for the log during evaluation."""
+"""Applies each kind of effect to the store's head, and records it for the log during evaluation.
+
+An *effect* is one change as the log records it, and *evaluation* is the leader's execution of requests (`effects.pxd`). The
+*head* is the store's newest state, which the writer is changing. An *atomic write* is a set of changes that take effect
+together, under one new version. A *keyspace* is a database, or the TTLs of one database's hash fields (`field_ends.pxd`).
+The *group's own database* keeps internal records, apart from the clients' databases. A *packed* collection is small enough
+to be stored in one item; a larger one has trees. To *retire* an item is to have it freed once no reader can reach it. The
+*group's time* is a clock that all members share (`_raft/group_time.pyx`). The *date* is Unix time as the group sees it: the
+group's time plus a replicated offset.
+"""
 
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t, uint8_t
 from libc.string cimport memcpy, memset
@@ -32,11 +41,13 @@ from tenure._store.tree.tree cimport keys_equal, tree_find, tree_put, tree_remov
 from tenure._store.tree.versions cimport blob_of_item, is_fresh, retire_item, retire_tree, versions_ready
 
 cdef enum:
-    PLAIN_BYTES = 1024          # longer values are blobs
-    CUTS_PER_COPY = 8           # copying one short element takes about as long as cutting this many out of their trees
-    FIELD_ENDS_STEPS = 2        # extra steps for `versions_ready`: replacing or removing a hash also removes its field TTLs
-    # Steps for an effect that changes field TTLs by nested effects. Reserving them up front leaves memory for the nested
-    # ones.
+    PLAIN_BYTES = 1024          # a longer value is stored outside of its item, in a blob
+    # copying one short element takes about as long as removing this many elements with `cut_range`
+    CUTS_PER_COPY = 8
+    # Extra key changes that every effect reserves memory for: replacing or removing a hash also removes its field TTLs.
+    FIELD_ENDS_STEPS = 2
+    # The key changes to reserve memory for if an effect calls further effects to update field TTLs. Reserving this much up
+    # front leaves memory for those further effects.
     WITH_FIELD_ENDS = 64
 
 cdef Key NOTHING
@@ -51,9 +62,10 @@ cdef inline bint reserve_entry(Head* h, uint64_t bytes) noexcept nogil:
 
 
 cdef void begin_atomic_write(Head* h) noexcept nogil:
-    """Begin an atomic write: increment the version, and record the marker and the time.
+    """Begin an atomic write: increment the version, and record an EFFECT_ATOMIC_WRITE and the group's time.
 
-    Evaluation calls this at the write's first change, and applying calls it at the entry's marker.
+    An evaluating leader calls this at the write's first change. A member that applies an entry calls this at each
+    EFFECT_ATOMIC_WRITE.
     """
     h.begun = True
     h.element_end = 0
@@ -92,7 +104,7 @@ cdef inline bint ready(Head* h, uint64_t bytes, uint32_t steps) noexcept nogil:
 
 
 cdef inline void note_change(Head* h, uint32_t kind, uint32_t database, Key key) noexcept nogil:
-    """Signal the requests that are blocked on a key, and note the change for a keyspace event.
+    """Mark the requests that are blocked on a key for a retry, and note the change for a keyspace event.
 
     Call this before the key is changed. Without memory, the change has no keyspace event.
     """
@@ -160,7 +172,7 @@ cdef inline bint is_tracked(const Head* h, uint32_t database) noexcept nogil:
 
 
 cdef inline uint32_t tracked_hash(const Head* h, uint32_t database, Key key, bint may_be_new) noexcept nogil:
-    """Return the key's hash for the table of uses (`uses.pxd`), or 0 if its database is not tracked.
+    """Return the key's hash for the table of LRU and LFU data (`uses.pxd`), or 0 if the key's database is not evictable.
 
     The table's slot is prefetched, so that it arrives while the caller changes the tree.
     """
@@ -437,7 +449,8 @@ cdef void write_collection(Head* h, uint32_t database, Key key, uint32_t type) n
     cdef uint32_t short_kind = EFFECT_LOSE_MORE if type == TYPE_NONE else EFFECT_MORE
     if h.kinds >= short_kind and is_element_before(h, database, key, type):
         put_number(h.written, short_kind)
-        if h.changed.size == 0:                 # otherwise the last record in `changed` covers this change too
+        # if `changed` has records, its last one is for this key, and covers this change too
+        if h.changed.size == 0:
             note_change(h, kind, database, key)
         return
     h.element_key = h.written.size + 2          # the kind and the database take a byte each
@@ -544,7 +557,8 @@ cdef bint drop_element(Head* h, uint32_t database, Key key, Key element) noexcep
 cdef bint copy_elements(Head* h, const Item* item, uint64_t first, uint64_t end, Trees* into) noexcept nogil:
     """Copy the elements of `item` with first <= rank < end into the trees `into`.
 
-    Returns False without memory. The caller must still store the trees then, so that the rollback frees them.
+    Returns False without memory. Even then the caller must put `into` under a key, so that the rollback finds and frees the
+    new trees.
     """
     cdef Element element
     cdef uint64_t _rank
@@ -561,7 +575,7 @@ cdef bint copy_elements(Head* h, const Item* item, uint64_t first, uint64_t end,
 
 
 cdef void put_trees(Head* h, uint32_t database, Key key, const Item* like, const Trees* trees) noexcept nogil:
-    """Replace a key's value by new trees, with the type and the expiry of `like`. The old value is freed in later steps."""
+    """Replace a key's value by new trees, with the type and the expiry of `like`. The old value is freed later."""
     put_item(
         h, database, item_new(h.versions, item_content(like), key, like.type, FORM_TREES, <char*>trees, sizeof(Trees)), True)
 
@@ -791,8 +805,8 @@ cdef bint put_message(Head* h, uint32_t kind, Key channel, Key text) noexcept no
 cdef bint fits_what_is_there(Head* h, const Change* c) noexcept nogil:
     """Whether the effect suits the type of the key's current value.
 
-    A well-formed entry may still not fit this state, and a splice or a new element never overwrites a value of another
-    type.
+    A splice needs a string, and a new element needs a collection of its own type. Even a well-formed entry may find a value
+    of another type, and must not overwrite that value.
     """
     cdef Item* item
     if c.kind != EFFECT_ELEMENT and c.kind != EFFECT_SPLICE:
@@ -899,6 +913,6 @@ cdef uint64_t state_digest(const Root* root) noexcept nogil:
     for i in range(<uint32_t>DATABASES, <uint32_t>KEYSPACES):
         if root.databases[i].keys:      # empty keyspaces are left out, so that members of older builds get the same digest
             digest = digest_bytes(<const char*>&root.databases[i].digest, 8, digest + i)
-    if root.offset_ms:      # a zero offset is left out, so that members of older builds get the same digest
+    if root.offset_ms:      # the date's offset is left out if it is 0, so that members of older builds get the same digest
         digest = digest_bytes(<const char*>&root.offset_ms, 8, digest)
     return digest_bytes(<const char*>&root.time_ms, 8, digest)

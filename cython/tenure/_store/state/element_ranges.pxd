@@ -6,5 +6,5 @@ from tenure._store.tree.node cimport Trees
 from tenure._store.tree.versions cimport Versions
 
 # Removes `count` elements from the rank `first` on. The range must exist and not be empty. Returns False if memory ran out.
-# The caller must still store `trees` then, and roll back.
+# Even then the caller must put `trees` back under the collection's key, and then roll the atomic write back.
 cdef bint cut_range(Versions* v, Trees* trees, uint64_t first, uint64_t count) noexcept nogil

@@ -1,4 +1,4 @@
-"""Cuts a range of elements out of a collection. Each is visited, to subtract its digest from the collection's."""
+"""Cuts a range of elements out of a collection. Each element is visited, to subtract it from the collection's digest."""
 
 from tenure._store.tree.item_sums cimport digest_bytes, digest_of_value, tree_bytes, weight
 from tenure._store.tree.node cimport BY_ALL, BY_KEY, Item, Key, item_content, item_key
@@ -27,7 +27,10 @@ cdef bint is_within(void* context, Item* item) noexcept nogil:
 
 
 cdef bint remove_members(Versions* v, Trees* trees, uint64_t first, uint64_t count) noexcept nogil:
-    """Remove a range by score from a sorted set's tree by member, where the range's items are scattered."""
+    """Remove a range of a sorted set's elements from the set's tree that is ordered by member.
+
+    `first` and `count` are ranks in the order by score, so the range's items are scattered over the tree by member.
+    """
     cdef uint64_t all = tree_count(v.base, trees.root), _i
     cdef Bounds bounds
     cdef Cursor c
@@ -51,7 +54,8 @@ cdef bint retire_element(void* context, Item* item) noexcept nogil:
     trees.digest -= digest_bytes(item_content(item), item.key_size, digest_of_value(v.base, item))
     trees.bytes -= weight(v.base, item)
     retire_item(v, item, False)
-    # `cut_range` counts the whole change of `tree_bytes` as nodes, so cancel what retiring the item contributed.
+    # `cut_range` adds the whole change of `tree_bytes` to `trees.bytes`. Cancel this item's part of that change, because
+    # the item's memory was already subtracted above.
     trees.bytes -= tree_bytes(v) - before
     return True
 

@@ -1,8 +1,8 @@
 """The elements of a collection, whichever way it is kept: packed into one value, or in trees of its own.
 
 An element has a key and a value. The key may have an 8-byte *sort prefix* (`front`), such as the score of a sorted set's
-member. Each data type gives keys and values its own meaning; here they are ordered bytes. Any thread may read a held
-state (`tree/versions.pxd`), and all returned pointers point into that state.
+member. Each data type gives keys and values its own meaning; here they are ordered bytes. Any thread may read a state that
+is kept from being freed by a pin or a hold (`tree/versions.pxd`), and all returned pointers point into that state.
 """
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
@@ -21,7 +21,7 @@ cdef enum Type:
     TYPE_STREAM = 6
 
 cdef struct Element:
-    Key key                     # including the sort prefix
+    Key key                     # the element's key, including the sort prefix
     Key value
 
 cdef struct Walk:
@@ -49,11 +49,13 @@ cdef uint32_t elements_tree(const Item* item) noexcept nogil
 # How many elements are below `key`, which includes the sort prefix.
 cdef uint64_t elements_below(const char* base, const Item* item, Key key) noexcept nogil
 
-# Ordered iteration. Seek goes to the first element not below `key`, which includes the sort prefix or a part of it.
+# These iterate over the elements in order. `walk_seek` goes to the first element not below `key`, which includes the sort
+# prefix or a part of it.
 cdef void walk_first(Walk* w, const char* base, const Item* item) noexcept nogil
 cdef void walk_last(Walk* w, const char* base, const Item* item) noexcept nogil
 cdef void walk_seek(Walk* w, const char* base, const Item* item, Key key) noexcept nogil
 cdef void walk_select(Walk* w, const char* base, const Item* item, uint64_t rank) noexcept nogil
-cdef bint walk_element(const Walk* w, Element* element) noexcept nogil        # False past either end
+# reads the current element; False past either end
+cdef bint walk_element(const Walk* w, Element* element) noexcept nogil
 cdef void walk_next(Walk* w) noexcept nogil
 cdef void walk_back(Walk* w) noexcept nogil

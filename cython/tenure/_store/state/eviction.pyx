@@ -27,11 +27,12 @@ cdef enum:
     RUN = 8                     # neighbouring keys in one run
     SAMPLES = 256               # keys that one round samples
     VICTIMS = 48                # the most keys that one round evicts: about one in five, as with Redis's default
-    MAX_RUNS = 512              # the most runs that one round tries, in case most keys are protected
-    ROUNDS = 24                 # rounds of one `make_room` call: about a millisecond
+    MAX_RUNS = 512              # the most runs that one round tries, in case most keys may not be evicted
+    ROUNDS = 24                 # the rounds that `make_room` may do after a small write: about a millisecond
     MAX_ROUNDS = 192
-    BYTES_PER_ROUND = 2048      # written bytes per extra round: a large write may displace many small keys
-    # One call stops once it has logged this many bytes, since keys may be long. Its last removal may exceed the bound.
+    # One more round is allowed for this many written bytes, since a large write may displace many small keys.
+    BYTES_PER_ROUND = 2048
+    # `make_room` stops once it has logged this many bytes, since keys may be long. The last removal may exceed the bound.
     MAX_LOGGED_BYTES = 64 << 10
     MAX_MARGIN_BYTES = 256 << 10
     EFFECT_BYTES = 128          # an upper bound on the logged size of a removal and its events, without the key
@@ -48,7 +49,7 @@ cdef struct Candidates:
     uint64_t count
     uint64_t gap_at
     uint64_t gap
-    bint has_protected          # reserved keys may be anywhere, because the tree is ordered by expiry
+    bint has_protected          # "tenure:" keys may be at any rank, because the tree is ordered by expiry
     bint has_settings           # some keys may be in use by settings objects (settings_in_use.pxd)
 
 cdef extern from *:
@@ -66,7 +67,8 @@ cdef extern from * nogil:
     const int RELAXED "__ATOMIC_RELAXED"
     void store_word "__atomic_store_n"(uint64_t* word, uint64_t value, int order) noexcept
 
-# Rate limits, schedules and the checkpoint of an import have their keys in database 0, between these two bounds.
+# Rate limits, schedules and the checkpoint of an import have their keys in database 0, under the reserved prefix "tenure:".
+# These two keys bound that range.
 cdef Key OWN_RECORDS = Key(b"tenure:", 7)
 cdef Key BEHIND_OWN_RECORDS = Key(b"tenure;", 7)
 
@@ -219,7 +221,10 @@ cdef void rank_samples(Store* s, Sample* samples, uint32_t count) noexcept nogil
 # ----------------------------------------------------------------------------------------------------------- evicting
 
 cdef bint remove_victims(Store* s, const Sample* victims, uint32_t count, uint64_t max_entry_bytes) noexcept nogil:
-    """Evict the victims in order, until the goal is met. Returns False if the log entry can take no more removals."""
+    """Evict the victims in order, until the store has shrunk to `goal_bytes`.
+
+    Returns False if the log entry can take no more removals.
+    """
     cdef uint64_t goal = goal_bytes(s)
     cdef uint64_t bytes = head_bytes(s.versions), before
     cdef const Database* all = s.versions.head.databases
@@ -232,7 +237,7 @@ cdef bint remove_victims(Store* s, const Sample* victims, uint32_t count, uint64
         before = all[database].bytes + all[field_ends_of(database)].bytes
         if not put_event(&s.head, NOTIFY_EVICTED, b"evicted", database, key) or not drop_key(&s.head, database, key):
             return False
-        store_word(&s.evicted_keys, s.evicted_keys + 1, RELAXED)        # relaxed: a statistic
+        store_word(&s.evicted_keys, s.evicted_keys + 1, RELAXED)        # relaxed: the counter is only a statistic
         if store_entry_bytes(s) >= max_entry_bytes:
             return False
         bytes -= min(bytes, before - min(before, all[database].bytes + all[field_ends_of(database)].bytes))
@@ -246,8 +251,10 @@ cdef bint make_room(Store* s, int64_t now_ms) noexcept nogil:
     cdef uint32_t count, victims, _round
     cdef bint goes_on
     cdef uint64_t max_entry_bytes, written = s.entry.size - min(s.write_begins_at, s.entry.size)
-    if not s.can_evict and s.eviction.databases:        # a new leader may have loaded far more than its limit
-        store_word(&s.former_bytes, max(s.former_bytes, head_bytes(s.versions)), RELAXED)    # relaxed: others read a statistic
+    # Eviction is starting. Record the store's size, since a new leader may have loaded far more than its memory limit.
+    if not s.can_evict and s.eviction.databases:
+        # relaxed: other threads read `former_bytes` only as a statistic
+        store_word(&s.former_bytes, max(s.former_bytes, head_bytes(s.versions)), RELAXED)
     s.can_evict = s.eviction.databases != 0
     if not is_above_limit(s):
         return False

@@ -1,4 +1,8 @@
-"""Counts the keys that have expired and are not removed yet. Any thread may read a held state."""
+"""Counts the keys that have expired and are not removed yet. Any thread may call these functions.
+
+The caller must keep the state from being freed, by a pin or a hold (`tree/versions.pxd`). A database's *expiry tree* has
+the keys with a TTL, ordered by expiry.
+"""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
@@ -14,6 +18,6 @@ cdef inline bint is_expired(const Item* item, int64_t time_ms) noexcept nogil:
 cdef uint64_t expired_count(const char* base, const Root* root, uint32_t keyspace, int64_t time_ms) noexcept nogil
 # The number of keys with first <= key < end (null: no upper bound), including expired ones.
 cdef uint64_t stored_between(const char* base, const Root* root, uint32_t database, Key first, const Key* end) noexcept nogil
-# Like `stored_between`, but without the keys that have expired by the state's time. Visits the range or the expired keys,
+# Like `stored_between`, but without the keys that have expired by `root.time_ms`. Visits the range or the expired keys,
 # whichever are fewer.
 cdef uint64_t live_between(const char* base, const Root* root, uint32_t database, Key first, const Key* end) noexcept nogil

@@ -1,12 +1,14 @@
-"""The TTLs of hash fields; a field's *end* is its expiry. Any thread may read a held state (`tree/versions.pxd`).
+"""The TTLs of hash fields; a field's *end* is its expiry. Any thread may read them in a pinned or held state.
 
-TTLs are kept beside the hashes, so a hash without TTLs pays nothing. Each database has a second keyspace for them
-(`field_ends_of`). There, under the hash's own key, is a sorted set: the fields that have a TTL, ordered by their expiry.
-That key expires with its first field, so the keyspace's expiry tree finds the next field to expire in any hash.
-`effects.pyx` keeps these invariants:
+TTLs are kept beside the hashes, so a hash without TTLs pays nothing. Each database has a second *keyspace*, a separate set
+of keys, for these TTLs (`field_ends_of`). There, under the hash's own key, is a sorted set: the fields that have a TTL,
+ordered by their expiry. That key expires with its first field, so the keyspace's expiry tree finds the next field to expire
+in any hash. `effects.pyx` keeps these invariants:
 
     a sorted set there belongs to a hash, and each of its members is a field of that hash;
     its key's expiry is that of its first member.
+
+A pin or a hold keeps a state from being freed (`tree/versions.pxd`).
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -29,6 +31,6 @@ cdef int64_t first_field_end(const char* base, const Item* ends, Key* field) noe
 cdef int64_t end_of_member(const Element* member) noexcept nogil
 # How many fields have expired by `time_ms`. They are the first members of `ends`, which may be null.
 cdef uint64_t expired_fields_count(const char* base, const Item* ends, int64_t time_ms) noexcept nogil
-# Whether all fields of this hash have expired by `time_ms`, so that its key no longer exists.
+# Whether all fields of this hash have expired by `time_ms`, so that the hash counts as deleted.
 cdef bint has_only_expired_fields(
     const char* base, const Root* root, uint32_t database, const Item* hash, int64_t time_ms) noexcept nogil

@@ -1,4 +1,7 @@
-"""Looks up the TTLs of hash fields."""
+"""Looks up the TTLs of hash fields.
+
+The TTLs of one hash's fields form a sorted set, ordered by expiry (`field_ends.pxd`).
+"""
 
 from libc.stdint cimport uint64_t
 from libc.string cimport memcmp, memcpy

@@ -2,6 +2,10 @@
 
 The setting `notify-keyspace-events` selects events by Redis's letters, and is stored in the group's own database. While the
 setting is empty, `Head.changed` is not filled. `_redis/keyspace_events.pyx` names the events of Redis commands.
+
+`Head.changed` lists the changed keys whose events are still to be emitted. The *group's own database* keeps internal
+records, apart from the clients' databases. An *effect* is one change as the log records it (`effects.pxd`). An *atomic
+write* is a set of changes that take effect together, under one new version.
 """
 
 from libc.stdint cimport uint32_t
@@ -28,7 +32,7 @@ cdef enum EventFlag:
 
 # Parses the setting's letters into flags. Returns False if a letter is unknown.
 cdef bint event_flags_read(Key letters, uint32_t* event_flags) noexcept nogil
-# The flags that a state has stored, for `Head.event_flags`; 0: none.
+# Returns the flags of the setting that is stored in a state, for `Head.event_flags`; 0: no events are emitted.
 cdef uint32_t event_flags_in(const char* base, const Root* root) noexcept nogil
 cdef Key event_flags_letters(const char* base, const Root* root) noexcept nogil
 cdef bint event_flags_set(Head* h, Key letters) noexcept nogil  # stores the setting as an effect; False if that fails

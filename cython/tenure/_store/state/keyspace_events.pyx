@@ -1,4 +1,7 @@
-"""Parses and stores the `notify-keyspace-events` setting, and emits keyspace events as message effects."""
+"""Parses and stores the `notify-keyspace-events` setting, and emits keyspace events as message effects.
+
+An *effect* is one change as the log records it (`effects.pxd`).
+"""
 
 from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport snprintf
@@ -12,7 +15,7 @@ from tenure._store.tree.node cimport OWN_DATABASE, Item
 from tenure._store.tree.tree cimport keys_equal
 
 cdef const char* LETTERS = b"KEg$lshzxetdmn"
-cdef const char* ALL = b"g$lshztxe"                       # the classes that the letter A stands for
+cdef const char* ALL = b"g$lshztxe"                       # the classes of events that the setting's letter A stands for
 cdef Key SETTING_KEY
 SETTING_KEY.bytes = b"notices"
 SETTING_KEY.size = 7
@@ -83,7 +86,7 @@ cdef bint put_event(Head* h, uint32_t event_class, const char* event, uint32_t d
 
 
 cdef struct KeyChange:
-    # A record of `Head.changed`.
+    # One decoded record of `Head.changed`: a change to a key whose event is still to be emitted.
     uint64_t effect
     bint existed
     uint32_t database
@@ -96,7 +99,8 @@ cdef bint put_key_events(Head* h, uint32_t event_class, const char* event, const
     cdef bint expires = item != NULL and end_of(item) != NEVER and strcmp(event, b"set") == 0
     cdef bint is_new = not first.existed or strcmp(event, b"restore") == 0      # RESTORE deletes the key that it replaces
     if item == NULL:
-        # a collection that lost its last element has two events, a key that was deleted as a whole has one
+        # A collection that lost its last element gets the command's event and `del`. A key deleted as a whole gets only
+        # `del`.
         return (first.effect == EFFECT_DROP or put_event(h, event_class, event, first.database, first.key)) and put_event(
             h, NOTIFY_GENERIC, b"del", first.database, first.key)
     return (

@@ -1,4 +1,9 @@
-"""Reads, advances and records the group's level."""
+"""Reads, advances and records the group's level.
+
+The *level* is the highest kind of effect (logged change) that leaders may write. A higher level is on *trial* until all
+members have known it for long enough (`level.pxd`). The *head* is the store's newest state, which the writer is changing.
+An *atomic write* is a set of changes that take effect together, under one new version.
+"""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memset
@@ -21,7 +26,7 @@ LEVEL_KEY.bytes, LEVEL_KEY.size = b"\0level", 6
 cdef Level recorded(const Store* s) noexcept nogil:
     """Return the level that is recorded in the head, or all zeros without a record.
 
-    A recorded trial counts only if no write came after the record.
+    A recorded trial counts only if no write came after the record. A later write means that an older build has led since.
     """
     cdef const Item* item = key_find(s.versions.base, &s.versions.head, OWN_DATABASE, LEVEL_KEY)
     cdef Level level

@@ -11,6 +11,9 @@ marks count as chosen databases, so they confine a policy to the marked database
 record with only the fields that they know. So marks and protections have a key of their own:
 
     state      key: a zero byte and "caches"; its value: 16 bits for the marked databases, 16 for the protected; low byte first
+
+The *chosen* databases are those that the setting SETTING_DATABASES names for eviction. A *protected* database is never
+evicted. The *group's own database* keeps internal records, apart from the clients' databases.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -19,19 +22,19 @@ from tenure._store.state.effects cimport Head
 from tenure._store.tree.node cimport Root
 
 cdef enum Policy:
-    # These numbers are stored, and `EVICTION_POLICIES` in config.py has their order.
+    # These numbers are stored, and `EVICTION_POLICIES` in config.py lists the policies in the same order.
     NO_EVICTION = 0
     ALL_KEYS_LRU, ALL_KEYS_LFU, ALL_KEYS_RANDOM, VOLATILE_LRU, VOLATILE_LFU, VOLATILE_RANDOM, VOLATILE_TTL, POLICIES
 
 cdef enum MemorySetting:
-    SETTING_LIMIT = 0           # bytes; UINT64_MAX: none
+    SETTING_LIMIT = 0           # the memory limit in bytes; UINT64_MAX: none
     SETTING_POLICY = 1
-    SETTING_DATABASES = 2       # a bit for each chosen database; 0: none was chosen
+    SETTING_DATABASES = 2       # a bit for each database that the operator chose for eviction; 0: none was chosen
     MEMORY_SETTINGS = 3
 
 cdef enum CacheMark:
-    MARK_BY_DEFAULT = 0         # evictable, unless it is protected
-    MARK_EVICTABLE = 1          # evictable; also ends a protection
+    MARK_BY_DEFAULT = 0         # mark the database as evictable, but keep any protection
+    MARK_EVICTABLE = 1          # mark the database as evictable, and remove any protection
     MARK_PROTECTED = 2
 
 cdef struct Marks:
@@ -39,9 +42,11 @@ cdef struct Marks:
     uint32_t never              # a bit for each protected database, which no other setting can make evictable
 
 cdef struct MemorySettings:
-    uint64_t values[3]          # by MemorySetting
+    uint64_t values[3]          # the settings' values, indexed by MemorySetting
     Marks marks
-    bint is_hosted  # A host has set these settings. A store without a host ignores the group's changes, and evicts nothing.
+    # Whether a host (the runtime of a group's member) has set these settings. A store without a host ignores the group's
+    # changes, and evicts nothing.
+    bint is_hosted
 
 cdef struct Eviction:
     # The policy and the databases that are in force, derived from the settings.
@@ -51,11 +56,12 @@ cdef struct Eviction:
 
 cdef const char* policy_name(uint64_t policy) noexcept nogil
 # Sets `current` to the settings in force in a state. Any thread may call it. Returns False if the state has changes that do
-# not apply to this member, because it was started with other values.
+# not apply to this member, because the member was started with other values.
 cdef bint memory_settings_in(
     const char* base, const Root* root, const MemorySettings* started, MemorySettings* current) noexcept nogil
 cdef Eviction eviction_of(const MemorySettings* settings) noexcept nogil
-# The evictable databases as clients are shown them, a bit for each. The result is 0 if a policy applies to all databases.
+# Returns the evictable databases to report to clients, a bit for each. The result is 0 if a policy applies to all
+# databases.
 cdef uint32_t listed_databases(const MemorySettings* settings) noexcept nogil
 
 # These change the stored settings through effects (effects.pxd), and return False if an effect fails.

@@ -1,4 +1,9 @@
-"""Reads and writes the group's record of memory settings."""
+"""Reads and writes the group's record of memory settings.
+
+A stored *change* of a setting applies only to members that were started with the same value as the leader that stored it.
+The operator *chooses* databases for eviction. A cache *marks* its database as evictable, or *protects* it from eviction.
+See `memory_settings.pxd`.
+"""
 
 from libc.stdint cimport UINT64_MAX, uint8_t
 from libc.string cimport memcmp, memset
@@ -126,7 +131,7 @@ cdef Eviction eviction_of(const MemorySettings* settings) noexcept nogil:
         return Eviction(policy, allowed)
     if settings.values[<int>SETTING_LIMIT] == UINT64_MAX or allowed <= 1:
         return Eviction(NO_EVICTION, 0)
-    return Eviction(ALL_KEYS_LRU, allowed & ~<uint32_t>1)       # database 0 needs an explicit policy
+    return Eviction(ALL_KEYS_LRU, allowed & ~<uint32_t>1)       # without a configured policy, database 0 is never evicted
 
 
 cdef bint change_memory_setting(Head* h, const MemorySettings* started, MemorySetting which, uint64_t value) noexcept nogil:
@@ -149,9 +154,9 @@ cdef bint change_memory_setting(Head* h, const MemorySettings* started, MemorySe
 
 
 cdef bint drop_earlier_mark(Head* h, const MemorySettings* started, uint32_t bit) noexcept nogil:
-    """Remove a mark that release 01a181e4 stored, so that a leader of that release spares the database too.
+    """Remove a mark that release 01a181e4 stored, so that a leader of that release does not evict from the database.
 
-    The last such mark stays: without any, the policy would apply to all databases.
+    The last such mark stays: without any mark, the eviction policy would apply to all databases.
     """
     cdef Record record
     read_record(h.versions.base, &h.versions.head, started, &record)

@@ -1,4 +1,8 @@
-"""Drops the bytes of stored answers, for one session or in a sweep over all."""
+"""Drops the bytes of stored answers, for one session or in a sweep over all.
+
+A *session* identifies one client, whose answers are stored for resent requests. A *sweep* visits all sessions, and drops
+the large answers of the idle ones (`old_answers.pxd`).
+"""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
@@ -12,9 +16,12 @@ from tenure._store.tree.tree cimport Cursor, cursor_item, cursor_next, cursor_se
 
 cdef enum:
     IDLE_MS = 600000
-    IDLE_WHEN_FULL_MS = 10000       # still longer than a client takes to repeat a request after a failover
-    SMALL_ANSWER_BYTES = 64         # an answer up to this size takes less memory than its session, and is not dropped
-    SWEPT = 200                     # sessions per step
+    # The idle time after which a nearly full store drops a session's answers. It is still longer than a client takes to
+    # repeat a request after a failover.
+    IDLE_WHEN_FULL_MS = 10000
+    # an answer up to this size takes less memory than its session's record, and is not dropped
+    SMALL_ANSWER_BYTES = 64
+    SWEPT = 200                     # the sessions that one step of a sweep visits
     PREFIX_BYTES = 4
 
 cdef const char* PREFIX = b"once"
@@ -42,7 +49,8 @@ cdef void drop_answers(Store* s, Key session) noexcept nogil:
             memcpy(below, one.value.bytes + one.value.size - sizeof(below), sizeof(below))
             if not put_element(&s.head, OWN_DATABASE, session, TYPE_HASH, name, value):
                 return
-            walk_seek(&w, s.versions.base, session_of(s, session), name)    # the change has invalidated the walk
+            # `put_element` has invalidated the iterator, so seek again
+            walk_seek(&w, s.versions.base, session_of(s, session), name)
         walk_next(&w)
 
 
@@ -53,7 +61,7 @@ cdef bint is_due(const Store* s) noexcept nogil:
 
 
 cdef void mark(Store* s) noexcept nogil:
-    """Begin to wait for the next sweep."""
+    """Start the wait for the next sweep: record the version and the time from which sessions count as idle."""
     memset(&s.sweep, 0, sizeof(Sweep))
     s.sweep.version = s.versions.head.version
     s.sweep.marked_ms = s.head.now_ms

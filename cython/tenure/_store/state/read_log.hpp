@@ -11,7 +11,8 @@ constexpr uint32_t READ_REGIONS = 256;
 struct ReadLog {
     alignas(64) std::atomic<uint32_t> databases;             // a bit for each database whose reads are recorded
     alignas(64) std::atomic<uint8_t> written[READ_REGIONS];  // whether a region of `slots` may have records
-    alignas(64) std::atomic<uint64_t> slots[READ_SLOTS];     // 0: free
+    // a key's hash in the upper half, its count of reads in the lower; 0: the slot is free
+    alignas(64) std::atomic<uint64_t> slots[READ_SLOTS];
 };
 
 }  // namespace tenure

@@ -23,14 +23,14 @@ cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
     uint64_t key_digest "tenure::digest_bytes"(const char* bytes, size_t size, uint64_t seed) noexcept
 
 cdef enum:
-    READ_BUCKET = 4             # slots that one hash may take
+    READ_BUCKET = 4             # the number of adjacent slots in which one hash may be stored
     # A record stops counting at this many reads. From then on, readers of a hot key share its cache line without writing
     # it.
     MAX_READS = 4095
 
 
 cdef inline uint32_t use_hash(uint32_t database, Key key) noexcept nogil:
-    """Return the hash that identifies a key in read logs and the table of uses. It is equal on all members, and never 0."""
+    """Return the hash that identifies a key in read logs and in `uses.pxd`. It is equal on all members, and never 0."""
     return max(<uint32_t>(key_digest(key.bytes, key.size, database) >> 32), <uint32_t>1)
 
 
@@ -52,14 +52,15 @@ cdef inline void read_log_add(ReadLog* log, uint32_t hash, uint32_t count) noexc
 
 
 cdef inline void note_read(ReadLog* log, uint32_t database, Key key) noexcept nogil:
-    """Record a read, if the key's database is tracked. Any thread calls this after it has found a key."""
+    """Record a read, if the log records that database. Any thread calls this after it has found a key."""
     if log.databases.load(memory_order_relaxed) >> database & 1:        # relaxed: a stale mask only miscounts reads
         read_log_add(log, use_hash(database, key), 1)
 
 
-cdef ReadLog* read_log_new() noexcept nogil     # the log takes memory only once it records; null if mmap fails
+# Creates a log, whose pages take memory only once reads are recorded. Returns null if mmap fails.
+cdef ReadLog* read_log_new() noexcept nogil
 cdef void read_log_free(ReadLog* log) noexcept nogil
 cdef void read_log_follow(ReadLog* log, uint32_t databases) noexcept nogil      # sets which databases' reads are recorded
-# Empties the log, and passes each record to `take`. One thread only.
+# Empties the log, and passes each record to `take`. Only one thread may empty a log.
 cdef void read_log_drain(
     ReadLog* log, void (*take)(void* context, uint32_t hash, uint32_t count) noexcept nogil, void* context) noexcept nogil

@@ -1,10 +1,12 @@
 """Relocation: a walk over the head that copies every node, item and blob out of the draining slabs.
 
 *Draining* slabs are the sparse ones that compaction wants emptied (`compaction.pxd`). Only the store's writer relocates.
-Each member does so by itself, and logs nothing. The copies become a part of an entry's state just before it is sealed,
-and the originals are retired like anything else that this entry replaced. So readers, holds and rollbacks need no new rule.
+Each member does so by itself, and logs nothing. The copies are made just before the head is *sealed* as the state of a log
+entry. The originals are *retired* (freed once no reader needs them) like anything else that this entry replaced. So
+readers, holds and rollbacks need no new rule.
 
-`tree/versions.pxd` defines holds, births and fresh nodes. The invariants are:
+The *head* is the state that the writer is changing. A *hold* keeps an older state for a slow reader. An item's *birth* is
+the version that created it. A *fresh* node belongs only to the head. See `tree/versions.pxd`. The invariants are:
 
     a copy has the size of its original         so the counted memory of databases and collections stays right
     a copied item keeps its birth               so no WATCH and no transaction notices it
@@ -19,7 +21,7 @@ from tenure._store.tree.versions cimport Versions
 cdef struct Bookmark:
     # Where a walk continues. The position is a key, since ranks and addresses change between two steps.
     Vec[char] key
-    bint in_second_tree         # the walk is in the tree by expiry or by score, which borrows the items of the first tree
+    bint in_second_tree         # the walk is in the tree by expiry or by score, whose items belong to the tree by key
 
 cdef struct Relocation:
     uint32_t keyspace

@@ -1,4 +1,8 @@
-"""Walks the trees of the head in steps, and replaces what lies in a draining slab by a copy."""
+"""Walks the trees of the head in steps, and replaces what lies in a draining slab by a copy.
+
+The *head* is the store's newest state, which the writer is changing. A *draining* slab is a sparse part of the store's
+memory that compaction wants emptied (`compaction.pxd`). A *bookmark* saves the key at which the next step continues.
+"""
 
 from libc.stdint cimport int32_t
 from libc.string cimport memcpy
@@ -15,7 +19,9 @@ from tenure._store.tree.versions cimport blob_of_item, is_fresh, retire_item, re
 cdef enum:
     COPY_COST = 4               # the budget that copying a block costs, in addition to its bytes
     BYTES_PER_COST = 64
-    PATHS = 4                   # tree paths that one move can change: two to an element, and two to its collection
+    # tree paths that one move can change: two to an element (by key and by score), and two to its collection (by key and by
+    # expiry)
+    PATHS = 4
 
 
 # ------------------------------------------------------------------------------------------------------------ copying
@@ -131,7 +137,7 @@ cdef bint visit_item(Relocation* r, Versions* v, uint32_t* first, uint32_t* seco
     cdef Trees before, trees
     cdef bint is_done
     if item_bytes(item) > LARGEST_SHARED:
-        return True             # a key this long is not worth copying in each step
+        return True             # leave the item where it is: its key is too long to be worth copying in each step
     if item.form != FORM_TREES:
         if space_is_draining(v.space, item) or has_blob_to_move(v, item):
             move_item(r, v, first, second, c)
@@ -185,7 +191,9 @@ cdef bint walk_both(Relocation* r, Versions* v, uint32_t* first, uint32_t* secon
 cdef bint relocation_step(Relocation* r, Versions* v, int64_t budget) noexcept nogil:
     cdef Database* d
     r.budget = budget
-    v.floor = min(v.floor, v.head.version)      # a savepoint of a request that changed nothing may have raised the floor
+    # Blocks born from `floor` on are changed in place. The savepoint of a request that changed nothing may have raised
+    # `floor` above the head's version, and the nodes that this step copies must be changeable in place.
+    v.floor = min(v.floor, v.head.version)
     while r.keyspace < KEYSPACES:
         d = &v.head.databases[r.keyspace]
         if not walk_both(r, v, &d.keys, &d.ends, &r.among_keys):

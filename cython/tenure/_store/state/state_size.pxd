@@ -20,4 +20,5 @@ cdef inline uint64_t head_bytes(const Versions* v) noexcept nogil:
 
     Eviction goes by this number, because removing keys cannot free what readers keep.
     """
-    return min(state_bytes(&v.head), v.space.in_use)  # `state_bytes` counts a value that copies share once for each copy
+    # `min`, because `state_bytes` counts a value that several copied keys share once for each of those keys
+    return min(state_bytes(&v.head), v.space.in_use)

@@ -2,12 +2,18 @@
 
     committed ... sealed entries, in the log ... the entry that is being written ... head
 
-The *head* is the newest state; `tree/versions.pxd` defines the others. A follower applies entries. A leader *evaluates*
-atomic writes against the head (`store_lead`) and collects their effects as an entry (`store_entry`). When that entry is
-committed, the leader publishes the state that it already has. Changes that the log refuses, or that another leader
-overwrites, are rolled back.
+The *head* is the newest state. A *sealed* state belongs to an entry that is not committed yet, and readers see only the
+*published* state, the newest committed one (`tree/versions.pxd`). A follower applies entries. A leader *evaluates*
+(executes) atomic writes against the head (`store_lead`), and collects their *effects*, the resulting changes, as an entry
+(`store_entry`). When that entry is committed, the leader publishes the state that it already has. Changes that the log
+refuses, or that another leader overwrites, are rolled back.
 
 One thread changes a store. While `Store.term` is 0, the store does not evaluate.
+
+An *atomic write* is a set of changes that take effect together, under one new version. A request's *language* is its format
+(`machine.pxd`). A *paused* request has stopped partway, and is resumed later. A *keyspace* is a database, or the TTLs of
+one database's hash fields (`field_ends.pxd`). The *group's time* is a clock that all members share
+(`_raft/group_time.pyx`). The *date* is Unix time as the group sees it: the group's time plus a replicated offset.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
@@ -25,9 +31,9 @@ from tenure._store.tree.space cimport Space
 from tenure._store.tree.versions cimport Savepoint, Shared, Versions
 
 cdef struct Listener:
-    # A listener for messages, called on the thread that changes the store.
+    # A listener for Pub/Sub messages and changed keys. Its functions are called on the thread that changes the store.
     void* self
-    # Delivers a message, as its entry is applied.
+    # Delivers a message when the log entry that contains the message is applied.
     void (*tell)(void* self, uint32_t kind, Key channel, Key text) noexcept nogil
     # Returns how many subscribers a message to this channel will reach, as far as is known.
     uint64_t (*count)(void* self, uint32_t kind, Key channel) noexcept nogil
@@ -36,29 +42,31 @@ cdef struct Listener:
     void (*touch)(void* self, Key key, bint all) noexcept nogil
 
 cdef struct Deduplication:
-    # The current request, if it is deduplicated; see deduplication.pxd.
-    char name[12]               # the key of the request's session
+    # The state of the current request, if its answer is stored so that a resent copy is not executed again
+    # (deduplication.pxd).
+    char name[12]               # the key under which the answers of the client's session are stored
     uint64_t number
     uint64_t below
     Savepoint before
-    uint8_t paused_language     # the language of the wrapped request, if that is paused
-    uint8_t repeated            # the request is marked as a repetition
+    uint8_t paused_language     # if the request inside the deduplication header is paused: that request's language
+    uint8_t repeated            # the client has marked the request as resent
 
 cdef struct Sweep:
     # The progress of the search for stored answers that no client needs; see old_answers.pxd.
     uint64_t version            # a session that has not changed since this version is idle
-    int64_t marked_ms           # when `version` was the head's version; 0: not set yet in this term
-    char session[12]            # the key that was visited last, or a key before all sessions
+    int64_t marked_ms           # the group's time at which `version` was recorded; 0: not set yet in this term
+    char session[12]            # the key of the client session that was visited last, or a key before all sessions
     bint has_begun
 
 cdef struct Level:
-    # The highest kind of effect that leaders may write, and a higher one that is on trial; see level.pxd.
+    # The highest kind of effect that leaders may write, and a higher kind that is on *trial*: leaders may write it once all
+    # members have known it for long enough. See level.pxd.
     uint64_t reached
-    uint64_t tried              # 0: there is no trial
+    uint64_t tried              # the kind of effect that is on trial; 0: there is no trial
     uint64_t since_ms
 
 cdef struct Share:
-    # The slots that a group of a larger store owns; see `_redis/ownership.pxd`.
+    # Which hash slots this group owns, if the keys are sharded over several groups; see `_redis/ownership.pxd`.
     uint32_t group
     uint32_t count              # the number of groups; 0: this store owns every key
 
@@ -66,32 +74,34 @@ cdef struct Store:
     Space* space
     Versions* versions
     Head head
-    # The log entry that is being written: space for a blob's header, then the effects. Empty if nothing has changed.
+    # The log entry that is being written: space for the header of a `Blob` (_core/blob.pxd), then the effects. Empty if
+    # nothing has changed.
     Vec[char] entry
-    MemorySettings started      # the settings that this member was started with; constant once the store is in use
-    uint64_t max_bytes          # the limit in force; see `store_is_full`
+    MemorySettings started      # the memory settings that this member was started with; constant once the store is in use
+    uint64_t max_bytes          # the memory limit in force; see `store_is_full`
     Eviction eviction           # the eviction policy and databases in force
-    bint can_evict              # when eviction last ran, it met the limit or still had keys to evict
-    uint64_t former_bytes       # the store's size when the limit took effect; it shrinks with the memory in use
+    bint can_evict              # eviction can free memory: its last run met the memory limit, or still had keys to evict
+    # The store's size when the memory limit took effect. Lowered whenever the memory in use falls below this size.
+    uint64_t former_bytes
     ReadLog* reads              # the keys that this process has read, for eviction
     Vec[uint64_t] unshared_reads    # records from `reads` that have not been sent to the other members yet
     uint64_t term               # the term in which this member evaluates; 0 = it does not evaluate
     uint64_t last_index         # the index of the last entry that the log accepted from this store
     size_t write_begins_at      # where the current atomic write begins in `entry`
     size_t request_begins_at    # where the current request begins in `entry`
-    bint can_withdraw           # the head can return to `before_request`
+    bint can_withdraw           # `store_withdraw` can undo the current request, by rolling back to `before_request`
     uint32_t collects_first     # the keyspace at which the next removal of expired keys begins
     uint8_t paused_language     # the language of the paused request (machine.pyx); 0 = no request is paused
-    void* paused                # the paused request's state, which its language owns
+    void* paused                # the paused request's state, which the module of its language owns
     Deduplication dedup
     Sweep sweep
-    Level level                 # the group's level as this leader sees it
+    Level level                 # which kinds of effects the group may write, as this leader sees it (level.pxd)
     bint level_differs          # `level` differs from its record in the head
     int64_t level_differs_ms    # since when `level_differs` has been set
     Vec[Listener] listeners
-    uint32_t holders            # the reference count: the host and the readers
+    uint32_t holders            # the store's reference count; the host and each reader have a reference
     int64_t differs_ms          # since when (group's time) the wall clocks have disagreed with the date; 0 = they agree
-    # Statistics of what this member evaluated as a leader.
+    # The next five counters are statistics of what this member evaluated as a leader.
     uint64_t keys_found
     uint64_t keys_absent
     uint64_t expired_keys
@@ -100,21 +110,24 @@ cdef struct Store:
     Uses uses
     Compaction compaction
     Savepoint before_request
-    Share share                 # constant once the store is in use
+    Share share                 # the hash slots that this group owns; constant once the store is in use
 
 cdef enum ApplyCode:
     APPLIED = 0
     APPLY_FULL = 1              # no memory: the member stops
-    # An effect that this build does not know, or damage: the member stops, its data stays intact.
+    # The entry is damaged, or has an effect that this build does not know. The member stops, and its data stays intact.
     APPLY_UNKNOWN = 2
 
 cdef Store* store_new(uint64_t limit_bytes) noexcept nogil         # returns one reference; null without memory
-cdef Store* store_retain(Store* store) noexcept nogil              # adds a reference; any thread that already has one
-cdef void store_release(Store* store) noexcept nogil               # any thread; the last reference frees the store
+# adds a reference; the calling thread must already have one
+cdef Store* store_retain(Store* store) noexcept nogil
+# Drops a reference, on any thread. Dropping the last reference frees the store.
+cdef void store_release(Store* store) noexcept nogil
 
 # ---- any member
 
-# Applies a committed entry. Call it in log order. An entry that this store evaluated in the current term is only published.
+# Applies a committed entry. Call it in log order. If this store evaluated the entry in the current term, the entry's state
+# exists already, and is only published.
 cdef ApplyCode store_apply(Store* store, uint64_t index, uint64_t term, const char* entry, uint64_t size) noexcept nogil
 # Applies consecutive entries, and publishes only the last state; see `Evaluation.apply_together`. Returns how many entries
 # were applied. `versions` receives the version after each of them.
@@ -122,11 +135,11 @@ cdef size_t store_apply_together(
     Store* store, const Committed* entries, size_t count, int64_t deadline_ns, uint64_t* versions) noexcept nogil
 cdef uint64_t store_digest(const Store* store) noexcept nogil      # the digest of the state after all applied entries
 
-# Returns the group's time, by which a reader may find that a key has expired before the state says so. Any thread may call
-# it.
+# Returns the current group's time. It may be later than the time logged in the state, so a reader can tell that a key has
+# expired since. Any thread may call this function.
 cdef int64_t store_time_ms(const Store* store) noexcept nogil
 cdef int64_t group_time_ms(const Shared* shared) noexcept nogil  # like `store_time_ms`, in any process that maps the store
-# Sets the group's time to the lease clock plus `ahead_ns`.
+# Sets the group's time to this machine's monotonic lease clock (_core/clock.pxd) plus `ahead_ns`.
 cdef void store_set_clock(Store* store, int64_t ahead_ns) noexcept nogil
 # Converts the group's time `time_ms` to the date: Unix time as the group sees it.
 cdef inline int64_t date_of(const Root* root, int64_t time_ms) noexcept nogil:
@@ -144,7 +157,8 @@ cdef inline uint64_t reachable_limit(uint64_t max_bytes, uint64_t addresses, uin
 cdef inline uint64_t store_limit(const Store* s) noexcept nogil:
     return reachable_limit(s.max_bytes, s.space.addresses, s.space.unusable)
 
-# Returns the memory in use beyond which even an evicting store is full. This bounds the old states that readers keep.
+# Returns the memory in use beyond which even an evicting store is full. Eviction cannot free the old states that readers
+# keep, so this bound stops their growth.
 cdef uint64_t kept_states_limit(uint64_t max_bytes, uint64_t former_bytes) noexcept nogil
 # Does a bounded step of freeing, and of returning memory to the system. Returns True if there is more to do.
 cdef bint store_tidy(Store* store, uint32_t limit) noexcept nogil
@@ -160,8 +174,8 @@ cdef void store_replaced(Store* store) noexcept nogil
 cdef void store_lead(Store* store, uint64_t term, uint64_t applied) noexcept nogil
 # Ends evaluation when leadership is lost or handed over, and rolls the head back to the committed state.
 cdef void store_follow(Store* store) noexcept nogil
-# Lets the date follow the voters' wall clocks, which show `wall_ms` at the group's time `now_ms`. Once they have differed
-# from the date for long enough, a separate atomic write moves the date.
+# Lets the date follow the voters' wall clocks, which show `wall_ms` at the group's time `now_ms`. Once those clocks have
+# differed from the date for long enough, a separate atomic write moves the date.
 cdef void store_follow_date(Store* store, int64_t now_ms, int64_t wall_ms) noexcept nogil
 # Begins an atomic write at the group's time. Its changes are logged together, and `store_undo` reverts all of them.
 cdef void store_atomic_write(Store* store, int64_t now_ms, Savepoint* into) noexcept nogil
@@ -182,7 +196,8 @@ cdef bint store_expire_field(Store* store, uint32_t database, Key key, Key field
 cdef bint store_expire_fields(Store* store, uint32_t database, Key key, uint64_t count) noexcept nogil
 # Logs the time if a key of the database has expired since the logged time, so that the head alone says which keys are live.
 cdef bint store_confirm_expiries(Store* store, uint32_t database) noexcept nogil
-# Undoes the last request if it made the entry too large, and the entry also has earlier requests. Returns whether it did.
+# Undoes the last request if that request made the entry too large, and the entry also has earlier requests. Returns whether
+# the request was undone.
 cdef bint store_withdraw(Store* store) noexcept nogil
 # Returns the effects since the last entry, as an entry for the log. Returns null if nothing has changed (`failed` is
 # False), or without memory (`failed` is True). Call it once, and then `store_logged` or `store_refused`.

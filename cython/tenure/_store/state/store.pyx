@@ -2,6 +2,11 @@
 
 The head's effects are written into `entry`. An atomic write begins with its first change (`Head.begun`), so a request
 that changes nothing uses no version.
+
+The *head* is the store's newest state, which the writer is changing. A leader *evaluates* (executes) requests against the
+head, and logs the resulting changes, the *effects*. An *atomic write* is a set of changes that take effect together, under
+one new version. The *group's time* is a clock that all members share (`_raft/group_time.pyx`). The *date* is Unix time as
+the group sees it: the group's time plus a replicated offset.
 """
 
 from libc.stdint cimport UINT32_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
@@ -58,12 +63,14 @@ cdef extern from *:
 cdef enum:
     # From this size on, an entry's buffer is handed to the log; a smaller entry is faster to copy.
     LARGE_ENTRY_BYTES = 65536
-    DATE_TOLERANCE_MS = 200     # how far the median wall clock may differ before the date follows it
-    DATE_TIMEOUT_MS = 60000     # how long the clocks must differ, so that a clock that is soon corrected moves nothing
+    DATE_TOLERANCE_MS = 200     # how far the voters' median wall clock may differ from the date before the date is moved
+    # How long the wall clocks must differ from the date before it is moved. A clock that is soon corrected moves nothing.
+    DATE_TIMEOUT_MS = 60000
     # `kept_states_limit` is KEPT_STATES times the memory limit, plus KEPT_BYTES.
     KEPT_STATES = 3
     KEPT_BYTES = 128 << 20
-    SHORT_BACKLOG = 800         # about as many expired keys as are removed along with one request
+    # a backlog of up to this many expired keys is short: about as many are removed along with one request
+    SHORT_BACKLOG = 800
     EXPIRED_SAMPLES = 16
     NODE_BYTES_PER_KEY = 32     # an estimate of the node memory for one key, in the key tree and the expiry tree together
 
@@ -141,10 +148,11 @@ cdef uint64_t estimate_expired_bytes(const Store* s, uint32_t database, uint64_t
 cdef bint will_have_room(const Store* s) noexcept nogil:
     """Whether the memory above the limit will soon be freed without eviction.
 
-    That is so if it belongs to expired keys, or to removed keys that no snapshot keeps. The next passes free both.
+    That is so if the memory belongs to expired keys, or to removed keys that no long read, such as a snapshot, keeps. The
+    next passes of the member's loop free both.
 
-    Very large writes outrun the removal of small keys. So a long backlog of expired keys excuses only as much
-    memory as those keys are estimated to take.
+    Very large writes outrun the removal of small keys. So with a long backlog of expired keys, the store may exceed the
+    memory limit only by as much as those keys are estimated to take.
     """
     cdef uint64_t count, expired = 0, bytes = 0
     cdef uint32_t keyspace
@@ -187,12 +195,12 @@ cdef int64_t store_time_ms(const Store* s) noexcept nogil:
 
 
 cdef int64_t group_time_ms(const Shared* shared) noexcept nogil:
-    # relaxed: the offset publishes no other data
+    # relaxed: `ahead_ns` is a single value, and publishes no other data
     return (clock_now_ns() + shared.ahead_ns.load(memory_order_relaxed)) // 1000000
 
 
 cdef void store_set_clock(Store* s, int64_t ahead_ns) noexcept nogil:
-    s.versions.shared.ahead_ns.store(ahead_ns, memory_order_relaxed)    # relaxed: the offset publishes no other data
+    s.versions.shared.ahead_ns.store(ahead_ns, memory_order_relaxed)    # relaxed: `ahead_ns` publishes no other data
 
 
 cdef void store_follow_date(Store* s, int64_t now_ms, int64_t wall_ms) noexcept nogil:
@@ -301,11 +309,11 @@ cdef ApplyCode store_apply(Store* s, uint64_t index, uint64_t term, const char* 
 
 cdef size_t store_apply_together(
         Store* s, const Committed* entries, size_t count, int64_t deadline_ns, uint64_t* versions) noexcept nogil:
-    """Apply several entries and publish only the last state, so that a node that several change is copied only once."""
+    """Apply several entries and publish only the last state, so that a node changed by several entries is copied once."""
     cdef size_t done = 0, i
     cdef bint whole = True
     if s.term != 0:
-        return 0                # a leader has these states already
+        return 0                # a leader built the states of these entries when it evaluated them
     while whole and done < count and (done == 0 or clock_monotonic_coarse_ns() <= deadline_ns):
         if done + 2 < count:    # prefetch: the entries of a backlog are not in the processor's caches
             fetch(entries[done + 2].bytes)
@@ -366,14 +374,16 @@ cdef void store_atomic_write(Store* s, int64_t now_ms, Savepoint* into) noexcept
 
 cdef void store_undo(Store* s, const Savepoint* to) noexcept nogil:
     if s.term == 0:
-        return                  # the head was forgotten while the request was paused
+        return                  # leadership ended while the request was paused, so the head is already rolled back
     versions_return(s.versions, to)
-    # If the floor falls to the version of `before_request`, that state may be changed in place, and cannot be restored.
+    # Blocks born from `floor` on are changed in place (tree/versions.pxd). If `floor` falls to the version of
+    # `before_request`, that savepoint's state may be overwritten, and cannot be restored.
     s.can_withdraw = s.can_withdraw and to.floor > s.before_request.root.version
     s.entry.size = s.write_begins_at
     s.head.begun = False
     s.head.changed.clear()
-    s.head.event_flags = event_flags_in(s.versions.base, &s.versions.head)      # a transaction may have changed the setting
+    # the undone write may have changed `notify-keyspace-events`
+    s.head.event_flags = event_flags_in(s.versions.base, &s.versions.head)
     store_follow_settings(s)
 
 
@@ -431,7 +441,7 @@ cdef bint store_expire_field(Store* s, uint32_t database, Key key, Key field) no
     cdef size_t noted = s.head.changed.size
     cdef bint done = put_expiry_event(s, NOTIFY_HASH, b"hexpired", database, key, field.size) and drop_element(
         &s.head, database, key, field)
-    s.head.changed.size = min(noted, s.head.changed.size)       # these changes already have their events
+    s.head.changed.size = min(noted, s.head.changed.size)       # drop the expiry's records: its events are emitted above
     s.expired_fields += done
     return done
 
@@ -455,7 +465,7 @@ cdef bint store_expire_fields(Store* s, uint32_t database, Key key, uint64_t cou
         first_field_end(base, field_ends_find(base, &s.versions.head, database, key), &field)
         done = copy_into(&field_copy, &field) and drop_element(&s.head, database, key, field)
         left -= 1
-    s.head.changed.size = min(noted, s.head.changed.size)       # these changes already have their events
+    s.head.changed.size = min(noted, s.head.changed.size)       # drop the expiry's records: its events are emitted above
     s.expired_fields += count if done else 0
     key_copy.release()
     field_copy.release()
@@ -463,7 +473,7 @@ cdef bint store_expire_fields(Store* s, uint32_t database, Key key, uint64_t cou
 
 
 cdef void dismiss_waiters(Store* s, Key key) noexcept nogil:
-    """If this expiring key is a lock, withdraw the waiting requests of its holder's process; see locks.pxd."""
+    """If this expiring key is a lock, cancel the waits for it by the process that let it expire; see locks.pxd."""
     cdef uint32_t note_offset = 24
     if key.size < 4 or memcmp(key.bytes, b"lock", 4) != 0:
         return
@@ -478,7 +488,7 @@ cdef bint store_expire(Store* s, uint32_t database, Key key) noexcept nogil:
     if database == OWN_DATABASE and s.head.blocked.waiters.size:
         dismiss_waiters(s, key)
     cdef bint fits = put_expiry_event(s, NOTIFY_EXPIRED, b"expired", database, key, 0) and drop_key(&s.head, database, key)
-    s.head.changed.size = min(noted, s.head.changed.size)       # these changes already have their events
+    s.head.changed.size = min(noted, s.head.changed.size)       # drop the expiry's records: its events are emitted above
     s.expired_keys += fits and database != OWN_DATABASE
     return fits
 

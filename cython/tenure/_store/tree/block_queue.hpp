@@ -18,7 +18,7 @@ struct BlockQueue {
     // Elements of spare capacity that are kept after the end, so that a queue of steady size allocates nothing.
     static constexpr std::uint64_t SPARE = 4 * BLOCK;
 
-    T** blocks;              // a ring of pointers: the block of position p is number p / BLOCK
+    T** blocks;              // a ring of pointers: position p is in the block at index (p / BLOCK) % capacity
     std::uint64_t capacity;  // pointers in the ring: 0 or a power of two
     std::uint64_t first;     // position of the first element
     std::uint64_t end;       // position after the last element

@@ -1,4 +1,7 @@
-"""What an item adds to the digest and to the memory of its database or collection."""
+"""What an item adds to the digest and to the memory of its database or collection.
+
+An *item* is a key with its value, and a *blob* stores a long value outside of its item (`node.pxd`).
+"""
 
 from libc.stdint cimport uint64_t
 from libc.string cimport memcpy
@@ -25,7 +28,7 @@ cdef inline uint64_t digest_of_value(const char* base, const Item* item) noexcep
 
 
 cdef inline uint64_t tree_bytes(const Versions* v) noexcept nogil:
-    """A counter for measuring a change of a tree: its difference across the change is the growth of the tree's nodes."""
+    """Return a byte counter. Read before and after a change of a tree, it gives the growth of the tree's nodes."""
     return v.space.in_use - v.retired_bytes
 
 

@@ -1,8 +1,8 @@
 """The memory layout of items, nodes, blobs and roots in a space (`space.pxd`), with accessors and no other logic.
 
-An *item* is a key with its value, immutable once readers can see it. Some keys have an 8-byte sort prefix (`front`) that
-only one of two trees uses. A key with a TTL is in the key tree without the prefix, and in the expiry tree with it. A
-member of a sorted set is in one tree by member and in another by score. Both trees share the same item.
+An *item* is a key with its value, immutable once readers can see it. Some keys begin with an 8-byte *sort prefix*
+(`front`), so that two trees can share one item in different orders: one tree ignores the prefix, and the other sorts by it.
+The sort prefix of a database's key is its expiry, and that of a sorted set's member is its score.
 
     item    birth u64, key_size u32, value_size u16, form u8, type u8, key (its first `front` bytes included), value
 
@@ -12,9 +12,12 @@ A *node* is an array of up to 32 entries after the common prefix of its keys:
             heads: of leaves u32, else u64; children u32 (inner nodes); items u32 (inner nodes: separators); counts u32 (inner)
 
 A key's *head* is its first bytes after the node's prefix, as a number that sorts like those bytes. A search compares
-heads, and reads whole keys only where heads are equal. Entry 0 of an inner node has no separator. `skip` is the length
-of the prefix. `shape` says whether keys include the sort prefix, and whether this tree owns the items. `birth` is the
-version of the state that created the item or node (`versions.pxd`).
+heads, and reads whole keys only where heads are equal. A *separator* is the key that divides two children of an inner node;
+entry 0 has none. `skip` is the length of the node's common prefix. `shape` says whether keys include the sort prefix, and
+whether this tree owns the items. `birth` is the version of the state that created the item or node (`versions.pxd`).
+
+A *space* is the memory region of a store, with its allocator (`space.pxd`). The *group's time* is a clock that all members
+share (`_raft/group_time.pyx`). An *atomic write* is a set of changes that take effect together, under one new version.
 """
 
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t, uint8_t
@@ -24,18 +27,20 @@ from tenure._store.tree.space cimport space_at
 
 cdef enum:
     ENTRIES = 32                # the maximum number of entries in a node
-    STEP = 4                    # a node's capacity grows in steps of this size
+    STEP = 4                    # a node's capacity grows by this many entries at a time
     MAX_LEVELS = 24
     MAX_SKIP = 1024             # the longest common prefix that a node stores
     DATABASES = 17              # 16 for clients, and one for the group's internal records
     OWN_DATABASE = 16
-    KEYSPACES = 33              # the databases, plus one for the field TTLs of each client database (state/field_ends.pxd)
+    # The number of keyspaces: the databases, and for each client database the TTLs of its hash fields
+    # (state/field_ends.pxd).
+    KEYSPACES = 33
 
 cdef enum Shape:
     # How a tree uses its items. Bits: SHORT = keys omit the 8-byte sort prefix; BORROWS = another tree owns the items.
     BY_ALL = 0
-    BY_KEY = 1                  # SHORT
-    BY_FRONT = 2                # BORROWS
+    BY_KEY = 1                  # the SHORT bit: the tree owns its items, and ignores their sort prefix
+    BY_FRONT = 2                # the BORROWS bit: the tree sorts another tree's items by their sort prefix
 
 cdef enum:
     SHORT = 1
@@ -44,14 +49,14 @@ cdef enum:
 
 cdef enum Form:
     # How an item keeps its value.
-    FORM_PLAIN = 0              # inline, as plain bytes
-    FORM_BLOB = 1               # the offset of a Blob, which several items may share
-    FORM_TREES = 2              # a `Trees` struct: the value is a large collection
+    FORM_PLAIN = 0              # the value's bytes are in the item
+    FORM_BLOB = 1               # the item has the offset of a Blob: a long value, which several items may share
+    FORM_TREES = 2              # the item has a `Trees` struct: the value is a large collection
     FORM_SEPARATOR = 3          # no value: the item is a separator key in an inner node
 
 cdef struct Item:
     uint64_t birth              # the version that created the item
-    uint32_t key_size           # including the sort prefix, if any
+    uint32_t key_size           # the key's size in bytes, including the sort prefix, if any
     uint16_t value_size
     uint8_t form                # Form
     uint8_t type                # the value's data type
@@ -64,7 +69,7 @@ cdef struct Blob:
 cdef struct Trees:
     # The value of a collection that is too large for one item.
     uint32_t root
-    uint32_t by_front           # a second tree of the same items, ordered by sort prefix; 0 = there is none
+    uint32_t by_front           # the root of a second tree of the same items, ordered by sort prefix; 0 = there is none
     uint64_t digest             # the sum of the elements' digests
     uint64_t bytes              # the memory of both trees' nodes and items
 
@@ -83,7 +88,7 @@ cdef struct Database:
     uint64_t bytes              # the memory of the database's nodes and items, including blobs and collections
 
 cdef enum KeyClass:
-    # The properties of a key that decide whether a policy may evict it, as bits.
+    # The properties of a key that decide whether an eviction policy may evict the key, as bits.
     HAS_TTL = 1
     IS_RESERVED = 2             # the key begins with "tenure:"
     KEY_CLASSES = 4
@@ -96,8 +101,8 @@ cdef struct Root:
     # One whole state of the store: the roots of all its trees.
     uint64_t version            # the number of atomic writes that produced this state
     uint64_t index              # the index of the log entry that produced this state
-    uint64_t time_ms            # a lower bound on the group's time from now on
-    int64_t offset_ms           # added to the group's time, this gives the date: Unix time as the group sees it
+    uint64_t time_ms            # the latest group's time that the log has recorded up to this state
+    int64_t offset_ms           # the date (Unix time as the group sees it) minus the group's time
     Database databases[KEYSPACES]
     Weights weights[DATABASES]
 

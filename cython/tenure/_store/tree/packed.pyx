@@ -6,7 +6,7 @@ from libc.string cimport memcmp, memcpy
 from tenure._store.tree.tree cimport key_compare
 
 cdef enum:
-    LONG = 0xFF                 # a size of two bytes follows
+    LONG = 0xFF                 # marks a size that does not fit into one byte: the size follows as a u16
 
 
 cdef inline uint32_t size_at(const char* bytes, uint32_t* at) noexcept nogil:

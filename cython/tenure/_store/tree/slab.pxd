@@ -1,26 +1,31 @@
-"""A slab: 1 MiB of a space's addresses, for blocks of one size. Only the thread of its space uses it.
+"""A slab: 1 MiB of a space's addresses, for blocks of one size. Only the space's own thread uses the slab.
 
 Free blocks are linked through their first bytes. A page without a block in use can be returned to the system, and is then
-a *hole*, which keeps no link:
+a *hole*, which cannot store such a link:
 
     a block below `cut` is in use, or is on the free list, or overlaps a hole: exactly one of the three
+
+A *space* is the memory region of a store, with its allocator (`space.pxd`). A *large block* is too large to share a slab,
+and takes one or more whole slabs.
 """
 
 from libc.stdint cimport uint32_t, uint64_t, uint8_t
 
 cdef enum:
     SLAB_BYTES = 1 << 20
-    PAGE_BYTES = 4096               # the unit of holes and of large blocks; the system's pages may be larger
+    PAGE_BYTES = 4096               # holes and large blocks are multiples of this size; the system's pages may be larger
 
 cdef struct Slab:
     uint32_t free                   # offset of the first free block, which links to the next; 0 = none
     uint32_t cut                    # high-water mark: bytes of the slab that were ever allocated
     uint32_t used  # blocks in use; if the slab is part of one large block, the number of slabs in that block
-    uint32_t next                   # the number of the next slab in the same list; 0 = none
+    uint32_t next                   # the index of the next slab in the space's list that this slab is on; 0 = none
     uint32_t previous
     uint32_t touched                # no byte beyond this offset is backed by memory
     uint32_t hole_bytes
-    uint8_t size  # the size class; an emptied slab keeps a nonzero one; 0 = free, or part of one large block
+    # The size class of the slab's blocks; 0 = the slab is free, or part of one large block. An empty slab keeps a nonzero
+    # class until its memory is returned to the system.
+    uint8_t size
     uint8_t listed
     uint8_t draining                # nothing is allocated from the slab, because compaction is moving its blocks out
     uint64_t holes[4]               # a bit for each page, set if the page is a hole
@@ -37,5 +42,5 @@ cdef inline uint64_t slab_resident_bytes(const Slab* slab) noexcept nogil:
 cdef void slab_return_tail(Slab* slab, char* base, uint32_t number, uint32_t kept_bytes, bint shared) noexcept nogil
 # Returns all pages without a block in use to the system.
 cdef void slab_make_holes(Slab* slab, char* base, uint32_t number, uint32_t block_bytes, bint shared) noexcept nogil
-# Takes enough pages of the first hole back into use for one block, so that the free list is not empty.
+# Takes pages back into use, from the first hole on, until at least one block can be put on the free list.
 cdef void slab_fill_hole(Slab* slab, char* base, uint32_t number, uint32_t block_bytes) noexcept nogil

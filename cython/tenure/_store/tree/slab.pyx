@@ -1,4 +1,7 @@
-"""Returns the free pages of a slab to the system, and takes them into use again."""
+"""Returns the free pages of a slab to the system, and takes them into use again.
+
+A *slab* is 1 MiB of addresses for blocks of one size. A *hole* is a page of a slab that was returned to the system.
+"""
 
 from libc.string cimport memcpy, memset
 from posix.unistd cimport _SC_PAGESIZE, sysconf
@@ -12,7 +15,7 @@ cdef extern from "tenure/_store/tree/space.hpp" namespace "tenure" nogil:
 
 cdef enum:
     OFFSET_UNIT_BYTES = 16
-    OFFSETS = 1 << 16               # the number of offsets within one slab
+    OFFSETS = 1 << 16               # the number of 16-byte units in one slab
 
 cdef uint32_t system_page_bytes = <uint32_t>sysconf(_SC_PAGESIZE)
 
@@ -66,7 +69,7 @@ cdef void slab_return_tail(Slab* slab, char* base, uint32_t number, uint32_t kep
 cdef void add_holes(Slab* slab, char* base, uint32_t number, const uint64_t* needed, bint shared) noexcept nogil:
     """Turn all pages that are not `needed` into holes.
 
-    Each run of such pages takes one system call, unless the whole run is a hole already.
+    Each run of such pages takes one system call, unless all pages of the run are holes already.
     """
     cdef uint32_t pages = slab.cut // PAGE_BYTES, first = 0, before = slab.hole_bytes, page
     for page in range(pages + 1):

@@ -1,5 +1,5 @@
-// The parts of the space that Cython cannot express: reserving the address range, returning pages, and telling
-// AddressSanitizer which blocks are free. The logic is in `space.pyx`.
+// The parts of the space (a store's memory region and allocator) that Cython cannot express: reserving the address range,
+// returning pages, and telling AddressSanitizer which blocks are free. The logic is in `space.pyx`.
 #pragma once
 #include <fcntl.h>
 #include <sched.h>
@@ -87,7 +87,7 @@ struct SlabLock {
     uint32_t word;
 
     void lock() noexcept {
-        // acquire: pairs with the store in `unlock`, so the previous holder's writes are visible
+        // acquire: pairs with the store in `unlock`, so the writes made under the lock before are visible
         while (__atomic_exchange_n(&word, 1u, __ATOMIC_ACQUIRE) != 0) sched_yield();
     }
     void unlock() noexcept { __atomic_store_n(&word, 0u, __ATOMIC_RELEASE); }  // release: pairs with the exchange in `lock`

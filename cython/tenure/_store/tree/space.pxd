@@ -9,9 +9,11 @@ Blocks come from slabs of 1 MiB, each for one block size; a block above 512 KiB 
 its pages count as memory in use.
 `space_tidy` returns empty slabs to the system, at about 0.2 ms each. Freeing a block requires its size.
 
-One thread allocates and frees. A second thread can build concurrently with its own lists in the same range
-(`space_new_sibling`) until the two are merged. Only `space_ready` can fail. After it succeeds, the requested bytes are
-available in blocks of any size, so a change that has begun always completes.
+One thread allocates and frees. A second thread can allocate concurrently from a *sibling*: a second space with its own
+slabs in the same address range (`space_new_sibling`), until the two spaces are merged. Only `space_ready` can fail. After
+that call succeeds, the requested bytes are available in blocks of any size, so a change that has begun always completes.
+
+A *draining* slab gets no new blocks, because compaction is moving its blocks out (`state/compaction.pxd`).
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -39,23 +41,25 @@ cdef struct Region:
     char* base
     int fd                          # the in-memory file behind the range; -1 = the memory is private to this process
     uint32_t slabs_count            # the number of slabs in the address range
-    uint32_t slabs_cut              # high-water mark: slabs that were ever used; the rest is untouched
+    uint32_t slabs_cut              # high-water mark: the slabs from this index on were never used
     uint32_t slabs_free             # the number of free slabs below `slabs_cut`
     uint32_t search_from            # no slab below this number is free
     Slab* slabs
-    SlabLock lock                   # guards the four fields above; held only to find or release slabs
+    # Guards `slabs_cut`, `slabs_free`, `search_from`, and which of `slabs` are free. Held only to find or release slabs.
+    SlabLock lock
     uint32_t spaces                 # the number of spaces that share the region; also guarded by the lock
 
 cdef struct Space:
     char* base                      # a copy of `region.base`
     Slab* slabs
     Region* region
-    uint32_t partial_slabs[SIZES]   # by size class, the first slab with free blocks; index 0 lists all draining slabs
+    # For each size class, the start of the list of slabs with free blocks. Index 0 starts the list of draining slabs.
+    uint32_t partial_slabs[SIZES]
     uint32_t emptied                # head of the list of empty slabs, which may be returned to the system or reused
     uint64_t in_use                 # bytes allocated, with each block rounded up to its real size
-    uint64_t taken                  # blocks that were ever allocated
-    uint64_t given                  # blocks that were ever freed
-    uint64_t limit                  # the maximum of `in_use`, which `space_ready` enforces
+    uint64_t taken                  # the number of blocks that were ever allocated
+    uint64_t given                  # the number of blocks that were ever freed
+    uint64_t limit                  # the upper bound on `in_use`, which `space_ready` enforces
     uint64_t resident               # estimated resident memory of the slabs, including free blocks, excluding emptied slabs
     uint64_t addresses              # the bytes of address space that `space_ready` allows this space to take
     uint64_t unusable               # bytes of address space that are wasted at the ends of slabs, where no block fits
@@ -69,8 +73,8 @@ cdef inline uint32_t space_offset(const char* base, const void* at) noexcept nog
     return <uint32_t>((<const char*>at - base) >> 4)
 
 
-# Creates a space. `limit` is the most bytes in use; 0 = as many as there are addresses. With `shared`, other processes can
-# map the memory. Returns null if no addresses can be reserved.
+# Creates a space. `limit` bounds the bytes in use; 0 = only the address range bounds them. With `shared`, other processes
+# can map the memory. Returns null if no addresses can be reserved.
 cdef Space* space_new(uint64_t limit, bint shared) noexcept nogil
 cdef void space_free(Space* space) noexcept nogil       # freeing a region's last space unmaps the region and all its data
 # For a forked child that did not inherit the mapping. Closes the space's file, which would otherwise keep the memory
@@ -97,7 +101,7 @@ cdef uint64_t space_allocated_bytes(uint64_t bytes) noexcept nogil
 cdef uint32_t space_next_partial(Space* space, uint32_t number) noexcept nogil
 # The next three functions take a slab that `space_next_partial` returned.
 cdef uint64_t space_block_bytes(const Slab* slab) noexcept nogil
-# returns the slab's free pages to the system; an empty slab also stops being `listed`
+# Returns the slab's free pages to the system. A slab without a block in use moves to the `emptied` list instead.
 cdef void space_return_pages(Space* space, uint32_t number) noexcept nogil
 cdef void space_set_draining(Space* space, uint32_t number, bint draining) noexcept nogil
 

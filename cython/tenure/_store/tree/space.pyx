@@ -8,6 +8,9 @@ its list. Otherwise a store that puts and deletes one key at the border of a sla
 By default the system provides memory page by page, at one page fault each. So a slab prefaults `STEP` bytes at a time,
 but only once it has filled its first step. A slab thus never has twice the memory that it needs, and small stores stay
 small.
+
+A *space* is one thread's allocator, and a *region* is the address range that its slabs lie in. Two spaces that share a
+region are *siblings*. A *slab* is 1 MiB of that range.
 """
 
 import gc
@@ -49,16 +52,18 @@ cdef extern from * nogil:
     }
     static inline void set_relaxed(uint64_t* word, uint64_t value) { __atomic_store_n(word, value, __ATOMIC_RELAXED); }
     """
-    uint32_t shared_slabs           # slabs for each region that this thread creates inside `with_shared_addresses`; else 0
+    # While this thread is in `with_shared_addresses`: the number of slabs that a new region gets. Otherwise 0.
+    uint32_t shared_slabs
     bint has_addresses(size_t bytes) noexcept
-    # relaxed: other threads read these counters only as statistics
+    # Stores `Space.in_use` or `Space.unusable`. Relaxed is enough: other threads read both only as statistics.
     void set_relaxed(uint64_t* word, uint64_t value) noexcept
 
 
 cdef enum:
     STEP = 1 << 16                  # bytes that a slab prefaults at a time
-    POPULATE_WRITE = 23             # MADV_POPULATE_WRITE, which older headers lack; before Linux 5.14 each page is a fault
-    MAX_SLABS = 1 << 16            # 64 GiB: as far as offsets reach
+    # MADV_POPULATE_WRITE, which older headers lack. Before Linux 5.14 the call fails, and pages are faulted in one by one.
+    POPULATE_WRITE = 23
+    MAX_SLABS = 1 << 16            # 64 GiB: the most that 32-bit offsets of 16-byte units can address
     FEWEST_SLABS = 1 << 8
     EVEN_SIZES = 64
     HEADER_BYTES = 16
@@ -120,7 +125,7 @@ cdef inline void unlist_slab(Space* s, uint32_t number) noexcept nogil:
 cdef uint32_t search(Region* r, uint32_t count) noexcept nogil:
     cdef uint32_t first, i = r.search_from, run = 0
     while r.slabs_free >= count and i < r.slabs_cut:
-        # `size` is tested first: `used` of a slab with a size class is changed by its space without the lock
+        # Test `size` first. If a slab has a size class, the space that owns the slab changes `used` without the lock.
         run = run + 1 if r.slabs[i].size == 0 and r.slabs[i].used == 0 else 0
         i += 1
         if run == count:
@@ -155,21 +160,21 @@ cdef inline void set_size(Region* r, uint32_t number, uint32_t size) noexcept no
 
 
 cdef void empty_slab(Space* s, uint32_t number) noexcept nogil:
-    """Add a slab to the `emptied` list. The slab keeps a nonzero size class, which marks it as still this space's."""
+    """Add a slab to the `emptied` list. The slab keeps a nonzero size class, so that `search` does not take it."""
     cdef Slab* slab = &s.slabs[number]
     if slab.size == 0:
         set_size(s.region, number, 1)
     slab.used = slab.cut = slab.free = 0
     slab.next = s.emptied
     slab.previous = number
-    if s.emptied:               # the list's first slab keeps the last slab in its `previous`
+    if s.emptied:               # `previous` of the list's first slab points to the list's last slab
         slab.previous = s.slabs[s.emptied].previous
         s.slabs[s.emptied].previous = number
     s.emptied = number
 
 
 cdef void end_slab(Space* s, uint32_t number) noexcept nogil:
-    """Undoes `begin_slab`, for a listed slab without a block in use."""
+    """Move a slab without a block in use from its list in `partial_slabs` to the `emptied` list."""
     cdef Slab* slab = &s.slabs[number]
     unlist_slab(s, number)
     s.resident -= slab_resident_bytes(slab)
@@ -291,9 +296,9 @@ cdef uint32_t begin_slab(Space* s, uint32_t size) noexcept nogil:
 
 
 cdef void take_memory(Space* s, uint32_t number, uint64_t block_bytes) noexcept nogil:
-    """Account for the memory of the block at `cut`, and prefault it in whole steps.
+    """Count the next block that is cut from a slab as resident, and prefault its memory, `STEP` bytes at a time.
 
-    The first step of a slab is not prefaulted: it comes page by page.
+    The first `STEP` bytes of a slab are not prefaulted: they are faulted in page by page.
     """
     cdef Slab* slab = &s.slabs[number]
     cdef uint64_t end = slab.cut + block_bytes, first = slab.touched // STEP * STEP
@@ -401,13 +406,13 @@ cdef Region* region_new(bint shared) noexcept nogil:
     if r == NULL:
         return NULL
     r.slabs_count = shared_slabs if shared_slabs else <uint32_t>MAX_SLABS
-    while r.slabs_count >= FEWEST_SLABS:    # the system may limit the address space, too
+    while r.slabs_count >= FEWEST_SLABS:    # if the system refuses to reserve the range, try half the size
         r.base = space_map(<uint64_t>r.slabs_count * SLAB_BYTES, SLAB_BYTES * 2, shared, &r.fd)
         if r.base != NULL:
             break
         r.slabs_count >>= 1
     if r.base != NULL:
-        # a core dump would allocate memory for every untouched page
+        # Exclude the range from core dumps: dumping would allocate memory for every untouched page.
         madvise(r.base, <uint64_t>r.slabs_count * SLAB_BYTES, MADV_DONTDUMP)
         r.slabs = <Slab*>calloc(r.slabs_count, sizeof(Slab))
     r.slabs_cut = r.search_from = 1         # slab 0 stays empty, because offset 0 is null
@@ -419,14 +424,16 @@ cdef Region* region_new(bint shared) noexcept nogil:
 
 cdef void region_free(Region* r) noexcept nogil:
     if r.base != NULL:
-        block_taken(r.base, <uint64_t>r.slabs_cut * SLAB_BYTES)     # AddressSanitizer's marks would outlive the mapping
+        # Clear AddressSanitizer's marks on free blocks, which would outlive the mapping.
+        block_taken(r.base, <uint64_t>r.slabs_cut * SLAB_BYTES)
         space_unmap(r.base, <uint64_t>r.slabs_count * SLAB_BYTES, r.fd)
     free(r.slabs)
     free(r)
 
 
 cdef void space_disown(Space* s) noexcept nogil:
-    block_taken(s.base, <uint64_t>s.region.slabs_cut * SLAB_BYTES)  # AddressSanitizer's marks would outlive the mapping
+    # Clear AddressSanitizer's marks on free blocks, which would outlive the mapping.
+    block_taken(s.base, <uint64_t>s.region.slabs_cut * SLAB_BYTES)
     close(s.region.fd)
 
 
@@ -479,7 +486,10 @@ cdef void space_merge(Space* s, Space* other) noexcept nogil:
 
 
 cdef void leave_region(Space* s) noexcept nogil:
-    """Release this space's empty slabs and unlist its others, which the remaining sibling would mistake for its own."""
+    """Release the empty slabs of `s`, and take the other slabs of `s` off their lists.
+
+    Another space stays in the region. That space would mistake any slab that is still marked `listed` for one of its own.
+    """
     cdef uint32_t size
     for size in range(<uint32_t>SIZES):
         while s.partial_slabs[size]:
@@ -502,7 +512,8 @@ cdef bint drop_share(Region* r, uint32_t count) noexcept nogil:
 cdef void space_free(Space* s) noexcept nogil:
     if s == NULL:
         return
-    # The last space returns no pages to the system, because other processes may still read them (A8 in design 0012).
+    # The last space of a region returns no pages to the system, because other processes may still read those pages (A8 in
+    # design 0012).
     if not drop_share(s.region, 0):
         leave_region(s)
     if drop_share(s.region, 1):
@@ -520,7 +531,7 @@ def with_shared_addresses(make, uint32_t count) -> tuple:
     global shared_slabs
     cdef uint32_t slabs = MAX_SLABS
     if count and not has_addresses(2 * <uint64_t>count * slabs * SLAB_BYTES):
-        gc.collect()                # closed engines keep their addresses until they are collected
+        gc.collect()                # a closed engine keeps its space's addresses until it is garbage-collected
     while count and slabs > FEWEST_SLABS and not has_addresses(2 * <uint64_t>count * slabs * SLAB_BYTES):
         slabs >>= 1
     shared_slabs = slabs

@@ -3,6 +3,9 @@
     separators: every key of child i - 1 < separator i <= every key of child i          (the first child has none)
     heads[i] == the bytes of key i after the node's prefix, as a number                (padded with zeros)
     counts[i] == how many keys are below child i
+
+A node stores the common *prefix* of its keys once. A key's *head* is its first bytes after that prefix, which a search
+compares before it reads whole keys. To *retire* a node is to have it freed once no reader can reach it (`versions.pxd`).
 """
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t, uint8_t
@@ -17,13 +20,16 @@ from tenure._store.tree.versions cimport is_fresh, retire_item, retire_node, ver
 
 cdef enum:
     LINE = 64                   # a cache line
-    LEAF_LINES = 4              # cache lines to prefetch of the next node in a search: mostly its heads
-    REMOVAL_STEPS = 2           # steps for `versions_ready`: one for a node, and one for the way back to the root
+    # how many cache lines of the next node a search prefetches; they hold mostly the node's heads
+    LEAF_LINES = 4
+    # What a bulk removal reserves with `versions_ready`, in changed keys: one for the current node, and one for its
+    # ancestors.
+    REMOVAL_STEPS = 2
 
 cdef struct Turn:
     # One step of the path from the root to a key.
-    uint32_t* link              # the link that points to the node
-    int32_t at                  # the child that was taken
+    uint32_t* link              # where the node's offset is stored: in its parent, or in the tree's root variable
+    int32_t at                  # the index of the child at which the path continues
 
 
 # ---------------------------------------------------------------------------------------------------------- comparing
@@ -78,7 +84,7 @@ cdef inline Key key_at(const char* base, const Node* n, int32_t i) noexcept nogi
 
 
 cdef inline int32_t lower_leaf(const uint32_t* heads, int32_t count, uint32_t head) noexcept nogil:
-    """Count the heads below `head`. The loop has no branch, because it would be unpredictable."""
+    """Count the heads below `head`. The comparison uses no branch, because a branch would often be mispredicted."""
     cdef const uint32_t* at = heads
     cdef size_t left = <size_t>count, half
     if count <= 0:
@@ -333,7 +339,7 @@ cdef void cursor_next(Cursor* c) noexcept nogil:
         n = c.nodes[c.depth - 1]
         c.at[c.depth - 1] += 1
         if c.at[c.depth - 1] < n.count:
-            if c.at[c.depth - 1] + 1 < n.count:     # prefetch the next leaf while this one is read
+            if c.at[c.depth - 1] + 1 < n.count:     # prefetch the child after the one that the cursor enters
                 fetch_lines(node_at(c.base, node_children(n)[c.at[c.depth - 1] + 1]), 2 * LEAF_LINES)
             push_down(c, node_at(c.base, node_children(n)[c.at[c.depth - 1]]), False)
             return
@@ -384,7 +390,7 @@ cdef void copy_entries(Node* to, int32_t at, const Node* source, int32_t low, in
 cdef Node* copy_part(Versions* v, const Node* source, int32_t low, int32_t high, int32_t capacity) noexcept nogil:
     cdef Node* n = node_new(v, source.level, capacity, source.skip, source.shape)
     n.count = <uint8_t>(high - low)
-    if capacity == source.capacity and low == 0:        # the layout is the same, so one copy does it
+    if capacity == source.capacity and low == 0:        # both nodes have the same layout, so one memcpy is enough
         memcpy(n + 1, source + 1, node_bytes(source.level, source.capacity, source.skip) - sizeof(Node))
         return n
     if source.level:
@@ -399,8 +405,8 @@ cdef Node* copy_part(Versions* v, const Node* source, int32_t low, int32_t high,
 cdef Node* own(Versions* v, uint32_t* link, int32_t more) noexcept nogil:
     """Make the node at `link` writable, and return it.
 
-    A node that another version shares is replaced by a copy, with capacity for `more` further entries up to the maximum.
-    Any other node keeps its capacity.
+    A node that another version shares is replaced by a copy, with capacity for `more` further entries, but for no more than
+    ENTRIES. An unshared node is returned as it is.
     """
     cdef Node* n = node_at(v.base, link[0])
     cdef Node* mine
@@ -447,7 +453,7 @@ cdef uint32_t shared_bytes(const char* base, const Node* n) noexcept nogil:
 
 
 cdef Node* tighten(Versions* v, Node* n) noexcept nogil:
-    """Lengthen the node's prefix if all heads agree in their first quarter. Returns the node or its replacement."""
+    """Lengthen the node's prefix if all heads share the top quarter of their bits. Returns the node or its replacement."""
     cdef int32_t begin = first_key(n)
     cdef uint32_t skip
     if n.count - begin < 2:
@@ -550,7 +556,8 @@ cdef void add(Versions* v, uint32_t* link, Turn* way, int32_t depth, int32_t at,
         n = node_at(v.base, link[0])
         if n.count < n.capacity:
             insert_at(n, at, head, item, child, child_count)
-            # Other nodes get a longer prefix when they split. A root may never split again, so it is tightened here.
+            # Other nodes get a longer prefix when they split. A root might never split again, so its prefix is lengthened
+            # here.
             if depth == 0 and n.level:
                 link[0] = space_offset(v.base, tighten(v, n))
             return
@@ -650,7 +657,7 @@ cdef void join(Versions* v, Node* parent, int32_t at) noexcept nogil:
 
 
 cdef void drop_child(Versions* v, Node* parent, int32_t at) noexcept nogil:
-    """Remove an empty child, and the separator between it and a sibling."""
+    """Remove an empty child, and the separator between that child and a neighbouring child."""
     if parent.count > 1:
         retire_item(v, item_at(v.base, node_items(parent)[at if at else 1]), False)
     remove_at(parent, at)

@@ -1,5 +1,10 @@
-// The atomic words that a store's writer and its readers share; `versions.pxd` explains them. `Shared` is in the space,
-// and has no pointer, lock or process-specific value. `Gate` belongs to this process.
+// The atomic words that a store's writer and its readers share; `versions.pxd` explains them. `Shared` is in the space
+// (the store's memory region), which other processes may map. So `Shared` has no pointer, lock or process-specific value.
+// `Gate` belongs to this process.
+//
+// A reader *pins* a version by writing it into a slot, which keeps that state from being freed during a short read. A
+// *hold* keeps a state for longer. The *lease clock* is this machine's monotonic clock (`_core/clock.pxd`). The *group's
+// time* is a clock that all members share (`_raft/group_time.pyx`).
 #pragma once
 #include <sched.h>
 
@@ -13,7 +18,8 @@ namespace tenure {
 constexpr int READERS = 128;
 constexpr uint32_t TOUCHED_SLOTS = 1024;
 constexpr uint64_t NO_VERSION = ~uint64_t{0};
-// In the slot of an attached process: the writer has cancelled the pin. The slot is still taken, but protects nothing.
+// In the slot of another process that maps the store: the writer has cancelled the pin. The slot is still taken, but
+// protects nothing.
 constexpr uint64_t REVOKED = NO_VERSION - 1;
 
 struct alignas(64) ReaderSlot {
@@ -31,14 +37,15 @@ struct alignas(64) Shared {
     std::atomic<uint32_t> published{0};  // offset of the newest Root that readers may see
     std::atomic<uint64_t> newest{0};     // the version of that Root
     std::atomic<int64_t> ahead_ns{0};    // the group's time minus the lease clock
-    std::atomic<int64_t> fresh_ns{0};    // the published state was complete at this reading of the lease clock; 0 = unknown
+    // The published state has everything that was committed before the lease clock showed this time; 0 = unknown.
+    std::atomic<int64_t> fresh_ns{0};
     std::atomic<double> slowest_rate{0};  // the lease clock's slowest rate, as a fraction of real time
     Slots slots;                         // the pins of the member's own process
     // For reads under a grant (a follower's read lease): what the entries that this member has received may change. See
     // `views/received.pxd`.
     alignas(64) std::atomic<int64_t> received{0};    // the last index of the log
-    std::atomic<int64_t> barrier{0};                 // the last entry that may change any key
-    std::atomic<int64_t> received_time_ms{0};        // the latest time in the log
+    std::atomic<int64_t> barrier{0};                 // the index of the last entry that must be assumed to change every key
+    std::atomic<int64_t> received_time_ms{0};        // the latest group's time that a received entry records
     // By the hash of a key: the index of the last entry that names a key with that hash.
     alignas(64) std::atomic<int64_t> touched[TOUCHED_SLOTS]{};
 };
@@ -54,7 +61,7 @@ inline Shared* shared_begin(void* at) noexcept { return new (at) Shared(); }
 
 struct Gate {
     pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;  // held briefly, to change or read the list of holds
-    // Incremented when a hold begins, and when a hold that the writer knows ends. Changed under the mutex.
+    // Incremented when a hold begins, and when a hold ends that the writer has already seen. Changed under the mutex.
     std::atomic<uint32_t> changes{0};
 };
 
@@ -66,7 +73,7 @@ inline void gate_leave(Gate* gate) noexcept { pthread_mutex_unlock(&gate->mutex)
 // slot free also sees the new hold.
 inline void gate_changed(Gate* gate) noexcept { gate->changes.fetch_add(1, std::memory_order_release); }
 
-// Where a thread starts searching for a free slot: usually the one that it had last.
+// Where a thread starts searching for a free slot: the same index each time, so that threads rarely compete for a slot.
 inline uint32_t reader_hint() noexcept {
     static std::atomic<uint32_t> threads{0};
     // relaxed: any number will do

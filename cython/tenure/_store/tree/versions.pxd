@@ -8,10 +8,11 @@ A *block* is a node or an item, and its *birth* is the version that created it. 
 `floor` is *fresh*: it belongs only to the head, so it is changed in place and freed at once. An older block is copied, and
 the original is *retired*: kept until no state that contains it can be read.
 
-A reader *pins*: it writes the newest version into a slot, and then loads the published root. Until the reader unpins, no
-block of this root or of a later one is freed. Pins are short. A reader that takes longer *holds* a root that it has pinned.
-A retired block is then kept by the newest hold that contains it. When that hold ends, the block is freed, or passed to the
-next older hold (as file systems do with the blocks of snapshots). Only committed states are pinned and held.
+A reader *pins*: it writes the newest version into a slot, and then loads the published *root*, the record of a state's
+trees. Until the reader unpins, no block of this root or of a later one is freed. Pins are short. A reader that takes longer
+*holds* a root that it has pinned. A retired block is then kept by the newest hold that contains it. When that hold ends,
+the block is freed, or passed to the next older hold (as file systems do with the blocks of snapshots). Only committed
+states are pinned and held.
 
 Version numbers are the same on all members. A leader that rolls its head back reuses the numbers for other atomic
 writes, after freeing everything that the undone writes created.
@@ -21,6 +22,9 @@ One thread writes. Any thread may pin and hold.
 Freeing goes in steps, because a dropped tree, a slow reader or an old hold can leave any number of blocks to free. A commit
 frees about as many blocks as it has changed, so that the backlog does not grow under writes. `versions_tidy` frees the
 rest, up to a limit for each call.
+
+A *space* is the memory region of a store, with its allocator (`space.pxd`). An *atomic write* is a set of changes that take
+effect together, under one new version.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
@@ -61,12 +65,12 @@ cdef extern from "tenure/_store/tree/versions.hpp" namespace "tenure" nogil:
 
 cdef struct Hold:
     Root root                   # the state; its trees may be read by any thread until `hold_end`
-    BlockQueue[uint64_t] kept   # blocks that were retired since, and are still a part of this state
+    BlockQueue[uint64_t] kept   # retired blocks that this state still contains, and that must not be freed yet
     bint known                  # the writer has seen this hold, and may have given it blocks to keep
     bint over
 
 cdef struct Sealed:
-    Root* record                # the state's root, in the space: what readers will see after the commit
+    Root* record                # the state's root, allocated in the space; readers see this record after the commit
     uint64_t retired_end        # the end position of `Versions.retired` when the state was sealed
 
 cdef struct Replaced:
@@ -74,40 +78,43 @@ cdef struct Replaced:
     uint64_t version            # the record may be freed once no pin is below this version
 
 cdef struct Mark:
-    uint64_t version            # the blocks in `Versions.retired` before `retired_end` are no part of this version
+    # from this version on, no state contains the blocks in `Versions.retired` before `retired_end`
+    uint64_t version
     uint64_t retired_end
 
 cdef struct ReclamationTask:
     uint64_t retired
     uint64_t gone               # the first version that does not contain the block
-    uint64_t spare              # blocks that were born up to this version are not freed: they are a part of the head
+    # For a rollback: blocks born up to this version are not freed, because the restored head contains them. Otherwise 0.
+    uint64_t spare
 
 cdef struct Versions:
     Space* space                # other Versions may use the same space
     char* base                  # the space's first address
     Root head
     uint64_t floor
-    Shared* shared              # in the space
+    Shared* shared              # the atomic words that the writer shares with readers; allocated in the space
     Gate* gate
     Vec[Hold*] holds            # sorted by version; guarded by the gate's mutex
     Vec[Hold*] seen             # the writer's copy of `holds`
     Vec[Hold*] ended            # ended holds, whose kept blocks are still to be freed or passed to older holds
-    uint32_t changes            # the holds' change counter at the writer's last check
+    uint32_t changes            # the value of `gate.changes` when the writer last updated `seen`
     Vec[Sealed] sealed          # the uncommitted states are those from index `sealed_from` on
     size_t sealed_from
     BlockQueue[uint64_t] retired
-    # the total size of all nodes and items that were ever retired singly, without their blobs and trees
+    # The total size of all nodes and items that were ever retired one by one, not as part of a whole tree. The blobs and
+    # collections that those items refer to are not counted.
     uint64_t retired_bytes
     BlockQueue[Mark] marks
     Vec[ReclamationTask] tasks  # a stack of the parts of dropped trees that are still to be freed
     uint64_t committed          # version of the published root
     uint64_t committed_retired  # `Sealed.retired_end` of the published root
     BlockQueue[Replaced] replaced
-    uint64_t passed             # no pin was below this version at the last check
+    uint64_t passed             # no pin was below this version when the writer last scanned the readers' slots
     uint64_t counted            # the value of `changes_made` at the last commit
     bint failed                 # an allocation that must not fail has failed: the member must stop
     # Null unless other processes read the space. Called after each commit and before anything is freed. Returns the oldest
-    # version that those processes have pinned, and brings their holds up to date.
+    # version that those processes have pinned, and begins or ends the holds that those processes have asked for.
     uint64_t (*pinned_elsewhere)(void* exporter) noexcept nogil
     void* exporter
 
@@ -127,11 +134,12 @@ cdef void versions_free(Versions* v) noexcept nogil            # call once there
 cdef bint versions_ready(Versions* v, uint64_t bytes, uint32_t steps) noexcept nogil
 cdef inline bint is_fresh(const Versions* v, uint64_t birth) noexcept nogil:
     return birth >= v.floor
-# Counts the blocks that were allocated or retired so far. Each commit frees as many as were counted since the last commit.
+# Counts the blocks that were allocated or retired so far. Each commit may free as many blocks as this count has grown since
+# the previous commit.
 cdef inline uint64_t changes_made(const Versions* v) noexcept nogil:
     return v.space.taken + v.retired.end
-# These retire a node, an item or a whole tree that has left the head. `inside` also retires the trees of an item's
-# collection.
+# These retire a node, an item or a whole tree that has left the head. With `inside`, an item's collection is retired along
+# with the item.
 cdef void retire_node(Versions* v, Node* node) noexcept nogil
 cdef void retire_item(Versions* v, Item* item, bint inside) noexcept nogil
 cdef void retire_tree(Versions* v, uint32_t root) noexcept nogil
@@ -154,8 +162,9 @@ cdef bint versions_tidy(Versions* v, uint32_t limit) noexcept nogil
 
 # Pins the newest version in a free slot, and returns the slot's number. Load `published` afterwards, with seq_cst.
 cdef int32_t slots_take(Slots* slots, const Shared* shared) noexcept nogil
-cdef int32_t slots_try_take(Slots* slots, const Shared* shared) noexcept nogil      # -1 instead of waiting for a slot
-# the oldest pinned version; NO_VERSION or REVOKED if nothing is pinned
+# like `slots_take`, but returns -1 instead of waiting for a free slot
+cdef int32_t slots_try_take(Slots* slots, const Shared* shared) noexcept nogil
+# Returns the oldest pinned version, or NO_VERSION or REVOKED if nothing is pinned.
 cdef uint64_t slots_oldest(const Slots* slots) noexcept nogil
 # Pins and returns the published state. It stays readable until versions_unpin is called with `slot`.
 cdef const Root* versions_pin(Versions* v, int32_t* slot) noexcept nogil

@@ -1,5 +1,9 @@
 """Frees the nodes and items of old versions once no reader needs them. `versions.pxd` defines the terms.
 
+A *pin* protects a state during a short read, and a *hold* protects one for longer. The *head* is the state that the writer
+is changing. A *retired* block has left the head, and waits to be freed. A *fresh* block belongs only to the head. A *mark*
+records from which version on a run of retired blocks is gone.
+
 Each block (a node or an item) is owned by the newest state that contains it, and is retired only when that state is
 replaced. A block is retired singly if its replacement takes over its children, and as a whole tree if nothing replaces
 it. So nothing is retired twice, and only one task walks a tree.
@@ -44,9 +48,10 @@ cdef enum Kind:
     COPY = 4                    # not retired: a copied item that keeps an older birth (`versions_note_copy`)
 
 cdef enum:
-    FREED_BESIDES = 64          # blocks that a commit frees in addition to as many as it changed
-    RETIRED_PER_STEP = 160      # the most that a changed key retires: a path of 24 nodes, each copied, split and joined
-    STEP_BYTES = 1 << 18        # the most bytes that a changed key allocates, besides the item itself
+    FREED_BESIDES = 64          # a commit may free this many blocks more than it has allocated and retired
+    # the most blocks that changing one key retires: a path of 24 nodes, each copied, split and joined
+    RETIRED_PER_STEP = 160
+    STEP_BYTES = 1 << 18        # the most bytes that changing one key allocates, besides the item itself
     EMPTIED_AT_ONCE = 2         # empty slabs that one call of `versions_tidy` returns to the system
 
 
@@ -82,7 +87,7 @@ cdef void reclaim_later(Versions* v, uint64_t retired, uint64_t gone, uint64_t s
     task.gone = gone
     task.spare = spare
     if not v.tasks.push(task):
-        v.failed = True         # the block leaks, which is harmless
+        v.failed = True         # the block is never freed, which cannot harm a reader
 
 
 cdef void reclaim_inside_later(Versions* v, const Item* item, uint64_t gone, uint64_t spare) noexcept nogil:
@@ -176,8 +181,8 @@ cdef void note_holds(Versions* v) noexcept nogil:
     """
     cdef Hold* hold
     cdef size_t i, left = 0
-    # acquire: pairs with `gate_changed`. The caller has read the slots first, so if a reader has unpinned, a hold that it
-    # began before is seen here.
+    # acquire: pairs with `gate_changed`. The caller has read the slots first, so this load sees any hold that a reader
+    # began before unpinning.
     if v.gate.changes.load(memory_order_acquire) == v.changes:
         return
     gate_enter(v.gate)
@@ -214,7 +219,8 @@ cdef void scan_readers(Versions* v) noexcept nogil:
 
     The slots must be read before the holds, because a reader begins its hold before it unpins.
     """
-    v.passed = min(v.committed + 1, slots_oldest(&v.shared.slots))      # + 1: without pins, any replaced root may go
+    # + 1: if nothing is pinned, every replaced root may be freed
+    v.passed = min(v.committed + 1, slots_oldest(&v.shared.slots))
     if v.pinned_elsewhere != NULL:
         v.passed = min(v.passed, v.pinned_elsewhere(v.exporter))
     note_holds(v)
@@ -236,12 +242,12 @@ cdef uint64_t free_retired(Versions* v, uint64_t limit) noexcept nogil:
             v.marks.drop_first()
             continue
         if v.retired.first + 12 < v.retired.end:
-            # a descheduled reader holds back many blocks, which have left the caches by then
+            # Prefetch: a descheduled reader delays the freeing of many blocks, until they have left the CPU caches.
             fetch_to_write(space_at(v.base, <uint32_t>v.retired[v.retired.first + 12]))
         retired = v.retired[v.retired.first]
         v.retired.drop_first()
         if retired >> 32 == TREE:
-            # Deferred, so that memory that is still cached is reused first.
+            # Free a whole tree later, so that single blocks, which may still be in the CPU caches, are reused first.
             reclaim_later(v, retired, v.marks[v.marks.first].version, 0)
         else:
             dispose(v, retired, v.marks[v.marks.first].version, 0)
@@ -356,7 +362,8 @@ cdef void versions_save(Versions* v, Savepoint* into) noexcept nogil:
 cdef void go_back(Versions* v, const Root* to, uint64_t retired_to) noexcept nogil:
     """Roll the head back to `to`, and free the blocks that were born after it.
 
-    They must be freed at once: their version numbers are used again, and the blocks that they refer to may be freed later.
+    Those blocks must be freed at once: their version numbers will be used again, and the older blocks that they point to
+    may be freed at any later time.
     """
     cdef size_t floor = v.tasks.size
     cdef const Database* now
@@ -364,7 +371,7 @@ cdef void go_back(Versions* v, const Root* to, uint64_t retired_to) noexcept nog
     cdef uint64_t i
     for i in range(retired_to, v.retired.end):
         # A copied item gets the head's version as its birth, so that it is freed below. The copy was never fresh, so it has
-        # not been freed yet. It was never published, so no reader sees the change.
+        # not been freed yet. The copy was never published, so no reader sees its birth change.
         if v.retired[i] >> 32 == COPY:
             (<Item*>space_at(v.base, <uint32_t>v.retired[i])).birth = v.head.version
     for d in range(KEYSPACES):
@@ -430,7 +437,8 @@ cdef bint versions_commit(Versions* v, uint64_t index) noexcept nogil:
     cdef Replaced replaced
     while v.sealed_from < v.sealed.size and v.sealed.data[v.sealed_from].record.index <= index:
         if record != NULL:
-            space_give(v.space, record, sizeof(Root))       # superseded before it was published
+            # a later state of this commit replaces this root before any reader saw it
+            space_give(v.space, record, sizeof(Root))
         record = v.sealed.data[v.sealed_from].record
         v.committed_retired = v.sealed.data[v.sealed_from].retired_end
         v.sealed_from += 1
@@ -523,7 +531,7 @@ cdef Hold* versions_hold(Versions* v, const Root* root) noexcept nogil:
 
 
 cdef void hold_end(Versions* v, Hold* hold) noexcept nogil:
-    """End a hold. If the writer has not seen the hold yet, it is freed here, and leaves the writer no work."""
+    """End a hold. A hold that the writer has not seen yet is freed here, which leaves the writer no work."""
     cdef size_t at
     gate_enter(v.gate)
     hold.over = True
@@ -576,7 +584,8 @@ cdef void free_blocks(Versions* v) noexcept nogil:
     gate_changed(v.gate)
     note_holds(v)
     while v.ended.size:
-        v.failed = False        # go on after a failed allocation, so that only the blocks concerned are leaked
+        # go on after a failed allocation, so that only the blocks that could not be queued are leaked
+        v.failed = False
         free_kept(v, NO_VERSION)
     while not v.retired.empty():
         dispose(v, v.retired[v.retired.end - 1], NO_VERSION, 0)
