@@ -1,17 +1,17 @@
 """Deduplication: a request with an unknown outcome may be resent, and is still executed only once. See rule 10 in
 docs/internals/design/0007-evaluation.md, and Ongaro's dissertation, section 6.3.
 
-Each client has a *session*, a random number, and numbers its requests. If a request changed something, the leader stores
-its answer in the state, in the same atomic write. A resent copy gets the stored answer, at whichever member it arrives.
+Each client has a random id, its *session*, and numbers its requests. If a request changed something, the leader stores the
+answer in the state, in the same atomic write. A resent copy gets the stored answer, at whichever member the copy arrives.
 
 A first copy that changed nothing leaves no record, so it needs no entry in the log. A *repetition* is a copy that is sent
-while an earlier one has no outcome. It is marked, and its answer is kept even if it changed nothing: the earlier copy may
-still arrive, and a late deletion would remove a key that was created in between. So the answer to a repetition is final
-for every copy. A sender has three duties:
+while an earlier one has no outcome. A repetition is marked, and its answer is stored even if it changed nothing. The
+reason is that the earlier copy may still arrive: a late deletion would remove a key that was created in between. So the
+answer to a repetition is final for every copy. A sender has three duties:
 
     it marks every repetition;
     it uses only the answer to its last copy;
-    it reports a refusal of a repetition as an unknown outcome, since a refusal is not kept.
+    if the leader refuses to evaluate a repetition, the sender reports an unknown outcome, since a refusal is not stored.
 
 The mark is a *padded* number, which ends in a needless byte of zero. Builds that do not know the mark read the same number.
 
@@ -31,8 +31,8 @@ is refused. Builds that do not check the digest see an ordinary number.
                a hash: number u64 (highest byte first) -> answer (empty: it is not kept), `below` u64
 
 `below` means that the session has the outcomes of all lower numbers, so their answers are dropped. The answer with the
-highest number has the highest `below`. It shows which requests are finished, and late copies of those are refused. A
-session expires a day after its last stored answer. Clients retry for at most REPEATED_MS.
+highest number has the highest `below`. That `below` shows which requests are finished, and late copies of finished
+requests are refused. A session expires a day after its last stored answer. Clients retry for at most REPEATED_MS.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -44,17 +44,17 @@ from tenure._store.tree.codec cimport Reader, put_number, reader_of, take_number
 cdef enum:
     LINE_BITS = 16
     DIGEST_BITS = 24
-    HEAD_NAME = 3               # the language (machine.pxd)
-    HEAD_BYTES = 9              # language and session
-    MAX_HEAD_BYTES = 29        # language, session, `number` and `below`
+    HEAD_NAME = 3               # the first byte of a request, which names its format: LANGUAGE_DEDUPLICATED (machine.pxd)
+    HEAD_BYTES = 9              # the size of a header's fixed part: the language byte and the session
+    MAX_HEAD_BYTES = 29         # the largest header: the language byte, the session, `number` and `below`
     SESSION_MS = 86400000       # a session's lifetime after its last stored answer
     # How long a client may resend a request that may have been executed, by a clock that counts during a suspend.
     REPEATED_MS = 43200000
 
 cdef inline uint64_t number_in_line(uint64_t number, uint64_t line) noexcept nogil:
     """Combine a request's number with its *line*, the connection whose requests are ordered. A session has about 65,000
-    lines. Connections that share a line get more unknown outcomes, but no wrong ones. Plain counters never reach these
-    numbers.
+    lines. Connections that share a line get more unknown outcomes, but no wrong ones. The result has bit 62 set, which a
+    plain request counter never reaches.
     """
     return <uint64_t>1 << 62 | number << LINE_BITS | (line & ((1 << LINE_BITS) - 1))
 
@@ -68,7 +68,7 @@ cdef inline bint ends_session(const char* request, uint32_t size) noexcept nogil
 
 
 cdef inline bint is_padded(const char* end) noexcept nogil:
-    """Whether the encoded number just before `end` is padded. Another number must precede it, since two bytes are read."""
+    """Whether the encoded number just before `end` is padded. The two bytes before `end` must be readable."""
     return (end - 1)[0] == 0 and ((end - 2)[0] & 0x80) != 0
 
 
@@ -97,7 +97,10 @@ cdef inline Blob* padded_new(const char* request, uint32_t size, uint32_t end) n
 
 
 cdef inline uint32_t offset_of_mark(const char* request, uint32_t size) noexcept nogil:
-    """Return the offset at which padding marks a request as a repetition; 0 if it has no number, or is marked already."""
+    """Return the offset at which to pad a request, to mark it as a repetition.
+
+    Returns 0 if the request has no deduplication header, or is marked already.
+    """
     cdef Reader r
     if size < HEAD_BYTES or request[0] != HEAD_NAME:
         return 0
@@ -108,7 +111,10 @@ cdef inline uint32_t offset_of_mark(const char* request, uint32_t size) noexcept
 
 
 cdef inline Blob* dedup_repetition(Blob* request) noexcept nogil:
-    """Return a new reference to the request in the form for resending: marked, if it has a number. Null without memory."""
+    """Return a new reference to the request in the form for resending; null without memory.
+
+    A request with a deduplication header is marked as a repetition. Other requests stay as they are.
+    """
     cdef uint32_t end = offset_of_mark(request.bytes(), request.size)
     return padded_new(request.bytes(), request.size, end) if end else blob_retain(request)
 

@@ -1,4 +1,9 @@
-"""Evaluates numbered requests at most once by storing their answers. Importing it registers the request language."""
+"""Evaluates numbered requests at most once by storing their answers. Importing it registers the request language.
+
+A *language* is a request format (machine.pxd). A numbered request wraps an *inner* request of another language. A *session*
+is one client's id, and `below` is the number below which that client has all outcomes. A *repetition* is a resent copy of a
+request, and a *line* is a connection whose requests are ordered. `deduplication.pxd` has the rules and the formats.
+"""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t, uint8_t
 from libc.string cimport memcpy, memset
@@ -24,13 +29,15 @@ cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
 
 
 cdef enum:
-    RENEWED_MS = 3600000        # a session's expiry is renewed only if that extends it by this much
-    DROPPED = 16                # old answers dropped per write: more than are added, but bounded
-    MAX_UNCHANGED_BYTES = 4096  # a longer answer that changed nothing is not worth logging
-    # the longest answer stored for a change in a line (`number_in_line`): a pipeline may have thousands stored at once
+    RENEWED_MS = 3600000        # a session's expiry is renewed only if the renewal adds at least this much
+    DROPPED = 16                # the most old answers that one write drops; a write adds only one answer
+    MAX_UNCHANGED_BYTES = 4096  # if a request changed nothing, a longer answer is not worth logging
+    # The longest answer that is stored for a write whose number names a line (`number_in_line`). A pipeline may have
+    # thousands of answers stored at once.
     MAX_IN_LINE_BYTES = 1 << 20
-    RESERVE_BYTES = 1 << 15     # half of what an entry may have beyond the largest value
-    SHORT_BYTES = 64            # an answer this short is always stored: it fits into the other half
+    # Half of the margin by which a log entry may exceed the largest value. A stored answer may use this half.
+    RESERVE_BYTES = 1 << 15
+    SHORT_BYTES = 64            # an answer this short is always stored: it fits into the other half of that margin
 
 
 cdef inline void in_order(uint64_t number, char* into) noexcept nogil:
@@ -74,7 +81,7 @@ cdef bint keep_answer(Store* s, Key key, uint64_t number, uint64_t below, Vec[ch
     name.size = sizeof(order)
     if answer.failed or not answer.append(&below, sizeof(below)):
         return False
-    answer.size -= sizeof(below)        # `below` is part of the stored answer, but not of the caller's
+    answer.size -= sizeof(below)        # `below` is stored after the answer, but the client must not receive it
     value.bytes = answer.data + skipped
     value.size = <uint32_t>(answer.size - skipped + sizeof(below))
     if not put_element(&s.head, OWN_DATABASE, key, TYPE_HASH, name, value) or not keep_end(s, key):
@@ -112,7 +119,7 @@ cdef uint64_t finished_below(const Store* s, Key key, uint64_t* highest) noexcep
 cdef bint was_overtaken(const Store* s, Key key, uint64_t number) noexcept nogil:
     """Whether a later request of the same line (connection) has a stored answer.
 
-    No such answer was dropped yet, since the client still lacks the outcome of request `number`.
+    The stored answers of later requests are all still there, since the client still lacks the outcome of request `number`.
     """
     cdef const Item* item = session_of(s, key)
     cdef uint64_t kept
@@ -177,7 +184,10 @@ cdef inline uint64_t id_of(const Deduplication* o) noexcept nogil:
 
 
 cdef bint is_worth_keeping(const Store* s, uint64_t number, size_t size, bint changed) noexcept nogil:
-    """Whether an answer of this size is stored whole. Otherwise a repetition is refused, and its outcome is unknown."""
+    """Whether an answer of this size is stored. If not, only the request's number is stored.
+
+    A later repetition of that request is then refused, and the client reports an unknown outcome.
+    """
     cdef uint64_t limit = s.head.max_value_size + min(s.head.max_value_size // 4, <uint64_t>RESERVE_BYTES)
     if size <= SHORT_BYTES:
         return True
@@ -189,7 +199,10 @@ cdef bint is_worth_keeping(const Store* s, uint64_t number, size_t size, bint ch
 
 
 cdef int end_request(Store* s, Deduplication* o, int code, Vec[char]* answer, bint is_final) noexcept nogil:
-    """Finish the inner request with its result. `is_final`: keep the answer even if nothing changed."""
+    """Store the inner request's answer if the request is done and has changed something. Returns an EvaluationCode.
+
+    With `is_final`, the answer is stored even if the request changed nothing.
+    """
     cdef bint changed = store_changed(s)
     if code != EVALUATION_DONE or not (changed or is_final):
         return code
@@ -236,14 +249,15 @@ cdef int evaluate_deduplicated(
         return EVALUATION_DONE
     o.repeated = is_padded(inside.bytes)
     if take_kept(s, session_key(o), o.number, answer):
-        return EVALUATION_DONE if answer.size else EVALUATION_NO_MEMORY     # the answer is not kept, or does not fit
+        # an empty answer means that only the number was stored, or that there was no memory to copy the answer
+        return EVALUATION_DONE if answer.size else EVALUATION_NO_MEMORY
     below = finished_below(s, session_key(o), &highest)
     if o.number < below or was_overtaken(s, session_key(o), o.number) or is_of_another(s, session_key(o), o.number):
-        return EVALUATION_MALFORMED             # the forwarder that sent it twice reports an unknown outcome
+        return EVALUATION_MALFORMED             # the member that resent the request then reports an unknown outcome
     # Copies arrive in any order, and only the `below` stored with the highest number refuses late copies. So only the
     # request with the highest number may raise `below`, and thereby drop answers.
     o.below = max(o.below, below) if o.number > highest else below
-    # an inner request that is rejected at once begins no atomic write itself
+    # Begin the atomic write here: an inner request that is rejected at once begins none, but its answer may be stored.
     store_atomic_write(s, wall_ms, &o.before)
     code = evaluate_in(s, ticket, inside.bytes, inside.size, wall_ms, answer)
     if code == EVALUATION_PAUSED:
@@ -257,7 +271,8 @@ cdef int evaluate_deduplicated(
 cdef bint answer_while_paused(Store* s, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil:
     """Try to answer a request while another one is paused. Returns False if the request must wait.
 
-    A repetition always waits: no answer can be looked up or stored now, and "busy" could deny what an earlier copy does.
+    A repetition always waits, because no answer can be looked up or stored during the pause. A "busy" reply would tell the
+    client that the request was not executed, although an earlier copy may be executed.
     """
     cdef uint64_t number, below
     cdef Key inside = take_head(request, size, &number, &below)
@@ -266,7 +281,7 @@ cdef bint answer_while_paused(Store* s, const char* request, uint32_t size, Vec[
 
 cdef int resume_deduplicated(Store* s, Vec[char]* answer, bint give_up) noexcept nogil:
     s.paused_language = s.dedup.paused_language
-    # An aborted request has no answer yet: the evaluator may begin it again.
+    # An aborted request has no answer yet: the host (_host/evaluator.pyx) may evaluate that request again.
     return end_request(s, &s.dedup, resume_in(s, answer, give_up), answer, s.dedup.repeated and not give_up)
 
 

@@ -5,6 +5,11 @@
 
 One thread drives. Any thread may read the machine meanwhile. The index of a state is the version before its entry plus one,
 so it is the same in all copies of a log.
+
+To *evaluate* a request is to compute its answer and its *effects*, the changes that go into the log (state/effects.pxd). A
+*version* counts the store's atomic writes. The *group's time* is the clock that all copies share, and the *date* is that
+time as Unix time. The *lease clock* is this machine's monotonic clock (_core/clock.hpp). A *ticket* is the number by which
+the caller identifies a request that may block.
 """
 
 cimport cython
@@ -108,9 +113,12 @@ cdef void set_instant(Instant* instant, int64_t lease_ns, int64_t wall_ns) noexc
 
 
 @cython.final
-@cython.no_gc_clear             # its destructor needs the view
+@cython.no_gc_clear             # `__dealloc__` needs `view`, so the garbage collector must not clear that field
 cdef class Driver:
-    """Owns a machine, and evaluates and applies for it. Instants in milliseconds are the group's time."""
+    """Owns a `KeyValueMachine`, evaluates requests on it and applies entries to it.
+
+    Instants in milliseconds are the group's time.
+    """
     cdef StateMachine machine
     cdef Store* store
     cdef View view
@@ -137,7 +145,10 @@ cdef class Driver:
     # ---- evaluating
 
     def begin(self, uint32_t kinds) -> None:
-        """Forget what was evaluated, and start from the committed state. No effect above `kinds` will be written."""
+        """Begin an evaluation from the committed state, and discard any earlier one.
+
+        `kinds` is the highest kind of effect that the evaluation may write.
+        """
         store_follow(self.store)
         store_lead(self.store, 1, self.store.versions.head.index)
         self.store.head.kinds = min(kinds, <uint32_t>EFFECT_KINDS - 1)
@@ -178,7 +189,7 @@ cdef class Driver:
         return store_entry_bytes(self.store)
 
     def touched_since(self, size_t entry_bytes, tuple prefixes not None) -> list:
-        """Return those of `prefixes` under which keys were changed since the effects had the size `entry_bytes`."""
+        """Return the `prefixes` under which keys were changed since the property `entry_bytes` had the given value."""
         cdef size_t first = BLOB_HEADER_BYTES + max(entry_bytes, <size_t>1)
         if self.store.entry.size <= first:
             return []
@@ -197,7 +208,7 @@ cdef class Driver:
     # ---- following
 
     def apply(self, bytes entry not None) -> None:
-        """Apply the next entry. ValueError: it has an effect that this build does not know."""
+        """Apply the next entry. Raises ValueError if the entry has an effect that this build does not know."""
         cdef Blob* no_result = NULL
         cdef uint32_t size = <uint32_t>len(entry)
         if not self.machine.apply(self.store, self.store.versions.committed + 1, 0, entry, size, &no_result):
@@ -218,13 +229,17 @@ cdef class Driver:
             raise MemoryError("no memory for a state")
         versions_commit(self.store.versions, version)
         if is_seamless:
-            journal_of(self.store).filters = True       # its next record then says that the skipped versions changed nothing
+            # the journal's next record then tells watchers that the skipped versions changed nothing
+            journal_of(self.store).filters = True
             journal_announce(journal_of(self.store), version)
         else:
             journal_restart(journal_of(self.store), version)
 
     def record_level(self, uint32_t kinds) -> None:
-        """Evaluate a change that sets the level (state/level.pxd), so that members may write effects up to `kinds`."""
+        """Evaluate a change that sets the group's *level* to `kinds`.
+
+        The level is the highest kind of effect that leaders may write (state/level.pxd).
+        """
         level_set(self.store, kinds)
 
     def tidy(self) -> bool:
@@ -239,11 +254,11 @@ cdef class Driver:
         return chunks
 
     def loading(self) -> Loading:
-        """Begin to build a state for `adopt`."""
+        """Return a `Loading`, which builds a state from the chunks of a dump. `adopt` publishes that state."""
         return loading_into(self.store)
 
     def adopt(self, Loading loading not None) -> None:
-        """Publish a loaded state. It must be the present one, or have a higher version."""
+        """Publish a loaded state. That state must equal the committed state, or have a higher version."""
         loading.end()
         if loading.store != self.store or loading.load.space == NULL or loading.load.version < self.store.versions.committed:
             raise ValueError("this state does not follow the present one")
@@ -258,7 +273,10 @@ cdef class Driver:
         store_set_clock(self.store, ahead_ns)
 
     def confirm(self, int64_t lease_ns, int64_t wall_ns) -> None:
-        """Tell readers that the state has all that was committed before this instant. With 0, its age is unknown."""
+        """Tell readers that the state has all that was committed before this instant.
+
+        A `lease_ns` of 0 means that the state's age is unknown.
+        """
         set_instant(&self.freshness.complete, lease_ns, wall_ns)
 
     def lease(self, uint32_t prefix, int64_t lease_ns, int64_t wall_ns) -> None:

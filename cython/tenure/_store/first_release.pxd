@@ -1,4 +1,8 @@
-"""Declares the base class that keeps the first release's `KeyValueMachine` methods working."""
+"""Declares the base class that keeps the first release's `KeyValueMachine` methods working.
+
+The *group's time* is the clock that all members share. A *date* is that time as Unix time. A *dump* is the store's state as
+bytes.
+"""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
@@ -10,7 +14,8 @@ cdef class EarlierMachine(NativeMachine):
     cdef int check_ours(self) except -1
 
     # `KeyValueMachine` implements the next three methods. Expiries are dates in milliseconds, or 0 for none. `held` returns
-    # (value, expiry) or None for each key, all from one state. `now_ms` decides what has expired; None: the group's time.
+    # (value, expiry) or None for each key, all from one state. Expiry is checked against the date `now_ms`, or against
+    # the state's own time if `now_ms` is None.
     cdef list held(self, list keys, object now_ms, uint32_t database=*)
     # Returns a cursor, and about `most` keys with after_ms < expiry <= until_ms, earliest first. The cursor is the last
     # key's expiry, or 0 if there are no more keys.

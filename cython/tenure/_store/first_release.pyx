@@ -3,6 +3,10 @@
 The first release executed commands in `apply`, checked expiry against a time that the reader passed, and had a timestamp
 for each command. The store evaluates requests before they are logged, and keeps the group's time in its state, so these
 methods emulate that interface. They concern database 0: the first release had no other.
+
+The *group's time* is the clock that all members share, and a *date* is that time as Unix time. A *fence* is the read
+barrier that makes a read linearizable. A read returns UNDECIDED if only this member's clock says that a key has expired
+(views/reading.pxd). An *engine* is the Python object that runs a member, and owns the member's machine.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -18,7 +22,7 @@ from tenure._store.host_driver import HostDriver
 cdef enum:
     COUNTER_BITS = 16           # the low bits of a timestamp, below its milliseconds
     CHUNK_BYTES = 1 << 16
-    SETTLED = 2                 # the highest `basis` of `read`: the reader's own command has confirmed expiries
+    SETTLED = 2                 # the highest `basis` of `read`: the reader's own command made the group confirm expiries
 
 
 cdef class EarlierMachine(NativeMachine):

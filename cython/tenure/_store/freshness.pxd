@@ -3,6 +3,9 @@
 A platform may freeze a process and stop its lease clock meanwhile. So each instant is kept by the wall clock as well, and
 the clock that has moved further counts. Each atomic field is valid by itself, so a reader may combine fields from different
 updates.
+
+The *lease clock* is the monotonic clock that also counts during a suspend (_core/clock.hpp). A reader *pins* the newest
+state to keep that state from being freed (tree/versions.pxd).
 """
 
 from libc.math cimport INFINITY
@@ -16,11 +19,11 @@ cdef enum:
     MAX_PREFIXES = 64
 
 cdef struct Instant:
-    atomic[int64_t] lease_ns    # 0: never
+    atomic[int64_t] lease_ns    # the instant by the lease clock; 0: the instant is not set
     atomic[int64_t] wall_ns
 
 cdef struct Freshness:
-    # In the store's space, so that attached processes see it.
+    # This struct is in the store's memory, so that other processes that map the store see it.
     Instant complete                    # the published state has all that was committed before this instant
     Instant leased[MAX_PREFIXES]        # by a prefix's number: no key with that prefix is written before this instant
 

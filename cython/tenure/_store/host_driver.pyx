@@ -1,4 +1,10 @@
-"""`HostDriver`: runs a state machine by direct calls, without a host, members or threads."""
+"""`HostDriver`: runs a state machine by direct calls, without a host, members or threads.
+
+A *host* normally runs the machine as one member of a Raft group; _core/evaluation.pxd describes the calls. To *evaluate* a
+request is to compute its answer and its *effects*, the changes that go into the log. The *group's time* is the clock that
+all members share, and the *date* is that time as Unix time. The *lease clock* is this machine's monotonic clock. A *ticket*
+is the number by which the caller identifies a request that may block.
+"""
 
 cimport cython
 from libc.stdint cimport UINT64_MAX, int64_t, uint32_t, uint64_t
@@ -21,8 +27,8 @@ from tenure.errors import TooLarge
 cdef class HostDriver:
     """Acts as a one-member group for a machine: requests are evaluated at once, and committed by `commit`.
 
-    With `lent`, the driver only borrows the machine. It continues from the last entry that changed the machine, and leaves
-    the machine free for another owner.
+    With `lent`, the driver only borrows the machine. The driver then continues from the last entry that changed the
+    machine, and leaves the machine free for another owner.
     """
     cdef StateMachine machine
     cdef NativeMachine lender
@@ -56,9 +62,9 @@ cdef class HostDriver:
         self.machine.evaluation.lead(self.machine.self, self.term, self.index)
 
     def agree(self, uint32_t kinds, *, bint all_heard=True, int64_t trial_ms=0, int64_t now_ms=0) -> None:
-        """Report that the members heard from know the kinds of effects up to `kinds`.
+        """Tell the machine that the members which have reported their build know the kinds of effects up to `kinds`.
 
-        Commits any change of the group's level (state/level.pxd).
+        Commits any change of the group's *level*, the highest kind of effect that a leader may write (state/level.pxd).
         """
         cdef Builds builds
         builds.lowest = kinds
@@ -73,13 +79,13 @@ cdef class HostDriver:
         self.machine.evaluation.allow_eviction(self.machine.self, policy, databases)
 
     def own_reads(self) -> list:
-        """Return the new records of reads, for eviction. A host sends these to the other members every 50 ms."""
+        """Return the new records of which keys were read, for eviction. A host sends them to its peers every 50 ms."""
         cdef const uint64_t* records = NULL
         cdef size_t count = self.machine.evaluation.own_reads(self.machine.self, &records)
         return [records[i] for i in range(count)]
 
     def others_reads(self, list records not None) -> None:
-        """Pass the machine records of reads, as if another member had sent them."""
+        """Tell the machine which keys were read, as if another member had sent these records from its `own_reads`."""
         cdef uint64_t record
         for record in records:
             self.machine.evaluation.others_reads(self.machine.self, &record, 1)
@@ -110,7 +116,10 @@ cdef class HostDriver:
             answer.release()
 
     def offer(self, uint64_t ticket, bytes request not None, int64_t now_ms) -> bytes | None:
-        """Like `evaluate`, for a request that may wait. After None, offer it again when `woken` returns its ticket."""
+        """Like `evaluate`, for a request that may wait.
+
+        Returns None if the request waits. Offer the request again when `woken` returns `ticket`.
+        """
         cdef Vec[char] answer
         cdef int code
         memset(&answer, 0, sizeof(answer))
@@ -158,7 +167,7 @@ cdef class HostDriver:
     def receive(self, AppliedIndex applied not None, *, bint examined=True) -> None:
         """Log what was evaluated, and show readers which keys the uncommitted entries may change.
 
-        A follower that reads under a grant does the same; see views/received.pxd.
+        A follower does so when it has a *grant*, a lease for reading without the leader; see views/received.pxd.
         """
         cdef uint64_t last = self.index
         cdef bytes entry

@@ -5,30 +5,31 @@
                and the number 0
     answer     the token, 0 = the caller does not hold the lock; a padded 0 = the request was dismissed from the queue
     state      in the group's own database: key "lock" and the name; its value: token u64, holder; its TTL is the lock's.
-               After a LOCK_TAKE with a note, the value continues: the group's time of the grant u64, the note.
+               After a LOCK_TAKE with a note, the value continues: the group's time when it was taken u64, the note.
                Key "took" and the holder u64; its value: the token u64 that a repetition got, and 8 more bytes
                if the repetition was dismissed; this key expires after a day
 
-A *holder* is a random number drawn for each attempt to take a lock. A *token* is the version that took the lock, so
-tokens only increase. A service that remembers the highest token can reject a holder that does not know yet that it has
-lost the lock. Blocked requests are served in order of arrival. A release also cancels the same holder's blocked requests.
+A *holder* is a random number drawn for each attempt to take a lock. A *token* is the store's version (its count of atomic
+writes) at which the lock was taken, so tokens only increase. A service that remembers the highest token can reject a holder
+that does not know yet that it has lost the lock. Blocked requests are served in order of arrival. A LOCK_GIVE_BACK also
+cancels the same holder's blocked requests.
 
 A *note* tells operators who the holder is. Leaders up to release 3757888 reject a request with a note as malformed.
 
 A process that lets a lock expire is not running, and each of its waiting requests would keep that lock for another TTL. So
-the expiry *dismisses* the requests with the holder's note: it removes them from the queue. This applies only if the note
-ends with a newline, by which a client promises to ask again under a new holder. Clients up to release 01a181e4 would
-mistake a dismissal for a timeout.
+the expiry *dismisses* the requests that have the same note as the expired lock: they are removed from the queue. A request
+is dismissed only if its note ends with a newline, by which a client says that it will ask again under a new holder. Clients
+up to release 01a181e4 would mistake a dismissal for a timeout.
 
 A client's lock requests have no deduplication number, because the holder identifies them. A client that repeats LOCK_TAKE
 *pads* its last number: it encodes that number with a needless zero byte (deduplication.pxd). The answer is then stored, and
 is final for that holder: a late copy takes nothing. Late copies of the other kinds can only renew or release a lock that
 the same holder still has.
 
-A member *withdraws* a LOCK_TAKE whose connection has ended, by the same request with the kind LOCK_GIVE_BACK and the last
-number padded. Earlier releases do not pad it. Their withdrawals are recognised by a time to wait above 0, which a client's
-own LOCK_GIVE_BACK never has. A withdrawal is ignored once a repetition was answered, since the client has come back on
-another connection and relies on that answer.
+A member *withdraws* a LOCK_TAKE whose connection has ended, by sending the same request with the kind LOCK_GIVE_BACK and
+the last number padded. Earlier releases of tenure do not pad that number. Their withdrawals are recognised by a time to
+wait above 0, which a client's own LOCK_GIVE_BACK never has. A withdrawal is ignored once a *repetition* (a repeated
+LOCK_TAKE) was answered, since the client has come back on another connection and relies on that answer.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -39,17 +40,17 @@ from tenure._store.deduplication cimport is_padded, pad
 from tenure._store.tree.codec cimport Reader, number_bytes, put_number, reader_of, take_bytes, take_number
 
 cdef enum:
-    LOCK_NAME = 4               # the language (machine.pxd)
+    LOCK_NAME = 4               # the first byte of a request, which names its format: LANGUAGE_LOCK (machine.pxd)
     LONGEST_MS = 0x10000000000000       # a time to wait of this or more means no timeout
 
 cdef enum LockRequest:
-    LOCK_TAKE = 1               # acquire, after all earlier requests
+    LOCK_TAKE = 1               # acquire the lock; earlier requests for the lock are served first
     LOCK_KEEP = 2               # renew the TTL
     LOCK_GIVE_BACK = 3
 
 
 cdef inline Reader reader_at_wait(const char* request, uint32_t size) noexcept nogil:
-    """Return a reader positioned at the request's time to wait. Its `bad` is set unless the request is a LOCK_TAKE."""
+    """Return a reader positioned at the request's time to wait. The reader's `bad` is set unless this is a LOCK_TAKE."""
     cdef Reader r = reader_of(request, size)
     if size < 2 or request[0] != LOCK_NAME or request[1] != LOCK_TAKE:
         r.bad = True

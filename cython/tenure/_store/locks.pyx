@@ -1,13 +1,19 @@
-"""Evaluates and encodes lock requests. Importing this module registers their request language.
+"""Evaluates and encodes lock requests. Importing this module registers their format (a *language*) with the machine.
+
+A *holder* is a random number for one attempt to take a lock, and a *token* is the store's version at which the lock was
+taken. A *note* tells operators which process the holder is. A *dismissed* request was removed from the queue, and its
+client asks again. A *repetition* is a resent LOCK_TAKE. A *padded* number has a needless zero byte. `locks.pxd` has the
+formats.
 
 LOCK_REVOKE has a token in place of the holder. If the lock has that token, the stored holder is replaced by its bitwise
 complement, and the note gets the last line "revoked". The expiry stays. No version of tenure then renews the lock, since
 the holder does not match. That holder's LOCK_TAKE is dismissed, and its LOCK_GIVE_BACK still frees the lock. The answer is
-the token, or 0 if the lock has another one. The answer is a padded 0 while the group's level (state/level.pxd) admits
-releases that do not know these rules.
+the token, or 0 if the lock has another token. The answer is a padded 0 while the group may include releases of tenure that
+do not know these rules. The group's *level*, the highest kind of effect that a leader may write, shows that
+(state/level.pxd).
 
-LOCK_FREE has the same form and answer, and deletes the lock if it has that token. Every release applies that effect, so the
-level does not matter. Leaders up to release 39ca597c reject the request as malformed.
+LOCK_FREE has the same form and answer, and deletes the lock if it has that token. Every release can apply a deletion, so
+the level does not matter. Leaders up to release 39ca597c reject the request as malformed.
 """
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
@@ -33,7 +39,7 @@ cdef enum:
     MAX_NAME = 1024
     MAX_NOTE = 1024
     ANSWER_KEY_BYTES = 12
-    LOCK_REVOKE = 4             # follows the kinds of LockRequest
+    LOCK_REVOKE = 4             # LOCK_REVOKE and LOCK_FREE continue the numbering of `LockRequest` (locks.pxd)
     LOCK_FREE = 5
     NOTE_OFFSET = 24
     REVOKED_BYTES = 8
@@ -69,8 +75,9 @@ cdef void put_answer(Vec[char]* answer, uint64_t token, bint is_dismissed) noexc
 cdef int wait_for(Store* s, uint64_t ticket, Key key, uint64_t holder, uint64_t timeout_ms, Key note) noexcept nogil:
     """Queue a request for a lock that is held. Returns an EvaluationCode; EVALUATION_DONE: the wait has timed out.
 
-    The request waits on up to three keys. The lock's key wakes it only while the lock is free. The holder's key wakes all
-    copies of one request. The note lets `store_expire` find the requests of one process.
+    The request waits on up to three keys. The lock's key wakes the request only while the lock is free. The holder's key
+    (`answer_key`) wakes all copies of one request. The note, used as a third key, lets `store_expire` find the requests of
+    one process.
     """
     cdef char name[ANSWER_KEY_BYTES]
     cdef Key keys[3]
@@ -162,7 +169,8 @@ cdef int revoke(Store* s, Key key, uint64_t token, bint frees, Vec[char]* answer
     cdef const Item* item
     cdef Held held
     cdef bint fits
-    # no release up to 01a181e4 knows this kind of effect, so the group may still include one
+    # Releases up to 01a181e4 know neither revocation nor EFFECT_LOSE_MORE. While the group's level is below that kind of
+    # effect, a member may still run such a release.
     if s.head.kinds < EFFECT_LOSE_MORE and not frees:
         put_answer(answer, 0, True)
         return EVALUATION_DONE

@@ -2,7 +2,8 @@
 
 A *language* is a request format, named by a request's first byte. Modules such as `_redis` and `_store.transaction`
 register theirs. A build that lacks a language refuses its requests, but still applies the effects that other builds have
-logged for them.
+logged for them. *Effects* are the changes that evaluating a request produces (state/effects.pxd). A *host* runs one member
+of the group. A long request may *pause*, so that the host can do other work before it resumes that request.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t, uint8_t
@@ -25,26 +26,26 @@ cdef struct Language:
     # These work like the functions of `Evaluation` (_core/evaluation.pxd). `request` includes the language's byte.
     int (*evaluate)(
         Store* store, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil
-    int (*resume)(Store* store, Vec[char]* answer, bint give_up) noexcept nogil       # null: nothing pauses
-    # null: no request of this language is answered while another is paused
+    int (*resume)(Store* store, Vec[char]* answer, bint give_up) noexcept nogil       # null if no request pauses
+    # Tries to answer a request while another request is paused. Null if the requests of this language always wait.
     bint (*while_paused)(Store* store, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil
 
 
 # Registers a request language, at import.
 cdef int add_language(LanguageName name, const Language* language) except -1
-# These call the `Language` function of a request's language. A language that wraps other requests, such as deduplication,
-# uses them for the inner request.
+# The next three functions dispatch to the `Language` of a request. A language that wraps other requests, such as
+# deduplication, calls these functions for the inner request.
 cdef int evaluate_in(
     Store* store, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil
 cdef int resume_in(Store* store, Vec[char]* answer, bint give_up) noexcept nogil
 cdef bint while_paused_in(Store* store, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil
 
-cdef Journal* journal_of(const Store* s) noexcept nogil        # null: no machine has this store
+cdef Journal* journal_of(const Store* s) noexcept nogil        # null unless a `KeyValueMachine` has opened the store
 
 
 cdef class KeyValueMachine(EarlierMachine):
     cdef readonly object view   # a `LocalView`, untyped so that this file's users do not depend on `reading.pxd`
-    cdef Store* store           # the view owns this reference, so reads go on after a host has taken the machine over
+    cdef Store* store           # `view` owns this reference, so reads still work after a host has taken the machine
     cdef Journal* journal       # recently applied entries; the view owns this reference too
     # Replaces the machine's store, and takes over one reference to `store`. For `journal_memory`, see `journal_new`.
     cdef int open(self, Store* store, void* journal_memory=*) except -1

@@ -6,7 +6,8 @@ may read concurrently after a *fence*, the read barrier that waits until this me
 which is cheaper than releasing it.
 
 The `machine_*` functions implement `StateMachine` and `Evaluation`; _core/state_machine.pxd and _core/evaluation.pxd
-describe them.
+describe them. The *group's time* is the clock that all members share, and a *date* is that time as Unix time. The *journal*
+is the ring of recently applied entries that watchers read (views/journal.pxd).
 """
 
 cimport cython
@@ -60,7 +61,7 @@ from tenure._store.views.held_state import Snapshot
 from tenure.errors import InvalidArgument
 
 cdef enum:
-    TIDIED = 2000               # nodes and items freed at a time
+    TIDIED = 2000               # the most tree nodes and items that one call of `machine_tidy` frees
 
 cdef Language languages[LANGUAGES]
 memset(languages, 0, sizeof(languages))
@@ -84,7 +85,10 @@ cdef void hear_nothing(void* self, uint32_t kind, Key channel, Key text) noexcep
 
 
 cdef Journal* journal_of(const Store* s) noexcept nogil:
-    """Find the store's journal. It is registered as one of the store's listeners, although it ignores messages."""
+    """Find the store's journal.
+
+    The journal is registered as a listener for the store's messages only so that it can be found here. It ignores them.
+    """
     cdef size_t i
     for i in range(s.listeners.size):
         if s.listeners.data[i].tell == hear_nothing:
@@ -95,7 +99,8 @@ cdef Journal* journal_of(const Store* s) noexcept nogil:
 cdef inline Journal* journal_for_adding(const Store* s) noexcept nogil:
     """Return the journal, and turn on its filtering once a database other than 0 has keys.
 
-    Filtering decodes each entry again, so a store with only database 0 does without it.
+    A filtering journal leaves out the writes that no watcher can see. Filtering decodes each entry a second time, so a
+    store that uses only database 0 does not filter.
     """
     cdef Journal* journal = journal_of(s)
     cdef uint32_t database, trees = 0
@@ -210,9 +215,9 @@ cdef void machine_clock(void* self, int64_t ahead_ns) noexcept nogil:
 
 cdef void machine_fresh(void* self, int64_t fresh_ns, double slowest_rate) noexcept nogil:
     cdef Shared* shared = (<Store*>self).versions.shared
-    # relaxed: only this thread stores it. A needless store would take the cache line away from every reader.
+    # relaxed: only this thread stores `fresh_ns`. A needless store would take the cache line away from every reader.
     if shared.fresh_ns.load(memory_order_relaxed) != fresh_ns:
-        # relaxed: the release store of `fresh_ns` publishes it
+        # relaxed: the release store of `fresh_ns` publishes the rate
         shared.slowest_rate.store(slowest_rate, memory_order_relaxed)
         # release: pairs with the load in `age_s`, whose caller then sees the state that was published before
         shared.fresh_ns.store(fresh_ns, memory_order_release)

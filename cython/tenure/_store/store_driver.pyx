@@ -1,4 +1,9 @@
-"""A store driven directly from Python, without a host. For tests, simulations and the conversion of old directories."""
+"""A store driven directly from Python, without a host. For tests, simulations and the conversion of old directories.
+
+A leader *evaluates* writes against the *head*, its newest and possibly uncommitted state. The resulting changes are
+*effects*, which go into a log entry (state/store.pxd). The *group's time* is the clock that all members share, and the
+*date* is that time as Unix time.
+"""
 
 cimport cython
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t
@@ -23,7 +28,7 @@ from tenure._store.tree.node cimport BY_KEY, DATABASES, Item, Key, Root, item_ke
 from tenure._store.tree.tree cimport Cursor, cursor_first, cursor_item, cursor_next
 from tenure._store.tree.versions cimport Savepoint, versions_pin, versions_unpin
 
-from tenure._store.host_driver import HostDriver  # no-cython-lint: callers find it here
+from tenure._store.host_driver import HostDriver  # no-cython-lint: callers import `HostDriver` from this module
 
 
 class StoreFull(Exception):
@@ -165,7 +170,7 @@ cdef class StoreDriver:
     # ---- any member's side
 
     def machine(self) -> KeyValueMachine:
-        """The same store as a `KeyValueMachine`: for reading, or for a host once this object no longer changes it."""
+        """Return a `KeyValueMachine` over this store, for reading. A host may run it once this driver stops writing."""
         cdef KeyValueMachine machine = KeyValueMachine()
         machine.open(store_retain(self.store))
         return machine
@@ -218,7 +223,7 @@ cdef class StoreDriver:
         return found
 
     def head(self) -> dict:
-        """(database, key) -> (type, expiry, value or pairs), as evaluation sees it."""
+        """Return all keys of the head as a dict: (database, key) -> (type, expiry, a string or a collection's pairs)."""
         return self.all_of(&self.store.versions.head)
 
     def committed(self) -> dict:

@@ -14,8 +14,8 @@ atomic writes, and a committed version names the same state on all members for e
 wrote it, so a request need not repeat the values that it has read. A swap of the database changes all its keys
 (state/swaps.pxd).
 
-A key that expires counts as changed, but its later removal does not. Processes of earlier releases include expired keys in a
-range's count. That count is never too low, so it can only cause a needless conflict.
+A key that expires counts as changed, but its later removal does not. Clients that run earlier releases include expired keys
+in a range's count. That count is never too low, so it can only cause a needless conflict.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -28,7 +28,7 @@ cdef enum TransactionAnswer:
     ANSWER_CHANGED = 1          # a key or range that was read has changed
     ANSWER_FULL = 2             # the store has no memory for the writes
 
-# Parses a request's reads, from the version to the last range, and checks them against the state `root`. Sets `changed` at
-# the first read that has changed, and returns the number of reads before it. Keys that have expired by that state's time
-# count as absent.
+# Parses a request's reads, from the version to the last range, and checks them against the state `root`. Sets `changed` if
+# a read has changed, and returns the number of reads before the first changed one. Keys that have expired by the time
+# recorded in `root` count as absent.
 cdef uint64_t count_unchanged(const char* base, const Root* root, uint32_t database, Reader* r, bint* changed) noexcept nogil

@@ -1,4 +1,7 @@
-"""Evaluates transactions, and writes their requests for Python; see `transaction.pxd`."""
+"""Evaluates transactions, and writes their requests for Python; see `transaction.pxd`.
+
+A *version* counts the store's atomic writes. A *live* key is one that has not expired.
+"""
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
@@ -31,7 +34,7 @@ cdef enum:
 # ------------------------------------------------------------------------------------------------------- what was read
 
 cdef void skip_what_is_old(Cursor* c, uint64_t version) noexcept nogil:
-    """Move the cursor past the largest subtree around it that has not changed since `version`, if there is one."""
+    """Skip the largest subtree that contains the cursor's position and is unchanged since `version`, if there is one."""
     cdef int32_t i, old = 0
     while old < c.depth and c.nodes[old].birth > version:
         old += 1

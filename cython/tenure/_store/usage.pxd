@@ -1,4 +1,4 @@
-"""How much memory a store uses. Any thread."""
+"""How much memory a store uses. Any thread may ask."""
 
 from libc.stdint cimport uint64_t
 

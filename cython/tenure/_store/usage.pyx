@@ -1,4 +1,4 @@
-"""Reports a store's memory use and memory limit. Any thread."""
+"""Reports a store's memory use and memory limit. Any thread may call these functions."""
 
 from libc.stdint cimport int32_t, uint64_t
 
@@ -31,12 +31,13 @@ cdef struct Committed:
 cdef Committed committed_of(KeyValueMachine machine):
     """Read the memory settings and sizes from the newest committed state.
 
-    They come from one state, so they agree even before the member's loop has put that state's settings into force.
+    Settings and sizes come from the same state, so they are consistent even before the member's loop thread has put
+    that state's settings into force.
     """
     cdef Store* s = machine.store
     cdef MemorySettings settings
     cdef int32_t slot
-    if not is_ours(<View>machine.view):     # a forked child has no access to the states
+    if not is_ours(<View>machine.view):     # a forked child must not touch the store's memory
         return Committed(s.max_bytes, 0, 0, False)
     cdef const Root* root = versions_pin(s.versions, &slot)
     memory_settings_in(s.versions.base, root, &s.started, &settings)
@@ -63,8 +64,8 @@ def evictable_bytes_of(KeyValueMachine machine not None) -> int:
 def lasting_bytes_of(KeyValueMachine machine not None) -> int:
     """Return the memory use that decides whether writes are refused.
 
-    A store that evicts leaves out its evictable keys, and the older states that snapshots keep, unless the memory in use is
-    beyond `kept_states_limit`.
+    For a store that evicts, the result excludes the evictable keys, and the older states that snapshots keep. But once the
+    memory in use exceeds `kept_states_limit`, all of that memory counts.
     """
     cdef Committed state = committed_of(machine)
     cdef uint64_t used = bytes_in_use(machine.store)

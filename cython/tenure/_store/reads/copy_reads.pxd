@@ -1,4 +1,10 @@
-"""Whether a read may use a copy that follows a log kept elsewhere. See `copy_reads.pyx`."""
+"""Whether a read may use a copy that follows a log kept elsewhere. See `copy_reads.pyx`.
+
+A read with `max_age` needs a copy that is recent enough. A linearizable read needs a *lease* on a prefix of its key: a
+guarantee that no key with that prefix is written for a while. After that check, the reader *pins* the newest state, which
+keeps the state from being freed. Reads record what they ask for in `Use`, which decides how often the process polls the
+log.
+"""
 
 cimport cython
 from libc.stdint cimport uint32_t, uint64_t
@@ -12,7 +18,7 @@ from tenure._store.views.reading cimport View
 
 cdef struct Use:
     atomic[double] max_age_s    # the least `max_age` that a read has given since the last `CopyUse.take`
-    atomic[uint64_t] read       # a bit for each prefix that was read since then
+    atomic[uint64_t] read       # a bit for each prefix that was read since the last `CopyUse.take`
     int count
     Key prefixes[MAX_PREFIXES]
 
@@ -44,14 +50,17 @@ cdef inline CopyReader current_of(CopyCell cell):
 
 cdef inline double age_for(const Freshness* freshness, Use* use, double max_age_s) noexcept nogil:
     """Return the copy's age in seconds, and record that a reader has asked for `max_age_s`."""
-    # relaxed: a hint. A needless store would take the cache line away from other readers.
+    # relaxed: the value is only a hint for polling. A needless store would take the cache line from other readers.
     if max_age_s < use.max_age_s.load(memory_order_relaxed):
         use.max_age_s.store(max_age_s, memory_order_relaxed)
     return copy_age_s(freshness)
 
 
 cdef inline bint copy_covers(const Freshness* freshness, Use* use, Key key, double max_age_s) noexcept nogil:
-    """Whether a state that is pinned after this call may answer. A `max_age_s` of 0 asks for the linearizable value."""
+    """Whether a state that is pinned after this call is recent enough to answer a read of `key`.
+
+    A `max_age_s` of 0 asks for the linearizable value.
+    """
     cdef int i
     if max_age_s > 0:
         return age_for(freshness, use, max_age_s) < max_age_s

@@ -1,8 +1,8 @@
 """`CopyCell`: lets `LeaseReads` and the C interface read a copy that follows a log kept elsewhere. Any thread.
 
-A read with `max_age` needs a copy that is recent enough. A plain read needs a lease on a prefix of its key: a promise that
-no such key is written for a while. Both reads check first and pin a state afterwards, so a thread may be paused between any
-two steps.
+A read with `max_age` needs a copy that is recent enough. A plain read needs a lease on a prefix of its key: a guarantee
+that no such key is written for a while. Both reads check first, and only then *pin* a state, which keeps it from being
+freed. So a thread may be paused between any two steps.
 
 Changes are not pushed to a copy: its process polls the log. So each read leaves a *mark*, its `max_age` or its prefix, from
 which the process learns how often to poll.
@@ -58,7 +58,7 @@ cdef class CopyUse:
 
 @cython.final
 cdef class CopyReader:
-    """A view, and what is known about its age."""
+    """A view of one copy, together with the record of how far that copy may be behind the log."""
 
     def __cinit__(self, View view not None, uint32_t freshness_offset, CopyUse owner not None):
         self.view, self.owner, self.use = view, owner, &owner.use
@@ -78,11 +78,15 @@ cdef int64_t get(
 
 @cython.final
 cdef class CopyCell:
-    """Points to the copy that this process reads. The copy is replaced after a fork or a takeover."""
+    """Points to the copy that this process reads.
+
+    The copy is replaced after a fork, and when another process takes over the work of following the log.
+    """
 
     def __cinit__(self, tuple prefixes not None):
         self.use = CopyUse(prefixes)
-        self.source = ReadSource(Fence(Lease(), AppliedIndex()))        # this fence never holds: leases cover only prefixes
+        # The check for reading any key (the fence) always fails, since a copy has leases only on prefixes.
+        self.source = ReadSource(Fence(Lease(), AppliedIndex()))
 
     @property
     def reader(self):

@@ -1,7 +1,7 @@
 """`JsonReads`: `store.json.get` as one compiled call. Any thread.
 
 Flags and counters are read by every request, and a parser costs more than the read. So the constants and short numbers are
-recognised here. Only text that is valid JSON is taken, and the result is that of `json.loads`.
+recognised here. This shortcut accepts only valid JSON, and returns what `json.loads` would.
 """
 
 from libc.stdint cimport int64_t
@@ -12,7 +12,8 @@ from tenure._store.views.reading import Answer
 cdef object UNDECIDED = Answer.UNDECIDED
 
 cdef enum:
-    # with so few digits, they and their power of ten are exact as doubles, and one division rounds correctly
+    # Up to this many digits, a number's digits and its power of ten are both exact as doubles. One division then gives the
+    # correctly rounded result.
     MAX_DIGITS = 15
 
 

@@ -3,6 +3,9 @@
 Most reads find a valid lease, a key whose expiry is not in doubt, and arguments of the usual types. Those are answered
 here. All others take the general path, which a Python subclass implements. Both give the same answers and errors.
 
+The *lease* is the time during which the leader may read from local memory. A *view* reads the store's newest committed
+state. An *attached* process maps the store of a member in another process. In a *takeover*, a new process runs that member.
+
 A *fence* is the read barrier that makes a read linearizable. To *pin* a state is to keep it from being freed. Each call
 takes a fence of its own and only then pins a state:
 
@@ -21,7 +24,7 @@ A read with `max_age` needs no lease if the state is recent enough (rule 12). Th
 
     fresh_ns (acquire) -> clock -> comparison -> state
 
-A copy that follows a log in PostgreSQL has no fence. `copy_reads.pyx` decides for it.
+A copy that follows a log in PostgreSQL has no fence. `copy_reads.pyx` decides whether such a copy may answer.
 
 A store over several groups passes a read of one key to the `LeaseReads` of the group that owns the key.
 
@@ -73,7 +76,7 @@ cdef object FOR_EVER = math.inf
 
 
 cdef inline bint is_usual(object timeout) noexcept:
-    """Whether the general path would accept this timeout. Its value is irrelevant, because a lease read never waits."""
+    """Whether the general path would accept this timeout. Only the type matters, because a lease read never waits."""
     return timeout is None or type(timeout) is float or type(timeout) is int
 
 
@@ -178,11 +181,11 @@ cdef class ReaderCell:
         spares_drop(&self.spares)
 
     def note_hit(self) -> None:
-        """Count a read of the general path that a lease or a grant has covered."""
+        """Count a hit: a read of the general path that a lease or a grant allowed from local memory."""
         count_hit(&self.counts)
 
     def note_miss(self) -> None:
-        """Count a read that had to ask the holder, the process that runs the member."""
+        """Count a miss: a read that had to ask the process that runs the member."""
         count_miss(&self.counts)
 
     def read_counts(self) -> tuple:
@@ -197,12 +200,12 @@ cdef class LeaseReads:
     key's value or expiry is in doubt, or an argument is unusual or invalid. Over PostgreSQL and over several groups,
     they answer only for database 0.
     """
-    cdef ClosableFence fence        # set with `view`, in the member's own process
+    cdef ClosableFence fence        # `fence` and `view` are set only in the member's own process
     cdef View view
     cdef SpareReferences spares     # per-thread references to `view`
     cdef ReaderCell cell            # set in an attached process
     cdef CopyCell copy              # set for a store over PostgreSQL
-    cdef tuple owners               # over several groups: the `LeaseReads` of each; set once
+    cdef tuple owners               # for a store over several groups: each group's `LeaseReads`; set once
     cdef Vec[PyObject*] routes      # `owners` as borrowed pointers
     cdef Readership readers
 
@@ -221,7 +224,10 @@ cdef class LeaseReads:
         self.routes.release()
 
     def _route_to(self, tuple owners not None):
-        """Pass reads of one key to these stores, in the order in which they own the slots. Call it before any read."""
+        """Pass reads of one key to these stores, one for each group. Call it before any read.
+
+        `owners` is in the order of the groups' ranges of hash slots (hash_slots.pyx).
+        """
         if not owners or not all(isinstance(one, LeaseReads) for one in owners):
             raise TypeError("owners: one store for each group is needed")
         self.routes.size = 0
@@ -235,7 +241,7 @@ cdef class LeaseReads:
         former = [self.fence, self.view]
         # Without a GIL, a reader may have loaded a field but not yet counted its reference. That reader must meet neither a
         # freed object, nor the new fence with the old view. So the old objects go into a cycle, which only the garbage
-        # collector frees. A collection first stops all threads outside such steps.
+        # collector frees. A collection first stops all threads, and no thread stops between the load and the count.
         former.append(former)
         self.fence.close()
         self.view = machine.view
@@ -261,7 +267,10 @@ cdef class LeaseReads:
 
     @cython.final
     cdef inline bint lend_view(self, Loan* loan) noexcept:
-        """Borrow the view, which is None in an attached process without a reader. False: nothing was borrowed."""
+        """Borrow the view, which is None in an attached process without a reader.
+
+        Returns False, and borrows nothing, if this object has neither a fence nor a `ReaderCell`.
+        """
         if self.fence is not None:
             if not loan_begin(loan, &self.spares):
                 loan_fill(loan, <PyObject*>self.view)
@@ -285,15 +294,15 @@ cdef class LeaseReads:
 
     @cython.final
     cdef inline bint is_open(self, View view) noexcept:
-        """Whether the view's member still runs. A dead member's view lacks the writes made through its successor."""
+        """Whether the view's member still runs. A dead member's view lacks the writes made through its replacement."""
         if self.fence is not None:
-            # relaxed: a read that begins after `close` has returned is already ordered after it
+            # relaxed: a read that begins after `close` has returned is already ordered after the store to `closed`
             return view is self.view and is_ours(view) and not self.fence.closed.load(memory_order_relaxed)
         return view is not None and is_ours(view) and is_alive((<Reader>view).words)
 
     @cython.final
     cdef inline Cover usable_cover(self, View view, double limit_s) noexcept:
-        """Like `cover_for`, but a view whose age is below `limit_s` covers every key."""
+        """Like `cover_for`, but allows reads of all keys if the view is less than `limit_s` seconds behind the group."""
         if limit_s > 0 and self.is_open(view) and age_s(view.shared) < limit_s:
             return Cover(0, 0)
         return self.cover_for(view)
@@ -385,7 +394,8 @@ cdef class LeaseReads:
     def _view_now(self, list keys not None):
         """Return a view that has the linearizable values of these keys, or UNDECIDED.
 
-        That holds in every database, because a grant's table of changed keys knows only their names.
+        The view may answer for these keys in any database, because the table of changed keys (views/received.pxd) ignores
+        the database.
         """
         cdef Key name
         cdef Cover cover = Cover(-1, 0)

@@ -1,8 +1,12 @@
 """`LimitShortcut`: the usual case of `Limiter.decide_now`, compiled, since every request of a service pays for it.
 
 In the usual case, the process already knows the limit's fixed window. The request then either passes within the process's
-share of the limit, or is refused like an earlier one. Everything else goes to the function in Python, which alone serves
-installations without compiled modules. Any thread; no lock.
+share of the limit, or is refused like an earlier one. Everything else goes to the function in Python, which also handles
+the usual case in installations without compiled modules. Any thread; no lock.
+
+A *window* is one period of a limit, for which the Raft group keeps a counter. A process's *share* is how many requests it
+may let pass before the group has counted them. A *credit* is a share that the process has reserved in the group, measured
+in *units* of 1/16384 of a limit.
 """
 
 cimport cython
@@ -13,7 +17,7 @@ from tenure._core.clock cimport clock_now_ns
 
 from datetime import timedelta
 
-cdef object LARGEST = 2 ** 48       # a limit below this, times the units of a credit, fits into 64 bits
+cdef object LARGEST = 2 ** 48       # for any smaller limit, `limit * grant.units` fits into 64 bits
 cdef object LOWEST = -LARGEST
 cdef object duration = timedelta
 cdef object new_tuple = tuple.__new__
@@ -89,7 +93,7 @@ cdef class LimitShortcut:
 
     cdef object decide(self, window, int64_t limit, int64_t cost, exact):
         """Count the request in `window`, and return the decision. In an unusual case, return None and count nothing."""
-        cdef double now = clock_now_ns() * 1e-9         # the clock of `now_s`
+        cdef double now = clock_now_ns() * 1e-9         # the same clock as `now_s` in `tenure._process.clock`
         cdef double end = window.end
         cdef Tally passed = <Tally?>window.passed
         cdef int64_t share, confirmed, available, total
@@ -112,7 +116,7 @@ cdef class LimitShortcut:
         if total == 0:
             total = passed.sum.load()
             available -= total
-            if total > confirmed:       # the group must count the unconfirmed requests before one is refused
+            if total > confirmed:       # refuse nothing until the group has counted all that this process let pass
                 return None
             if available < cost and window.has_refused and window.is_end_known and now - <double>window.seen_at <= self.fresh_s:
                 self.refusals.sum.fetch_add(1)

@@ -1,4 +1,8 @@
-"""Reads of keys for the C interface. See `native_reads.pyx`."""
+"""Reads of keys for the C interface. See `native_reads.pyx`.
+
+TENURE_ASK tells the C caller that local memory cannot answer the read. An *attached* process maps the store of a member in
+another process.
+"""
 
 from libc.stdint cimport int64_t
 

@@ -3,6 +3,10 @@
 These reads take the steps of `lease_reads.pyx` in the same order. Where that module would take the general path, wait or
 raise, they return TENURE_ASK. A read runs between `read_begin` and `read_end`, so its view is alive and belongs to this
 process.
+
+A *pin* is an entry in a reader's slot that keeps a state from being freed. The store's writer may revoke a pin, which is
+then not *intact*. A *fence* is the check of the lease before a read. A `ReadSource` points the C interface's handles at a
+*target*: the lease, the applied index and the view to read (_core/read_source.hpp).
 """
 
 from libc.stdint cimport UINT32_MAX, int32_t, int64_t, uint32_t
@@ -37,7 +41,7 @@ cdef bool member_is_alive(const ReadTarget* target) noexcept nogil:
 cdef inline bint is_recent(const ReadTarget* target, int64_t max_age_ns) noexcept nogil:
     """Whether the state is younger than `max_age_ns`.
 
-    A dead member's state is never recent: it lacks the writes that this process has made through the successor.
+    A dead member's state is never recent: it lacks what this process has written through the member's replacement.
     """
     return (
         max_age_ns > 0
@@ -51,7 +55,7 @@ cdef inline int64_t copy_value(
 
     The result counts only if `pin` is still intact afterwards (A6 in docs/internals/design/0012-attached-processes.md).
     """
-    # seq_cst: ordered after the store to the slot, so either the writer sees the pin, or this load sees its new root
+    # seq_cst: ordered after the store to the slot, so either the writer sees the pin, or this load sees the newest root
     cdef const Root* root = <const Root*>space_at(base, shared.published.load(memory_order_seq_cst))
     cdef const Item* item = tree_find(base, root.databases[0].keys, key)
     if item == NULL:
@@ -108,7 +112,10 @@ cdef void point_at_reader(ReadSource source, Reader reader) noexcept:
 
 
 cdef void point_at_store(ReadSource source, ReadTarget target, object view, ReadSource owner) except *:
-    """Make `source` read keys from `view`. `owner` keeps the fence of `target` alive; None: `source` does that itself."""
+    """Make `source` read keys from `view`.
+
+    `owner` is the source that keeps the fence of `target` alive, or None if that fence belongs to `source`.
+    """
     target.get = get
     target.view = <void*>view
     source.point_at(&target, (view, owner))

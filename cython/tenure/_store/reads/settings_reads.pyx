@@ -1,7 +1,10 @@
 """`SettingsReads`: the read of a field of a settings object as one compiled call. Any thread.
 
 In the usual case a task of this process keeps the instance current, and the field is a scalar. Everything else goes to the
-functions of `_api/settings/proxy.py`, which alone serve installations without compiled modules.
+functions of `_api/settings/proxy.py`, which also handle the usual case in installations without compiled modules.
+
+A read *borrows* the instance: it takes a spare reference out of its thread's *slot*, and leaves a marker there until it
+puts the reference back. That avoids writes to a shared reference count; see `spare_references.hpp`.
 """
 
 cimport cython
@@ -20,13 +23,14 @@ ctypedef const char* Address
 cdef class SettingsCell:
     """The base of `LiveSettings`.
 
-    It has the newest settings instance, and a *mark* that is set only in the process whose background task keeps that
-    instance current.
+    The cell has the newest settings instance, and a flag, `mark`. The flag is true only in the process whose background
+    task keeps that instance current.
     """
     cdef object instance
     cdef SpareReferences spares     # per-thread references to `instance`
     cdef object mark
-    cdef atomic[Address] page       # the memory of `mark`, which the kernel zeroes in a forked child; null if it has none
+    # The memory of `mark`, which the kernel zeroes in a forked child. Null unless `mark` is a memoryview.
+    cdef atomic[Address] page
     cdef dict pages                 # keeps the pages of former marks mapped, since a reader may have loaded their address
 
     def __cinit__(self):
@@ -100,8 +104,9 @@ cdef class SettingsReads:
             value = PyObject_GetAttr(<object>instance, name)
             return value if is_scalar(value) else self.for_reader(<object>instance, name, value)
         finally:
-            # A property may switch greenlets, whose loans can have the same stack address. So the mark in the slot may be a
-            # later reader's, and an instance that was replaced meanwhile must not go back into the slot.
+            # The slot's marker is the stack address of `loan`. A property may switch to another greenlet, whose loan can
+            # have the same address. So the marker may be a later reader's, and `loan_end` could not tell. An instance that
+            # was replaced meanwhile must therefore not go back into the slot.
             if instance == <PyObject*>(<SettingsCell>cell).instance:
                 loan_end(&loan)
             else:

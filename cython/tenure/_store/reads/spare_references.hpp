@@ -3,11 +3,13 @@
 // Without a GIL, a reference count is one cache line that every reader writes. So each thread has a slot, in which it
 // leaves its reference for its next read: the *spare*. During a read, the slot has a *mark* that is unique to the call:
 //
-//     reader:  take the spare and leave the mark -> without one, count a new reference -> read -> put it back if the mark is there
+//     reader:  take the spare and leave the mark -> if there was no spare, count a new reference -> read
+//              -> put the reference into the slot if the mark is still there, else drop the reference
 //     writer:  replace the object -> empty all slots
 //
-// So no slot has the former object once the writer is done, and the last reader frees that object. Nobody waits, and a mark that a
-// fork has left behind is overwritten. Under a GIL there are no slots. Zeroed memory is a valid state.
+// So no slot has the former object once the writer is done, and the last reader frees that object. No thread waits.
+// In a forked child, the next read overwrites a mark that a thread of the parent has left. Under a GIL there are no slots.
+// Zeroed memory is a valid `SpareReferences`.
 #pragma once
 #include <Python.h>
 
@@ -98,7 +100,7 @@ struct Readership {
 // reference, as under a GIL.
 inline void note_reader(Readership* readers, PyObject* object) noexcept {
 #ifdef Py_GIL_DISABLED
-    // relaxed, both: the word orders nothing, and the next read makes up for a lost store
+    // relaxed, both the load and the store: `thread` orders nothing, and the next read repeats a store that a race has lost
     const unsigned known = readers->thread.load(std::memory_order_relaxed);
     if (known == Readership::SEVERAL || known == thread_id()) return;
     if (known != 0) defer_reference_count(object);

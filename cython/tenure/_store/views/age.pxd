@@ -1,4 +1,8 @@
-"""How far a store's published state can be behind its group (rule 12 in docs/internals/lease-safety.md). Any thread."""
+"""How far a store's published state can be behind its group (rule 12 in docs/internals/lease-safety.md). Any thread.
+
+The *published* state is the newest committed state, which readers see. A reader *pins* that state to keep it
+from being freed.
+"""
 
 from libc.math cimport INFINITY
 from libc.stdint cimport int64_t
@@ -9,7 +13,7 @@ from tenure._store.tree.versions cimport Shared
 
 
 cdef inline double at_most_s(const Shared* shared, int64_t measured_ns) noexcept nogil:
-    """The longest real time that a clock may have measured as `measured_ns`."""
+    """Return the most real seconds that a slow clock may have measured as `measured_ns`."""
     # relaxed: the rate was stored before `fresh_ns`, which the caller has loaded with acquire
     return measured_ns * 1e-9 / shared.slowest_rate.load(memory_order_relaxed)
 

@@ -1,4 +1,9 @@
-"""`Reader`: the view of a process that maps a member's store. See `attached.pyx`."""
+"""`Reader`: the view of a process that maps a member's store. See `attached.pyx`.
+
+A *hold* keeps a committed state from being freed. The reader lists its holds for the member in the *cells* of a shared
+page. The *lease* lets a leader read from local memory, and a *grant* is a follower's lease. A1 is a rule in
+docs/internals/design/0012-attached-processes.md.
+"""
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport memory_order_acquire
@@ -20,7 +25,7 @@ cdef class Reader(View):
 
 
 cdef inline int64_t reader_fence(Reader reader) noexcept:
-    """Return the applied index if the member lives and its lease covers this instant, else -1.
+    """Return the applied index if the member is alive and its lease is valid now, else -1.
 
     The loads follow the order that _core/fence.hpp requires.
     """

@@ -2,8 +2,12 @@
 
 A reader maps the two files that `Exporter.admit` hands out: the store, read-only, and a *slot page*. In that page the
 reader tells the member which states it *pins* (for one lookup) and *holds* (for a snapshot), so that they are not freed.
-The member honours the page for as long as it is mapped. So a reader has no `close`: it ends with its last snapshot, and its
-states stay readable even after the member has died.
+The member honours the page for as long as it is mapped. So a reader has no `close`: it is freed with its last snapshot.
+The states that a reader holds stay readable even after the member has died.
+
+Each held state occupies one *cell* of the slot page. The member may *revoke* a pin that lasts too long, but never a hold.
+The *lease* lets a leader read from local memory, and a *grant* is a follower's lease. The *lease clock* is the monotonic
+clock that measures both (_core/clock.hpp).
 
 A1 to A13 are the rules in docs/internals/design/0012-attached-processes.md.
 """
@@ -31,7 +35,7 @@ from tenure._store.views.held_state import Snapshot
 from tenure.errors import Overloaded
 
 cdef enum:
-    SLICE_NS = 100000000        # the longest sleep; A12: a member that dies wakes no waiter
+    SLICE_NS = 100000000        # the longest single sleep: a member that dies wakes no waiter, so waiters poll (A12)
 
 # A10: the handshake compares the versions of tenure. This checksum tells apart builds of one version for different ABIs.
 LAYOUT = zlib.crc32(f"{sizeof(SlotPage)} {sizeof(Words)} {sizeof(Shared)} {sizeof(Journal)} {sizeof(Root)}".encode())
@@ -42,11 +46,12 @@ class Incompatible(Exception):
 
 
 cdef bint sleep_until_applied(Reader reader, uint64_t index, int64_t deadline_ns) except -1:
-    """Sleep until the member has applied `index`. Returns False if the deadline passed or the member has ended."""
+    """Sleep until the member has applied `index`. Returns False if the deadline passed or the member has stopped."""
     cdef uint32_t round
     cdef int64_t left_ns
-    # seq_cst throughout: the member's `wake_sleepers` increments `round` and then loads `sleepers`, and this function does
-    # the reverse. So either the member sees this sleeper, or this thread sees the new round.
+    # seq_cst throughout: the member's `wake_sleepers` increments `round` and then loads `sleepers`, and this function
+    # increments `sleepers` and then loads `round`. So either the member sees this sleeper, or this thread sees the new
+    # round.
     reader.page.sleepers.fetch_add(1, memory_order_seq_cst)
     try:
         while True:
@@ -94,7 +99,7 @@ cdef class Reader(View):
         """
         Args:
             store_fd, slots_fd: from `Exporter.admit`, for this reader alone. The caller closes them afterwards.
-            asked_ns: a reading of the lease clock from before the member was asked for them.
+            asked_ns: a reading of the lease clock from before the member was asked for the two files.
 
         Raises:
             Incompatible: the member is of another build, or has another clock (A10).
@@ -119,7 +124,7 @@ cdef class Reader(View):
         self.prefix_filter = &self.page.prefix_filter
 
     def __dealloc__(self):
-        if not is_ours(self):   # a child did not inherit the mappings, and may have others at their addresses
+        if not is_ours(self):   # a forked child lacks these mappings, and may have mapped something else there
             return
         if self.base != NULL:
             munmap(<void*>self.base, READABLE_BYTES)
@@ -143,7 +148,7 @@ cdef class Reader(View):
             self.cell_users.data[held.cell] -= 1
             if self.cell_users.data[held.cell] == 0:
                 self.free_cells.push(held.cell)                 # cannot fail: `free_cell` reserved the capacity
-                if self.free_cells.size == self.cell_users.size:    # all are free, so the member need not scan any
+                if self.free_cells.size == self.cell_users.size:    # all cells are free: let the member scan none
                     self.free_cells.clear()
                     self.cell_users.clear()
                 write_cell(self, held.cell, 0)
@@ -162,13 +167,13 @@ cdef class Reader(View):
 
     @cython.annotation_typing(False)    # else Cython checks the type of the result it has just built
     def try_local_read(self) -> int | None:
-        """Like `try_lease_read`, but a grant will do, too, if the member has applied all that it has received."""
+        """Like `try_lease_read`, but also accepts a grant if the member has applied every entry that it has received."""
         cdef Cover cover = reader_cover(self)
         return cover.applied if is_whole(cover) else None
 
     @property
     def alive(self) -> bool:
-        """False once the member has ended, and in a forked child."""
+        """Whether the member still runs. Always False in a forked child."""
         return is_ours(self) and is_alive(self.words)
 
     @property
@@ -179,7 +184,7 @@ cdef class Reader(View):
         return self.words.applied.load(memory_order_acquire)
 
     def wait_applied(self, uint64_t index, double timeout_s) -> bool:
-        """Wait until the member has applied `index`. False: time is up, or the member has ended before."""
+        """Wait until the member has applied `index`. Returns False after the timeout, or if the member stops first."""
         view_check(self, 0)
         return sleep_until_applied(self, index, clock_monotonic_ns() + <int64_t>(min(timeout_s, 1e9) * 1e9))
 

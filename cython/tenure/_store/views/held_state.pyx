@@ -1,7 +1,8 @@
 """`Snapshot`: a committed state that Python can keep reading while the store moves on. Any thread that has the GIL.
 
-Expiry is checked against the group's time as recorded in this state, so a snapshot gives the same answers for ever, on
-every member.
+The *group's time* is the clock that all members share. Expiry is checked against the group's time as recorded in this
+state, so a snapshot gives the same answers for ever, on every member. To *hold* a state is to keep it from being freed. A
+*fence* is the read barrier after which the newest state has every acknowledged write.
 """
 
 cimport cython
@@ -57,9 +58,9 @@ cdef dict describe_item(const char* base, const Item* item, uint32_t max_bytes):
 
 
 @cython.final
-@cython.no_gc_clear             # its destructor needs the view, even when a cycle is collected
+@cython.no_gc_clear             # `__dealloc__` needs `view`, so the garbage collector must not clear that field
 cdef class Snapshot:
-    """The newest committed state of a view, held until this object is freed. Take a fence first."""
+    """A view's newest committed state, held until this object is freed. For linearizable reads, take a fence first."""
     cdef View view              # None until the state is held
     cdef Held held
     cdef const char* base
@@ -125,7 +126,7 @@ cdef class Snapshot:
         return 0 if item == NULL else max(0, group_time_ms(self.view.shared) + 1 - end_of(item))
 
     def get(self, bytes key not None, uint32_t database=0):
-        """The value of a key, or None. InvalidArgument: it is a collection."""
+        """Return the value of a key, or None. Raises InvalidArgument if the value is a collection."""
         cdef Key name
         key_of(key, &name)
         return held_get(self.view, self.root(database), database, name)
@@ -187,14 +188,14 @@ cdef class Snapshot:
                 cursor_back(&c)
             else:
                 cursor_next(&c)
-        # `end` is exclusive, so going backwards it must be the smallest key above the next one to read
+        # `end` is exclusive, so a backward scan returns the smallest possible key above the next key to read
         return found, PyBytes_FromStringAndSize(key.bytes, key.size) + (b"\0" if backwards else b"")
 
     def describe(self, bytes first not None, bytes end, uint64_t skip, uint32_t most, uint32_t max_bytes, uint32_t database=0):
-        """Facts about up to `most` keys of any type in first <= key < end, after the first `skip` of them.
+        """Describe up to `most` keys of any type with first <= key < end, after skipping the first `skip` such keys.
 
         Returns:
-            A dict for each of them that has not expired by this machine's clock: `key`, `key_size`, `type`, `ttl_ms`, `size`
+            A dict for each key that has not expired by this machine's clock: `key`, `key_size`, `type`, `ttl_ms`, `size`
             (bytes of a string, elements of a collection) and `value` (a string, or the first elements as pairs of key and
             value). All bytes are cut to `max_bytes`.
         """

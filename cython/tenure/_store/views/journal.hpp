@@ -1,6 +1,10 @@
 // The ring of `journal.pyx`: one thread writes, and any number read concurrently. A reader notices if its record was
 // overwritten. All words are atomic, so a read that overlaps a write is no data race. It yields wrong words, which the
 // reader discards.
+//
+// A *record* holds an applied log entry, for watchers; journal.pxd has the format. A *position* counts 8-byte words since
+// the journal was created. A *version* counts the store's atomic writes. To *announce* a version is to tell readers that
+// the journal is complete up to that version.
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -17,11 +21,13 @@ struct Journal {
     std::atomic<uint32_t> holders{1};
     alignas(64) std::atomic<uint64_t> oldest;   // position of the oldest record, in words since the beginning
     std::atomic<uint64_t> newest;
-    std::atomic<uint64_t> recorded;             // the version to which the records up to `newest` lead
-    std::atomic<uint64_t> version;              // last announced; no write after `recorded` up to it concerns a watcher
-    bool filters;                               // writer only: other databases are in use, so omit unwatched writes
+    std::atomic<uint64_t> recorded;             // the store's version after the newest record
+    // The last announced version. If it is above `recorded`, the writes in between concern no watcher.
+    std::atomic<uint64_t> version;
+    bool filters;                               // writer only: whether writes that cannot be watched are left out
     uint64_t examined;                          // writer only: `newest` at the last announcement
-    uintptr_t distance;                         // from this struct to the ring: no pointer, since other processes may map both
+    // The bytes from this struct to the ring. A pointer would be wrong in another process that maps the journal.
+    uintptr_t distance;
     uint64_t mask;
     std::atomic<uint64_t> landmarks[JOURNAL_LANDMARKS];  // for each part of the ring, where a record in it begins
 
@@ -29,7 +35,8 @@ struct Journal {
         return reinterpret_cast<std::atomic<uint64_t>*>(reinterpret_cast<uintptr_t>(this) + distance);
     }
 
-    // The filter of the member's own process. It lies after the ring, where it takes no memory until it is used.
+    // Returns the filter of the key prefixes that the member's own process watches. The filter lies after the ring, where
+    // it takes no memory until it is used.
     PrefixFilter* prefix_filter() const noexcept { return reinterpret_cast<PrefixFilter*>(words() + mask + 1); }
 };
 

@@ -10,6 +10,9 @@ Only strings of database 0 can be watched. Once another database is in use, atom
 left out, so that a cache does not overwrite the watchers' history. One empty summary (journal_summary.pxd) stands for any
 number of omitted writes. That summary is added before the next record, so each record still begins at the version at which
 the previous record ends.
+
+A *version* counts the store's atomic writes. A *position* counts words since the journal was created. A process's *filter*
+has the key prefixes that the process watches (prefix_filter.hpp).
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -60,11 +63,11 @@ cdef void journal_release(Journal* j) noexcept nogil   # the last release frees 
 # ---- the thread that applies
 
 # Appends an entry that leads from version `before` to version `behind`. Readers can see the record at once. Sleeping
-# readers learn of it from the next `journal_announce`, which names its version.
+# readers are woken only by the next `journal_announce`, which takes the newest version.
 cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil
 cdef void journal_announce(Journal* j, uint64_t version) noexcept nogil
 # Wakes the process that owns the filter `f`, if that process must read the announced records from position `at` on.
-# `journal_announce` does this for the member's own process.
+# `journal_announce` calls this function for the member's own process.
 cdef void journal_notify(const Journal* j, uint64_t at, PrefixFilter* f) noexcept nogil
 # Drops all records, and continues after `version`. Call it when the state was replaced, since earlier records do not lead
 # to the new state.
@@ -74,5 +77,5 @@ cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil
 
 # Reads the record at position `at`. With `head`, reads only its versions and size, without the entry.
 cdef JournalCode journal_read(const Journal* j, uint64_t at, bint head, Record* into) noexcept nogil
-# From the record at `at`, skips most of the records that end before `version`, without reading each.
+# Skips most of the records from position `at` on that end before `version`, without reading each. Returns the new position.
 cdef uint64_t journal_skip(const Journal* j, uint64_t at, uint64_t version) noexcept nogil

@@ -1,4 +1,9 @@
-"""Implements the journal's ring: one writer appends applied entries, and readers copy them without locks."""
+"""Implements the journal's ring: one writer appends applied entries, and readers copy them without locks.
+
+A *record* holds an entry's effects (its changes), or a *summary*, which lists only the changed keys (journal_summary.pxd).
+A process's *filter* has the key prefixes that the process watches. A *landmark* is the position of some record in one
+section of the ring, from which a search can start. `journal.pxd` has the format.
+"""
 
 from libc.stdint cimport uint8_t
 from libc.stdlib cimport free, malloc
@@ -23,20 +28,21 @@ cdef extern from "tenure/_store/views/journal.hpp" namespace "tenure" nogil:
 
 cdef enum:
     HEAD_WORDS = 3
-    EFFECTS = 1                             # the first byte of a record that is no SUMMARY
+    EFFECTS = 1                             # the first byte of a recorded entry; a summary begins with SUMMARY instead
     LARGEST_WORDS = JOURNAL_WORDS // 2      # the size of the largest record
-    # A process with watchers is woken once for each part of the ring that is filled, even if no key matches. So its cursor
-    # is never overwritten, and a change never waits behind more than one part of other keys.
+    # A process with watchers is woken each time that this many words were added, even if no key matches its filter. So the
+    # process moves on before the ring overwrites its position, and never has to skip more words than this to reach a
+    # change.
     PART_WORDS = JOURNAL_WORDS // 16
 
 
 cdef Journal* journal_new(uint64_t version, void* memory) noexcept nogil:
     cdef Journal* j = journal_make(JOURNAL_WORDS) if memory == NULL else journal_make_at(memory, JOURNAL_WORDS)
     if j != NULL:
-        j.version.store(version, memory_order_relaxed)  # relaxed: no other thread has it yet
+        j.version.store(version, memory_order_relaxed)  # relaxed: no other thread has the journal yet
         j.recorded.store(version, memory_order_relaxed)
     if memory != NULL:
-        journal_retain(j)                               # never released: the memory is the caller's
+        journal_retain(j)                               # an extra reference, so the caller's memory is never freed here
     return j
 
 
@@ -57,7 +63,7 @@ cdef inline uint64_t words_of(uint64_t size) noexcept nogil:
 cdef void journal_announce(Journal* j, uint64_t version) noexcept nogil:
     j.version.store(version, memory_order_seq_cst)      # seq_cst: ordered before the filter is read; see prefix_filter.hpp
     journal_notify(j, j.examined, j.prefix_filter())
-    j.examined = j.newest.load(memory_order_relaxed)    # relaxed: only this thread stores it
+    j.examined = j.newest.load(memory_order_relaxed)    # relaxed: only this thread stores `newest`
 
 
 cdef void journal_notify(const Journal* j, uint64_t at, PrefixFilter* f) noexcept nogil:
@@ -71,7 +77,7 @@ cdef bint must_be_read(const Journal* j, uint64_t at, const PrefixFilter* f) noe
     cdef const char* entry
     if at // PART_WORDS != newest // PART_WORDS or at < j.oldest.load(memory_order_relaxed):
         return True
-    while at < newest:          # within one part, no record wraps around
+    while at < newest:          # these records lie in one block of PART_WORDS, so none wraps around the ring
         size, entry = journal_word(j, at + 2), journal_in_place(j, at + HEAD_WORDS)
         if entry[0] == EFFECTS:
             if effects_match(entry + 1, entry + size, f):
@@ -83,7 +89,7 @@ cdef bint must_be_read(const Journal* j, uint64_t at, const PrefixFilter* f) noe
 
 
 cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil:
-    # relaxed: only this thread stores it. The position skips a word, so a reader that was at the end finds it gone.
+    # relaxed: only this thread stores `newest`. One word is skipped, so that a reader at the former end gets JOURNAL_GONE.
     cdef uint64_t newest = j.newest.load(memory_order_relaxed) + 1
     journal_give_up_until(j, newest)
     j.newest.store(newest, memory_order_release)        # release: a reader that sees this position sees the new `oldest`
@@ -101,7 +107,8 @@ cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* 
 cdef void add_watched(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
     """Add a record for each run of consecutive atomic writes that concern watchers.
 
-    Each run is passed with the byte before it, which takes the place of an entry's format byte.
+    An entry begins with a format byte, which `add_record` overwrites in its copy. So each run is passed together with the
+    byte before it, as a placeholder.
     """
     cdef uint64_t version = before, run = 1, at = 1, effects_size
     cdef bint is_watched
@@ -121,7 +128,7 @@ cdef void add_watched(Journal* j, uint64_t before, uint64_t behind, const char* 
 
 
 cdef inline void add_writes(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil:
-    cdef uint64_t recorded = j.recorded.load(memory_order_relaxed)      # relaxed: only this thread stores it
+    cdef uint64_t recorded = j.recorded.load(memory_order_relaxed)      # relaxed: only this thread stores `recorded`
     if j.filters and recorded < before:
         add_record(j, recorded, before, SUMMARY, b"\0\0", 2)
     if words_of(size) <= LARGEST_WORDS:
@@ -178,7 +185,7 @@ cdef void add_record(
         journal_set_word(j, at + i, word)
     if size % 8:
         word = 0
-        for i in range(size % 8):       # little-endian; loading what a short memcpy has just stored would stall
+        for i in range(size % 8):       # by hand, little-endian: loading `word` after a partial memcpy would stall the CPU
             word |= <uint64_t><unsigned char>entry[size // 8 * 8 + i] << (8 * i)
         journal_set_word(j, at + size // 8, word)
     journal_set_word(j, at, journal_word(j, at) >> 8 << 8 | kind)

@@ -1,8 +1,10 @@
-"""What the journal keeps of an atomic write that is too large for it: a list of the changed keys, truncated.
+"""A *summary* replaces an atomic write that is too large for the journal. It lists the changed keys, cut to one length.
 
     summary    SUMMARY u8, the length u8 at which keys were cut, then the keys as strings (tree/codec.pxd), in no order
 
 A watcher whose range has none of these keys continues. A watcher whose range may have one has missed a change.
+
+The *journal* is the ring of recent log entries that watchers read (journal.pxd). *Effects* are the changes in an entry.
 """
 
 from libc.stdint cimport uint64_t
@@ -14,8 +16,8 @@ cdef enum:
     SUMMARY = 0x80              # the first byte of a summary, where an entry has its format byte
     SUMMARY_BYTES = 1 << 18
 
-# The size of the effects of the atomic write that begins at `at`. 0: they are damaged.
-# `is_watched`: whether they may change a string of database 0.
+# Returns the size of the effects of the atomic write that begins at `at`, or 0 if the effects are damaged.
+# `is_watched` receives whether the effects may change a string of database 0.
 cdef uint64_t atomic_write_bytes(const char* at, const char* end, bint* is_watched) noexcept nogil
 # Writes the summary of `effects`, at most SUMMARY_BYTES, and returns its size. Returns 0 if the effects replace all of
 # database 0, or are damaged.

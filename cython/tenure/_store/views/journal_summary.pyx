@@ -1,4 +1,8 @@
-"""Finds which effects concern watchers, and writes and reads the summaries of large atomic writes."""
+"""Finds which effects concern watchers, and writes and reads the summaries of large atomic writes.
+
+*Effects* are the changes in a log entry. A *summary* lists only the keys that a write has changed; see
+`journal_summary.pxd`.
+"""
 
 from libc.stdint cimport uint8_t, uint32_t
 from libc.string cimport memcpy, memset
@@ -13,7 +17,9 @@ from tenure._store.views.prefix_filter cimport filter_matches
 
 cdef enum:
     LONGEST = 127               # the most bytes kept of a key, so that its length takes one byte
-    RECENT = 256                # slots of `Writer.recent`; keys cut to one byte never collide, so their summary always fits
+    # The number of slots in `Writer.recent`. Keys that are cut to one byte never share a slot, so a summary of such keys
+    # has no duplicates and always fits.
+    RECENT = 256
 
 cdef struct Writer:
     char* into
@@ -117,7 +123,7 @@ cdef bint summary_touches(const char* summary, uint64_t size, Key first, Key end
     cdef Reader r = Reader(summary + 2, summary + size, False)
     cdef uint32_t length = <uint8_t>summary[1]
     cdef Key key
-    first.size = min(first.size, length)        # a key that was cut may continue in any way
+    first.size = min(first.size, length)        # cut the bound too: a cut key stands for all keys that begin with it
     while r.at < r.end:
         key = take_bytes(&r)
         if r.bad or (key_compare(key, first) >= 0 and (end.bytes == NULL or key_compare(key, end) < 0)):

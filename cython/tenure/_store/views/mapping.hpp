@@ -1,5 +1,9 @@
 // The memory that a member shares with attached processes, and the system calls on it that Cython cannot express.
 // docs/internals/design/0012-attached-processes.md has the rules A1 to A13.
+//
+// An *attached* process maps the store of a member that runs in another process. A *pin* keeps a state from being freed for
+// one lookup, and the member may revoke it. A *hold* keeps a state for longer, and occupies one *cell*. The *lease* lets a
+// leader read from local memory, and a *grant* is a follower's lease. The *loop* is the member's event loop.
 #pragma once
 #include <fcntl.h>
 #include <sys/mman.h>
@@ -20,23 +24,24 @@ constexpr size_t READABLE_BYTES = size_t{72} << 30;
 
 // The member's lease, applied index and liveness, in the store's memory. The member's loop writes, attached processes read.
 struct Words {
-    LeaseWord lease;                            // a copy of the member's; A2: unregistered, so no fork handler clears it
-    LeaseWord grant;                            // a copy of the member's grant, likewise unregistered
+    // Copies of the member's lease and grant. A2: no fork handler knows these copies, so a forked child cannot clear them.
+    LeaseWord lease;
+    LeaseWord grant;
     alignas(64) std::atomic<int64_t> applied;
     alignas(64) std::atomic<uint32_t> round;    // a futex that is incremented after `applied`
-    alignas(64) std::atomic<uint32_t> alive;    // A1: a robust futex of the loop's thread
-    // The kernel walks this robust list when the loop's thread dies. The list is not in private memory, which the OOM
-    // reaper may take earlier.
+    alignas(64) std::atomic<uint32_t> alive;    // A1: a robust futex, which the kernel marks when the loop's thread dies
+    // The kernel walks this robust list when the loop's thread dies. The list is in shared memory, because the OOM
+    // reaper may free the process's private memory before that walk.
     robust_list_head robust_head;
     robust_list robust_entry;
     robust_list_head* libc_head;                // the thread's previous robust list, which `alive_unguard` restores
 };
 
 // What one attached process tells the member: its pins, holds, reads and watched prefixes. Each process has its own file
-// for this. The member fills in the non-atomic fields before it hands the file over.
+// with one such page. The member fills in the non-atomic fields before it hands the file over.
 struct SlotPage {
     uint64_t layout;                            // a checksum of the build's struct sizes; stays first in every build
-    int64_t clock_ns;                           // the member's lease clock at the admission
+    int64_t clock_ns;                           // the member's lease clock (_core/clock.hpp) when it admitted the process
     int64_t clock_offset_ns;
     uint32_t shared_offset, words_offset, journal_offset;
     alignas(64) std::atomic<uint32_t> sleepers;  // threads that wait on `Words::round`
@@ -51,14 +56,14 @@ struct SlotPage {
 inline Words* words_begin(void* at) noexcept {
     Words* words = new (at) Words();
     words->lease.word.store(lease_pack(1, 0));
-    words->lease.references.store(1);  // never released: the word goes with the mapping
+    words->lease.references.store(1);  // never released: the lease word is freed by unmapping the store
     words->grant.word.store(lease_pack(1, 0));
     return words;
 }
 
 inline void slots_begin(Slots* slots) noexcept { new (slots) Slots(); }
 
-// From now on the kernel marks `alive` when the calling thread dies. False: this kernel cannot.
+// From now on the kernel marks `alive` when the calling thread dies. Returns false if the kernel lacks robust futexes.
 inline bool alive_guard(Words* words) noexcept {
     size_t bytes;
     if (syscall(SYS_get_robust_list, 0, &words->libc_head, &bytes) != 0) words->libc_head = nullptr;
@@ -73,15 +78,15 @@ inline void alive_unguard(Words* words) noexcept { syscall(SYS_set_robust_list, 
 inline void alive_end(Words* words) noexcept { words->alive.store(FUTEX_OWNER_DIED); }
 inline bool is_alive(const Words* words) noexcept { return (words->alive.load() & FUTEX_OWNER_DIED) == 0; }
 
-// These two work across processes, so they omit the FUTEX_PRIVATE_FLAG that `_core/posix.hpp` uses. `limit_ns` must be
-// below a second.
+// `round_wake` and `round_sleep` work across processes, so they omit the FUTEX_PRIVATE_FLAG that `_core/posix.hpp` uses.
+// `limit_ns` must be below a second.
 inline void round_wake(Words* words) noexcept { syscall(SYS_futex, &words->round, FUTEX_WAKE, INT_MAX, nullptr, nullptr, 0); }
 inline void round_sleep(const Words* words, uint32_t round, int64_t limit_ns) noexcept {
     const timespec limit{0, static_cast<long>(limit_ns)};
     syscall(SYS_futex, &words->round, FUTEX_WAIT, round, &limit, nullptr, 0);
 }
 
-// The following return null or -1 and set errno when they fail. A forked child inherits none of the mappings (A2).
+// The functions below return null or -1 and set errno when they fail. A forked child inherits none of the mappings (A2).
 
 inline void* keep_from_children(void* at, size_t bytes) noexcept {
     if (at == MAP_FAILED) return nullptr;

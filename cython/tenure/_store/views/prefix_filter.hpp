@@ -1,6 +1,7 @@
-// The prefixes that one process watches, as a counting Bloom filter, and the futex on which that process waits for them.
-// The thread that applies tests each changed key, and wakes the process only after a match. A key may match by chance, but a
-// key with a watched prefix always matches. All zeros is an empty filter. It has no pointer, so two processes can share it.
+// The key prefixes that one process watches, as a counting Bloom filter, and the futex on which it waits for changes.
+// The thread that applies log entries tests each changed key, and wakes the process only after a match. A key may match by
+// chance, but a key with a watched prefix always matches. All zeros is an empty filter. A filter has no pointer, so two
+// processes can share it. The *journal* is the ring of recently applied entries (journal.pxd).
 //
 // Every access is seq_cst. A watcher adds a prefix and then reads the journal; the applying thread announces a version and then
 // reads the filter. So either the watcher sees the version, or the applying thread sees the prefix. Likewise, either
@@ -14,8 +15,9 @@
 
 namespace tenure {
 
-constexpr uint32_t FILTER_PREFIX_BYTES = 63;    // a longer prefix is cut
-constexpr int FILTER_HASHES = 3;                // among 5,000 prefixes of one length, one key in a hundred matches by chance
+constexpr uint32_t FILTER_PREFIX_BYTES = 63;    // a longer prefix is truncated to this length
+// The counters for each prefix. With 5,000 watched prefixes of one length, one key in a hundred matches by chance.
+constexpr int FILTER_HASHES = 3;
 constexpr uint64_t FILTER_SEED = 0xcbf29ce484222325;
 
 struct PrefixFilter {

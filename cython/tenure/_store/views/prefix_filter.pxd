@@ -1,4 +1,7 @@
-"""The prefixes that a process watches, and the futex on which it waits for them; see `prefix_filter.hpp`. Any thread."""
+"""The key prefixes that a process watches, and the futex on which it waits for changes; see `prefix_filter.hpp`.
+
+Any thread may call these functions.
+"""
 
 from libc.stdint cimport int64_t, uint32_t
 from libcpp.atomic cimport atomic

@@ -3,10 +3,13 @@
 A `View` reads the newest committed state, in the member's process (`LocalView`) or in an attached one (`attached.Reader`).
 
 A key that has expired only by a member's clock is UNDECIDED: another member may still show it. The group then confirms the
-expiry: a request that reads the key removes it, or finds by the group's time that it has not expired. Reads with `settled`
-ignore the clock, and use only the time recorded in the state.
+expiry: a request that reads the key either removes the key, or finds by the group's time that it has not expired.
+Reads with `settled` ignore the clock, and use only the time recorded in the state.
 
 A *pin* keeps a state readable for one lookup, and a *hold* for longer; see tree/versions.pxd.
+
+The *group's time* is the clock that all members share. An *attached* process maps the store of a member in another process,
+and lists its holds in the cells of a shared *slot page* (mapping.hpp).
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -36,43 +39,45 @@ cdef class View:
     cdef Slots* slots
     cdef ReadLog* reads
     cdef Journal* journal
-    cdef PrefixFilter* prefix_filter    # of this process
+    cdef PrefixFilter* prefix_filter    # the key prefixes that this process watches
     cdef const atomic[uint64_t]* current_generation
-    cdef uint64_t generation    # the fork generation of the process that made the view
+    cdef uint64_t generation    # `current_generation` when the view was made; a forked child sees another value
 
     cdef int begin_hold(self, Held* held) except -1     # holds `held.root`, which the caller has pinned
     cdef void end_hold(self, Held* held) noexcept
-    # Sleeps on `prefix_filter`, as `filter_sleep` does. False: the member has ended.
+    # Sleeps on `prefix_filter`, as `filter_sleep` does. Returns False if the member has stopped.
     cdef bint await_journal(self, uint32_t round, int64_t deadline_ns) noexcept nogil
 
 
 cdef inline bint is_ours(View view) noexcept:
-    """False in a forked child, which must not touch the view's memory."""
+    """Whether this process made the view. False in a forked child, which must not touch the view's memory."""
     return view.current_generation.load(memory_order_relaxed) == view.generation    # relaxed: only a fork changes it
 
 
-cdef View local_view(Store* store, Journal* journal)    # takes over one reference to each
+cdef View local_view(Store* store, Journal* journal)    # takes over one reference to `store` and one to `journal`
 cdef View view_of(object machine)                       # the view of a `KeyValueMachine`; a view is returned as it is
 cdef int view_check(View view, uint32_t database) except -1
 
 # Whether a key has expired. With `clock`, a key that has expired by this member's estimate of the group's time, but not by
 # the state's time, is EXPIRY_UNDECIDED. If `clock` is null, only the state's time counts.
 cdef ExpiryState expiry_state_of(const Root* root, const Item* item, const Shared* clock) noexcept nogil
-# These two make a `Key` that points into the Python object. `reads_key` also takes text, and returns False if `key` has
-# another type or is invalid.
+# `key_of` and `reads_key` make a `Key` that points into the Python object. `reads_key` takes bytes or text, and returns
+# False if `key` has another type or is invalid.
 cdef int key_of(bytes data, Key* key) except -1
 cdef bint reads_key(object key, Key* name) except -1
 
 # ---- the newest state
 
-# The value of a string, None without one, or UNDECIDED. InvalidArgument: it is a collection.
+# Returns a key's string value, None if the key is missing, or UNDECIDED. Raises InvalidArgument for a collection.
 cdef object view_get(View view, uint32_t database, Key key, bint settled)
 cdef object view_get_many(View view, uint32_t database, tuple keys, bint settled)
 # The value of a string that has not changed since `version`, even if it has expired; else None.
 cdef object view_get_unchanged(View view, uint32_t database, Key key, uint64_t version)
 # The remaining TTL of a key of any type; -1 without a TTL, None without the key, or UNDECIDED.
 cdef object view_ttl_ms(View view, uint32_t database, Key key, bint settled)
-cdef Root view_root(View view) except *                 # an unpinned copy: use only its numbers, as its trees may be freed
+# Returns a copy of the newest state's root. The state is not pinned, so its trees may be freed: use only the root's
+# numbers.
+cdef Root view_root(View view) except *
 
 # ---- a held state
 

@@ -1,5 +1,10 @@
 """Looks up keys in a committed state, checks their expiry, and converts the results to Python objects.
 
+A *pin* is an entry in a reader's slot that keeps a state from being freed during one lookup. A *hold* keeps a state for
+longer. The *writer* is the thread that changes the store. An *attached* process maps the store of a member in another
+process. A *fence* is the read barrier that makes a read linearizable. The *group's time* is the clock that all members
+share.
+
 The writer may revoke the pin of an attached process (A5), which then reads freed memory. So a read trusts nothing that it
 saw under a pin until it has checked that pin: before it allocates, raises or returns (A6). After a revocation the read
 starts again. Only `tree_find`, `value_bytes` and `tree_count` run under a pin, since they terminate whatever bytes they
@@ -38,7 +43,7 @@ cdef extern from "tenure/_core/generation.hpp" namespace "tenure" nogil:
 
 cdef enum:
     LARGE_BYTES = 1 << 18       # a copy of this size takes long enough to release the GIL for it
-    PINNED_ATTEMPTS = 2         # a read that was revoked this often takes a hold, which is never revoked
+    PINNED_ATTEMPTS = 2         # a read whose pin was revoked this often takes a hold, which is never revoked
 
 cdef struct Pin:
     const Root* root
@@ -101,7 +106,7 @@ cdef int view_check(View view, uint32_t database) except -1:
 
 cdef inline Pin pin_newest(View view) noexcept:
     cdef ReaderSlot* slot = &view.slots.readers[slots_take(view.slots, view.shared)]
-    # seq_cst: ordered after the store to the slot, so either the writer sees the pin, or this load sees its new root
+    # seq_cst: ordered after the store to the slot, so either the writer sees the pin, or this load sees the newest root
     return Pin(<const Root*>space_at(view.base, view.shared.published.load(memory_order_seq_cst)), slot)
 
 
@@ -157,7 +162,7 @@ cdef inline object read(View view, Lookup lookup, Query* query, tuple keys):
     """Run `lookup` on the newest state and return its result. If the pin is revoked meanwhile, try again."""
     cdef Pin pin
     cdef int _attempt
-    if not is_ours(view) or query.database >= DATABASES:    # saves a call in every read
+    if not is_ours(view) or query.database >= DATABASES:    # checked inline, to save a call in every read
         view_check(view, query.database)
     for _attempt in range(<int>PINNED_ATTEMPTS):
         pin = pin_newest(view)
@@ -335,7 +340,7 @@ cdef class View:
 
     def is_evictable(self, uint32_t database=0) -> bool:
         view_check(self, database)
-        # relaxed: the mask publishes no other data; see state/read_log.pxd
+        # relaxed: the bit mask of evictable databases publishes no other data; see state/read_log.pxd
         return self.reads.databases.load(memory_order_relaxed) >> database & 1 != 0
 
     def date_ms(self) -> int:

@@ -3,6 +3,10 @@
 A *grant* lets a follower read without asking the leader. Under a grant, a read of a key needs only those entries applied
 that may change the key. A table has the index of the last such entry, by the key's hash. Several keys share a slot, so a
 read may ask the leader needlessly. The loop's thread writes; any thread reads, also in an attached process.
+
+A `Cover` has the applied and the received index at the moment when a reader checked its lease or grant (_core/fence.hpp).
+The *barrier* is the index of the last entry that may change any key. The *group's time* is the clock that all members
+share. A reader *pins* a state to keep it from being freed.
 """
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
@@ -25,16 +29,18 @@ cdef inline bint covers_key(const Shared* shared, Cover cover, Key key) noexcept
     """Whether a state that is pinned after `cover` was taken has the key's linearizable value, apart from its expiry."""
     if is_whole(cover):
         return True
-    # relaxed: both were stored before the release store of the index that `cover.received` has, and they only rise
+    # relaxed: the barrier and the slot were stored before `received_publish` released the index in `cover.received`, and
+    # both only rise
     return cover.applied >= max(shared.barrier.load(memory_order_relaxed), slot_of(shared, key).load(memory_order_relaxed))
 
 
 cdef inline int64_t received_time_ms(const Shared* shared) noexcept nogil:
     """Return the latest group time in the received entries.
 
-    Another member may have shown that a key has expired by that time, whatever this machine's clock says (H47).
+    Another member may have shown that a key has expired by that time, whatever this machine's clock says (H47 in
+    docs/internals/lease-safety.md).
     """
-    # relaxed: it was stored before the release store in `received_publish`, and only rises
+    # relaxed: the time was stored before the release store in `received_publish`, and only rises
     return shared.received_time_ms.load(memory_order_relaxed)
 
 

@@ -1,4 +1,8 @@
-"""A watcher's position in the journal; see `watching.pyx`. One thread at a time."""
+"""A watcher's position in the journal; see `watching.pyx`. One thread at a time.
+
+The *journal* is the ring of recently applied log entries (journal.pxd). A watcher's *cursor* is (version, number): the
+version of an atomic write, and the number of one change within that write.
+"""
 
 from libc.stdint cimport uint32_t, uint64_t
 
@@ -12,21 +16,22 @@ cdef enum:
 cdef struct KeyChange:
     uint64_t version
     uint64_t number
-    uint32_t kind               # EFFECT_DROP; EFFECT_STRING, with `value`; else the value must be read from the state
+    # EFFECT_DROP: the key was deleted. EFFECT_STRING: `value` is the new value. Other kinds: read the value from the state.
+    uint32_t kind
     Key key
     Key value
 
 cdef struct Watch:
-    # Begins zeroed, except for the fields up to `number`.
+    # The creator sets the fields from `journal` to `number`, and zeroes the others.
     const Journal* journal
     Key first
     Key end                     # exclusive; if `end.bytes` is null, there is no upper bound
-    uint64_t version            # of the last atomic write that was seen, in part or as a whole
+    uint64_t version            # the version of the last atomic write that was seen, in part or as a whole
     uint64_t number             # how many changes of that atomic write were seen
     uint64_t at                 # the position in the journal; meaningless unless `placed`
     bint placed
     Record record
-    Vec[KeyChange] found        # their keys and values point into `record`
+    Vec[KeyChange] found        # the changes that `watch_next` found; their keys and values point into `record`
 
 # Reads the next record. After JOURNAL_READ, `found` has the record's unseen changes in the watched range, perhaps none.
 cdef JournalCode watch_next(Watch* w) noexcept nogil

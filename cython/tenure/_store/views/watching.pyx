@@ -4,6 +4,9 @@ A cursor is (version, number): an atomic write and one of its changes. A watcher
 member, misses nothing and sees nothing twice. Most changes are in the journal with their value. For the others (an
 append, a rename, a new TTL), the value comes from the newest state. If the key has changed again since, that later change
 is reported instead.
+
+The *journal* is the ring of recently applied log entries (journal.pxd). A *view* reads one store (reading.pxd), and its
+*filter* has the key prefixes that this process watches (prefix_filter.hpp).
 """
 
 cimport cython
@@ -30,7 +33,7 @@ from tenure._store.views.reading cimport View, is_ours, key_of, view_check, view
 
 
 cdef bint follows(const Watch* w, uint64_t before) noexcept nogil:
-    """Whether the watcher has seen everything up to version `before`, so that the later records have all that it lacks."""
+    """Whether the watcher has seen everything up to version `before`, and so needs only the records after that version."""
     return before < w.version or (before == w.version and w.number == WHOLE)
 
 
@@ -129,7 +132,8 @@ cdef JournalCode watch_next(Watch* w) noexcept nogil:
     cdef JournalCode code = JOURNAL_GONE
     cdef uint64_t reached = 0, recorded = 0
     w.found.clear()
-    # an overwritten record is no loss if the member is still behind the watcher's cursor
+    # If the record was overwritten, find the position again. The watcher may not have needed that record: its cursor may
+    # come from a member that is further ahead.
     while code == JOURNAL_GONE:
         if not find_position(w):
             return JOURNAL_GONE
@@ -142,7 +146,7 @@ cdef JournalCode watch_next(Watch* w) noexcept nogil:
     if code == JOURNAL_END and reached > w.version:
         if not follows(w, recorded):    # the journal was being restarted when the position was found
             return JOURNAL_GONE
-        w.version = reached             # the writes since the last record were left out
+        w.version = reached             # the journal left out the later writes, since they concern no watcher
         w.number = WHOLE
         return JOURNAL_READ
     if code != JOURNAL_READ:
@@ -209,7 +213,10 @@ cdef class Interest:
         return self.view.prefix_filter.round.load(memory_order_seq_cst)
 
     def wait(self, uint32_t seen, double timeout_s) -> bool:
-        """Wait without the GIL until the round is not `seen`. False: time is up, or an attached member has ended."""
+        """Wait without the GIL until `round` differs from `seen`.
+
+        Returns False after the timeout, or if the member runs in another process and has stopped.
+        """
         cdef int64_t deadline_ns = clock_monotonic_ns() + <int64_t>(timeout_s * 1e9)
         cdef bint goes_on = True
         view_check(self.view, 0)
@@ -293,7 +300,7 @@ cdef class Watcher:
 
 
 def journal_version(machine) -> int:
-    """The version up to which watchers can take changes. It follows the state's version after a moment."""
+    """Return the version up to which watchers can take changes. It may briefly lag behind the committed state's version."""
     cdef View view = machine if isinstance(machine, View) else view_of(machine)
     view_check(view, 0)
     # acquire: pairs with `journal_announce`, so the records up to this version are visible
