@@ -181,7 +181,8 @@ def changed_settings(config: Config) -> dict[str, Any]:
 def arguments_of(settings: Settings, given: MemberArguments) -> MemberArguments:
     own, members = settings.own, settings.members
     if own.dynamodb is not None:
-        raise refuse("dynamodb", "only `tenure serve` serves DynamoDB clients: remove this member's dynamodb address")
+        remedy = "remove this member's dynamodb address, and call `tenure.adapters.dynamodb.serve`"
+        raise refuse("dynamodb", f"`tenure.open` does not serve DynamoDB clients: {remedy}")
     admins = {id: one.admin for id, one in members.items() if one.admin is not None}
     return MemberArguments(
         cluster=settings.cluster,

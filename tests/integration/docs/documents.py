@@ -6,6 +6,7 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
+import pytest
 from tests.harness.ports import free_addresses
 
 ROOT = Path(__file__).parents[3]
@@ -44,6 +45,12 @@ def released(document: str = "*.md") -> list[str]:
                 found.append(name)
                 seen.append(shown)
     return found
+
+
+def tiered(documents: list[str]) -> list[object]:
+    """As parameters of a test that starts servers. Those of the older releases are left to the release check."""
+    older = tuple(str((RELEASED / commit).relative_to(ROOT)) for commit in releases()[:-1])
+    return [pytest.param(one, marks=[pytest.mark.release] * one.startswith(older)) for one in documents]
 
 
 def examples(document: str) -> list[str]:

@@ -36,6 +36,7 @@ from .documents import (
     parsed,
     released,
     releases,
+    tiered,
     with_free_ports,
 )
 
@@ -139,7 +140,7 @@ def test_python_examples(document, folder):
     run([sys.executable, "-W", "error", "-"], script, work, environment)
 
 
-@pytest.mark.parametrize("document", [page for page in (*DOCUMENTS, *EARLIER) if commands(parsed(page))])
+@pytest.mark.parametrize("document", tiered([page for page in (*DOCUMENTS, *EARLIER) if commands(parsed(page))]))
 def test_console_examples(document, folder):
     work, environment = folder
     found = with_free_ports([*borrowed(document), *parsed(document)])

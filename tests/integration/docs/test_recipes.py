@@ -22,7 +22,7 @@ from tests.integration.sharing.workers import keepers
 
 import tenure
 
-from .documents import ROOT, blocks, commands, released
+from .documents import ROOT, blocks, commands, released, tiered
 
 DOCUMENT = "docs/recipes.md"
 FILE = re.compile(r"# (\S+\.py)(, at its end)?\n")
@@ -77,11 +77,13 @@ CHANGED = {*released("recipes.md"), *(page.replace("django.md", "recipes.md") fo
 RELEASED = sorted(CHANGED)
 # Before stores could be shared, one process had the member and the others were its Redis clients.
 UNSHARED = [page for page in RELEASED if "shared=True" not in (ROOT / page).read_text()]
-unshared = pytest.mark.parametrize("recipe", UNSHARED, indirect=True)
-shared = pytest.mark.parametrize("recipe", [DOCUMENT, *(one for one in RELEASED if one not in UNSHARED)], indirect=True)
+unshared = pytest.mark.parametrize("recipe", tiered(UNSHARED), indirect=True)
+shared = pytest.mark.parametrize(
+    "recipe", tiered([DOCUMENT, *(one for one in RELEASED if one not in UNSHARED)]), indirect=True
+)
 
 
-@pytest.fixture(params=[DOCUMENT, *RELEASED])
+@pytest.fixture(params=tiered([DOCUMENT, *RELEASED]))
 def recipe(request, tmp_path):
     """Sets up one section of the document."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from functools import partial
-from itertools import product
+from itertools import cycle, product
 
 import pytest
 from tests.harness.postgresql_server import new_store
@@ -42,13 +42,15 @@ STORES = {
 }
 
 
-# In CI, `test_stop_and_reload.py` takes these servers and their keeper through a reload and a stop.
-FOR_RELEASES = {("gunicorn-sync", "shared"), *product(["uvicorn", "granian"], ["shared", "shared-postgresql"])}
+# CI gives each host a shared store, and one of the other kinds in turn. The release check runs all other pairs.
+OTHER_KINDS = [kind for kind in STORES if kind != "shared"]
+IN_CI = {*product(HOSTS, ["shared"]), *zip(HOSTS, cycle(OTHER_KINDS))}
+IN_CI -= {*product(["gunicorn-sync", "uvicorn", "granian"], ["shared"])}  # `test_stop_and_reload.py` has these
 CASES = [
     pytest.param(
         name,
         kind,
-        marks=[pytest.mark.speed] * host.may_skip_exit_hooks + [pytest.mark.release] * ((name, kind) in FOR_RELEASES),
+        marks=[pytest.mark.speed] * host.may_skip_exit_hooks + [pytest.mark.release] * ((name, kind) not in IN_CI),
     )
     for name, host in HOSTS.items()
     for kind in STORES
