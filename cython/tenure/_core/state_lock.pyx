@@ -219,7 +219,7 @@ cdef class LeasedRead:
         self.fall_back = fall_back
 
     def read(self, function, *, timeout=None, max_age=None):
-        """Fence, and return `function(machine)` for a state between two commands. The result is linearizable.
+        """Return `function(machine)` for a current state between two commands. The result is linearizable.
 
         Under a lease or a grant, no message is sent. Readers run beside each other, but no command is applied until
         the function returns. So keep it short, and let it return a copy of anything that commands change. A `read`

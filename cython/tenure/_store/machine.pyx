@@ -627,7 +627,7 @@ cdef class KeyValueMachine(EarlierMachine):
 
     @property
     def index(self) -> int:
-        """The last entry of the log that changed it."""
+        """The index of the last entry of the log that changed the committed state."""
         return view_root(<View>self.view).index
 
     @property

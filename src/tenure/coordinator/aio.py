@@ -57,7 +57,7 @@ class AsyncCoordinator:
         timeout: Duration | None = None,  # noqa: ASYNC109
         max_age: Duration | None = None,
     ) -> T:
-        """Fence, and return `function(machine)` for a state between two commands. The result is linearizable.
+        """Return `function(machine)` for a current state between two commands. The result is linearizable.
 
         The function runs in the event loop. Under a lease or a grant, the call suspends only while a command is being
         applied. See `Coordinator.read`.

@@ -520,4 +520,5 @@ cdef bint store_logged(Store* s, uint64_t index) noexcept nogil:
 cdef void store_refused(Store* s) noexcept nogil:
     s.entry.clear()
     versions_forget(s.versions, s.last_index)
+    s.head.event_flags = event_flags_in(s.versions.base, &s.versions.head)      # the refused entry may have changed them
     store_follow_settings(s)
