@@ -7,6 +7,7 @@ import os
 import signal
 import sys
 import threading
+import time
 from typing import TYPE_CHECKING
 
 from tenure._process import celery_pool
@@ -36,6 +37,7 @@ __all__ = [
 ]
 
 ARBITER = "gunicorn.arbiter"
+PENDING_S = 2.0
 
 for_workers: list[Callable[[], object]] = []
 this_worker: list[object] = []  # gunicorn's object for this process, if it was forked after our import
@@ -67,8 +69,11 @@ def block_uwsgi_signals() -> set[int]:
 
 
 def unblock_signals(blocked: set[int]) -> None:
-    """Undo `block_uwsgi_signals` in this thread, which may have inherited it."""
+    """Undo `block_uwsgi_signals` in this thread. It would take a pending signal then, so the main thread goes first."""
     if blocked:
+        deadline = time.monotonic() + PENDING_S
+        while signal.sigpending() & blocked and time.monotonic() < deadline:
+            time.sleep(0.001)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, blocked)
 
 
