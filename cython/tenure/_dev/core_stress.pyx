@@ -18,11 +18,12 @@ from tenure._core.posix cimport (
     EPOLL_CLOEXEC, EPOLL_CTL_ADD, EPOLLIN, close, cpu_pause, epoll_create1, epoll_ctl, epoll_event, epoll_wait, pthread_join,
     pthread_t, thread_start
 )
-from tenure._core.queue cimport PUSHED, PointerQueue, queue_pop_batch, queue_push
+from tenure._core.queue cimport PUSHED, queue_pop_batch, queue_push
 from tenure._core.wakeup cimport (
     LoopWakeup, Wakeup, loop_wakeup_arm, loop_wakeup_close, loop_wakeup_disarm, loop_wakeup_drain, loop_wakeup_notify,
     loop_wakeup_open, wakeup_notify, wakeup_wait
 )
+from tenure._dev.queue_driver cimport PointerQueue
 
 cdef extern from *:
     """

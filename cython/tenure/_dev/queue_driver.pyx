@@ -25,8 +25,6 @@ cdef extern from *:
 cdef class PointerQueue:
     """A queue of numbers instead of pointers, for tests. Any thread may push; one thread pops."""
 
-    cdef Queue* queue
-
     def __cinit__(self, uint64_t capacity):
         self.queue = queue_allocate()
         if self.queue == NULL or not queue_open(self.queue, capacity):

@@ -25,9 +25,10 @@ unknown unless a leader evaluates it and reports the result.
 
 Nothing overtakes. Commands reach a leader in their order of arrival. A new leader, a broken connection and a lost answer are
 *interruptions*: nothing is sent until the commands under way have their outcomes, or a short time has passed. Then all
-repeatable ones are resent, in order and ahead of the others. A command that a former leader returns after that is refused,
-because later ones of the same caller may have gone ahead. A peer's commands are never forwarded again, since they could travel
-in circles. See docs/internals/design/0022-repetition.md; `peer_requests.pyx` is the leader's side.
+repeatable ones are resent, in order and ahead of the others. If a former leader later rejects a command as not executed,
+that command is refused, because later ones of the same caller may have gone ahead; `take_back` has the exceptions. A peer's
+commands are never forwarded again, since they could travel in circles. See docs/internals/design/0022-repetition.md;
+`peer_requests.pyx` is the leader's side.
 
 A *delivery* is the record of one command. A *line* is a sequence of commands that keep their order, such as those of one
 connection. A *copy* is one send of a command. A *session* is a sequence of deduplication numbers. A *pass* is one iteration

@@ -2,7 +2,7 @@ from typing import Any, final
 
 from tenure._core.applied_index import AppliedIndex
 from tenure._core.lease import Lease
-from tenure._core.queue import PointerQueue
+from tenure._dev.queue_driver import PointerQueue
 
 @final
 class LeaseStorm:

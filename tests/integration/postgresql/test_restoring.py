@@ -12,7 +12,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import tenure as command
 from tests.integration.postgresql.sites import ENDLESS_S, Site, await_timeout, counts, is_free, token_of
 
-from tenure._api.locks.admission import Admission
+from tenure._api.locks.admission import Attempt
 from tenure.errors import InvalidArgument, Timeout
 
 pytest.importorskip("psycopg")
@@ -59,15 +59,15 @@ def test_an_instance_that_starts_during_a_data_only_restore_waits_for_it(site, e
 
 
 def test_a_semaphore_does_not_trust_a_listing_from_after_a_restore(site, monkeypatch):
-    store, list_promptly = site.open(failover_pause_s=ENDLESS_S), Admission._list_promptly
+    store, look_promptly = site.open(failover_pause_s=ENDLESS_S), Attempt._look_promptly
 
-    def list_after_a_restore(admission):
+    def list_after_a_restore(attempt):
         with operations.pg_restore(site.server, site.schema):
             store["key"] = b"undone, like the renewal of another holder"
         assert store.get("key") is None
-        return list_promptly(admission)
+        return look_promptly(attempt)
 
-    monkeypatch.setattr(Admission, "_list_promptly", list_after_a_restore)
+    monkeypatch.setattr(Attempt, "_look_promptly", list_after_a_restore)
     with pytest.raises(Timeout, match="failover_pause_s"):
         store.semaphore("pool", 1, ttl=ENDLESS_S).acquire(timeout=0)
 

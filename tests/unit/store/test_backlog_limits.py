@@ -4,6 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from tenure._redis.codec import encode
+from tenure._store.host_driver import HostDriver
+from tenure._store.store_driver import StoreDriver
+
 from .test_expired_backlog import ONLY_THE_TIME, Leader
 
 UNIT = 65536
@@ -44,3 +48,13 @@ def test_a_key_that_came_and_expired_conflicts_with_a_range_only_if_it_replaced_
     if is_removed:
         leader.collect()
     assert leader.commits(then, ranges=[(b"a", b"s")]) == commits
+
+
+def test_a_refused_entry_takes_its_setting_of_events_along():
+    store = StoreDriver()
+    host = HostDriver(store.machine())
+    host.evaluate(encode([b"TENURE.NOTICES", b"KEA"]))
+    assert store.entry()
+    store.refused()
+    host.evaluate(encode([b"SET", b"key", b"value"]))
+    assert b"keyspace" not in store.entry()

@@ -17,7 +17,7 @@ from tenure._core.clock cimport clock_now_ns
 
 from datetime import timedelta
 
-cdef object LARGEST = 2 ** 48       # for any smaller limit, `limit * grant.units` fits into 64 bits
+cdef object LARGEST = 2 ** 48       # any smaller limit, times the units of a credit (at most 2 ** 14), fits into 64 bits
 cdef object LOWEST = -LARGEST
 cdef object duration = timedelta
 cdef object new_tuple = tuple.__new__

@@ -1,0 +1,7 @@
+"""The queue of `_core/queue.pyx` for Python. The stress tests reach the queue itself through it."""
+
+from tenure._core.queue cimport Queue
+
+
+cdef class PointerQueue:
+    cdef Queue* queue
