@@ -11,12 +11,15 @@ class Lease:
     def valid(self) -> bool:
         """Whether the lease covers this very instant; False when the clock cannot be read."""
     def valid_at(self, now_ns: int) -> bool:
-        """Whether the lease covers `now_ns` (nanoseconds of the lease clock). It ends strictly before its expiry."""
-    def extend(self, until_ns: int, generation: int) -> bool:
-        """Move the end to `until_ns` (nanoseconds, rounded down to 2^20 ns) and return True.
+        """Whether the lease covers `now_ns` (nanoseconds of the lease clock).
 
-        Changes nothing and returns False when `generation` is no longer current, the lease is closed, or its expiry is
-        already at least as late. Sample `generation` before the operation that proves the quorum.
+        The instant of the expiry is not covered.
+        """
+    def extend(self, until_ns: int, generation: int) -> bool:
+        """Move the expiry to `until_ns` (nanoseconds, rounded down to 2^20 ns) and return True.
+
+        Changes nothing and returns False when `generation` is no longer current, the lease is closed, or its expiry
+        is already at least as late. Sample `generation` before the operation that proves the quorum.
         """
     def invalidate(self) -> None:
         """Withdraw the lease: the next generation begins without one, and extensions of older generations fail."""

@@ -78,7 +78,7 @@ class KeyValueMachine(EarlierMachine):
         """
     @property
     def index(self) -> int:
-        """The last entry of the log that changed it."""
+        """The index of the last entry of the log that changed the committed state."""
     @property
     def time_ms(self) -> int:
         """The group's time as of the committed state. Keys whose expiry is not later have expired."""
