@@ -12,7 +12,7 @@ from libc.string cimport memcpy, memset
 from tenure._core.blob cimport blob_new, blob_release
 from tenure._core.clock cimport clock_monotonic_ns, clock_now_ns
 from tenure._core.posix cimport EINTR, EPOLL_CLOEXEC, close, epoll_create1, epoll_event, epoll_wait, errno
-from tenure._dev.handshake_driver import REFUSAL_NAMES
+from tenure._dev import handshake_driver
 from tenure._net import transport
 from tenure._net.handshake cimport PROTOCOL_VERSION_MAX
 from tenure._net.message_codec cimport CODEC_NO_MEMORY, CODEC_OK, CodecResult, message_bytes, message_decode, message_encode
@@ -327,7 +327,7 @@ cdef class Endpoint:
         for code, name in transport.CLOSE_REASON_NAMES.items():
             if totals.closed[code]:
                 closed[name] = totals.closed[code]
-        for code, name in REFUSAL_NAMES.items():
+        for code, name in handshake_driver.REFUSAL_NAMES.items():
             if totals.refused[code]:
                 refused[name] = totals.refused[code]
             if totals.was_refused[code]:

@@ -27,6 +27,7 @@ from tenure._api.locks import claims
 from tenure._api.locks.claims import Claim, Terms
 from tenure._api.locks.faces import give_back, give_back_async
 from tenure._api.locks.renewals import renewals
+from tenure._api.locks.waiters import discard
 from tenure._process.clock import now_s
 from tenure.errors import LockHeld, Timeout
 
@@ -36,7 +37,7 @@ if TYPE_CHECKING:
     from tenure._api.holders import Held
     from tenure._api.locks.waiters import Waiter
 
-__all__ = ["Attempt", "Listing", "discard", "listing_command", "listing_from"]
+__all__ = ["Attempt", "Listing", "listing_command", "listing_from"]
 
 T = TypeVar("T")
 
@@ -206,12 +207,6 @@ class Attempt:
             if now_s() < asked + margin_s:
                 return seen
         raise Timeout(f"the group answers too slowly for the `ttl` of {self._terms}: try again, or pass a longer one")
-
-
-def discard(claim: Claim) -> None:
-    """Have the background thread release a claim under which no block has run, so that no loss is reported."""
-    claim.until = 0.0
-    renewals().abandon(claim)
 
 
 def together(steps: list[Step]) -> Step:

@@ -9,10 +9,10 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING
 
-from tenure._api.locks.admission import Attempt, discard
+from tenure._api.locks.admission import Attempt
 from tenure._api.locks.lines import line_of
 from tenure._api.locks.renewals import renewals
-from tenure._api.locks.waiters import Waiter
+from tenure._api.locks.waiters import Waiter, discard
 from tenure._api.locks.waits import Wait
 from tenure._process.background import background
 from tenure._process.clock import now_s

@@ -26,11 +26,12 @@ from weakref import WeakValueDictionary
 from tenure._api.codec import locks
 from tenure._api.holders import holders_command
 from tenure._api.locks import claims
-from tenure._api.locks.admission import Attempt, Listing, discard
+from tenure._api.locks.admission import Attempt, Listing
 from tenure._api.locks.blocks import Entry
 from tenure._api.locks.claims import Claim, Terms
 from tenure._api.locks.faces import give_back_async
 from tenure._api.locks.renewals import renewals
+from tenure._api.locks.waiters import discard
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess

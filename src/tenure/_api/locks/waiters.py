@@ -9,18 +9,24 @@ from __future__ import annotations
 import itertools
 from typing import TYPE_CHECKING
 
-from tenure._api.locks.admission import discard
 from tenure._api.locks.blocks import Block
 from tenure._api.locks.claims import Claim
+from tenure._api.locks.renewals import renewals
 from tenure._process.waiting import Notifier
 
 if TYPE_CHECKING:
     from tenure._api.locks.blocks import Entry
     from tenure._api.locks.claims import Terms
 
-__all__ = ["Waiter"]
+__all__ = ["Waiter", "discard"]
 
 numbers = itertools.count()
+
+
+def discard(claim: Claim) -> None:
+    """Have the background thread release a claim under which no block has run, so that no loss is reported."""
+    claim.until = 0.0
+    renewals().abandon(claim)
 
 
 class Waiter:
