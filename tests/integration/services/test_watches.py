@@ -104,7 +104,8 @@ def replica(request, tmp_path, monkeypatch):
 
 
 def live(changes):
-    common = wait_until(lambda: changes._subscription.watchers, "the watch is live")
+    own = changes._subscription  # it may pause after its queue was emptied, and only `has_news` resumes it
+    common = wait_until(lambda: (own.has_news(), own.watchers)[1], "the watch is live")
     wait_until(lambda: common._sleep._waiting, "the reader sleeps")
     return changes
 
