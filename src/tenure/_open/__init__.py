@@ -195,7 +195,7 @@ def refuse_member_arguments(given: MemberArguments, *, but: tuple[str, ...]) -> 
 
 
 def open_unshared(directory: str | os.PathLike[str], given: MemberArguments) -> Store:
-    """A keeper begins to end only after its server has gone, so whoever has waited for that server still finds it."""
+    """A keeper begins to end only after its server has gone, so its directory may still be locked at first."""
     try:
         return open_member(directory, given)
     except DirectoryLocked:

@@ -1,4 +1,4 @@
-"""The keeper behaves as a worker that holds the member would, and its troubles show in the workers' log."""
+"""The keeper behaves as a worker that holds the member would, and its failures show in the workers' log."""
 
 from __future__ import annotations
 
