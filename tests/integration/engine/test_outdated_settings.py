@@ -66,3 +66,17 @@ def test_after_the_other_founders_have_moved_to_new_machines(cluster):
     move(1, 5, addresses[5])
     move(3, 6, addresses[6])
     assert lose_disk(cluster, 2) == 7
+
+
+def test_a_learner_that_took_the_dialled_id_keeps_it_after_a_restart(cluster):
+    """No leader assigns a learner an id, and no peer knows an earlier start of it. So nothing else stores the id."""
+    change(cluster, lambda leader: leader.remove(3), lambda group: group.member(3) is None)
+    cluster.stop(3)
+    shutil.rmtree(cluster.directory / "3")
+    change(cluster, lambda leader: leader.add_learner(4, cluster.addresses[3]), lambda group: 4 in group.learners)
+    engine = cluster.start(3)
+    wait_until(lambda: engine.member_id == 4 and 4 in engine.configuration().learners)
+    change(cluster, lambda leader: leader.promote(4), lambda group: 4 in group.voters)
+    cluster.stop(3)
+    assert cluster.start(3).member_id == 4
+    wait_until(lambda: cluster.stores[3].get("kept") == b"1", ignoring=tenure.TenureError)

@@ -4,7 +4,8 @@ The *start counter* increases with each start of the member. An *incarnation* is
 *blank* if it has neither voted nor stored anything. A *refusal* is the reply that rejects a handshake (_net/handshake.pxd).
 
 Handshakes carry the member id and the start counter that the data directory stores: a change is made durable first. The
-exception is an id that peers dial (the last case below), which is adopted without a write.
+exception is an id that peers dial (the last case below). It is adopted first and written right afterwards, because the host
+could receive entries under its old id during the write.
 
 **A peer knows a later start.** This host's directory is an old copy, or a new directory under an old id. The peer's refusal
 says what the later incarnation acknowledged, and the Raft core records that durably. If the later incarnation has ended,
@@ -65,7 +66,7 @@ cdef bint is_called(const Identity* i, uint64_t host, uint64_t to) noexcept nogi
     Only a blank host adopts such an id. The two cases are under "An id that peers dial" in this file's docstring.
     """
     cdef const PeerInfo* one = peer_info_of(i.peer_infos, host)
-    if to == 0 or to == i.member.id or not raft_is_blank(i.member.raft) or i.wanted_id != 0 or one == NULL:
+    if to == 0 or to == i.member.id or not raft_is_blank(i.member.raft) or i.wanted_id != 0 or i.writing or one == NULL:
         return False
     if one.there.code == REFUSAL_MEMBER and one.there.group_nonce != 0:
         return True
@@ -128,12 +129,15 @@ cdef void identity_step(Identity* i, int64_t now_ns, int64_t monotonic_ns) noexc
     cdef SnapshotJob* job
     if i.called != 0:
         go_on_as(i, i.called, i.start_counter, now_ns)
+        i.wanted_starts = max(i.wanted_starts, i.start_counter)     # the write of the start counter stores the id too
         i.called = 0
     if (i.wanted_id == 0 and i.wanted_starts == 0) or i.writing or monotonic_ns < i.retry_ns:
         return
-    if i.member.raft.failed != OK or i.member.writes_in_flight or raft_has_ready(i.member.raft):
+    cdef bint is_in_use = i.wanted_id == 0 and i.wanted_starts <= i.start_counter
+    if i.member.raft.failed != OK or (not is_in_use and (i.member.writes_in_flight or raft_has_ready(i.member.raft))):
         # Wait for the log's writes. If the Raft core has noted that this directory lacks entries that the member once
-        # acknowledged, that note must be durable before any peer admits the new start counter.
+        # acknowledged, that note must be durable before any peer admits the new start counter. An id that is already in use
+        # does not wait, since a busy log may never pause.
         return
     job = <SnapshotJob*>calloc(1, sizeof(SnapshotJob))
     if job == NULL:
@@ -151,8 +155,9 @@ cdef void identity_step(Identity* i, int64_t now_ns, int64_t monotonic_ns) noexc
 
 cdef void identity_done(Identity* i, SnapshotJob* job, int64_t now_ns, int64_t monotonic_ns) noexcept nogil:
     i.writing = False
-    if job.code == STORAGE_OK:
+    if job.code != STORAGE_OK:
+        i.retry_ns = monotonic_ns + RETRY_NS    # a peer will repeat its refusal or its assignment of an id
+        i.wanted_starts = max(i.wanted_starts, i.start_counter)     # nobody asks again for an id that is already in use
+    elif job.member_id != i.member.id or job.start_counter != i.start_counter:
         go_on_as(i, job.member_id, job.start_counter, now_ns)
-    else:
-        i.retry_ns = monotonic_ns + RETRY_NS    # the peer will repeat its refusal or its assignment of an id
     snapshot_job_free(job)
