@@ -235,6 +235,27 @@ def test_failed_writes_put_no_value_into_the_server_s_log(site, monkeypatch):
     assert not [at for at in range(3) if base64.b64encode(SECRET[at : at + 21]) in log]
 
 
+@pytest.mark.parametrize("has_setting", [False, True])
+def test_the_manual_s_setting_keeps_a_write_that_loses_its_connection_out_of_the_log(stack, has_setting):
+    """The server sends a large reply while the statement still runs, and logs the statement if that fails."""
+    site = Site(stack.enter_context(Server()), stack)
+    if has_setting:
+        site.sql("ALTER ROLE app SET log_min_error_statement = panic")
+    site.open().close()
+    site.rewrite("exchange_1", "fate := 'won';", "PERFORM pg_advisory_xact_lock(1); RETURN repeat('x', 10000000);")
+    site.rewrite("exchange_1", "SET lock_timeout TO '200'", "")
+    worker = site.worker(named(site))
+    with psycopg.connect(site.server.url) as gate:
+        gate.execute("SELECT pg_advisory_xact_lock(1)")
+        worker.do(f"import threading; threading.Thread(target=store.set, args=('key', {SECRET})).start()")
+        wait_until(lambda: backends(site, "wait_event = 'advisory'"))
+        worker.kill()
+    wait_until(lambda: not backends(site))
+    log = site.server.log.read_bytes()
+    assert b"could not send data to client" in log
+    assert any(base64.b64encode(SECRET[at : at + 21]) in log for at in range(3)) != has_setting
+
+
 def test_a_commit_waits_for_the_standby_s_disk_whatever_the_server_defaults_to(site):
     store = site.open(f"{site.server.url}&options=-c%20synchronous_commit%3Dremote_write")
     site.rewrite("exchange_1", "fate := 'won';", "fate := 'won'; ASSERT current_setting('synchronous_commit') = 'on';")

@@ -7,8 +7,11 @@ import re
 
 KEY = re.compile(rb"(plain|count|flags)/\d")
 MAX_ENTRIES = 100  # the statements, with each of their timeouts and types of numbers
-# The manual's exceptions: the session was terminated, or the schema has just been dropped.
-EXCUSED = re.compile(r"FATAL:|terminating connection|canceling the wait|(schema|function|relation) .* does not exist")
+# The manual's exceptions: the session was terminated or lost its connection, or the schema has just been dropped.
+EXCUSED = re.compile(
+    r"FATAL:|terminating connection|canceling the wait|could not send data to client"
+    r"|(schema|function|relation) .* does not exist"
+)
 MESSAGE = re.compile(r"^.*?\[(\d+)\] (ERROR|FATAL|PANIC|WARNING|LOG|STATEMENT):.*$", re.MULTILINE)
 
 
