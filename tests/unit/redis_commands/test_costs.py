@@ -88,9 +88,29 @@ def test_many_sets_combine_as_in_redis(both: Comparison):
             both.call(command, *(b"s%d" % number for number in chosen), sorted_reply=True)
         mixed = [chance.choice([b"s%d", b"z%d"]) % number for number in chosen]
         both.call(b"ZDIFF", b"%d" % len(mixed), *mixed, b"WITHSCORES")
+        both.call(b"ZUNION", b"%d" % len(mixed), *mixed, b"WITHSCORES")
 
 
-def test_a_union_that_merges_on_the_way_adds_every_score(store):
+@pytest.mark.parametrize("aggregate", [b"SUM", b"MIN", b"MAX"])
+def test_repeated_keys_with_weights_combine_as_in_redis(both: Comparison, aggregate):
+    members = [b"", *(bytes(length) for length in range(1, 20)), *(b"%17d" % number for number in range(300))]
+    for key, step in ((b"a", 1), (b"b", 2)):
+        both.call(b"ZADD", key, *(word for at, one in enumerate(members[::step]) for word in (b"%d" % at, one)))
+    both.call(b"SADD", b"c", *members[::3])
+    for keys in (b"a a a a", b"a b a b", b"c a a c", b"b none none b"):
+        for command in (b"ZUNION", b"ZINTER"):
+            weights = b"WEIGHTS 2 -3 0.5 7 AGGREGATE".split()
+            both.call(command, b"4", *keys.split(), *weights, aggregate, b"WITHSCORES")
+
+
+@pytest.mark.speed
+def test_overlapping_sorted_sets_are_combined_without_sorting_each_occurrence(store):
+    store.call(b"ZADD", b"z", *(word for member in numbers(4000) for word in (member, member)))
+    assert quickly(store, b"ZUNIONSTORE", b"sum", b"2000", *[b"z"] * 2000, limit_s=1) == b":4000\r\n"
+    assert quickly(store, b"ZINTERSTORE", b"sum", b"2000", *[b"z"] * 2000, limit_s=0.2) == b":4000\r\n"
+
+
+def test_a_union_adds_every_score_of_a_repeated_key(store):
     store.call(b"ZADD", b"z", *(word for member in numbers(1000) for word in (member, member)))
     assert store.call(b"ZUNIONSTORE", b"sum", b"1100", *[b"z"] * 1100) == b":1000\r\n"
     assert store.call(b"ZSCORE", b"sum", b"7") == b"$4\r\n7700\r\n"

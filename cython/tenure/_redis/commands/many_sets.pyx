@@ -3,11 +3,12 @@
 from libc.stdint cimport uint64_t
 from libc.string cimport memset
 
+from tenure._redis.commands.distinct_members cimport Distinct, distinct_init, distinct_number, distinct_release
 from tenure._redis.encodings.scored cimport member_of
 from tenure._store.state.elements cimport (
     TYPE_SORTED_SET, Element, Walk, element_find, elements_count, walk_element, walk_first, walk_next,
 )
-from tenure._store.tree.tree cimport key_compare, keys_equal
+from tenure._store.tree.tree cimport key_compare
 
 ctypedef bint (*Relation)(Key a, Key b) noexcept nogil
 
@@ -15,7 +16,6 @@ cdef extern from "<algorithm>" namespace "std" nogil:
     void sort_sets "std::sort"(Item** begin, Item** end) noexcept
     Item** unique_sets "std::unique"(Item** begin, Item** end) noexcept
     void sort_keys "std::sort"(Key* begin, Key* end, Relation before) noexcept
-    Key* unique_keys "std::unique"(Key* begin, Key* end, Relation same) noexcept
     bint binary_search(const Key* begin, const Key* end, Key key, Relation before) noexcept
 
 
@@ -35,22 +35,25 @@ cdef void drop_repeated_sets(Vec[Item*]* sets) noexcept nogil:
 
 cdef bint gather_members(Call* c, Vec[Item*]* sets, Vec[Key]* members) noexcept nogil:
     cdef const Item* item
+    cdef bint enough = True
+    cdef Distinct distinct
     cdef Element element
     cdef Walk w
     cdef size_t i
     drop_repeated_sets(sets)
+    distinct_init(&distinct)
     for i in range(sets.size):
         item = sets.data[i]
         if item == NULL:
             continue
         walk_first(&w, c.base, item)
-        while walk_element(&w, &element):
-            if not members.push(member_of(&element) if item.type == TYPE_SORTED_SET else element.key):
-                return False
+        while enough and walk_element(&w, &element):
+            enough = distinct_number(&distinct, member_of(&element) if item.type == TYPE_SORTED_SET else element.key) >= 0
             walk_next(&w)
+    enough = enough and members.append(distinct.members.data, distinct.members.size)
+    distinct_release(&distinct)
     sort_keys(members.data, members.data + members.size, precedes)
-    members.size = <size_t>(unique_keys(members.data, members.data + members.size, keys_equal) - members.data)
-    return True
+    return enough
 
 
 cdef bint prepare_subtracted(Call* c, Subtracted* s, Item** sets, size_t count) noexcept nogil:

@@ -10,6 +10,7 @@ from tenure._redis.call cimport (
     FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_SORTED_SET, Call, is_word, parse_float,
     parse_integer, read_key, reply_error, reply_integer, reply_syntax, reply_wrong_type, take_integer,
 )
+from tenure._redis.commands.distinct_members cimport Distinct, distinct_init, distinct_number, distinct_release
 from tenure._redis.commands.many_sets cimport Subtracted, is_subtracted, prepare_subtracted, release_subtracted
 from tenure._redis.encodings.scored cimport (
     Scored, member_of, reply_scored, reply_scored_header, score_of, sort_scored, store_scored,
@@ -19,10 +20,6 @@ from tenure._store.state.elements cimport (
     TYPE_SET, TYPE_SORTED_SET, Element, Walk, element_find, elements_count, walk_element, walk_first, walk_next,
 )
 from tenure._store.tree.node cimport Item, Key
-from tenure._store.tree.tree cimport key_compare, keys_equal
-
-cdef enum:
-    UNMERGED = 1 << 20          # members that a union may gather before it merges the equal ones
 
 cdef enum Combination:
     INTERSECTION, UNION, DIFFERENCE
@@ -48,8 +45,6 @@ cdef struct Sources:
 cdef extern from "<algorithm>" namespace "std" nogil:
     void sort_sources "std::sort"(
         Source* begin, Source* end, bint (*before)(Source a, Source b) noexcept nogil) noexcept
-    void sort_members "std::sort"(
-        Scored* begin, Scored* end, bint (*before)(Scored a, Scored b) noexcept nogil) noexcept
 
 
 # ---------------------------------------------------------------------------------------------------------- arguments
@@ -151,7 +146,6 @@ cdef inline Scored scored_in(const Item* item, const Element* element) noexcept 
     cdef Scored one
     one.member = member_of(element) if item.type == TYPE_SORTED_SET else element.key
     one.score = score_of(element) if item.type == TYPE_SORTED_SET else 1
-    one.source = 0
     return one
 
 
@@ -173,21 +167,18 @@ cdef bint smaller(Source a, Source b) noexcept nogil:
     return a.size < b.size or (a.size == b.size and a.order < b.order)
 
 
-cdef bint by_member(Scored a, Scored b) noexcept nogil:
-    cdef int order = key_compare(a.member, b.member)
-    return order < 0 or (order == 0 and a.source < b.source)
-
-
-cdef bint is_in_all(Call* c, const Sources* s, Scored* one) noexcept nogil:
-    """Whether a member of the first set belongs to the intersection, and then its score."""
+cdef bint is_in_all(Call* c, const Sources* s, double score, Scored* one) noexcept nogil:
+    """Whether a member that has `score` in the first set belongs to the intersection. Aggregates its other scores."""
     cdef Source* other
     cdef Element element
     cdef uint64_t i
     for i in range(1, s.sets.size):
         other = &s.sets.data[i]
-        if other.item == NULL or not element_find(c.base, other.item, one.member, &element):
-            return False
-        one.score = aggregated(s.aggregate, one.score, scored_in(other.item, &element).score * other.weight)
+        if other.item != s.sets.data[i - 1].item:       # a repeated key needs no second search
+            if other.item == NULL or not element_find(c.base, other.item, one.member, &element):
+                return False
+            score = scored_in(other.item, &element).score
+        one.score = aggregated(s.aggregate, one.score, score * other.weight)
     return True
 
 
@@ -203,53 +194,66 @@ cdef bint prepare_difference(Call* c, const Sources* s, Subtracted* others) noex
     return enough
 
 
-cdef void merge(Vec[Scored]* found, Aggregate how) noexcept nogil:
-    """Merge equal members. The smallest set's score comes first, as in Redis: sums of floats depend on it."""
-    cdef uint64_t i, kept = 0
-    sort_members(found.data, found.data + found.size, by_member)
-    for i in range(found.size):
-        if kept and keys_equal(found.data[kept - 1].member, found.data[i].member):
-            found.data[kept - 1].score = aggregated(how, found.data[kept - 1].score, found.data[i].score)
-        else:
-            found.data[kept] = found.data[i]
-            kept += 1
-    found.size = kept
-
-
-cdef uint64_t combine(Call* c, Sources* s, Combination how, Vec[Scored]* found) noexcept nogil:
-    """Count the members up to the limit, and add them to `found` unless that is null."""
-    cdef uint64_t count = 0, merged = 0, i
-    cdef Subtracted others
+cdef bint unite(Call* c, const Sources* s, Vec[Scored]* found) noexcept nogil:
+    """Fill `found` with the union. False without memory."""
+    cdef int64_t number = 0
+    cdef Distinct distinct
     cdef Element element
     cdef Scored one
     cdef Source* source
     cdef Walk w
-    if how != DIFFERENCE:
-        sort_sources(s.sets.data, s.sets.data + s.sets.size, smaller)
-    elif not prepare_difference(c, s, &others):
-        c.lost = c.full = True
-        return 0
-    for i in range(s.sets.size if how == UNION else 1):
+    cdef size_t i
+    distinct_init(&distinct)
+    for i in range(s.sets.size):
         source = &s.sets.data[i]
         if source.item == NULL:
             continue
-        if how == UNION and found.size > UNMERGED + 4 * merged:     # or sets that overlap would each take memory
-            merge(found, s.aggregate)
-            merged = found.size
         walk_first(&w, c.base, source.item)
-        while count < s.limit and walk_element(&w, &element):
+        while number >= 0 and walk_element(&w, &element):
             one = scored_in(source.item, &element)
             one.score = weighted(one.score, source.weight)
-            one.source = <uint32_t>i
-            if how == UNION or (is_in_all(c, s, &one) if how == INTERSECTION else not is_subtracted(c, &others, one.member)):
-                count += 1
-                if found != NULL and not found.push(one):
-                    c.lost = c.full = True
-                    s.limit = 0
+            number = distinct_number(&distinct, one.member)
+            if 0 <= number < <int64_t>found.size:
+                found.data[number].score = aggregated(s.aggregate, found.data[number].score, one.score)
+            elif number >= 0 and not found.push(one):
+                number = -1
             walk_next(&w)
+    distinct_release(&distinct)
+    return number >= 0
+
+
+cdef uint64_t combine(Call* c, Sources* s, Combination how, Vec[Scored]* found) noexcept nogil:
+    """Count the members up to the limit, and add them to `found` unless that is null."""
+    cdef Source* first = s.sets.data
+    cdef uint64_t count = 0
+    cdef Subtracted others
+    cdef Element element
+    cdef Scored one
+    cdef double score
+    cdef Walk w
+    if how != DIFFERENCE:       # the smallest set's score comes first, as in Redis: sums of floats depend on it
+        sort_sources(s.sets.data, s.sets.data + s.sets.size, smaller)
     if how == UNION:
-        merge(found, s.aggregate)
-    elif how == DIFFERENCE:
+        if not unite(c, s, found):
+            c.lost = c.full = True
+        return found.size
+    if first.item == NULL:
+        return 0
+    if how == DIFFERENCE and not prepare_difference(c, s, &others):
+        c.lost = c.full = True
+        return 0
+    walk_first(&w, c.base, first.item)
+    while count < s.limit and walk_element(&w, &element):
+        one = scored_in(first.item, &element)
+        score = one.score
+        one.score = weighted(score, first.weight)
+        if is_in_all(c, s, score, &one) if how == INTERSECTION else not is_subtracted(c, &others, one.member):
+            count += 1
+            if found != NULL and not found.push(one):
+                c.lost = c.full = True
+                break
+        walk_next(&w)
+    if how == DIFFERENCE:
         release_subtracted(&others)
     return count
 

@@ -5,7 +5,7 @@
 There is one zero and no NaN.
 """
 
-from libc.stdint cimport uint32_t, uint64_t
+from libc.stdint cimport uint64_t
 
 from tenure._core.vec cimport Vec
 from tenure._redis.call cimport Call
@@ -18,7 +18,6 @@ cdef enum:
 cdef struct Scored:
     Key member
     double score
-    uint32_t source             # where it comes from, for commands that combine several sets
 
 
 cdef inline Key member_of(const Element* element) noexcept nogil:

@@ -1,6 +1,6 @@
 """Encodes scores so that their bytes sort like numbers, and sorts, stores and replies with scored members."""
 
-from libc.stdint cimport int64_t
+from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport memcpy, memset
 
 from tenure._redis.call cimport changed, reply_array, reply_bulk, reply_float, reply_integer
