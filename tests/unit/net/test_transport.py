@@ -138,15 +138,18 @@ def test_a_full_queue_drops_and_reports_once_for_each_overflow() -> None:
     message = append(1, 2, bytes(60_000))
     dropped = 0
     for _ in (1, 2):
-        sent = in_a_row = 0
+        sent = in_a_row = overflows = 0
         while in_a_row < 20:  # the kernel's buffers may still grow after the first drop
             if one.send(message):
                 sent, in_a_row = sent + 1, 0
             else:
                 dropped, in_a_row = dropped + 1, in_a_row + 1
+                overflows += in_a_row == 1
             one.pump()
             assert sent < 1000
-        assert one.unreachable() == [2]
+        reports = one.unreachable()
+        assert set(reports) == {2}
+        assert len(reports) <= overflows  # grown buffers may take the whole queue, which then overflows anew
         assert one.statistics(2)["dropped_messages"] == dropped
         assert one.statistics(2)["queued_bytes"] <= 1 << 20
         arrived = 0
