@@ -254,6 +254,8 @@ class LiveCluster:
             raise
 
     def _await_leader(self) -> int:
+        for member in self.members.values():
+            member.call("leader")  # waits for the process, whose start must not use up the election's time
         deadline = time.monotonic() + START_LIMIT_S
         while time.monotonic() < deadline:
             for id, member in self.members.items():

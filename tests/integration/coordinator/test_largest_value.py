@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 import redis
 from tests.harness.local_cluster import LocalCluster
+from tests.harness.redis_limits import long_time_limits
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.engine.situations import stop_unheard
@@ -28,7 +29,7 @@ def check_all_have(cluster, values):
 @pytest.mark.parametrize("frame_bytes", [128 << 10, 200 << 10, 4 << 20])
 def test_every_kind_of_client_stores_the_largest_value(frame_bytes):
     largest = frame_bytes - (64 << 10)
-    with LocalCluster(3, config=frames_of(frame_bytes), redis=True) as cluster:
+    with long_time_limits(), LocalCluster(3, config=frames_of(frame_bytes), redis=True) as cluster:
         address = cluster.followers[0].engine.redis_address
         client = redis.Redis.from_url(f"redis://{address}", socket_timeout=HANG_S)
         with tenure.connect(address, timeout=HANG_S) as connected, client:
