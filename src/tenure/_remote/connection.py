@@ -114,12 +114,18 @@ class Connection:
         self._deadline = math.inf if timeout_s is None else now + timeout_s
         self._quiet_s = quiet_s
         self._request_bytes = size = len(request)
-        sent = self._patiently(self._socket.send, request) if size <= WRITE_BYTES else 0
-        while sent < size:
-            sent += self._patiently(self._socket.send, request[sent : sent + WRITE_BYTES])
+        try:
+            sent = self._patiently(self._socket.send, request) if size <= WRITE_BYTES else 0
+            while sent < size:
+                sent += self._patiently(self._socket.send, request[sent : sent + WRITE_BYTES])
+        except (ConnectionError, ssl.SSLEOFError) as error:
+            # A member refuses a huge request by its header and closes the connection. Its reply can still be read.
+            if is_from_signal_handler(error):
+                raise
         while data := self._patiently(self._socket.recv, READ_BYTES):
             if replies := self._replies.feed(data):
                 if type(replies[0]) is ReplyError:
+                    self._heard_at -= FRESH_S  # the member may close the connection, so check it before the next use
                     raise replies.pop(0)
                 return replies[0]
         raise ConnectionError("the connection has ended")

@@ -1,18 +1,21 @@
 """With small frames, the largest value is 64 KiB less than a frame, as in release 5222c42. It reaches every member."""
 
+import asyncio
 import os
 from dataclasses import replace
 
 import pytest
 import redis
+from tests.harness.certificates import Authority
 from tests.harness.local_cluster import LocalCluster
+from tests.harness.proxy import Proxy, port_of
 from tests.harness.redis_limits import long_time_limits
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.engine.situations import stop_unheard
 
 import tenure
-from tenure.errors import TooLarge
+from tenure.errors import InvalidArgument, TooLarge
 
 
 def frames_of(frame_bytes):
@@ -46,6 +49,28 @@ def test_every_kind_of_client_stores_the_largest_value(frame_bytes):
             check_all_have(cluster, values)
             assert connected.get(b"redis") == values[b"redis"]
             assert client.getdel(b"leader") == values[b"leader"]  # the leader's answer is a frame too
+
+
+@pytest.mark.parametrize("is_awaited", [False, True])
+@pytest.mark.parametrize("has_tls", [False, True])
+def test_a_refusal_arrives_although_the_connection_ends_during_the_request(tmp_path, monkeypatch, has_tls, is_awaited):
+    """A member refuses a huge request by its header, and closes the connection. The link is too slow for the rest."""
+    monkeypatch.setattr("tenure._remote.connection.FRESH_S", HANG_S)  # the second request finds that connection fresh
+    config, tls, value = STABLE, None, bytes(40 << 20)
+    if has_tls:
+        authority = Authority(tmp_path / "authority")
+        shown, tls = authority.issue(), authority.certificate
+        config = replace(STABLE, certificate_file=shown.certificate, key_file=shown.key)
+    with (
+        tenure.open(tmp_path / "data", redis="127.0.0.1:0", config=config) as member,
+        Proxy(port_of(member.engine.redis_address), buffer_bytes=1 << 16) as proxy,
+        tenure.connect(proxy.address, tls=tls, timeout=HANG_S) as store,
+    ):
+        proxy.requests.bytes_per_s = 1 << 20
+        for _ in range(2):
+            with pytest.raises(InvalidArgument, match="max_unit_bytes"):
+                asyncio.run(store.aio.set("huge", value)) if is_awaited else store.set("huge", value)
+        assert (store.increment("n"), store.get("huge")) == (1, None)
 
 
 def test_a_snapshot_carries_the_largest_value_and_a_restart_reads_it():
