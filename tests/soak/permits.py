@@ -53,8 +53,11 @@ def use_permits(store, folder, name, is_over, revoked_share=0.15):
             time.sleep(PAUSE_S)
 
 
-async def use_in_bursts(store, folder, name, is_over):
-    """Gather tasks at a semaphore again and again. Some give up soon, and some are cancelled."""
+async def use_in_bursts(store, folder, name, is_over, is_former):
+    """Gather tasks at a semaphore again and again. Some give up soon, and some are cancelled.
+
+    Only a former release may raise `NotLeader`: 39ca597c does so during a change of leader.
+    """
     chance, kind = random.Random(name), "crowded semaphore"
 
     async def hold(diary, timeout_s, cancel_s):
@@ -67,7 +70,8 @@ async def use_in_bursts(store, folder, name, is_over):
                             diary.write(json.dumps(["held", kind, held.token, at_ns, name]).encode() + b"\n")
                         await asyncio.sleep(0.01)
         except NotLeader:
-            raise
+            if not is_former:
+                raise
         except (TenureError, TimeoutError):
             pass
 

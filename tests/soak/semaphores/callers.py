@@ -42,7 +42,7 @@ def main(given: dict[str, Any]) -> None:
             threading.Thread(target=use_permits, args=(store, folder, f"{name}.{number}", over.is_set), daemon=True)
             for number in range(3)
         ]
-        bursts = use_in_bursts(store, folder, f"{name}.bursts", over.is_set)
+        bursts = use_in_bursts(store, folder, f"{name}.bursts", over.is_set, given["is_former"])
         loads.append(threading.Thread(target=asyncio.run, args=(bursts,), daemon=True))
         for load in loads:
             load.start()

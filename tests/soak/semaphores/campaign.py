@@ -46,7 +46,7 @@ class Semaphores(Campaign):
         is_former = self.former is not None and id in FORMER
         self.names[id] = name = f"{'former' if is_former else 'current'}-{id}-{self.report.faults.total()}"
         given = {"folder": str(self.folder), "name": name, "id": id, "lifetime_s": self.lifetime_s}
-        given |= {"members": self.addresses[:3], "redis": self.addresses[3:]}
+        given |= {"members": self.addresses[:3], "redis": self.addresses[3:], "is_former": is_former}
         process = Process(
             [sys.executable, "-m", "tests.soak.semaphores.callers", json.dumps(given)],
             log=self.folder / f"{name}.log",
