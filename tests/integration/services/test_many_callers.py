@@ -69,7 +69,7 @@ async def semaphores(store, count):
 async def cached_functions(store, count):
     arrived, computed = [], []
 
-    @store.cached(name=f"wanted by {count}", ttl=LONG_S, timeout=HANG_S)
+    @store.cached(name=f"wanted by {count}", ttl=LONG_S, claim_ttl=LONG_S, timeout=HANG_S)
     async def slow():
         computed.append(True)
         while len(arrived) < count:  # noqa: ASYNC110

@@ -22,14 +22,14 @@ from tenure.errors import Timeout
 
 LIMIT = 128
 SMALL_FILES = "config=tenure.Config(segment_bytes=1 << 17, max_message_bytes=1 << 16, call_timeout_s=HANG_S)"
-TAKE_ALL = """
-taken = []
+TAKE_MORE = """
 try:
     while True:
         taken.append(os.dup(0))
 except OSError:
     pass
 """
+TAKE_ALL = f"taken = []{TAKE_MORE}"
 RELEASE_ALL = "for one in taken: os.close(one)"
 
 
@@ -121,7 +121,14 @@ def test_the_log_and_a_snapshot_wait_for_a_descriptor(worker, directory):
         store["page"] = bytes(50_000)
         return store.increment("n")
 
-    holder = worker()
+    def log_waits():
+        """A file that the holder had open for a moment leaves a descriptor free, so the first writes may succeed."""
+        holder.do(TAKE_MORE)
+        if not writes or writes[-1].done():
+            writes.append(pool.submit(write))
+        return "too many files are open" in holder.do("log.getvalue()")
+
+    holder, writes = worker(), []
     holder.do(f"store = tenure.open(directory, shared=True, {SMALL_FILES}); store.increment('n')")
     limit(holder)
     holder.do("import logging, io; logging.basicConfig(stream=(log := io.StringIO()))")
@@ -130,10 +137,9 @@ def test_the_log_and_a_snapshot_wait_for_a_descriptor(worker, directory):
         holder.do(TAKE_ALL)
         holder.do("snapshot = threading.Thread(target=store._backend.link()._holder.tenant.engine.take_snapshot)")
         holder.do("snapshot.start()")
-        writes = pool.submit(lambda: [write() for _ in range(8)])
-        wait_until(lambda: "too many files are open" in holder.do("log.getvalue()"))
+        wait_until(log_waits)
         holder.do(RELEASE_ALL)
-        assert writes.result() == list(range(3, 11))
+        assert [one.result() for one in writes] == list(range(3, 3 + len(writes)))
         holder.do("snapshot.join()")
         status = store.engine.status()
         assert (status.failure, status.counters["snapshots_failed"]) == (None, 0)
