@@ -12,7 +12,7 @@ from tests.harness.postgresql_server import new_store
 from tests.harness.speed import took_less
 from tests.harness.threads import threads_of
 from tests.harness.timing import STABLE
-from tests.harness.waiting import HANG_S, wait_until, wait_until_async
+from tests.harness.waiting import HANG_S, SLOWDOWN, wait_until, wait_until_async
 
 import tenure
 from tenure._api.locks import claims
@@ -84,17 +84,18 @@ def test_threads_that_wait_for_a_lock_share_descriptors(store):
         with store.lock("popular", ttl=600):
             served.append(None)
 
-    served, threads = [], [threading.Thread(target=take_turn) for _ in range(1000)]
+    crowd = 1000 // SLOWDOWN  # under ThreadSanitizer, the periodic wakeups of a thousand threads take all processors
+    served, threads = [], [threading.Thread(target=take_turn) for _ in range(crowd)]
     before = counts()
     with store.lock("popular", ttl=600):
         for thread in threads:
             thread.start()
-        wait_until(lambda: store.waiting() == 1000, "all wait")
+        wait_until(lambda: store.waiting() == crowd, "all wait")
         during = counts()
     for thread in threads:
         thread.join()
-    assert len(served) == 1000
-    assert during[0] - before[0] < 1000 + 8
+    assert len(served) == crowd
+    assert during[0] - before[0] < crowd + 8
     assert during[1] - before[1] < 2 * 64 + FEW  # so many threads may have a connection to themselves
 
 
