@@ -52,8 +52,10 @@ class Processes(contextlib.AbstractContextManager):
         self.started: list[Process] = []
 
     def start(self, command, cwd, variables):
+        """Start a line of the shell, or a list of arguments without one. A shell crashes under ThreadSanitizer."""
+        arguments = ["bash", "-c", f"exec {command}"] if isinstance(command, str) else command
         process = Process(
-            ["bash", "-c", f"exec {command}"], log=self.folder / f"log-{len(self.started)}", cwd=cwd,
+            arguments, log=self.folder / f"log-{len(self.started)}", cwd=cwd,
             env=environment(variables), stdin=subprocess.DEVNULL, start_new_session=True,
         )  # fmt: skip
         self.started.append(process)

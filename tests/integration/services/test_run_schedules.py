@@ -97,7 +97,6 @@ guard.SERVER_S, probe.ANSWERS_S = float(os.environ.get("SERVER_S", 0)), float(os
 store = tenure.open(shared=True)
 store.every(0.1, name="tick")(lambda: None)
 """
-COMMAND = "python -m tenure run-schedules jobs"
 
 
 class Group(contextlib.ExitStack):
@@ -124,9 +123,9 @@ class Group(contextlib.ExitStack):
             store.increment("orders")
         return stores
 
-    def command(self, id=1, options="", **variables):
+    def command(self, id=1, options=(), **variables):
         variables = self.variables[id - 1] | {"ANSWERS_S": str(HANG_S)} | variables
-        return self.processes.start(f"{COMMAND} {options}", self.folder, variables)
+        return self.processes.start([*TENURE, "run-schedules", "jobs", *options], self.folder, variables)
 
 
 @pytest.fixture
@@ -147,7 +146,7 @@ def test_it_takes_the_place_of_a_member_only_when_told_to(group):
     assert "--start-member" in command.log.read_text()
     assert not (group.folder / "empty-1").exists()
     assert second.engine.configuration().voters == (1, 2, 3)
-    group.command(options="--start-member")
+    group.command(options=["--start-member"])
     wait_until(lambda: second.engine.configuration().voters == (2, 3, 4), "the member is replaced")
 
 
