@@ -139,7 +139,8 @@ def test_the_log_and_a_snapshot_wait_for_a_descriptor(worker, directory):
         holder.do("snapshot.start()")
         wait_until(log_waits)
         holder.do(RELEASE_ALL)
-        assert [one.result() for one in writes] == list(range(3, 3 + len(writes)))
+        counts = [one.result() for one in writes] + [write() for _ in range(8)]
+        assert counts == list(range(3, 3 + len(counts)))
         holder.do("snapshot.join()")
         status = store.engine.status()
         assert (status.failure, status.counters["snapshots_failed"]) == (None, 0)
