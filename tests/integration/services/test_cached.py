@@ -144,8 +144,14 @@ def test_a_waiter_computes_after_the_function_has_raised(box, pool, waiters):
 
 
 @pytest.mark.parametrize("outcome", ["raises", "is too large"])
-def test_the_waiters_of_a_failed_computation_compute_side_by_side(tmp_path, pool, waiters, outcome):
-    runs, together = [], threading.Barrier(3)
+def test_the_waiters_of_a_failed_computation_compute_side_by_side(tmp_path, pool, monkeypatch, outcome):
+    async def sleep(calls, seconds):
+        """A waiter that looked between the report of the failure and the end of the claim would not take the claim."""
+        waiters.add(threading.get_ident())
+        assert is_free.wait(HANG_S)
+
+    runs, waiters, together, is_free = [], set(), threading.Barrier(3), threading.Event()
+    monkeypatch.setattr(store_calls.BlockingCalls, "sleep", sleep)
     with tenure.open(tmp_path, config=dataclasses.replace(STABLE, max_unit_bytes=1 << 20)) as store:
 
         @store.cached(ttl=600, claim_ttl=10 * HANG_S, timeout=HANG_S)
@@ -160,8 +166,10 @@ def test_the_waiters_of_a_failed_computation_compute_side_by_side(tmp_path, pool
         first = pool.submit(page)
         wait_until(lambda: runs)
         others = [pool.submit(page) for _ in range(3)]
-        assert [one.result(HANG_S) for one in others] == ["small"] * 3
         assert (first.exception(HANG_S) is None) == (outcome == "is too large")
+        wait_until(lambda: not list(Database(store._backend, 15).keys(computation.CLAIM)), "the claim has ended")
+        is_free.set()
+        assert [one.result(HANG_S) for one in others] == ["small"] * 3
         assert (page(), len(runs)) == ("small", 4)
 
 

@@ -12,8 +12,8 @@ computed, after the invalidation. Callers share results only through such reads,
 expires or is evicted costs a second computation, but never that guarantee.
 
 A computation that raises, or whose value cannot be stored, writes its token to a fourth key, the *failure*. Its waiters
-then stop waiting: one takes the claim, and the others compute without storing. That key holds no result, so an
-invalidation need not delete it, and releases that do not know it may share the entry.
+then stop waiting: one takes the claim if it has ended, and the others compute without storing. That key holds no
+result, so an invalidation need not delete it, and releases that do not know it may share the entry.
 """
 
 from __future__ import annotations
