@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import gc
 import json
 
 import pytest
@@ -56,6 +57,7 @@ def test_reads_status_and_backup_work_while_an_epoch_and_an_expiry_are_due(site,
     url, refusal = obstacle(site)
     rows = site.count("log")
     shared = obstacle is reading_role
+    gc.collect()  # closed stores keep their addresses until then, and ThreadSanitizer may leave none to map this one
     store = site.open(url, read_mostly=["flags/"], shared=shared)
     assert store.json["flags/size"] == 3
     assert dict(store.items("flags/")) == {b"flags/size": b"3"}
