@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import os
 import time
 import weakref
@@ -64,6 +65,18 @@ async def wait_until_async(condition: Callable[[], T | None], what: str = "") ->
             return found
         await asyncio.sleep(pause_s)
     raise given_up(what, HANG_S, None)
+
+
+def collect_garbage() -> None:
+    """Run a full collection. `gc.collect` alone does nothing while another thread is inside a collection."""
+
+    def collect() -> int:
+        cycle: list[object] = []  # so that a collection that has run returns more than 0
+        cycle.append(cycle)
+        del cycle
+        return gc.collect()
+
+    wait_until(collect, "another thread ends its collection")
 
 
 def pauses(timeout_s: float) -> Iterator[float]:

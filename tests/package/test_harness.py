@@ -1,11 +1,13 @@
 """The harness does what other tests count on: it disturbs, it proxies, and it explains a wait that gives up."""
 
+import gc
 import os
 import socket
 import subprocess
 import sys
 import threading
 import time
+import weakref
 from types import SimpleNamespace
 
 import pytest
@@ -14,7 +16,7 @@ from tests.harness.local_cluster import LocalCluster
 from tests.harness.processes import Process
 from tests.harness.proxy import Proxy
 from tests.harness.tree import ROOT
-from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.waiting import HANG_S, collect_garbage, wait_until
 
 CONFTEST = """
 from tests.harness import disturbances
@@ -100,6 +102,32 @@ def test_a_wait_that_gives_up_describes_members_and_processes(tmp_path):
             wait_until(lambda: 1 / 0, "a miracle", ignoring=ZeroDivisionError, timeout_s=0.01)
     for part in ("ZeroDivisionError", "member 1: Status(", "ended with 0", "\nthe last words"):
         assert part in str(failure.value)
+
+
+def test_garbage_is_collected_although_another_thread_was_inside_a_collection(monkeypatch):
+    is_inside, may_leave = threading.Event(), threading.Event()
+
+    class Cycle:
+        def __init__(self):
+            self.itself = self
+
+    def finalise_slowly():
+        weakref.finalize(Cycle(), lambda: (is_inside.set(), may_leave.wait(HANG_S)))
+        collect_garbage()
+
+    def collect_then_let_leave(collect=gc.collect):
+        found = collect()
+        may_leave.set()
+        return found
+
+    garbage, other = Cycle(), threading.Thread(target=finalise_slowly)
+    other.start()
+    assert is_inside.wait(HANG_S)
+    gone, garbage = weakref.ref(garbage), None
+    monkeypatch.setattr(gc, "collect", collect_then_let_leave)
+    collect_garbage()
+    assert gone() is None
+    other.join()
 
 
 @pytest.fixture

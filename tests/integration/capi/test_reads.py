@@ -18,7 +18,7 @@ from tests.harness.local_cluster import LocalCluster
 from tests.harness.postgresql_server import new_store
 from tests.harness.speed import fast_enough
 from tests.harness.timing import STABLE
-from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.waiting import HANG_S, collect_garbage, wait_until
 from tests.integration.engine.ledger import Ledger
 from tests.integration.sharing.workers import OPEN, Worker, keepers
 
@@ -249,7 +249,7 @@ def test_a_store_is_closed_and_freed_under_its_readers(guest, tmp_path, shared):
 
 def test_after_a_takeover_one_get_makes_the_handle_read_again(guest, holder, attached):
     size = 1 << 16
-    gc.collect()
+    collect_garbage()
     count(attached, [1], size)
     reader, mapped = guest.Reader(attached), mapped_stores()
     with reading_threads(reader, size, FOR_EVER):

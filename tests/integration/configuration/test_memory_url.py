@@ -1,12 +1,11 @@
 """`memory://`. `tests/integration/store` has its calls."""
 
-import gc
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.harness.waiting import HANG_S
+from tests.harness.waiting import HANG_S, collect_garbage
 
 import tenure
 from tenure._memory import state
@@ -133,5 +132,5 @@ def test_a_finaliser_can_count_the_keys_of_a_store_that_is_collected_with_it():
                 counts.append(len(self.store))
 
     Owner()
-    gc.collect()
+    collect_garbage()
     assert len(counts) == 1

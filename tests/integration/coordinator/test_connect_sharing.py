@@ -21,7 +21,7 @@ from tests.harness.proxy import port_of
 from tests.harness.resp_proxy import RespProxy
 from tests.harness.speed import took_less
 from tests.harness.timing import STABLE
-from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.waiting import HANG_S, collect_garbage, wait_until
 
 import tenure
 from tenure._api.watching.coarsening import MAX_PREFIXES, coarsened
@@ -104,7 +104,7 @@ def test_a_store_that_is_closed_or_forgotten_leaves_no_socket_in_a_loop(member):
             if closes:
                 store.close()
             del store
-            gc.collect()
+            collect_garbage()
             await asyncio.to_thread(wait_until, lambda: clients(member) == 0)
 
     asyncio.run(use())

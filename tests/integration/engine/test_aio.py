@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import gc
 import math
 import sys
 import threading
@@ -10,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from tests.harness.timing import SHORT_PROMISES
-from tests.harness.waiting import HANG_S, wait_until, wait_until_async
+from tests.harness.waiting import HANG_S, collect_garbage, wait_until, wait_until_async
 
 from tenure import errors
 from tenure.engine import State, aio
@@ -411,7 +410,7 @@ def test_an_engine_that_ends_in_the_middle_of_a_call_leaves_nothing_with_the_eve
 
     async def main():
         engine._calls.check = check_before_the_end
-        gc.collect()  # the engines of earlier tests
+        collect_garbage()  # the engines of earlier tests
         before = wakeups()
         with pytest.raises(errors.Closed):
             await engine.aio.propose(b"a=1")

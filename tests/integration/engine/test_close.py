@@ -1,7 +1,6 @@
 """Closing an engine: under load, from many threads, in a fork, at exit, by a signal."""
 
 import contextlib
-import gc
 import os
 import signal
 import subprocess
@@ -19,7 +18,7 @@ from tests.harness.processes import PACKAGES, Process
 from tests.harness.speed import took_less
 from tests.harness.threads import threads_of
 from tests.harness.timing import SHORT_PROMISES, STABLE, settings_of
-from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.waiting import HANG_S, collect_garbage, wait_until
 
 from tenure import errors
 from tenure.engine import State
@@ -173,7 +172,7 @@ def test_an_engine_that_was_forgotten_is_closed_and_its_directory_free(one, capl
     engine = one.engines.pop(1)
     lifecycle, gone = engine._lifecycle, weakref.ref(engine)
     del engine
-    gc.collect()
+    collect_garbage()
     assert gone() is None
     lifecycle.close()
     assert "not closed" in caplog.text
@@ -183,7 +182,7 @@ def test_an_engine_that_was_forgotten_is_closed_and_its_directory_free(one, capl
 
 def test_no_thread_and_no_descriptor_is_left(clusters):
     def in_use():
-        gc.collect()
+        collect_garbage()
         descriptors = set()
         for link in Path("/proc/self/fd").iterdir():
             with contextlib.suppress(FileNotFoundError):  # that of the listing itself

@@ -1,7 +1,6 @@
 """How an engine treats its arguments, and what a failed open leaves behind."""
 
 import contextlib
-import gc
 import itertools
 import linecache
 import sys
@@ -13,7 +12,7 @@ import pytest
 from tests.harness.local_cluster import CLUSTER_ID
 from tests.harness.ports import free_addresses
 from tests.harness.timing import STABLE
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import collect_garbage, wait_until
 
 from tenure import errors
 from tenure._dev import file_faults
@@ -112,7 +111,7 @@ def test_ctrl_c_at_any_line_of_the_opening_leaves_nothing_open(tmp_path):
                 open_alone(tmp_path / "1", address, machine=Dictionary).close(graceful=False)
         finally:
             sys.settrace(None)
-        gc.collect()
+        collect_garbage()
         wait_until(lambda: own_threads() <= of_other_tests, f"the threads end after Ctrl-C at line {at}")
         if not ctrl_c.came:
             break

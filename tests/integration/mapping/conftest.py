@@ -1,9 +1,9 @@
 """Members and processes that end with their test."""
 
-import gc
 import os
 
 import pytest
+from tests.harness.waiting import collect_garbage
 
 from .actors import Actor, Member
 
@@ -12,7 +12,7 @@ from .actors import Actor, Member
 def _collect():
     """Each store and reader takes 64 GiB of addresses, of which ThreadSanitizer leaves few."""
     if "TENURE_SANITIZED" in os.environ:
-        gc.collect()
+        collect_garbage()
 
 
 @pytest.fixture

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-import gc
 import json
 
 import pytest
 from tests.harness import postgresql_operations as operations
 from tests.harness.postgresql_server import Server, url_of
-from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.waiting import HANG_S, collect_garbage, wait_until
 from tests.integration.cli.processes import tenure as command
 from tests.integration.postgresql.sites import ENDLESS_S, Site, await_lease, await_timeout, statements
 
@@ -57,7 +56,7 @@ def test_reads_status_and_backup_work_while_an_epoch_and_an_expiry_are_due(site,
     url, refusal = obstacle(site)
     rows = site.count("log")
     shared = obstacle is reading_role
-    gc.collect()  # closed stores keep their addresses until then, and ThreadSanitizer may leave none to map this one
+    collect_garbage()  # closed stores keep their addresses until then, and ThreadSanitizer leaves few
     store = site.open(url, read_mostly=["flags/"], shared=shared)
     assert store.json["flags/size"] == 3
     assert dict(store.items("flags/")) == {b"flags/size": b"3"}

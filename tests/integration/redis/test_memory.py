@@ -10,7 +10,6 @@ its own.
 from __future__ import annotations
 
 import ctypes
-import gc
 import json
 import os
 import socket
@@ -21,7 +20,7 @@ from itertools import count, pairwise
 from pathlib import Path
 
 import pytest
-from tests.harness.waiting import HANG_S
+from tests.harness.waiting import HANG_S, collect_garbage
 from tests.harness.wire import Wire, encode
 
 from . import cluster as clusters
@@ -109,7 +108,7 @@ def measure(kind: str, directory: Path) -> dict[str, object]:
                 while len(found) < BATCHES or leader.core.gauges()["snapshots"] < enough:
                     next(load)
                     found.append(in_use())
-                gc.collect()
+                collect_garbage()
                 return min(*found, in_use())
 
             windows = [least()]

@@ -6,7 +6,6 @@ import asyncio
 import dataclasses
 import enum
 import functools
-import gc
 import inspect
 import itertools
 import pickle
@@ -17,6 +16,7 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
+from tests.harness.waiting import collect_garbage
 
 from tenure._api.databases import Database
 from tenure.testing import Sandbox
@@ -168,7 +168,7 @@ def test_the_first_closure_keeps_no_object_alive(store):
     reference = weakref.ref(tenant := Tenant())
     result = in_cell(store, tenant)()
     del tenant
-    gc.collect()
+    collect_garbage()
     assert reference() is None
     assert in_cell(store, Tenant())() != result
 

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import gc
 import math
 import os
 import socket
@@ -15,7 +14,7 @@ from tests.harness.ports import free_addresses
 from tests.harness.product_timeouts import OUTAGE
 from tests.harness.speed import took_less
 from tests.harness.timing import STABLE
-from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.waiting import HANG_S, collect_garbage, wait_until
 
 import tenure
 from tenure._api import problems
@@ -134,7 +133,7 @@ def test_a_lock_that_was_entered_without_with_outlives_its_object(tmp_path):
         leave = entered.__exit__
         entered.__enter__()
         del leave, entered
-        gc.collect()
+        collect_garbage()
         background().run(look_at_all_locks)
         assert all(store.lock(name).owner() for name in ("acquired", "stacked", "entered"))
 

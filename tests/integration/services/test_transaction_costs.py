@@ -2,13 +2,12 @@
 
 import asyncio
 import contextlib
-import gc
 import random
 import threading
 import weakref
 
 import pytest
-from tests.harness.waiting import HANG_S, wait_until_async
+from tests.harness.waiting import HANG_S, collect_garbage, wait_until_async
 
 from tenure._api import checked_state
 from tenure._remote import threads
@@ -105,5 +104,5 @@ def test_transactions_that_took_turns_keep_no_event_loop():
 
     store = Sandbox().store
     loop = asyncio.run(compete())
-    gc.collect()
+    collect_garbage()
     assert (store["k"], loop()) == (b"4", None)

@@ -1,7 +1,6 @@
 """All watches of a process share one reader, and each still gets exactly its own changes."""
 
 import asyncio
-import gc
 import logging
 import random
 import threading
@@ -13,7 +12,7 @@ import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
 from tests.harness.timing import STABLE
-from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.waiting import HANG_S, collect_garbage, wait_until
 
 import tenure
 from tenure._api import problems
@@ -60,7 +59,7 @@ def test_closing_or_dropping_the_last_watch_ends_the_reader(store):
         closed.close()
         assert waiting.result(HANG_S) == []
     dropped = None
-    gc.collect()
+    collect_garbage()
     wait_until(lambda: store._backend not in watchers.everyone(), "the reader ends")
 
 

@@ -4,6 +4,7 @@ import gc
 import weakref
 
 import pytest
+from tests.harness.waiting import collect_garbage
 
 from tenure._remote.pools import Links
 
@@ -35,5 +36,5 @@ def test_links_may_be_collected_while_the_pool_lists_them(allocations):
         gc.set_threshold(*thresholds)
         gc.enable()
     del spare
-    gc.collect()
+    collect_garbage()
     assert pool._links == {}

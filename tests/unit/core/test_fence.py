@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import gc
-
 import pytest
+from tests.harness.waiting import collect_garbage
 
 from tenure._core import clock, fence
 from tenure._core.applied_index import AppliedIndex
@@ -72,7 +71,7 @@ def test_it_outlives_the_objects_it_was_made_of() -> None:
     applied.publish(5)
     checked = Fence(lease, applied)
     del lease, applied
-    gc.collect()
+    collect_garbage()
     noise = [(Lease(), AppliedIndex()) for _ in range(100)]
     assert checked.try_lease_read() == 5
     assert len(noise) == 100

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
-import gc
 import os
 import socket
 import time
 
 import pytest
 from tests.harness.speed import took_less
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import collect_garbage, wait_until
 from tests.unit.net.network import (
     RawHost,
     RawPeer,
@@ -414,7 +413,7 @@ def descriptors() -> dict[int, bool]:
 
 
 def test_every_descriptor_is_closed_on_exec_and_at_the_end() -> None:
-    gc.collect()  # or an earlier test's socket could close meanwhile, and its number be used again
+    collect_garbage()  # or an earlier test's socket could close meanwhile, and its number be used again
     before = descriptors()
     one, two = endpoint(1), endpoint(2)
     mesh(one, two)

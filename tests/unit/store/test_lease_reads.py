@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import enum
-import gc
 import os
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from tests.harness.waiting import collect_garbage
 
 from tenure._core import clock
 from tenure._core.applied_index import AppliedIndex
@@ -95,7 +95,7 @@ def test_no_reference_to_a_former_view_stays_behind(reads):
         assert isinstance(pool.submit(moving.get, b"list").exception(), InvalidArgument)
         moving._move_to(successor.fence, successor.machine)
         assert set(pool.map(moving.get, [b"k"] * 100)) == {b"new"}
-    gc.collect()
+    collect_garbage()
     assert sys.getrefcount(view) == before
 
 

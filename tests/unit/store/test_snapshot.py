@@ -1,7 +1,8 @@
 """States that are held for Python."""
 
-import gc
 from types import SimpleNamespace
+
+from tests.harness.waiting import collect_garbage
 
 from tenure._store.machine import KeyValueMachine
 
@@ -10,4 +11,4 @@ def test_a_state_in_a_cycle_is_given_back():
     knot = SimpleNamespace(state=KeyValueMachine().hold())  # nothing else has the machine
     knot.itself = knot
     del knot
-    gc.collect()
+    collect_garbage()
