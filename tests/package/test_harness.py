@@ -104,7 +104,9 @@ def test_a_wait_that_gives_up_describes_members_and_processes(tmp_path):
         assert part in str(failure.value)
 
 
-def test_garbage_is_collected_although_another_thread_was_inside_a_collection(monkeypatch):
+def test_garbage_is_collected_although_another_thread_was_inside_a_collection(monkeypatch, request):
+    request.addfinalizer(gc.enable)
+    gc.disable()  # or this thread might run the slow finaliser itself
     is_inside, may_leave = threading.Event(), threading.Event()
 
     class Cycle:
