@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections import defaultdict
 from typing import TYPE_CHECKING, Self
 
@@ -26,6 +27,7 @@ class Network:
         self.directions: defaultdict[tuple[int, int], Direction] = defaultdict(Direction)
         self._proxies: dict[tuple[int, int], Proxy] = {}
         self._buffer_bytes = buffer_bytes
+        self._lock = threading.Lock()  # members start at once, and a pair's two proxies must share their directions
 
     def __enter__(self) -> Self:
         return self
@@ -39,14 +41,15 @@ class Network:
 
     def seen_from(self, dialler: int, addresses: Mapping[int, str]) -> dict[int, str]:
         """The addresses that this member must be given, so that it reaches the others through proxies."""
-        for target, address in addresses.items():
-            if target != dialler and (dialler, target) not in self._proxies:
-                self._proxies[dialler, target] = Proxy(
-                    port_of(address),
-                    requests=self.directions[dialler, target],
-                    replies=self.directions[target, dialler],
-                    buffer_bytes=self._buffer_bytes,
-                )
+        with self._lock:
+            for target, address in addresses.items():
+                if target != dialler and (dialler, target) not in self._proxies:
+                    self._proxies[dialler, target] = Proxy(
+                        port_of(address),
+                        requests=self.directions[dialler, target],
+                        replies=self.directions[target, dialler],
+                        buffer_bytes=self._buffer_bytes,
+                    )
         return {id: own if id == dialler else self._proxies[dialler, id].address for id, own in addresses.items()}
 
     def links_of(self, id: int) -> list[tuple[int, int]]:

@@ -13,8 +13,9 @@ from types import SimpleNamespace
 import pytest
 from tests.harness import scheduling
 from tests.harness.local_cluster import LocalCluster
+from tests.harness.network import Network
 from tests.harness.processes import Process
-from tests.harness.proxy import Proxy
+from tests.harness.proxy import Direction, Proxy
 from tests.harness.tree import ROOT
 from tests.harness.waiting import HANG_S, collect_garbage, wait_until
 
@@ -155,6 +156,21 @@ def test_a_cut_keeps_one_direction_back_until_it_heals(proxied):
     assert proxy.requests.forwarded_bytes == 0
     proxy.requests.heal()
     assert server.recv(100) == b"request"
+
+
+def test_members_that_start_at_once_make_each_direction_once(monkeypatch):
+    """A second object for the same pair would escape every cut."""
+    made = []
+
+    def make_slowly():
+        time.sleep(0.01)
+        made.append(direction := Direction())
+        return direction
+
+    monkeypatch.setattr("tests.harness.network.Direction", make_slowly)
+    with Network() as network, LocalCluster(3, network=network):
+        assert set(made) == set(network.directions.values())
+        assert len(made) == 6
 
 
 def test_a_slow_direction_delays_bytes_by_their_size(proxied):
