@@ -143,15 +143,31 @@ def test_a_waiter_computes_after_the_function_has_raised(box, pool, waiters):
     assert (type(first.exception(HANG_S)), second.result(HANG_S), gated.call()) == (StopIteration, 2, 2)
 
 
-@pytest.mark.parametrize("outcome", ["raises", "is too large"])
-def test_the_waiters_of_a_failed_computation_compute_side_by_side(tmp_path, pool, monkeypatch, outcome):
-    async def sleep(calls, seconds):
-        """A waiter that looked between the report of the failure and the end of the claim would not take the claim."""
-        waiters.add(threading.get_ident())
-        assert is_free.wait(HANG_S)
+@pytest.mark.parametrize("lingering_ms", [b"1", b"600"])
+def test_a_waiter_that_looks_while_a_failure_is_reported_stores_its_result(
+    box, pool, waiters, monkeypatch, lingering_ms
+):
+    """The report takes two writes, and a released claim lingers until it expires. The waiter looks at every stage."""
 
-    runs, waiters, together, is_free = [], set(), threading.Barrier(3), threading.Event()
-    monkeypatch.setattr(store_calls.BlockingCalls, "sleep", sleep)
+    async def write_slowly(calls, *command):
+        reply = await write(calls, *command[:-1], lingering_ms if b"IFEQ" in command else command[-1])
+        await sleep(calls, 0.2)
+        return reply
+
+    write, sleep = store_calls.BlockingCalls.write, store_calls.BlockingCalls.sleep
+    monkeypatch.setattr(store_calls.BlockingCalls, "write", write_slowly)
+    gated = Gated(box.store)
+    gated.failing.add(1)
+    first, second = gated.start(pool), pool.submit(gated.call)
+    wait_until(lambda: waiters)
+    for gate in gated.gates:
+        gate.set()
+    assert (type(first.exception(HANG_S)), second.result(HANG_S), gated.call()) == (StopIteration, 2, 2)
+
+
+@pytest.mark.parametrize("outcome", ["raises", "is too large"])
+def test_the_waiters_of_a_failed_computation_compute_side_by_side(tmp_path, pool, waiters, outcome):
+    runs, together = [], threading.Barrier(3)
     with tenure.open(tmp_path, config=dataclasses.replace(STABLE, max_unit_bytes=1 << 20)) as store:
 
         @store.cached(ttl=600, claim_ttl=10 * HANG_S, timeout=HANG_S)
@@ -166,10 +182,8 @@ def test_the_waiters_of_a_failed_computation_compute_side_by_side(tmp_path, pool
         first = pool.submit(page)
         wait_until(lambda: runs)
         others = [pool.submit(page) for _ in range(3)]
-        assert (first.exception(HANG_S) is None) == (outcome == "is too large")
-        wait_until(lambda: not list(Database(store._backend, 15).keys(computation.CLAIM)), "the claim has ended")
-        is_free.set()
         assert [one.result(HANG_S) for one in others] == ["small"] * 3
+        assert (first.exception(HANG_S) is None) == (outcome == "is too large")
         assert (page(), len(runs)) == ("small", 4)
 
 

@@ -12,8 +12,8 @@ computed, after the invalidation. Callers share results only through such reads,
 expires or is evicted costs a second computation, but never that guarantee.
 
 A computation that raises, or whose value cannot be stored, writes its token to a fourth key, the *failure*. Its waiters
-then stop waiting: one takes the claim if it has ended, and the others compute without storing. That key holds no
-result, so an invalidation need not delete it, and releases that do not know it may share the entry.
+then stop waiting: one takes the claim, and the others compute without storing. That key holds no result, so an
+invalidation need not delete it, and releases that do not know it may share the entry.
 """
 
 from __future__ import annotations
@@ -45,6 +45,7 @@ CLAIM = b"tenure:cached:\0claim:"
 PREVIOUS = b"tenure:cached:\0previous:"
 FAILURE = b"tenure:cached:\0failure:"
 FAILURE_TTL_MS = b"5000"  # many times the longest pause of a waiter
+RELEASED = b""  # the value of a claim that expires within a millisecond
 CLAIM_TTL_S = 10.0
 RENEWALS = 4  # within the claim's TTL
 FIRST_PAUSE_S = 0.002
@@ -179,7 +180,7 @@ class Computation:
                 return found
             elif any(one._is_running and one._token == claim for one in running.get()):
                 return MISSING  # a recursive call would wait for itself
-            if failure not in (None, earlier_failure):
+            if failure not in (None, earlier_failure) and claim != RELEASED:
                 return MISSING
             while True:
                 await calls.sleep(pause_s)
@@ -235,19 +236,22 @@ class Computation:
         return value
 
     async def _give_up(self, calls: AsyncCalls) -> None:
-        """Report to the waiters that no value will come, and release the claim."""
-        if self._token:
+        """Release the claim, then tell the waiters that no value will come. In that order, one of them can claim."""
+        if token := self._token:
             with contextlib.suppress(TenureError, OSError):
                 with contextlib.suppress(StoreFull, InvalidArgument):
-                    await calls.write(b"SET", FAILURE + self._key, self._token, b"PX", FAILURE_TTL_MS)
-                await self._release(calls)
+                    await self._end_claim(calls)
+                await calls.write(b"SET", FAILURE + self._key, token, b"PX", FAILURE_TTL_MS)
 
     async def _release(self, calls: AsyncCalls) -> None:
         """Release the claim, so that the next caller can compute. If that fails, the claim expires by its TTL."""
         if self._token:
             with contextlib.suppress(TenureError, OSError):
-                await calls.write(b"SET", self._claim, b"", b"IFEQ", self._token, b"PX", b"1")
-                self._token = b""
+                await self._end_claim(calls)
+
+    async def _end_claim(self, calls: AsyncCalls) -> None:
+        await calls.write(b"SET", self._claim, RELEASED, b"IFEQ", self._token, b"PX", b"1")
+        self._token = b""
 
     def _release_later(self) -> None:
         if self._token:
