@@ -59,7 +59,7 @@ def test_an_unshared_open_waits_for_a_keeper_whose_server_has_ended(worker, dire
     one.do(f"sys.path.insert(0, {str(tmp_path)!r}); {OPEN}; store['kept'] = b'1'; store.close()")
     with pytest.raises(DirectoryLocked):
         tenure.open(directory)
-    one.kill()
+    one.stop(signal.SIGKILL)
     with tenure.open(directory) as store:
         assert store["kept"] == b"1"
 
