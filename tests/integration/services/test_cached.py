@@ -489,6 +489,30 @@ def test_results_are_evicted_and_no_other_key_is(tmp_path, caplog, has_other_key
             store.set_many({f"most/{number}": bytes(10_000) for number in range(10)})
 
 
+def test_the_waiters_at_a_full_store_pause_only_once_after_the_first_refusal(tmp_path, monkeypatch):
+    runs, late_pauses, sleep = [], [], store_calls.AsyncCalls.sleep
+
+    async def noted(calls, seconds):
+        await sleep(calls, seconds)
+        if runs:
+            late_pauses.append(asyncio.current_task())
+
+    monkeypatch.setattr(store_calls.AsyncCalls, "sleep", noted)
+    with tenure.open(tmp_path, config=dataclasses.replace(STABLE, max_memory_bytes=2 << 20)) as store:
+
+        @store.cached(ttl=60, timeout=HANG_S)
+        async def page():
+            runs.append(True)
+            return "text"
+
+        async def crowd():
+            return await asyncio.gather(*(page() for _ in range(100)))
+
+        store["ballast"] = bytes(3 << 20)
+        assert (asyncio.run(crowd()), len(runs)) == (["text"] * 100, 100)
+    assert len(late_pauses) == len(set(late_pauses))
+
+
 @pytest.mark.parametrize("size", [600_000, 2 << 20, 40 << 20])
 def test_a_result_that_is_too_large_is_returned_over_a_connection(tmp_path, size):
     config = dataclasses.replace(STABLE, max_unit_bytes=1 << 20)
