@@ -47,7 +47,7 @@ cdef WaitResult applied_wait(AppliedWord* applied, int64_t index, int64_t deadli
 
 
 cdef class AppliedIndex:
-    cdef AppliedWord* applied                            # one reference, set once
+    cdef AppliedWord* applied                            # this object owns one reference; the pointer is set only once
 
     @staticmethod
     cdef AppliedIndex wrap(AppliedWord* applied)       # the wrapper takes its own reference to `applied`

@@ -122,7 +122,7 @@ cdef class AppliedIndex:
 
         Only members whose state machine is written in Python publish this instant.
         """
-        # acquire: the applied index that belongs to this instant was published first, and is visible after the load
+        # acquire: the writer publishes `index` before `fresh_ns`, so a later load of `index` is at least this fresh
         return self.applied.fresh_ns.load(memory_order_acquire)
 
     @property

@@ -16,13 +16,15 @@
 namespace tenure {
 
 struct Blob {
-    std::atomic<int32_t> references;  // if BLOB_IN_BLOCK is set, the 8 bytes before the blob hold its offset in the block
+    // The reference count, plus the flag BLOB_IN_BLOCK for a blob inside a BlobBlock. Such a blob is preceded by 8
+    // bytes that hold its offset in the block.
+    std::atomic<int32_t> references;
     uint32_t size;
     char* bytes() noexcept { return reinterpret_cast<char*>(this + 1); }
 };
 
 struct BlobBlock {
-    std::atomic<int32_t> references;  // one for each live blob, and one for its creator
+    std::atomic<int32_t> references;  // one for each live blob, and one for the block's creator
     uint32_t unused;
     size_t used;  // bytes in use
 };

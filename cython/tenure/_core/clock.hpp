@@ -17,8 +17,8 @@ constexpr int LEASE_CLOCK = CLOCK_MONOTONIC;  // Darwin's CLOCK_MONOTONIC keeps 
 #error "no suspend-aware monotonic clock is known for this system"
 #endif
 
-// The id of the clock that this extension module reads as its lease clock; only tests change it. With an id that the kernel
-// does not know, every reading really fails. Symbols are hidden, so each extension module has its own copy.
+// The id of the clock that this extension module reads as its lease clock; only tests change it. A test sets an id that
+// the kernel does not know, to make clock_gettime fail. Symbols are hidden, so each extension module has its own copy.
 inline std::atomic<int> clock_source{LEASE_CLOCK};
 
 inline int64_t clock_read_ns(int source) noexcept {
@@ -45,7 +45,7 @@ inline int64_t clock_monotonic_coarse_ns() noexcept {
 #endif
 }
 
-// The wall clock in milliseconds since 1970; 0 when it cannot be read. Use it for hybrid timestamps and for display, never
+// The wall clock in milliseconds since 1970; 0 when it cannot be read. Use it for timestamps and for display, never
 // for a lease.
 inline int64_t clock_wall_ms() noexcept {
     timespec t;

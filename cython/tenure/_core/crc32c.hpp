@@ -13,7 +13,7 @@
 namespace tenure {
 
 struct Crc32cTables {
-    uint32_t of[8][256];  // of[k][b]: the effect of byte b with k zero bytes after it
+    uint32_t of[8][256];  // slicing-by-8: of[k][b] is the CRC remainder of byte b followed by k zero bytes
 
     constexpr Crc32cTables() noexcept : of() {
         for (uint32_t b = 0; b < 256; b++) {

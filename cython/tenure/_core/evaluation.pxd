@@ -21,7 +21,7 @@ from tenure._core.vec cimport Vec
 
 cdef enum EvaluationCode:
     EVALUATION_DONE = 0         # `answer` has the result, which may be an error reply
-    EVALUATION_BLOCKED = 1        # nothing changed, no answer yet: evaluate it again when `woken` returns its ticket
+    EVALUATION_BLOCKED = 1        # the request waits and changed nothing: retry it when `woken` returns its ticket
     EVALUATION_PAUSED = 2       # unfinished: call `resume`. Meanwhile nothing else is evaluated; see `while_paused`
     EVALUATION_MALFORMED = 3    # not a valid request for this machine: nothing was changed
     EVALUATION_NO_MEMORY = 4    # out of memory for the answer or the changes: nothing was changed
@@ -49,7 +49,8 @@ cdef struct Builds:
     int64_t trial_ms            # how long all members must know a new kind of change before one is written
 
 cdef struct Evaluation:
-    # The highest kind of change that this build understands, 1 to 255. Members may run different builds.
+    # Each type of change in a log entry has a number, its kind. This field is the highest kind that this version of
+    # tenure understands, 1 to 255. Members may run different versions.
     uint32_t kinds
     # Lets the machine decide which kinds of changes it may log. The machine may add a change that records the decision.
     # Called on the leader, between entries: after `lead` and at each tick. Until the first call, the machine logs only the
@@ -58,7 +59,7 @@ cdef struct Evaluation:
     # Applies one or more consecutive entries as `StateMachine.apply` would, but shows readers only the last state. Stops
     # early at `deadline_ns` (CLOCK_MONOTONIC). Returns how many it applied. 0: nothing changed; apply them one by one.
     size_t (*apply_together)(void* self, const Committed* entries, size_t count, int64_t deadline_ns) noexcept nogil
-    # Whether this build knows everything in an entry. Called when the entry could not be applied.
+    # Whether this version of tenure can decode the entry. Called when the entry could not be applied.
     bint (*understands)(const void* self, const char* entry, uint32_t size) noexcept nogil
     # Sets the size limits; called before the other functions. Above `max_bytes` (UINT64_MAX: no limit) the machine refuses
     # to grow. No single value may exceed `max_value_bytes`.
@@ -73,7 +74,8 @@ cdef struct Evaluation:
     size_t (*own_reads)(void* self, const uint64_t** records) noexcept nogil
     # Takes the records of key reads that another member has sent. The values are not validated and may be arbitrary.
     void (*others_reads)(void* self, const uint64_t* records, size_t count) noexcept nogil
-    # On any member: reports that the group's time is the local lease clock plus `ahead_ns`.
+    # On any member: the host reports that the group's time (the shared clock for TTLs) is the local lease clock plus
+    # `ahead_ns`.
     void (*clock)(void* self, int64_t ahead_ns) noexcept nogil
     # On any member: reports that the state holds everything that was committed before the lease clock showed `fresh_ns` (0:
     # unknown). The lease clock advances by at least `slowest_rate` seconds per real second. See _raft/freshness.pyx.
@@ -84,11 +86,11 @@ cdef struct Evaluation:
     # On a member that asks for grants (leases for followers): reports that the log ends at `last`. If `examined` is false,
     # the machine must assume that any entry of the log may change any key.
     void (*received)(void* self, uint64_t last, bint examined) noexcept nogil
-    # Sets `time_ms` to the group's time that the committed state has reached, and `offset_ms` to that state's date minus
-    # the group's time.
+    # Sets `time_ms` to the group's time that the committed state has reached, and `offset_ms` to what that state adds
+    # to the group's time to get Unix time.
     void (*instants)(const void* self, int64_t* time_ms, int64_t* offset_ms) noexcept nogil
-    # On the leader, about once a second: passes the median of the voters' wall clocks. The machine adjusts its date if the
-    # date differs from that median for long.
+    # On the leader, about once a second: passes the median of the voters' wall clocks. The machine adjusts its date
+    # (its own Unix time) if the date keeps differing from that median.
     void (*date)(void* self, int64_t now_ms, int64_t wall_ms) noexcept nogil
     # Begins evaluation: this member leads in `term`, and has applied all entries of earlier terms, up to `applied`.
     void (*lead)(void* self, uint64_t term, uint64_t applied) noexcept nogil
@@ -103,12 +105,12 @@ cdef struct Evaluation:
     bint (*withdraw)(void* self) noexcept nogil
     # Continues the paused request for about a millisecond. With `give_up`, aborts it and undoes its changes.
     int (*resume)(void* self, Vec[char]* answer, bint give_up) noexcept nogil
-    # Tries to answer `request` while another request is paused. That works only if the answer changes nothing and needs no
-    # confirmation by the log: `request` kills the paused request, or gets a "busy" reply. Returns False if `request` has to
-    # wait.
+    # Tries to answer `request` while another request is paused. That works only if the answer changes nothing and needs
+    # no confirmation by the log. There are two such cases: `request` kills the paused request, or gets a "busy" reply.
+    # Returns False if `request` has to wait.
     bint (*while_paused)(void* self, const char* request, uint32_t size, Vec[char]* answer) noexcept nogil
-    # The ticket of a blocked request that may now succeed or has timed out; 0 if none. The host evaluates it again or
-    # forgets it.
+    # The ticket of a blocked request that may now succeed or has timed out; 0 if none. The host then passes that
+    # request to `evaluate` again, or to `forget`.
     uint64_t (*woken)(void* self, int64_t now_ms) noexcept nogil
     # When the next blocked request times out; INT64_MAX: never.
     int64_t (*timeout_ms)(const void* self) noexcept nogil
@@ -123,7 +125,8 @@ cdef struct Evaluation:
     bint (*logged)(void* self, uint64_t index) noexcept nogil
     # The log refused the entry: undo everything evaluated since the last accepted one.
     void (*refused)(void* self) noexcept nogil
-    # Evaluates the removal of some expired keys, and of other things that are no longer needed. True: there are more.
+    # Adds changes to the next entry that remove some expired keys and other obsolete data. Returns whether more remains
+    # to be removed.
     bint (*collect)(void* self, int64_t now_ms) noexcept nogil
     # The instant at which `collect` has something to do next; INT64_MAX: nothing is scheduled.
     int64_t (*due_ms)(const void* self) noexcept nogil

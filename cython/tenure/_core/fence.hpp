@@ -45,7 +45,8 @@ inline Cover cover_of(const LeaseWord* lease, const LeaseWord* grant, const std:
     const bool leads = lease_expiry_of(word) != 0;
     if (!leads) word = lease_load(grant);
     if (__builtin_expect(!lease_covers(word, clock_now_ns()), 0)) return Cover{-1, 0};
-    // acquire: the keys that the entries up to `received` change were published first, and are visible after the load
+    // acquire: before the member stores `received`, it publishes which keys the entries up to that index change. This
+    // load makes that record visible.
     const int64_t needed = leads ? 0 : received->load(std::memory_order_acquire);
     // acquire: pairs with the store that publishes the applied index, so the reader sees the entries' effects
     return Cover{applied->load(std::memory_order_acquire), needed};

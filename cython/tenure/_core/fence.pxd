@@ -48,7 +48,7 @@ cdef class Fence:
     cdef LeaseWord* lease                                 # borrowed from `handle`: saves an indirection on the hot path
     cdef LeaseWord* grant
     cdef AppliedWord* applied
-    cdef FenceHandle* handle                              # one reference, set once
+    cdef FenceHandle* handle                              # this object owns one reference; the pointer is set only once
     cdef ReadCounts counts                                # hits and misses of the reads made from Python
 
     @staticmethod
@@ -57,7 +57,7 @@ cdef class Fence:
 
 cdef class FencedRead:
     cdef Fence fence
-    cdef object fall_back                                 # set once
+    cdef object fall_back                                 # called when a read cannot be served locally; set only once
 
 
 cdef class ClosableFence:

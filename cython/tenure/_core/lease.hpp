@@ -7,9 +7,9 @@
 // starts a new *generation*, and an extension succeeds only in the generation for which its quorum was asked.
 //
 // A closed word is zero, and stays zero. Generation 0 is reserved for that: a new word starts at generation 1, and the
-// generation after 2^24 - 1 is 1. So "closed" needs no second field that a swap could miss: a thread that swaps has seen
-// the value it replaces, and no thread replaces zero. A generation recurs after 2^24 - 1 invalidations. A late extension
-// would have to be delayed by exactly that many to be mistaken for a current one.
+// generation after 2^24 - 1 is 1. So no separate "closed" flag is needed, which could race with a compare-and-swap: a
+// thread that swaps has seen the value it replaces, and no thread replaces zero. A generation recurs after 2^24 - 1
+// invalidations. A late extension would have to be delayed by exactly that many to be mistaken for a current one.
 //
 // The memory is reference-counted and outlives the last reader. All live words are in a registry, through which a
 // forked child closes its copies before fork() returns there: the lease belongs to the member in the parent process.
@@ -123,7 +123,7 @@ constexpr uint64_t lease_expiry_units(int64_t until_ns) noexcept {
     return units > LEASE_EXPIRY_MASK ? LEASE_EXPIRY_MASK : units;
 }
 
-// Whether a word that was read as `word` covers the instant `now_ns`. A clock that failed reads 0 and is never covered.
+// Whether the lease in `word`, a value from `lease_load`, is valid at `now_ns`. False if the clock failed and gave 0.
 #ifdef TENURE_WITHOUT_EXPIRY_CHECK
 // UNSAFE, and only ever built by the test that must find stale reads without the check (tests/faults/): a lease, once
 // given, lasts until it is withdrawn. setup.py keeps such a build out of every package.
@@ -155,7 +155,7 @@ inline int64_t lease_expiry_ns(LeaseWord* lease) noexcept {
 inline bool lease_extend(LeaseWord* lease, int64_t until_ns, uint32_t generation) noexcept {
     const uint64_t expiry = lease_expiry_units(until_ns);
     if (generation == 0) return false;  // generation 0 means closed, and a closed word is never extended
-    // relaxed: only a guess; the swap below decides on the value it really replaces
+    // relaxed: only a first guess, which the compare-and-swap below verifies
     uint64_t seen = lease->word.load(std::memory_order_relaxed);
     while (lease_generation_of(seen) == generation && lease_expiry_of(seen) < expiry) {
         // release: pairs with `lease_load`, so a reader that sees the new expiry sees all that was done before the

@@ -21,7 +21,7 @@ constexpr int64_t WAIT_FOREVER = -1;
 static_assert(sizeof(std::atomic<uint32_t>) == 4, "the kernel waits on the plain word inside the atomic");
 
 // Sleeps while *word is `expected`, at most until the instant `deadline_ns` of CLOCK_MONOTONIC (negative: no limit).
-// Returns 0 when woken, or EAGAIN (another value), ETIMEDOUT, EINTR. May wake for no reason: the caller checks again.
+// Returns 0 when woken, or EAGAIN (*word differs), ETIMEDOUT, EINTR. May wake for no reason: the caller checks again.
 inline int futex_wait(std::atomic<uint32_t>* word, uint32_t expected, int64_t deadline_ns) noexcept {
     timespec until;
     if (deadline_ns >= 0) {

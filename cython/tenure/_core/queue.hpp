@@ -14,7 +14,7 @@ struct QueueCell {
 };
 
 struct Queue {
-    alignas(64) std::atomic<uint64_t> tail;        // the next position to fill; the top bit says closed
+    alignas(64) std::atomic<uint64_t> tail;        // the next position to fill; the top bit is QUEUE_CLOSED_BIT
     alignas(64) std::atomic<uint64_t> head;        // the next position to take; written by the consumer only
     alignas(64) QueueCell* cells;                  // `cells` and `mask` are constant after queue_open
     uint64_t mask;

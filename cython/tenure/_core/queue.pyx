@@ -33,7 +33,7 @@ cdef PushResult queue_push(Queue* queue, void* item) noexcept nogil:
         elif <int64_t> (turn - position) < 0:
             return PUSH_FULL
         else:
-            # relaxed: another producer was faster; guess again
+            # relaxed: another producer took this position, so reload `tail`; the compare-and-swap verifies the value
             position = queue.tail.load(memory_order_relaxed)
 
 
@@ -65,7 +65,8 @@ cdef void queue_close(Queue* queue) noexcept nogil:
 
 
 cdef bint queue_drained(Queue* queue) noexcept nogil:
-    # relaxed: once closed, tail never moves again, and a claimed position counts as long as it was not popped
+    # relaxed: `tail` never moves after the close. `tail` includes unfinished pushes, so `head` reaches it only once
+    # their items have been popped too.
     cdef uint64_t tail = queue.tail.load(memory_order_relaxed)
     return tail == (queue.head.load(memory_order_relaxed) | QUEUE_CLOSED_BIT)
 

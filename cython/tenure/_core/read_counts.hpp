@@ -31,7 +31,7 @@ inline unsigned hit_stripe() noexcept { return 0; }
 
 struct ReadCounts {
     struct {
-        uint64_t padding[7];    // keeps the count off the cache line of what lies before it
+        uint64_t padding[7];    // prevents false sharing between `count` and the memory before this stripe
         uint64_t count;
     } hits[HIT_STRIPES];
     uint64_t misses;

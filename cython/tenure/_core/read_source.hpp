@@ -52,14 +52,14 @@ inline ReadTarget fence_target(FenceHandle* fence) noexcept {
 inline int64_t target_fence(const ReadTarget* target) noexcept {
     const uint64_t word = lease_load(target->lease);
     if (!lease_covers(word, clock_now_ns())) return -1;
-    // A1: a member that dies in another process leaves a lease word that still looks valid.
+    // A member that dies in another process leaves a lease word that still looks valid (hazard A1).
     if (target->is_alive != nullptr && !target->is_alive(target)) return -1;
     return target->applied->load(std::memory_order_acquire);  // acquire: the reader sees what was applied
 }
 
 inline Cover target_cover(const ReadTarget* target) noexcept {
     const Cover cover = cover_of(target->lease, target->grant, target->applied, target->received);
-    // A1: a member that dies in another process leaves a lease or a grant that still looks valid.
+    // A member that dies in another process leaves a lease or a grant that still looks valid (hazard A1).
     return target->is_alive == nullptr || target->is_alive(target) ? cover : Cover{-1, 0};
 }
 
@@ -68,10 +68,10 @@ struct alignas(64) ReadCounter {
 };
 
 struct Source {
-    std::atomic<uint64_t> open_in{NO_PROCESS};  // the generation of the process that may read `target`
+    std::atomic<uint64_t> open_in{NO_PROCESS};  // which process may read `target`, by its `generation_now()`
     ReadTarget target{};
-    uint64_t counted_in = NO_PROCESS;           // the generation of the process whose threads the counters count
-    FenceHandle* fence = nullptr;               // keeps the lease, grant and index of a member in this process alive
+    uint64_t counted_in = NO_PROCESS;           // which process's threads `counters` counts; differs after a fork
+    FenceHandle* fence = nullptr;               // owns the lease, grant and index, if the member is in this process
     std::atomic<int64_t> references{1};
     ReadCounter counters[READ_COUNTERS];
 };
@@ -82,7 +82,7 @@ struct Handle {
     std::atomic<int64_t> references{1};
 };
 
-// ---- the owner of a source, one thread at a time
+// ---- functions for the owner of a source, one thread at a time
 
 inline Source* source_new(FenceHandle* fence) noexcept {
     auto* source = new (std::nothrow) Source();
@@ -111,7 +111,7 @@ inline void source_open(Source* source, const ReadTarget* target) noexcept {
     source->open_in.store(source->counted_in, std::memory_order_seq_cst);
 }
 
-// ---- any thread
+// ---- functions for any thread
 
 inline void source_release(Source* source) noexcept {
     // acq_rel: every use before any release happens before the memory is freed

@@ -35,7 +35,7 @@ cdef extern from "tenure/_core/read_source.hpp" namespace "tenure" nogil:
 
 
 cdef class ReadSource:
-    cdef Source* source         # one reference, set once
+    cdef Source* source         # this object owns one reference; the pointer is set only once
     cdef object keeps           # owns the memory of the target
 
     cdef ReadTarget own_target(self) noexcept                       # a target with the fence's lease and index, but no keys
@@ -44,7 +44,7 @@ cdef class ReadSource:
 
 
 cdef class ReadHandle:
-    cdef Handle* handle         # one reference, set once
+    cdef Handle* handle         # this object owns one reference; the pointer is set only once
 
 
 # The functions behind the table of `capsule.pyx`. They must be compiled in this module, because each extension module has

@@ -56,7 +56,7 @@ cdef class ReadSource:
 
     def __dealloc__(self):
         # Close the source only if `keeps` owns the target's memory, which may be freed with this object. Otherwise the
-        # target is a fence's, which the source keeps alive, so that remaining handles can go on reading.
+        # memory belongs to `source.fence`, which lives as long as the source, so remaining handles can go on reading.
         if self.keeps is not None:
             source_withdraw(self.source)
         source_release(self.source)

@@ -5,7 +5,7 @@ of a member on the same machine.
 """
 
 cdef enum Rank:
-    RANK_EXTRA = 0      # an additional connection of a process that can work without it
+    RANK_EXTRA = 0      # an optional connection: the connecting process also works without it
     RANK_CLIENT = 1     # Redis and DynamoDB clients
     RANK_VITAL = 2      # peers, operators, and the connections that an attached process needs
 

@@ -15,7 +15,7 @@ from tenure._core.vec cimport Vec
 
 
 cdef enum MachineCode:
-    MACHINE_OK = 0              # from dump_read: there is more
+    MACHINE_OK = 0              # success; from dump_read, it also means that more bytes follow
     MACHINE_END = 1             # from dump_read: the dump is complete
     MACHINE_NO_MEMORY = 2
     MACHINE_MALFORMED = 3       # from load_feed and load_end: the dump is invalid
@@ -33,15 +33,15 @@ cdef struct StateMachine:
     # Optional. If set, the leader evaluates proposals as requests, and `apply` receives their effects.
     const Evaluation* evaluation
 
-    # Begins a dump: the state between two entries, as bytes. It is unaffected by later entries, and keeps what it needs
-    # alive. Null without memory, or while another dump of this machine is open.
+    # Begins a dump, which serializes the current state for a snapshot. The dump pins that state, so later entries do
+    # not affect it. Returns null if out of memory, or while another dump of this machine is open.
     void* (*dump_begin)(void* self) noexcept nogil
     # Appends about `goal_bytes` of the dump to `out`, and returns a MachineCode. After any code but MACHINE_OK the dump is
     # over. `dump_read` and `dump_close` may run on any one thread, concurrently with `apply`.
     int (*dump_read)(void* dump, Vec[char]* out, size_t goal_bytes) noexcept nogil
     void (*dump_close)(void* dump) noexcept nogil
-    # A load builds a dump's state separately from the machine, on any one thread. Chunks arrive in order and may be split
-    # anywhere. Null without memory.
+    # A load rebuilds a state from a dump's bytes, on any one thread, without touching the machine's current state.
+    # `load_feed` takes the bytes in order, split anywhere. `load_begin` returns null if out of memory.
     void* (*load_begin)(void* self) noexcept nogil
     int (*load_feed)(void* load, const char* bytes, size_t size) noexcept nogil
     int (*load_end)(void* load) noexcept nogil          # checks that the dump is complete and valid; adopts nothing yet

@@ -71,7 +71,7 @@ struct Vec {
     }
 
     void remove(std::size_t at, std::size_t count = 1) noexcept {
-        if (size != at + count)  // an empty array has no memory to move within
+        if (size != at + count)  // memmove must not be given the null `data` of an empty array
             std::memmove(static_cast<void*>(data + at), static_cast<void*>(data + at + count),
                          (size - at - count) * sizeof(T));
         size -= count;
@@ -126,7 +126,8 @@ struct Vec {
         std::memcpy(static_cast<void*>(end), elements, count * sizeof(T));
     }
 
-    // Like reserve(size + count), but the sum cannot overflow, and a larger reservation stays in force.
+    // Ensures capacity for `count` more elements. Unlike reserve(size + count), this cannot overflow, and does not
+    // poison the rest of a larger, earlier reservation for AddressSanitizer.
     bool provide(std::size_t count) noexcept {
         if (__builtin_expect(count > capacity - size, 0) && !grow(count)) return false;
 #ifdef TENURE_POISONS

@@ -80,7 +80,7 @@ cdef bint loop_wakeup_notify(LoopWakeup* wakeup) noexcept nogil:
     # acq_rel: orders the notifier's work before the loop's next check; of several notifiers only the first writes
     if wakeup.armed.exchange(0, memory_order_acq_rel) == 0:
         return False
-    # a full counter (EAGAIN) is already readable, which is all that is needed
+    # EAGAIN is ignored: the eventfd's counter is then full, so the descriptor is readable and the loop wakes anyway
     while write(wakeup.descriptor, &one, sizeof(one)) < 0 and errno == EINTR:
         pass
     return True

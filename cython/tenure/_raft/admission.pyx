@@ -80,7 +80,9 @@ cdef void on_founding_request(Raft* r, const Message* m) noexcept nogil:
         if vote_is_forbidden(r, m):
             return
         if not pre and m.term == r.term and r.vote == m.from_:
-            return  # this vote was granted already; if the candidate has lost its disk since, it will ask for a later term
+            # Do not grant this vote twice: the candidate may have lost its disk since. Without a reply, the candidate
+            # asks again in a later term.
+            return
         granted = m.term > r.term or (not pre and m.term == r.term and r.vote == NO_MEMBER)
         if granted and not pre:
             if m.term > r.term:
@@ -101,7 +103,7 @@ cdef void on_founding_request(Raft* r, const Message* m) noexcept nogil:
 # ---- lost disks and other groups
 
 cdef bint expects_a_voter(const Raft* r, const Message* m) noexcept nogil:
-    """Whether an established group sent this message to a voter, or to a member that was one when it lost its disk."""
+    """Whether `m` is from a group with entries, in which this member is a voter, or was one when it lost its disk."""
     if m.type == MSG_VOTE or m.type == MSG_PRE_VOTE:
         return m.index != 0
     if m.type == MSG_APP or m.type == MSG_HEARTBEAT or m.type == MSG_SNAP:
@@ -159,7 +161,7 @@ cdef int admission_check(Raft* r, const Message* m, bint* done) noexcept nogil:
         if p != NULL and p.id != r.config.id:
             p.refusal = m.refusal
         if is_vote_reply and not m.reject and is_founding(r) and m.nonce != r.config.nonce:
-            return OK   # meant for an earlier incarnation of this member
+            return OK   # the vote answers a request that this member sent before it restarted
         if m.refusal == REFUSED_LOST_DISK and r.role == LEADER:
             return OK   # a member that lost its disk counts towards no quorum
         if m.refusal == REFUSED_HAS_ENTRIES and raft_is_blank(r) and guard_on(r.config.guards_off, GUARD_LOST_DISK):

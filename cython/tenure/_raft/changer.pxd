@@ -20,8 +20,8 @@ cdef bint is_joint(const Configuration* c) noexcept nogil
 cdef bint ids_contain(const uint64_t* ids, int32_t count, uint64_t id) noexcept nogil
 # whether `id` is a voter (incoming or outgoing) or a learner
 cdef bint is_tracked(const Configuration* c, uint64_t id) noexcept nogil
-# The functions below return a Code, and fill `into` if it is OK. `c` must pass `configuration_is_sane`. Changes of member 0
-# are ignored.
+# The functions below return a Code, and fill `into` if it is OK. `c` must pass `configuration_is_sane`. Changes whose
+# id is NO_MEMBER are ignored.
 cdef int change_simple(
     const Configuration* c, const MemberChange* changes, int32_t count, Changed* into) noexcept nogil
 cdef int change_enter_joint(

@@ -147,7 +147,7 @@ cdef void note_dropped(Changed* into, uint64_t id) noexcept nogil:
     for i in range(into.dropped_count):
         if into.dropped[i] == id:
             return
-    into.dropped[into.dropped_count] = id     # each change drops one member at most, and there are MAX_CHANGES at most
+    into.dropped[into.dropped_count] = id     # fits: each of at most MAX_CHANGES changes drops at most one member
     into.dropped_count += 1
 
 

@@ -64,7 +64,8 @@ from tenure._raft.types cimport (
 )
 
 cdef enum:
-    CONSENT_ROUNDS = 3      # a founder's consent counts as recent for this many rounds of pre-votes
+    # after a founder grants a vote or pre-vote, `raft_missing_founders` omits it for this many rounds of pre-votes
+    CONSENT_ROUNDS = 3
 
 
 cdef uint64_t next_random(Raft* r) noexcept nogil:
@@ -139,7 +140,7 @@ cdef void become_candidate(Raft* r) noexcept nogil:
 cdef bint found_group(Raft* r) noexcept nogil:
     """If the log is empty, append the founding entry, which lists the founders. Returns whether the log was empty.
 
-    A recovered group has entries but no nonce (the group's random id), and gets its nonce here.
+    Also sets the group's nonce (its random id) if there is none. A recovered group lacks one, although it has entries.
     """
     cdef Blob* founding
     if r.group_nonce == 0:
@@ -233,7 +234,7 @@ cdef void campaign(Raft* r, bint pre, uint64_t release_term) noexcept nogil:
 
 
 cdef void hup(Raft* r, uint64_t release_term) noexcept nogil:
-    """Start an election, unless something forbids it.
+    """Start an election, if this member is eligible and no promise to a leader forbids it to campaign.
 
     A `release_term` other than 0 means that the leader of that term has asked this member to take over.
     """
@@ -352,7 +353,7 @@ cdef void on_vote_request(Raft* r, const Message* m) noexcept nogil:
     # A member that lost acknowledged entries may not vote: it may have acknowledged more than its peers remember.
     may_vote = may_vote and not raft_is_behind(r)
     if may_vote and log_up_to_date(&r.log, m.index, m.log_term):
-        reply.term = m.term  # a granted pre-vote answers at the term that was asked about
+        reply.term = m.term  # a granted pre-vote carries the candidate's future term, not this member's term
         if not pre:
             r.election_elapsed = 0
             r.vote = m.from_

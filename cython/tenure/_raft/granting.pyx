@@ -67,7 +67,7 @@ cdef inline bint is_changing(const Raft* r) noexcept nogil:
 
 
 cdef inline bint all_must_end(const Raft* r) noexcept nogil:
-    """Whether all grants must end (rule 16): the promises behind them will be released, or the voters will change."""
+    """Whether all grants must end (rule 16), as this leader gives up its lease, hands over, or changes membership."""
     return r.lease_cleared or r.transferee != NO_MEMBER or is_changing(r)
 
 
@@ -132,7 +132,7 @@ cdef void review(Raft* r, Given* g) noexcept nogil:
         if g.awaited_index != 0:
             pause(r, g)
         end(g)
-    elif progress_of(r, g.id) == NULL:      # the holder was removed: only in the proof build, with the guard of H44 off
+    elif progress_of(r, g.id) == NULL:      # the holder was removed: possible only with GUARD_GRANT_CHANGE off (H44)
         end(g)
     elif not g.recalled and (all_must_end(r) or r.now_ns < g.paused_until_ns):
         g.recalled = True       # one recall is enough: if the message is lost, the grant expires

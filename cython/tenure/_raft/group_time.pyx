@@ -27,10 +27,11 @@ from tenure._raft.state cimport GroupTime, Progress, Raft
 from tenure._raft.types cimport MAX_MEMBERS, Message
 
 cdef enum:
-    LEAST_DRIFT = 1024              # even clocks that are configured as exact drift apart by one part in this many
+    # a drift of 1 / LEAST_DRIFT is allowed on top of the configured rate error, even if that is 0
+    LEAST_DRIFT = 1024
     FRESH_NS = 10000000000          # a peer's report of its wall clock or of the group's time is ignored after this long
 
-cdef int64_t LATEST_NS = 0x7000000000000000     # in the year 2225: sums with a time below it cannot overflow
+cdef int64_t LATEST_NS = 0x7000000000000000     # times from here on (year 2225) are rejected, so sums cannot overflow
 
 
 cdef inline bint is_possible(int64_t instant_ns) noexcept nogil:
@@ -91,7 +92,7 @@ cdef void wall_heard(Raft* r, Progress* p, const Message* m) noexcept nogil:
 cdef bint time_of_others(const Raft* r, int64_t now_ns, int64_t* ahead_ns) noexcept nogil:
     """Set `ahead_ns` from the group's time that peers have recently reported. Returns False if none has.
 
-    The greatest value is best, because delays only make a value smaller.
+    The greatest reported time is the most accurate, because a report's time in transit only makes it lag.
     """
     cdef const Progress* p
     cdef bint known = False

@@ -22,7 +22,7 @@ from libc.stdint cimport uint64_t
 
 cdef enum Guard:
     GUARD_SEND_STAMP = 1            # H01: a lease counts from when the request was sent, not from the reply
-    GUARD_DEADLINE = 2              # H02: every read compares an explicit deadline (reader's side)
+    GUARD_DEADLINE = 2              # H02: every read compares the clock with the lease's expiry (reader's side)
     GUARD_TRANSFER_CLEARS = 3       # H03: the lease is withdrawn in the step that queues TimeoutNow
     GUARD_RESTART = 4               # H04: a restarted member waits out the longest promise
     GUARD_OWN_FIELD = 5             # H05: a promise binds a member even while it knows no leader
@@ -33,7 +33,7 @@ cdef enum Guard:
     GUARD_CHECK_EVERY_READ = 11     # H11: every read checks the lease anew (reader's side)
     GUARD_NONE_AHEAD = 12         # H12: the leader sends no commit index above its own applied index
     GUARD_OWN_TERM = 13             # H13: a leader has no lease until it has applied an entry of its own term
-    GUARD_SOLE_VOTER = 14           # H14: a leader acts alone only if it is itself the one voter, with no outgoing half
+    GUARD_SOLE_VOTER = 14           # H14: only the sole voter of a non-joint configuration may skip asking its peers
     GUARD_REMOVED_LEADER = 15       # H15: a removed or demoted leader has no lease, and does not count towards a quorum
     GUARD_JOINT = 16                # H16: the lease needs a majority of both halves, and is recomputed when voters change
     GUARD_ONE_CHANGE = 17           # H17: one membership change at a time; no campaign while a committed one is unapplied
@@ -46,7 +46,7 @@ cdef enum Guard:
     GUARD_ACKNOWLEDGEMENT = 27      # H27: the reply to a vote request does not count as a promise
     GUARD_FOUNDED_BY_ALL = 32       # H32: the first election needs every founder
     GUARD_NONCE = 33                # H33: a group that was founded again is a different group, despite its name
-    GUARD_LOST_DISK = 34            # H34: a voter that has neither voted nor stored anything takes no part
+    GUARD_LOST_DISK = 34            # H34: a voter with an empty disk neither votes nor acknowledges in a founded group
     GUARD_INHERITED = 41            # S01: a new leader evaluates no request until it has applied the inherited log
     GUARD_REFUSED = 44              # S04: the effects of an entry that the log refused are undone
     GUARD_FENCED = 45               # S05: a request that changed nothing is answered only with proof of leadership
@@ -56,15 +56,15 @@ cdef enum Guard:
     GUARD_WALL_CLOCK = 54           # S14: no wall clock touches the group's time
     GUARD_FINAL = 59                # S19: a retried request is marked as a retry, so its answer is final (client's side)
     GUARD_WORD = 35                 # H35: a member whose log has lost acknowledged entries does not vote
-    GUARD_GRANT_IN_LEASE = 36       # H36: a grant ends within the lease
-    GUARD_GRANT_RELEASE = 37        # H37: no promise is released while a grant stands
+    GUARD_GRANT_IN_LEASE = 36       # H36: a follower's grant expires no later than the leader's lease
+    GUARD_GRANT_RELEASE = 37        # H37: the leader releases no promise until all its grants have ended
     GUARD_GRANT_APPLIED = 38        # H38: a holder reads once it has applied what it has received (reader's side)
-    GUARD_GRANT_READING = 39        # H39: a grant counts only if it answers a clock reading of this process
+    GUARD_GRANT_READING = 39        # H39: a holder ignores a grant that it requested before a restart
     GUARD_GRANT_ENDS = 48           # H40: commits wait for a holder only until its grant has run out
     GUARD_GRANT_RECEIVED = 49       # H41: a member gets a grant only if it has received all that is committed
-    GUARD_GRANT_BINDS = 50          # H42: a giver neither votes nor campaigns while its grant stands
+    GUARD_GRANT_BINDS = 50          # H42: a member neither votes nor campaigns until the grants it gave have ended
     GUARD_GRANT_CLEARED = 52        # H43: a holder that gave up its grant ignores grants that answer its earlier reports
-    GUARD_GRANT_CHANGE = 53         # H44: no change of membership is committed while a grant stands
+    GUARD_GRANT_CHANGE = 53         # H44: no change of membership is committed until all grants have ended
     GUARD_GRANT_SYNC = 55           # H45: a holder's report, sent before its sync, does not count towards a quorum
     GUARD_GRANT_PAUSE = 56          # H46: a member that has delayed commits gets no grant for a while
 

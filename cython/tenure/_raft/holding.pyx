@@ -23,7 +23,7 @@ from tenure._raft.state cimport Holding, Raft
 from tenure._raft.types cimport FOLLOWER, MAX_PROMISE_NS, MSG_GRANT_REPORT, NO_MEMBER, OK, Message
 
 cdef enum:
-    REPORTS = 6     # at most this many reports per grant length, while the log does not grow
+    REPORTS = 6     # while the log does not grow, a follower asks for renewal at most this often per grant length
 
 
 cdef void raft_add_grant_word(Raft* r, LeaseWord* word) noexcept nogil:

@@ -23,11 +23,12 @@ cdef bint lease_add_dependent(Raft* r, LeaseWord* word) noexcept nogil
 cdef void lease_drop_dependent(Raft* r, LeaseWord* word) noexcept nogil
 cdef void lease_close_dependents(Raft* r) noexcept nogil                    # closes and releases all dependent words
 cdef void lease_on_reply(Raft* r, Progress* p, const Message* m) noexcept nogil
-# Counts a vote towards the lease, which is unsafe. Only the proof build calls this, with the guard of H27 off.
+# Counts a vote towards the lease, which is unsafe (hazard H27). Called only in the simulator's build, with
+# GUARD_ACKNOWLEDGEMENT off.
 cdef void lease_on_vote(Raft* r, Progress* p) noexcept nogil
 cdef void lease_update(Raft* r) noexcept nogil
 # Ends the lease if configuration `to` has other voters, because the lease was computed for the old voters. Call this before
 # switching to `to`, and `lease_update` afterwards.
 cdef void lease_before_switch(Raft* r, const Configuration* to) noexcept nogil
 cdef void grant_clear(Raft* r) noexcept nogil           # ends this member's own grant, and voids its pending requests
-cdef void fail(Raft* r, int code) noexcept nogil        # the member stops; its lease and its grant are gone
+cdef void fail(Raft* r, int code) noexcept nogil        # stops the member with `code`, and ends its lease and its grant

@@ -205,7 +205,7 @@ cdef void lease_on_reply(Raft* r, Progress* p, const Message* m) noexcept nogil:
 
 
 cdef void lease_on_vote(Raft* r, Progress* p) noexcept nogil:
-    """Count a vote as a promise, which is unsafe. Only the proof build calls this, with the guard of H27 off."""
+    """Count a vote as a promise, which is unsafe (H27). Only for the simulator, with GUARD_ACKNOWLEDGEMENT off."""
     if r.config.promise_ns == 0 or r.now_ns <= 0:
         return
     p.lease_until_ns = max(
@@ -223,7 +223,7 @@ cdef int64_t reached(Raft* r, const uint64_t* voters, int32_t count) noexcept no
     cdef Progress* p
     cdef int32_t i
     if not guard_on(r.config.guards_off, GUARD_REMOVED_LEADER) and not ids_contain(voters, count, r.config.id):
-        # proof build, H15 switched off: this member counts itself as an extra voter
+        # Unsafe, only for the simulator: a leader that is not among `voters` counts itself anyway (hazard H15).
         for i in range(count):
             p = progress_of(r, voters[i])
             until[i] = 0 if p == NULL else p.lease_until_ns

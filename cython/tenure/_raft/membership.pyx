@@ -169,7 +169,7 @@ cdef void tell_departed(Raft* r) noexcept nogil:
 
 
 cdef void remember_departed(Raft* r) noexcept nogil:
-    """Proof build, H18 off: keep counting a returning member's replies from before it left."""
+    """Count a re-added member's replies from before its removal. Unsafe (H18): only for the simulator."""
     cdef Progress* p
     cdef size_t i
     for i in range(r.departed.size):
@@ -186,7 +186,7 @@ cdef bint is_demoted(const Raft* r) noexcept nogil:
 cdef void abort_transfer(Raft* r) noexcept nogil:
     """Cancel a transfer whose target has stopped being a voter.
 
-    Once TimeoutNow is sent, only a new term can end the transfer (H03).
+    Once TimeoutNow is sent, it may still arrive at any time, so only a new term can end the transfer (H03).
     """
     if r.transferee != NO_MEMBER and not is_voter(r, r.transferee) and not r.transfer_sent:
         r.transferee = NO_MEMBER

@@ -33,7 +33,7 @@ cdef bint raft_acknowledged_by(const Raft* r, uint64_t id, uint64_t* term, uint6
 
 # ---- the founding entry
 
-# Copies ids from Python into a list of a configuration, sorted. Needs the GIL.
+# Sorts the Python collection `ids` into one of a `Configuration`'s arrays, and sets `count`. Needs the GIL.
 cdef int fill_ids(uint64_t* into, int32_t* count, object ids) except -1
 # A hash of the voters and learners of `c`; never 0 or FOUNDERS_LOST_DISK.
 cdef uint64_t founders_digest(const Configuration* c) noexcept nogil
@@ -46,7 +46,8 @@ cdef bint founding_is_unapplied(const Raft* r) noexcept nogil
 
 # ---- for the core
 
-cdef bint is_founding(const Raft* r) noexcept nogil            # as `raft_is_founding`, but False if the guard of H32 is off
+# Like `raft_is_founding`, but False if the simulator has switched off GUARD_FOUNDED_BY_ALL (hazard H32).
+cdef bint is_founding(const Raft* r) noexcept nogil
 cdef bint is_first_founder(const Raft* r) noexcept nogil
 # Whether this log ends before the entry (term, index). As in elections, terms are compared first, then indexes.
 cdef bint ends_before(const Raft* r, uint64_t term, uint64_t index) noexcept nogil

@@ -23,7 +23,7 @@ from tenure._raft.types cimport MAX_PROMISE_NS, NO_MEMBER, Message
 
 
 cdef void grow_or_shrink_bound(Raft* r, int64_t asked) noexcept nogil:
-    """Move the promise bound to the length `asked`: up at once, but down only when every longer promise has expired."""
+    """Move the limit on promise lengths to `asked`: up at once, but down only after all longer promises expire."""
     if asked >= r.promise_bound_ns:
         r.promise_bound_ns = asked
         r.bound_shrink_at_ns = 0

@@ -8,7 +8,7 @@ from libc.stdint cimport int32_t, int64_t, uint64_t
 from tenure._raft.state cimport Vote
 from tenure._raft.types cimport VoteResult
 
-# Returns the greatest value that a majority of the `count` values reaches. Sorts `values` in place. With no values it
+# Returns the greatest x such that a majority of the `count` values are >= x. Sorts `values` in place. With no values it
 # returns INT64_MAX, so that an empty half of a configuration does not affect the minimum over both halves.
 cdef int64_t quorum_selection(int64_t* values, int32_t count) noexcept nogil
 # Tallies the votes of `voters`, one half of a configuration. `votes` may be in any order. An empty half gives VOTE_WON.

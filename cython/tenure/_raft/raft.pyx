@@ -189,7 +189,7 @@ cdef Raft* raft_new(
     if config.max_entry_bytes == 0:
         r.config.max_entry_bytes = config.max_message_bytes
     if config.disable_change_validation:
-        r.config.promise_ns = 0     # leases rest on the validation of changes (H17)
+        r.config.promise_ns = 0     # disable leases: unchecked changes can make quorums disjoint (H17)
     if r.config.promise_ns == 0:
         r.config.grant_ns = 0
     r.random = config.seed * 0x9E3779B97F4A7C15ULL + config.id
@@ -313,7 +313,7 @@ cdef int raft_step(Raft* r, const Message* m, int64_t now_ns) noexcept nogil:
     if is_reply(m.type):
         p = progress_of(r, m.from_)
         if p == NULL:
-            return ERR_UNKNOWN_PEER  # removed meanwhile: neither its answers nor its term count
+            return ERR_UNKNOWN_PEER  # the sender was removed meanwhile, so its reply and its term are ignored
         wall_heard(r, p, m)
     if not counts_are_possible(m):
         return OK
@@ -430,7 +430,7 @@ cdef int raft_tick(Raft* r, int64_t now_ns) noexcept nogil:
     if r.failed != OK:
         return r.failed
     take_clock(r, now_ns)
-    if r.lease_late_clear:  # only in the proof build, with the guard of H19 off: the lease is withdrawn a tick late
+    if r.lease_late_clear:  # simulator only, with GUARD_WITHDRAW_FIRST off: withdraw the lease a tick late (H19)
         r.lease_late_clear = False
         if r.role != LEADER and r.lease != NULL:
             lease_invalidate(r.lease)
@@ -475,7 +475,7 @@ cdef bint is_alone(const Raft* r) noexcept nogil:
         return False
     while index <= log_last_index(&r.log):
         entry = &r.log.entries.data[index - r.log.offset - 1]
-        # The founders are in the configuration as soon as their entry is stored.
+        # The founding entry adds no voter when applied: its configuration took effect when the entry was stored.
         if is_change(entry) and entry.kind != ENTRY_FOUNDING:
             return False
         index += 1
@@ -483,7 +483,7 @@ cdef bint is_alone(const Raft* r) noexcept nogil:
 
 
 cdef int32_t campaign_timeout(const Raft* r) noexcept nogil:
-    """How many ticks without a leader are enough to campaign.
+    """The number of ticks without a leader after which this member campaigns.
 
     While a group is being founded, only one founder campaigns, so votes cannot split. That founder asks at the heartbeat
     rate, so that the group starts as soon as the last founder is up. A candidate gets the full timeout, because real votes
@@ -787,7 +787,7 @@ cdef int raft_ready(Raft* r, Ready* ready) noexcept nogil:
     ready.reads = r.read_states
     memset(&r.read_states, 0, sizeof(r.read_states))
     if r.failed != OK:
-        return OK  # only the answers to waiting reads still leave a failed member
+        return OK  # a failed member's Ready holds nothing but the outcomes of pending reads
     r.ready_number += 1
 
     ready.lead = r.lead

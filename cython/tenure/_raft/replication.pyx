@@ -116,8 +116,8 @@ cdef int append_entries(Raft* r, Blob** payloads, size_t count, uint8_t kind) no
                 return ERR_TOO_LARGE
             size += payloads[i].size
     # Three cases are exempt from `max_uncommitted_bytes`. An empty payload: the entry that opens a term must never be
-    # refused. Any proposal while no bytes are outstanding: a large one could otherwise never be accepted. And a host's own
-    # entry, which the outstanding entries may be waiting for.
+    # refused. Any proposal while no bytes are outstanding: a large one could otherwise never be accepted. And an
+    # ENTRY_HOST entry: it skips a failed command, which may be blocking the outstanding entries.
     if size and kind != ENTRY_HOST and r.uncommitted_bytes and r.uncommitted_bytes + size > r.config.max_uncommitted_bytes:
         return ERR_OVERLOADED
     for i in range(count):
@@ -214,7 +214,7 @@ cdef void broadcast_append(Raft* r) noexcept nogil:
 
 
 cdef bint can_bump_commit(const Raft* r, const Progress* p) noexcept nogil:
-    """Whether an empty append would give the member a higher usable commit index than the messages already sent."""
+    """Whether an empty append would let the member commit more entries than the messages already sent allow."""
     return commit_to_tell(r) > p.sent_commit and p.sent_commit < p.next - 1
 
 
@@ -319,7 +319,7 @@ cdef void on_append_reply(Raft* r, Progress* p, const Message* m) noexcept nogil
             maybe_send_append(r, p, True)
         return
     if m.index > log_last_index(&r.log):
-        return  # acknowledges what was never sent
+        return  # ignore the acknowledgement of an index that this leader never sent
     if not (progress_matched(p, m.index) or (p.match == m.index and p.state == PROBE)):
         return
     ack_remember(r, p)
@@ -492,7 +492,8 @@ cdef void on_heartbeat(Raft* r, const Message* m) noexcept nogil:
     if admit_gap(r, m):
         return
     if r.config.found_by_all:
-        # The last heartbeat to a removed member may name entries that the member lacks, if its disk was replaced meanwhile.
+        # The commit index in the final heartbeat to a removed member may lie beyond that member's log, if the member's
+        # disk was replaced meanwhile.
         commit = min(commit, log_last_index(&r.log))
     if log_commit_to(&r.log, commit) != OK:
         fail(r, ERR_INVARIANT)
@@ -513,7 +514,7 @@ cdef bint adopt(Raft* r, const Configuration* c, uint64_t index) noexcept nogil:
     memcpy(&r.configuration, c, sizeof(Configuration))
     r.configuration_index = index
     if c.voters_count == 0 and r.founders == FOUNDERS_LOST_DISK:
-        r.founders = 0      # no configuration means a new member, so the old member's lost disk is forgotten
+        r.founders = 0      # without a configuration this is a new member, so clear the mark of a lost disk
     progress_release(&r.progress)
     for i in range(c.voters_count):
         enough = enough and progress_add(&r.progress, c.voters[i], False, next)
@@ -540,7 +541,7 @@ cdef bint restore(Raft* r, const Snapshot* s) noexcept nogil:
     if s.index <= r.log.committed or r.role != FOLLOWER:
         return False
     if log_matches(&r.log, s.index, s.term):
-        log_commit_to(&r.log, s.index)  # the log has it all: no need to install anything
+        log_commit_to(&r.log, s.index)  # the log already has the snapshot's entries, so only commit them
         return False
     copy = <Snapshot*>malloc(sizeof(Snapshot))
     if copy == NULL:

@@ -47,11 +47,13 @@ cdef struct Inflight:
 
 cdef struct Reading:
     int64_t clock_ns        # a reading of a member's clock (freshness.pyx); 0 = none
-    uint64_t needs          # the reading counts once this index is applied, or leadership is proven up to this instant
+    # What `clock_ns` waits for. In `Raft.unapplied`: a log index that must be applied. In `Progress.unconfirmed`: an
+    # instant of the leader's clock, at which the leader must be proven to have still led.
+    uint64_t needs
 
 cdef struct WaitingReadings:
-    # Clock readings that do not count yet. Only the oldest and the newest are kept. The oldest stays, so that a steady
-    # stream of newer readings cannot starve it.
+    # Clock readings whose `needs` is not reached yet. Only the oldest and the newest are kept. The oldest is never
+    # replaced: otherwise, under a steady stream of newer readings, none might stay until its `needs` is reached.
     Reading oldest
     Reading newest
 
@@ -65,7 +67,7 @@ cdef struct Progress:
     uint8_t state           # ProgressState
     bint paused             # send no append until the member answers an append or a heartbeat
     int64_t probed_ns       # in state PROBE: when the append in flight was sent; 0 = there is none
-    int64_t overtaken_ns    # when a later heartbeat was answered before the append of `probed_ns`; 0 = not yet
+    int64_t overtaken_ns    # when the member first answered a heartbeat sent after `probed_ns`; 0 = not yet
     bint recent_active      # replied since the last check of the quorum
     bint is_learner
     uint64_t acked_round    # highest ReadIndex round confirmed in this term
@@ -85,11 +87,13 @@ cdef struct Progress:
     int64_t rate_received_ns
     bint rate_refused
     # These fields describe the member, not this leadership, so they outlast the term.
-    uint64_t word_term      # the last entry that the member acknowledged to this process (rule 11); 0 = none
+    uint64_t word_term      # term and index of the member's last acknowledged entry (lease rule 11); 0 = none
     uint64_t word_index
     uint8_t refusal         # why the member rejected a request in its last reply (`Refusal` in types.pxd)
     bint is_hung            # the member reported that its state machine hangs, so other voters are better successors
-    uint8_t agreed          # while founding: for how many more rounds of pre-votes the member's consent counts as recent
+    # While founding: set when the member grants a vote or pre-vote, and decremented with each round of pre-votes. At 0,
+    # the member is reported as a missing founder.
+    uint8_t agreed
     int64_t wall_ahead_ns   # the member's wall clock minus the local clock
     int64_t wall_heard_ns   # when `wall_ahead_ns` was measured, by the local clock; 0 = never
     int64_t time_ahead_ns   # the group's time, as the member knows it, minus the local clock
@@ -136,10 +140,10 @@ cdef struct PendingRead:
 cdef struct Write:
     # A Ready (a batch of output, see types.pxd) that storage has not acknowledged yet.
     uint64_t number
-    # the member's term when the Ready was handed out; once the term has changed, the write acknowledges no entries
+    # the member's term when the Ready was handed out; if the term changes, the write does not advance `log.stable`
     uint64_t term
-    uint64_t last           # the write acknowledges entries up to this index; lowered when the log is truncated
-    uint64_t snapshot_index # acknowledges the installation of this snapshot; 0 = none
+    uint64_t last           # the write makes entries up to this index durable; lowered when the log is truncated
+    uint64_t snapshot_index # the index of the snapshot that the write installs; 0 = none
     int64_t promise_bound_ns
 
 cdef struct SelfMessage:
@@ -152,7 +156,7 @@ cdef struct Departed:
     uint64_t id
     uint64_t match
     bint told               # a last heartbeat has announced its removal
-    int64_t lease_until_ns  # used only by the proof build (guards.pxd), with the guard of H18 off
+    int64_t lease_until_ns  # copied from `Progress`; read only by the simulator, with GUARD_FORGET off (H18)
     uint64_t acked_round
 
 cdef struct Vote:
@@ -181,7 +185,7 @@ cdef struct RaftConfig:
     bint commit_in_votes    # a reply that rejects a vote request carries the voter's commit index
     bint leader_applies_first       # never announce a commit that the leader has not applied, even without leases
     bint found_by_all       # enables lease rules 9 to 11, on founding and lost disks (admission.pyx); off: as in etcd/raft
-    uint64_t nonce          # identifies this process, and the group if this process founds it; 0 = drawn from `seed`
+    uint64_t nonce          # this process's random id; also the id of a group that it founds; 0 = derive from `seed`
     bint disable_change_validation  # changes of membership enter the log unchecked; switches leases off (H17)
     uint64_t max_message_bytes
     # the largest command; one that exceeds `max_message_bytes` is sent alone; 0 = `max_message_bytes`
@@ -242,7 +246,8 @@ cdef struct Raft:
     uint64_t pending_change_index   # as leader: no change may be proposed before everything up to here is applied
     uint64_t transferee
     bint transfer_sent      # TimeoutNow was queued in this term
-    # the `release_term` of a TimeoutNow that waits for a committed change of membership to be applied; 0 = none
+    # The `release_term` of a received TimeoutNow (the leader's request to campaign), if this member must apply a
+    # committed change of membership before it campaigns; 0 = none.
     uint64_t delayed_release
     uint64_t release_term   # the term whose leader released the promises so that this member could campaign; 0 = none
     int32_t election_elapsed
@@ -250,7 +255,7 @@ cdef struct Raft:
     int32_t election_timeout        # randomised, election_ticks <= x < 2 election_ticks
     uint64_t heard_leader   # the leader heard in this term; unlike `lead`, a pre-vote does not clear it
     int64_t leader_silent_ticks     # ticks since the leader's last message
-    int64_t campaign_at_ns  # when to campaign again, as a refused pre-vote advised; 0 = not scheduled
+    int64_t campaign_at_ns  # when to retry a pre-vote that a voter refused because of a promise; 0 = not scheduled
     uint64_t uncommitted_bytes
     uint64_t random
 
@@ -261,10 +266,11 @@ cdef struct Raft:
     uint64_t promise_term
     int64_t promise_bound_ns
     int64_t promise_bound_durable_ns
-    # when all promises under the old, longer bound have expired, so that the bound may shrink
+    # when `promise_bound_ns` may fall to `bound_shrink_to_ns`, since all longer promises have expired; 0 = not planned
     int64_t bound_shrink_at_ns
     int64_t bound_shrink_to_ns
-    # how long this member must not vote after a restart, while that wait cannot begin for lack of a clock reading; 0 = none
+    # How long this member must not vote after a restart. The first successful clock reading turns this length into
+    # `promise_until_ns`, and resets this field to 0.
     int64_t restart_wait_ns
 
     GroupTime time          # outlives terms and roles
@@ -281,7 +287,7 @@ cdef struct Raft:
     bint lease_cleared      # the lease is withdrawn for the rest of the term
     bint lease_suspended    # the state machine has rolled back below `applied`; no lease or grant until it catches up
     bint abstains           # this member's state machine hangs, so the member does not stand for election
-    bint lease_late_clear   # proof build with the guard of H19 off: withdraw the lease only at the next tick
+    bint lease_late_clear   # simulator only, with GUARD_WITHDRAW_FIRST off: withdraw the lease a tick late (H19)
     uint64_t told_commit    # highest commit index any message carried in this term
     uint64_t rate_alarms    # counts how often a peer began to be ignored because of its clock's rate (H10)
 

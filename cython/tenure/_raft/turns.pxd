@@ -13,5 +13,5 @@ from tenure._raft.state cimport Raft
 cdef bint takes_turns(const Raft* r) noexcept nogil
 # Whether the turn of `voter` comes before this member's.
 cdef bint goes_first(const Raft* r, uint64_t voter) noexcept nogil
-# Ticks until this member's next turn, or until the turns end; 0: it is its turn.
+# Ticks until this member's next turn to campaign, or until random timeouts take over if that is sooner; 0 = now.
 cdef int32_t ticks_until_turn(const Raft* r) noexcept nogil

@@ -22,7 +22,9 @@ from tenure._raft.state cimport Raft
 from tenure._raft.types cimport NO_MEMBER
 
 cdef enum:
-    MARGIN_TICKS = 2        # without this margin, a voter whose ticks lag would ignore the first pre-vote (H60)
+    # Delays the first turn beyond the election timeout. Otherwise a voter whose ticks lag would still consider the
+    # leader alive, and ignore the first pre-vote (H60).
+    MARGIN_TICKS = 2
     TURNS_PER_TIMEOUT = 10
 
 
@@ -37,7 +39,7 @@ cdef bint takes_turns(const Raft* r) noexcept nogil:
 
 
 cdef int64_t position_of(const Raft* r, uint64_t id, int64_t* count) noexcept nogil:
-    """A voter's position in the order. `count` receives the length of the order."""
+    """A voter's position in the order in which voters campaign. `count` receives the number of positions."""
     cdef int64_t rank = 0
     cdef uint64_t voter
     cdef int32_t i

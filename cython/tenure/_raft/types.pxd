@@ -27,9 +27,9 @@ from tenure._core.vec cimport Vec
 cdef enum:
     NO_MEMBER = 0               # the id that means no member, for example as leader or as vote
     MAX_MEMBERS = 32            # the limit for each of: incoming voters, outgoing voters, learners
-    ENTRY_OVERHEAD_BYTES = 64   # a message holds at most `max_message_bytes` / this many entries, but at least one
+    ENTRY_OVERHEAD_BYTES = 64   # caps the entries of a message at max(1, max_message_bytes / ENTRY_OVERHEAD_BYTES)
     MAX_CHANGES = 64            # the most `MemberChange` items in one `ConfChange`
-    MAX_CHANGE_CONTEXT_BYTES = 1024     # per MemberChange
+    MAX_CHANGE_CONTEXT_BYTES = 1024     # the size limit of one `MemberChange.context`
 
 cdef enum:
     MAX_PROMISE_NS = 10000000000    # no promise lasts longer than 10 s
@@ -57,7 +57,7 @@ cdef enum Code:
     ERR_NEEDS_JOINT = 18            # more than one voter would change at once
     ERR_NO_VOTERS = 19              # no voters would be left
     ERR_JOINT_WITHOUT_VOTERS = 20   # a configuration without voters cannot become joint
-    ERR_TOO_MANY_MEMBERS = 21       # more than MAX_MEMBERS of a kind
+    ERR_TOO_MANY_MEMBERS = 21       # there would be more than MAX_MEMBERS voters, or learners
     ERR_BAD_CHANGE = 22             # the change itself is malformed: kind, member, size, version
     # a new voter must first be a learner with entries: an empty voter looks like a lost disk
     ERR_LEARNER_FIRST = 23
@@ -140,8 +140,9 @@ cdef struct ConfChange:
     MemberChange changes[MAX_CHANGES]
 
 cdef struct Configuration:
-    # Sorted, without duplicates. Joint while `outgoing_count` > 0.  learners & (voters | outgoing) = 0
-    # learners_next: outgoing voters that become learners when the joint state ends.  learners_next <= outgoing - voters
+    # Each array holds sorted member ids, without duplicates. The configuration is joint while `outgoing_count` > 0. No
+    # learner is in `voters` or `outgoing`. The members of `learners_next` become learners when the joint state ends;
+    # each is in `outgoing`, and not in `voters`.
     uint64_t voters[MAX_MEMBERS]
     uint64_t outgoing[MAX_MEMBERS]
     uint64_t learners[MAX_MEMBERS]
@@ -170,7 +171,7 @@ cdef struct HardState:
     uint64_t commit
     # the maximum length of this member's unexpired promises; after a restart, it waits this long before voting (H04)
     int64_t promise_bound_ns
-    uint64_t founders       # hash of the list of founders that this member voted to found the group with; 0 = it never did
+    uint64_t founders       # hash of the initial members, stored with a vote in the first election; 0 = no such vote
     uint64_t group_nonce    # the random id of the group whose entries this member has; 0 = none yet
     # With `word_index`: the last entry that this member acknowledged, if its log has lost that entry (rule 11); 0 = nothing
     # is lost.
@@ -189,7 +190,7 @@ cdef struct Message:
     # leader's log, or the `index` of the rejected append
     uint64_t index
     uint64_t log_term       # term at `index`; rejected APP_RESP: at `reject_hint`; rejected *VOTE_RESP: at `commit`
-    uint64_t commit         # never above the leader's own applied index while leases are asked for (lease rule 6)
+    uint64_t commit         # the commit index; with leases on, capped at the leader's applied index (lease rule 6)
     uint64_t reject_hint
     uint64_t round          # HEARTBEAT and its RESP: ReadIndex round it confirms; 0 = none
     uint64_t read_id        # READ_INDEX and its RESP
@@ -209,7 +210,9 @@ cdef struct Message:
     int64_t remaining_ns    # rejected PRE_VOTE_RESP: how long a promise still forbids the vote; 0 = another reason
     int64_t time_ns         # APP, HEARTBEAT, SNAP, READ_INDEX_RESP, reply: the group's time (group_time.pyx); 0 = unknown
     int64_t wall_ns         # reply: the replier's wall clock, nanoseconds since 1970; 0 = unknown
-    uint64_t instance       # the process that read `peer_clock_ns` (reply) or `fresh_ns` (leader's message); 0 = unknown
+    # the random id of the follower's process whose clock gave `peer_clock_ns` (in a reply) or `fresh_ns` (in a leader's
+    # message); 0 = unknown
+    uint64_t instance
     # APP, HEARTBEAT, SNAP: a clock reading that the receiver sent earlier, returned once the sender has proved that it
     # still led when the reading arrived (freshness.pyx); 0 = none
     int64_t fresh_ns

@@ -25,7 +25,7 @@ from tenure._raft.types cimport (
 
 cdef enum:
     SETTLE_NS = 500000000
-    CLOSE_ENTRIES = 1000        # a learner is close enough to vote when it lacks at most this many entries
+    CLOSE_ENTRIES = 1000        # a learner may be promoted to voter when it lags by at most this many entries
 
 
 cdef bint is_settled(const Configuration* c) noexcept nogil:
@@ -69,7 +69,7 @@ cdef bint newcomer(const Configuration* c, const uint64_t* ids, int32_t count, C
 
 
 cdef void all_differences(const Member* m, const Configuration* to, ConfChange* change) noexcept nogil:
-    """Fill `change` with all that turns `m`'s configuration into `to`; with nothing while a future voter lags too far."""
+    """Fill `change` with the steps from `m`'s configuration to `to`. Leave it empty if a future voter lags too far."""
     cdef const Configuration* c = &m.raft.configuration
     cdef int32_t i
     for i in range(to.voters_count):

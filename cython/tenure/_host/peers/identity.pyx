@@ -43,7 +43,7 @@ from tenure._storage.error cimport STORAGE_OK
 
 cdef enum:
     RETRY_NS = 1000000000
-    UNREACHED_NS = 5000000000       # a peer not reached for this long counts as unreachable: connecting is faster
+    UNREACHED_NS = 5000000000       # a peer not reached for this long is unreachable; a normal connect takes less time
 
 
 cdef bint cannot_ask(const Identity* i, const PeerInfo* caller) noexcept nogil:
@@ -136,8 +136,8 @@ cdef void identity_step(Identity* i, int64_t now_ns, int64_t monotonic_ns) noexc
     cdef bint is_in_use = i.wanted_id == 0 and i.wanted_starts <= i.start_counter
     if i.member.raft.failed != OK or (not is_in_use and (i.member.writes_in_flight or raft_has_ready(i.member.raft))):
         # Wait for the log's writes. If the Raft core has noted that this directory lacks entries that the member once
-        # acknowledged, that note must be durable before any peer admits the new start counter. An id that is already in use
-        # does not wait, since a busy log may never pause.
+        # acknowledged, that note must be durable before any peer admits the new start counter. If this host already
+        # runs under the id and counter to be written (`is_in_use`), it does not wait, since a busy log may never pause.
         return
     job = <SnapshotJob*>calloc(1, sizeof(SnapshotJob))
     if job == NULL:
@@ -157,7 +157,8 @@ cdef void identity_done(Identity* i, SnapshotJob* job, int64_t now_ns, int64_t m
     i.writing = False
     if job.code != STORAGE_OK:
         i.retry_ns = monotonic_ns + RETRY_NS    # a peer will repeat its refusal or its assignment of an id
-        i.wanted_starts = max(i.wanted_starts, i.start_counter)     # nobody asks again for an id that is already in use
+        # Schedule another write: if this host has already adopted the id, no peer will trigger one.
+        i.wanted_starts = max(i.wanted_starts, i.start_counter)
     elif job.member_id != i.member.id or job.start_counter != i.start_counter:
         go_on_as(i, job.member_id, job.start_counter, now_ns)
     snapshot_job_free(job)

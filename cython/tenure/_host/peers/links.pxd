@@ -36,7 +36,8 @@ cdef bint links_follow(
 # Call periodically. Repeats the greeting to the peers.
 cdef void links_tick(
     PeerLinks* n, const PeerInfos* a, const Member* m, Transport* t, int64_t monotonic_ns) noexcept nogil
-# Sends the greeting and the roster to a newly connected peer. Both go first, as the peer may not know this host.
+# Sends the greeting and the roster to a newly connected peer. They precede all other frames, as the peer may not know
+# this host.
 cdef void links_greet(
     const PeerLinks* n, const PeerInfos* a, const Member* m, Transport* t, uint64_t peer) noexcept nogil
 # Call when this host has taken a new member id.

@@ -53,8 +53,8 @@ cdef struct PeerReport:
     uint16_t port
     uint16_t host_bytes         # the length of the host name, which follows this struct
     uint8_t connected
-    uint8_t last_error          # an error code of route.pxd
-    uint8_t belongs             # the peer is in one of this host's configurations, or this host is in none of them
+    uint8_t last_error          # why the last attempt to connect failed: a `DialError` of _net/route.pxd
+    uint8_t belongs             # a local configuration lists the peer; always 1 if none lists this host itself
     uint8_t unused
 
 
@@ -259,7 +259,8 @@ cdef void links_greet(
 cdef void links_rename(PeerLinks* n, Transport* t, uint64_t id) noexcept nogil:
     cdef size_t i
     n.self_id = id
-    n.seen_revision = 0     # makes `links_follow` update the peers: the old id is one until the group removes that id
+    # Make `links_follow` update the peers. This host's old id counts as a peer until the group removes that id.
+    n.seen_revision = 0
     for i in range(n.dialled.size):
         if n.dialled.data[i] == id:
             transport_remove_peer(t, id)

@@ -69,7 +69,8 @@ cdef struct PeerInfos:
     int64_t began_ns            # CLOCK_MONOTONIC: when this host began to listen
     int64_t check_ns            # when the report is next rebuilt and compared with the last one
     Vec[char] report            # the last report; see `make_report`
-    uint64_t told_nonce         # the `told_` fields: `nonce`, `blank` and `leads` at the last `greeting_is_due`
+    # The next three fields are this host's `Greeting.nonce`, `blank` and `leads` as of the last `greeting_is_due`.
+    uint64_t told_nonce
     bint told_blank
     bint told_leads
 
@@ -96,7 +97,7 @@ cdef Situation peer_info_situation(const PeerInfos* a, const Member* m) noexcept
 # Sets `builds.lowest` (the highest kind of change that this member and all members that have greeted understand) and
 # `builds.heard` (which of the configuration's members have greeted).
 cdef void peer_info_builds(const PeerInfos* a, const Member* m, Builds* builds) noexcept nogil
-# Call periodically. True if the report has changed.
+# Call periodically. Rebuilds the membership report when it is due, and returns whether the report has changed.
 cdef bint peer_info_tick(PeerInfos* a, Member* m, int64_t monotonic_ns) noexcept nogil
 # Returns a copy of the last report, or null if memory runs out. `make_report` describes the format.
 cdef Blob* peer_info_report(const PeerInfos* a) noexcept nogil

@@ -26,12 +26,12 @@ from tenure._raft.membership_status cimport raft_is_behind, raft_is_blank, raft_
 from tenure._raft.types cimport LEADER, MAX_MEMBERS, Configuration
 
 cdef enum:
-    MOST = 256                  # the most hosts that are recorded: unknown hosts may claim any id
+    MOST = 256                  # caps the number of `PeerInfo` records, since unknown hosts can claim any number of ids
     CHECK_NS = 200000000
     REFUSED_FOR_NS = 4000000000
     FRESH_NS = 5000000000
     PASSING_NS = 5000000000
-    START_NS = 1000000000       # missing founders are reported only this long after the start: they may be starting too
+    START_NS = 1000000000       # report no missing founders until this long after the start: they may be starting too
 
 
 # ---- greetings and refusals
@@ -281,7 +281,7 @@ cdef void put_one(Vec[char]* out, const Member* m, const PeerInfo* one) noexcept
     Eight u8:
         0  the code with which this host refuses the peer's handshake
         1  the code with which the peer refuses this host's handshake
-        2  the `alive` flag in the peer's refusal of this host
+        2  whether the peer's refusal says that another process is running under this host's id (`Refused.alive`)
         3  this member's role according to the peer (`Counted`)
         4  whether the peer is blank
         5  whether the peer belongs to another group

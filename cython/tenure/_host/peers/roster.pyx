@@ -85,7 +85,11 @@ cdef void roster_split(const RosterEntry* entry, char* host, uint16_t* port) noe
 
 
 cdef int rank_of(const RosterEntry* entry) noexcept nogil:
-    """Return an entry's precedence among entries of the same log index: 2 for a removal, 1 with an address, else 0."""
+    """Return an entry's rank. Of two entries for one member with the same log index, the higher rank wins.
+
+    2: the member was removed (empty address, nonzero index). 1: the entry has an address.
+    0: the address is unknown (empty address, index 0).
+    """
     if entry.address[0] != 0:
         return 1
     return 0 if entry.index == 0 else 2

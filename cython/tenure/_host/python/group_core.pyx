@@ -160,7 +160,7 @@ cdef class GroupCore:
         return (int(OUTCOME_GIVEN_UP), 0, 0, 0, None) if certain else None
 
     def read(self, int64_t limit_ns) -> int:
-        """The fast path of a quorum read. Returns the applied index or, on failure, minus the nanoseconds spent.
+        """The fast path of a quorum read. Returns the applied index (> 0), or on failure -(nanoseconds spent) (<= 0).
 
         After a failure, use `call` to learn the reason. Ctrl-C ends the wait.
         """

@@ -198,7 +198,8 @@ cdef class HostCore(GroupCore):
         cdef bytes path = os.fsencode(directory)
         cdef const char* name = path
         cdef const uint8_t* cluster = cluster_id
-        process = this_process()    # first, so that a forked child closes the directory lock that it inherited
+        # In a forked child, this call closes the inherited directory lock, so it must precede `directory_open`.
+        process = this_process()
         memset(&error, 0, sizeof(error))
         with nogil:
             self.host.directory = directory_open(name, cluster, host_id, options.sync, &error)
@@ -336,7 +337,8 @@ cdef class HostCore(GroupCore):
         else:
             chosen.configuration = configuration
             m.snapshots.latest.configuration = m.snapshots.previous.configuration = configuration
-        # there may be hundreds of further groups, so each sends fewer heartbeats: as few as three per election timeout
+        # A host may have hundreds of groups. So all but the first get up to three times the heartbeat interval, as long
+        # as three heartbeats still fit into an election timeout.
         if m.group != 0:
             config.heartbeat_ticks = min(3 * config.heartbeat_ticks, max(config.heartbeat_ticks, config.election_ticks // 3))
         config.grant_ns = min(3 * config.heartbeat_ticks * self.host.config.tick_ns, config.promise_ns)
@@ -448,7 +450,7 @@ cdef class HostCore(GroupCore):
         self.running.store(1, memory_order_release)
 
     def close(self, bint at_once, int64_t limit_ns=-1) -> None:
-        """Stop all threads and answer all callers.
+        """Stop the host's threads and wait for them to end. Every pending submission gets an outcome.
 
         If several threads call this, one stops the host and the others return at once.
         Unless `at_once`, the shutdown is graceful and takes at most `limit_ns`; if that is negative, at most the option

@@ -142,7 +142,7 @@ cdef class MachineEdge:
     """The interface through which the thread of a Python state machine takes work from a host and reports results."""
 
     def __cinit__(self, HostCore core not None):
-        """Create the edge. This must happen before the host is started."""
+        """Connect to the host `core`, which must not have been started yet."""
         self.core = core
         self.directory = core.host.directory[0]
         self.first_index = core.member.snapshots.latest.index
