@@ -13,6 +13,6 @@ cdef void member_applied(Member* m, uint64_t index, Applied* results, size_t cou
 # Handles each Ready (a batch of work from the Raft core), and applies entries until `deadline_ns` (CLOCK_MONOTONIC).
 # Returns whether work is left.
 cdef bint member_process(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept nogil
-# Hands Raft's queued messages to the transport, unless there are entries to write or apply. Returns whether the messages
-# were handed over. Call `member_process` afterwards.
+# Hands Raft's queued messages to the transport ahead of `member_process`, which must still be called. Sends nothing if
+# there are entries to write or apply, or if the role or leader has changed. Returns whether the messages were sent.
 cdef bint member_send_early(Member* m, int64_t now_ns) noexcept nogil

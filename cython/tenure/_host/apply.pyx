@@ -37,7 +37,7 @@ from tenure._raft.state cimport Raft
 from tenure._raft.types cimport ENTRY_NORMAL, ERR_MEMORY, OK, Entry, entry_bytes, is_change
 
 cdef enum:
-    MAX_WRITES_IN_FLIGHT = 1024     # Readys handed to the log writer and not yet durable
+    MAX_WRITES_IN_FLIGHT = 1024     # the most log writes of one member that may wait for the disk
     ENTRY_COSTS_BYTES = 256         # the memory overhead of an entry, in addition to its command
     ENTRIES_PER_CLOCK_READING = 64
 
@@ -100,7 +100,7 @@ cdef void publish_and_answer(Member* m, uint64_t last, int64_t now_ns) noexcept 
     applied_publish(m.applied, last)
     raft_applied(m.raft, last, now_ns)
     divergence_note(m)
-    publish_gauges(m)       # before waking any caller, so that the status is never older than an answer
+    publish_gauges(m)       # first, so that a caller that has its answer never reads an older status
     cdef int64_t applied_ns = clock_now_ns() if m.answers.size else 0
     for i in range(m.answers.size):
         histogram_add(&m.history.write, applied_ns - m.answers.data[i].began_ns, 1)
@@ -123,10 +123,10 @@ cdef void drop_applied(Member* m) noexcept nogil:
 cdef bint follow_change(Member* m, const Entry* entry, int64_t now_ns) noexcept nogil:
     """Apply a committed change of membership. Returns False if the change has made this member fail.
 
-    Every member ignores a change that is impossible. The proposer then learns only that the entry was applied.
+    If the Raft core rejects the change, every member ignores it. The proposer still gets OUTCOME_OK.
     """
     if raft_apply_conf_change(m.raft, entry, now_ns) == OK and m.group == 0:
-        roster_learn(m.roster, entry)   # an invalid address only makes the member unreachable
+        roster_learn(m.roster, entry)   # records new addresses; an invalid one only makes its member unreachable
     return m.raft.failed == OK
 
 
@@ -147,7 +147,7 @@ cdef inline bint is_command(const Entry* entry) noexcept nogil:
 
 
 cdef size_t apply_batch(Member* m, int64_t deadline_ns) noexcept nogil:
-    """Offer the machine the next commands in one call. Returns the number applied; after 0, apply them one by one."""
+    """Offer the machine the next commands in one call. Returns how many were applied; 0: use `apply_entry`."""
     cdef Committed batch[MAX_TOGETHER]
     cdef const Entry* waiting = &m.to_apply.data[m.apply_head]
     cdef size_t count = 0, limit = min(m.to_apply.size - m.apply_head, <size_t>MAX_TOGETHER), i
@@ -188,7 +188,7 @@ cdef inline bint is_understood(const Member* m, const Entry* entry) noexcept nog
 cdef inline bint is_past_deadline(int64_t deadline_ns, bint exactly) noexcept nogil:
     """Whether the deadline has passed. Reads the precise clock only if `exactly` is set.
 
-    The coarse clock is cheap enough to read after every entry, and one command may take as long as thousands of others.
+    The cheap coarse clock is read every time, because one command may take as long as thousands of others.
     """
     return clock_monotonic_coarse_ns() > deadline_ns or (exactly and clock_monotonic_ns() > deadline_ns)
 
@@ -295,7 +295,8 @@ cdef inline bint may_take_ready(const Member* m) noexcept nogil:
 cdef bint member_send_early(Member* m, int64_t now_ns) noexcept nogil:
     cdef const Raft* r = m.raft
     if r.told_role != r.role or r.told_lead != r.lead:
-        return False            # the event for a new role or leader would arrive long before the gauges show it
+        # the role or leader has changed: listeners would get that event long before the published status shows it
+        return False
     return (
         r.log.persisting >= raft_last_index(r) and r.log.applied >= r.log.committed and may_take_ready(m)
         and take_ready(m, now_ns))

@@ -50,8 +50,8 @@ cdef void unreachable(void* context, uint64_t peer) noexcept nogil:
     cdef PeerStatistics link
     cdef Replica* r
     cdef uint32_t group
-    # If the peer is still connected, a full send queue dropped the message. Earlier messages still arrive, and the peer
-    # reports the gap in its log.
+    # If the peer is still connected, a full send queue dropped a message, and nothing needs to be done. Earlier
+    # messages still arrive, and the peer reports any gap in its log.
     if transport_statistics(host.transport, peer, &link) and link.connected:
         return
     for group in range(host.replicas.size):
@@ -72,7 +72,8 @@ cdef void reconnected(Host* host, uint64_t peer, bint inbound) noexcept nogil:
         if inbound:
             forwarder_answers_lost(r.forwarder, peer)
         else:
-            # needed because `unreachable` is not called for a connection that breaks right after its send queue was full
+            # Commands on the old connection may be lost. The transport does not always report that: it does not call
+            # `unreachable` for a connection that breaks right after its send queue was full.
             forwarder_commands_lost(r.forwarder, peer)
 
 

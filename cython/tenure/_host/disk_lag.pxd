@@ -1,9 +1,9 @@
 """Detects a leader whose disk is slower than its followers', so that the leader can transfer its leadership.
 
-A leader answers a write only once its own disk has the entry, so a slow disk delays every client. A disk that is only
-sometimes slow never counts as stalled (H26). So the leader adds up the time during which a majority of the voters, not
-counting itself, had entries that its own disk lacked. The sum decays while the disk keeps up. Above a threshold, the leader
-hands over.
+A leader answers a write only once its own disk has the entry, so a slow disk delays every client. The check for a
+stalled disk (hazard H26) misses a disk that is only sometimes slow. So the leader adds up the time during which a
+majority of the voters, not counting itself, had entries that its own disk lacked. The sum decays while the disk keeps
+up. Above a threshold, the leader hands over.
 
 Only the loop thread calls this module, which allocates no memory.
 
@@ -18,7 +18,7 @@ from tenure._raft.state cimport Raft
 cdef struct DiskLag:
     int64_t checked_ns           # the time of the last check
     int64_t behind_ns           # since when a majority has been ahead of this disk; 0 = no majority is ahead
-    int64_t lost_ns             # the accumulated lag: the time spent behind a majority, less the decay
+    int64_t lost_ns             # the total time spent behind a majority; shrinks while this disk keeps up
 
 # Call at every tick. Returns the voter that should lead instead, or 0.
 cdef uint64_t disk_lag_successor(DiskLag* lag, const Raft* r, int64_t monotonic_ns) noexcept nogil

@@ -7,9 +7,11 @@ from tenure._raft.types cimport LEADER
 
 cdef enum:
     TOLERATED_NS = 100000000    # a shorter lag is normal variation between disks, and is not counted
-    HAND_OVER_NS = 3000000000   # the lag at which leadership is transferred: it costs more than an election
+    # leadership is transferred at this accumulated lag, which costs clients more time than an election would
+    HAND_OVER_NS = 3000000000
     FADES = 8                   # the lag decays this many times more slowly than it grows
-    LONGEST_GAP_NS = 500000000 # a longer gap between two checks means a paused process, not a slow disk
+    # the most time that one check may count: a longer gap between checks means a paused process, not a slow disk
+    LONGEST_GAP_NS = 500000000
 
 
 cdef uint64_t best_without(const Raft* r) noexcept nogil:

@@ -1,11 +1,11 @@
 """Detects that a member's state differs from the leader's at the same index, and stops that member.
 
-Every member keeps the state hashes of the last KEPT indexes at which a run of applied entries ended.
+Every member keeps the state hashes of the last HASHES_KEPT indexes at which a batch of applied entries ended.
 About once a second the leader sends its last SENT hashes, and a follower compares those of the same index:
 
     own index = leader's index  =>  own hash = leader's hash
 
-A follower applies up to the commit indexes that the leader sent. With leases, the leader's own runs ended at those
+A follower applies up to the commit indexes that the leader sent. With leases, the leader's own batches ended at those
 indexes, so most hashes are comparable under load. An idle group compares its last index. An index that only one side has
 hashed is ignored, as are frames from a non-leader or of another term or version. A Python state machine with `state_hash`
 reports hashes at indexes that are the same on all members.
@@ -70,7 +70,7 @@ cdef void divergence_tick(Member* m, int64_t monotonic_ns) noexcept nogil:
         recent[i] = kept_at(m, first + i)[0]
     for i in range(m.raft.progress.size):
         if m.raft.progress.data[i].id != m.id:
-            # if this frame is lost, the next one serves as well
+            # a lost frame is not resent: the next one carries newer hashes
             transport_send_data(
                 m.transport, m.raft.progress.data[i].id, DATA_HASHES, <const char*>&head, sizeof(head),
                 <const char*>recent, <uint32_t>(head.count * sizeof(StateHash)))

@@ -19,8 +19,8 @@ from tenure._host.member cimport Member
 from tenure._host.waiter cimport Caller, Completion
 
 cdef enum:
-    # The caller gave up before the request was evaluated, so an earlier send of the request may still have been executed.
-    # OUTCOME_GIVEN_UP guarantees more: that the store had no saved answer from an earlier send.
+    # The caller gave up before the request was evaluated. The store was not consulted, so an earlier send of the same
+    # request may have been executed. With OUTCOME_GIVEN_UP, the store was consulted and had no record of such a send.
     OUTCOME_DROPPED = 110
 
 cdef struct Request:
@@ -34,41 +34,46 @@ cdef struct Evaluated:
 
 cdef struct Batch:
     # The requests that were evaluated between two log entries. They are answered together.
-    Completion completion       # must be first; called with the outcome of the batch's entry or ReadIndex
+    Completion completion       # gets the outcome of the entry or ReadIndex; must be first, for a cast to Batch*
     Evaluator* evaluator
     uint64_t term
-    uint64_t seen               # the index to apply before answering; for a batch with an entry, that entry's index
-    bint asked                  # a ReadIndex is under way
+    # the answers wait until this index is applied: the batch's own entry, or else the last entry before the batch
+    uint64_t seen
+    bint asked                  # unused
     Vec[Evaluated] evaluated
 
 cdef struct Evaluator:
     Member* member
     const Evaluation* machine   # the state machine's functions; each takes `member.machine.self`
-    uint64_t term               # the term in which this member evaluates; 0 = none
+    uint64_t term               # the term in which this member leads and evaluates requests; 0 = it does not
     Builds builds               # which kinds of store changes the members' versions can apply; the host updates this
     uint64_t last_ticket
     uint64_t last_logged        # the index of the last entry that this evaluator logged, or inherited from earlier terms
-    Vec[Request] held           # from `held_from` on: requests that wait for evaluation; no later one overtakes them
+    Vec[Request] held           # the queue of requests that wait for evaluation; its head is at `held_from`
     size_t held_from
     uint64_t held_bytes
-    uint64_t under_way          # the number of requests whose entries were made in `term` and have no outcome yet
+    uint64_t under_way          # the number of requests in flight: logged in `term`, and without an outcome yet
     int64_t gather_until_ns     # CLOCK_MONOTONIC: held requests wait for a larger batch until then; 0: not waiting
     Request paused              # a long request that continues in the next pass; `paused.request` is null if none
     Vec[Request] waiting        # blocked requests, sorted by ticket
     Vec[char] answer            # the buffer for the current request's answer; keeps a paused request's partial answer
     Vec[char] aside             # the answer of a request served while another is paused
-    int64_t aside_at_ns         # when to try answering held requests while one is paused
+    int64_t aside_at_ns         # while a request is paused: when to check next if any in `held` can be answered
     Batch* open                 # the requests evaluated since the last entry; null: none
-    Vec[Batch*] unfenced        # batches that changed nothing, so no entry proves that this member still led
-    Vec[Batch*] followed        # batches left unfenced when leadership ended; confirmed if this member's next entry commits
-    uint64_t own_term           # the term of this member's last entry
-    uint64_t own_last           # the index of this member's last entry
-    uint64_t own_committed      # the index of this member's last entry that took effect
+    # batches that changed nothing, and so have no entry; they wait for a lease check or ReadIndex to confirm leadership
+    Vec[Batch*] unfenced
+    # Batches that changed nothing, and were still unconfirmed when leadership ended. Their answers are valid if the
+    # entry that this member logged after them commits.
+    Vec[Batch*] followed
+    uint64_t own_term           # the term of the last entry that this evaluator logged
+    uint64_t own_last           # the index of the last entry that this evaluator logged
+    uint64_t own_committed      # the index of this evaluator's last applied entry in `own_term`; 0: none
     int32_t own_loss            # the outcome of this member's first failed entry in `own_term`; OUTCOME_OK: none failed
     int64_t collect_at_ns       # CLOCK_MONOTONIC: when to remove expired keys next
     int64_t check_at_ns          # when to check for callers that have given up
     int64_t now_ms              # the group's time when last read; never decreases while this member leads
-    int64_t date_at_ns          # CLOCK_MONOTONIC: when the date is compared with the voters' wall clocks next
+    # CLOCK_MONOTONIC: when to compare the store's Unix time with the voters' wall clocks next
+    int64_t date_at_ns
 
 # Returns null if out of memory, or if the state machine has no evaluation step and decides everything in `apply`.
 cdef Evaluator* evaluator_new(Member* member) noexcept nogil

@@ -8,16 +8,16 @@ changed is applied here, and a *fence* (a proof that this member still leads) th
 
 When leadership ends, the machine forgets what it evaluated. A batch whose entry is in the log shares that entry's outcome.
 So does a batch that changed nothing and precedes such an entry: the commit proves that this member led when it evaluated
-both batches. Evaluated again by the next leader, the earlier batch could see later commands of its own connection. All
-other requests are refused with "not leader", and the forwarder takes them to the next leader.
+both batches. If the next leader evaluated the earlier batch again, a request could see later commands of its own
+connection. All other requests are refused with "not leader", and the forwarder takes them to the next leader.
 
 A pass evaluates for about a millisecond, and queues (*holds*) the remaining requests. Heartbeats must go out on time, and
 followers need about as long to apply an entry as the leader needed to evaluate it.
 
 One request, such as a long script, may pause. Other requests are held until it ends, unless the machine can answer them
 independently. A paused request never shares an entry with earlier requests, which would have to wait for it. Instead the
-paused request is aborted, and restarted once the earlier requests' entry is logged. So is a request that would make that
-entry too large.
+paused request is aborted, and restarted once the earlier requests' entry is logged. The same happens to a request that
+would make that entry too large.
 
 Under load, requests are *gathered*, because every entry has a fixed cost on each member. While this leader's entries are
 in flight, new requests are held until there are as many as are in flight:
@@ -60,11 +60,13 @@ from tenure._raft.types cimport ERR_MEMORY, ERR_NOT_LEADER, ERR_OVERLOADED, ERR_
 
 cdef enum:
     HELD_BYTES = 64 << 20
-    ENTRY_BYTES = 1 << 19           # an entry is closed before a request would take it beyond this
+    ENTRY_BYTES = 1 << 19           # a request that would grow the open log entry beyond this starts a new entry
     COLLECT_EVERY_NS = 100000000
     CHECK_EVERY_NS = 50000000
     PASS_NS = 1000000
-    GATHER_NS = 1000000             # about one round trip to a nearby quorum under load
+    # The longest time that requests wait for more to share their log entry. The value is about one round trip to a
+    # nearby quorum under load.
+    GATHER_NS = 1000000
     ASIDE_EVERY_NS = 20000000
     DATE_EVERY_NS = 1000000000
     MS = 1000000                    # nanoseconds
@@ -95,7 +97,7 @@ cdef void evaluator_free(Evaluator* e) noexcept nogil:
 
 
 cdef inline bint guarded(const Evaluator* e, int guard) noexcept nogil:
-    """Whether a safety check is enabled. Only the simulator's proof build can disable one (`_raft/guards.pxd`)."""
+    """Whether a safety check is enabled. Only a special simulator build can disable one (`_raft/guards.pxd`)."""
     return guard_on(e.member.raft.config.guards_off, guard)
 
 
@@ -127,13 +129,14 @@ cdef void batch_answer(Batch* b, int32_t code, uint64_t index) noexcept nogil:
 
 
 cdef void batch_deposed(Batch* b) noexcept nogil:
-    """Decide a batch that changed nothing, after this member has lost leadership.
+    """Decide the outcome of a batch that changed nothing, after this member has lost leadership.
 
     The batch's answers are valid only if this member logged an entry after the batch, and that entry commits.
     """
     cdef Evaluator* e = b.evaluator
     if e.own_term != b.term or e.own_last <= b.seen:
-        batch_answer(b, ERR_NOT_LEADER, 0)          # no entry follows the batch, so the next leader may evaluate the batch
+        # no later entry was logged, so the next leader may safely evaluate the requests again
+        batch_answer(b, ERR_NOT_LEADER, 0)
     elif e.own_committed > b.seen:
         batch_answer(b, OUTCOME_OK, e.own_committed)
     elif e.own_loss != OUTCOME_OK:
@@ -344,7 +347,7 @@ cdef void note_answer(Evaluator* e, const Request* r) noexcept nogil:
     one.answer = blob_copy(&e.answer)
     if b == NULL or one.answer == NULL or not b.evaluated.push(one):
         blob_release(one.answer)
-        tell(e, &r.caller, OUTCOME_UNKNOWN)         # the request may have made changes that later requests see
+        tell(e, &r.caller, OUTCOME_UNKNOWN)         # out of memory: the answer is lost, but the changes may commit
 
 
 cdef void refuse_request(Evaluator* e, const Request* r, int code) noexcept nogil:
@@ -606,7 +609,7 @@ cdef bint evaluator_step(Evaluator* e, int64_t now_ns) noexcept nogil:
     cdef bint more = e.machine.tidy(e.member.machine.self)
     gauge_set(&e.member.gauges.waiting, e.waiting.size)
     if e.member.raft.failed != OK:
-        evaluator_end(e)                    # the member has stopped answering
+        evaluator_end(e)                    # the member has failed or closed: answer all remaining requests
         return False
     if not follow_role(e, now_ns):
         if e.member.raft.role != LEADER:
@@ -624,7 +627,8 @@ cdef void evaluator_end(Evaluator* e) noexcept nogil:
     cdef size_t i
     stop_evaluating(e, code)
     refuse_held(e, code)
-    for i in range(e.followed.size):        # this member will never learn whether the following entry commits
+    # these batches depend on an entry whose outcome this member will never learn
+    for i in range(e.followed.size):
         batch_answer(e.followed.data[i], OUTCOME_UNKNOWN, 0)
     e.followed.clear()
 

@@ -8,16 +8,15 @@ Each process has a shared *slot page*. There it records its *pins*, which keep a
 revoked, and its *holds*, which keep a state for longer. A1 to A9 are the hazards in
 docs/internals/design/0012-attached-processes.md.
 
-The copy of the lease is extended at the end of a pass, so it may lag. The copy is never cleared late: Raft clears it as a
-dependent, together with the member's own lease. Raft itself extends and clears the copy of a *grant*, the leader's
-permission for a follower to read locally.
+The copy of the lease is extended at the end of a pass, so it may lag. The copy is never cleared late: Raft clears it
+together with the member's own lease. Raft itself extends and clears the copy of a *grant*, the leader's permission for
+a follower to read locally.
 
 A store that has a `Driver` instead of a host exports no lease. The driver's thread calls `begin`, `tend` and `end`.
 
-A *pass* is one iteration of the host's loop (`loop.pyx`). A *dependent* is a separate lease word that Raft invalidates
-together with the member's own lease. The *alive word* in shared memory shows whether the member still runs. The *journal*
-is a ring of recently applied entries, which *watchers* of keys read (`_store/views/journal.pxd`). A *cell* is the word of a
-slot page that records one hold.
+A *pass* is one iteration of the host's loop (`loop.pyx`). The *alive word* in shared memory shows whether the member
+still runs. The *journal* is a ring of recently applied entries, which *watchers* of keys read
+(`_store/views/journal.pxd`). A *cell* is the word of a slot page that records one hold.
 """
 
 import os
@@ -76,20 +75,22 @@ cdef extern from "tenure/_store/tree/space.hpp" namespace "tenure" nogil:
     void block_taken(void* block, size_t bytes) noexcept
 
 cdef enum:
-    # A5: a pin on a replaced state is revoked after this time or this growth of the store, whichever comes first.
+    # A reader that stops in the middle of a read must not keep old states in memory for ever (hazard A5). So its pin on
+    # a replaced state is revoked after this time or this growth of the store, whichever comes first.
     STALL_NS = 100000000
     STALL_BYTES = 32 << 20
     SWEEP_NS = 100000000        # the interval between checks for processes that have exited
 
 cdef struct Attachment:
     Attachment* next
-    # the slot page's file. The attached process locks the file through a separate open file description
+    # The memory file of `page`. The attached process holds a flock on the file, through a separate open file
+    # description, so a free lock shows that the process has exited.
     int fd
     SlotPage* page
-    Vec[Hold*] holds            # by cell; null: the cell is free
+    Vec[Hold*] holds            # `holds[i]` keeps the state that `page.cells[i]` names; null: the cell is free
     uint64_t cells_changes      # the page's change counter when `holds` was last updated
     uint64_t stalled            # the oldest version pinned at the last check, if it was outdated; else NO_VERSION
-    int64_t stalled_ns          # when that pin was first seen
+    int64_t stalled_ns          # when the pin on version `stalled` was first seen
     uint64_t stalled_bytes      # the store's memory use at `stalled_ns`
 
 ctypedef Attachment* AttachmentPointer
@@ -99,7 +100,7 @@ cdef struct Export:
     Store* store
     Words* words
     const Journal* journal
-    uint64_t layout             # `layout` and the three offsets are copied into each slot page
+    uint64_t layout             # each attached process gets `layout` and the three offsets in its `SlotPage`
     uint32_t shared_offset
     uint32_t words_offset
     uint32_t journal_offset
@@ -109,9 +110,11 @@ cdef struct Export:
     atomic[uint64_t] revoked
     # Only the loop thread uses the fields below.
     bint is_open
-    Member* member              # null with a driver
+    Member* member              # null if a `Driver` runs the store instead of a host
     Attachment* attachments
-    bint guarded                # the kernel marks the alive word if the loop thread dies; otherwise no lease is exported
+    # Whether the kernel will show readers the death of the loop thread, through a robust futex. If not, no lease is
+    # exported.
+    bint guarded
     int64_t now_ns              # CLOCK_MONOTONIC at the beginning of this pass; 0 before the first pass
     int64_t swept_ns
     int64_t announced           # the applied index when sleeping readers were last woken
@@ -167,7 +170,7 @@ cdef void revoke_pins(Export* x, Attachment* a) noexcept nogil:
         if version < x.store.versions.committed and a.page.slots.readers[i].version.compare_exchange_strong(
                 version, REVOKED, memory_order_seq_cst):
             x.revoked.fetch_add(1, memory_order_relaxed)        # relaxed: statistics
-    fence_all()                 # a reader that sees freed memory also sees its slot revoked
+    fence_all()                 # a barrier, so that a reader that sees freed memory also sees its pin revoked
 
 
 cdef uint64_t oldest_pin(Export* x, Attachment* a) noexcept nogil:
@@ -196,7 +199,7 @@ cdef void follow_cell(Versions* v, Hold** hold, uint64_t content) noexcept nogil
 
 
 cdef void follow_holds(Versions* v, Attachment* a) noexcept nogil:
-    """Keep one hold in the store for each cell that the process uses. A cell contains a held version + 1."""
+    """Make the store keep each state that the process lists in `page.cells`. A cell is 0, or 1 + a state's version."""
     # seq_cst: pairs with the increment in `write_cell` (attached.pyx). Either this load sees a new hold, or the reader sees
     # that its pin was revoked.
     cdef uint64_t changes = a.page.cells_changes.load(memory_order_seq_cst)
@@ -225,12 +228,14 @@ cdef uint64_t pinned_by_attachments(void* self) noexcept nogil:
     cdef Versions* v = x.store.versions
     cdef Attachment* a = attachments(x)
     cdef uint64_t oldest = NO_VERSION
-    # Export the index here, because a write is acknowledged before the pass ends. relaxed: only this thread stores
-    # `published`.
+    # Export the applied index now: `export_flush` runs only after the writers have their answers, which is too late.
+    # relaxed: only this thread stores `published`.
     publish_applied(x, (<const Root*>space_at(v.base, v.shared.published.load(memory_order_relaxed))).index)
     while a != NULL:
         oldest = min(oldest, oldest_pin(x, a))
-        follow_holds(v, a)      # after the pins: a reader takes a hold before it ends its pin, so neither is missed
+        # Check the holds after the pins. A reader takes a hold before it ends its pin, so at least one of the two is
+        # seen.
+        follow_holds(v, a)
         a = a.next
     return oldest
 
@@ -266,7 +271,8 @@ cdef void notify_watchers(Export* x) noexcept nogil:
 cdef void announce_end(Export* x) noexcept nogil:
     """Notify attached processes that the member has ended.
 
-    A1: the lease is closed first, then the alive word is marked. The host releases the directory's lock only after that.
+    No reader may trust this lease once a successor accepts writes (hazard A1). So the lease is closed first, then the
+    member is marked as ended, and only then does the host release the directory's lock.
     """
     cdef Attachment* a
     if is_alive(x.words):
@@ -305,7 +311,8 @@ cdef bint export_flush(void* self) noexcept nogil:
     notify_watchers(x)
     if x.member.stopped:
         announce_end(x)
-    elif until_ns < lease_expiry_ns(&x.words.lease):    # Python may invalidate the lease without Raft
+    # Python code may invalidate the member's lease without Raft, which leaves the exported copy valid
+    elif until_ns < lease_expiry_ns(&x.words.lease):
         lease_invalidate(&x.words.lease)
     elif x.guarded:
         lease_extend(&x.words.lease, until_ns, lease_generation(&x.words.lease))
@@ -329,7 +336,8 @@ cdef void gather_reads(Export* x) noexcept nogil:
 cdef void export_tick(void* self, int64_t monotonic_ns) noexcept nogil:
     """Collect the reads of attached processes, and detach the processes that have exited.
 
-    A4: the lock on a slot page is free once no process has that page mapped, however the process ended.
+    A dead reader must not keep old states in memory (hazard A4). The flock on its slot page reveals the exit: the lock
+    is free once no reader has that page mapped, however the process ended.
     """
     cdef Export* x = <Export*>self
     cdef Attachment** link = &x.attachments
@@ -341,7 +349,8 @@ cdef void export_tick(void* self, int64_t monotonic_ns) noexcept nogil:
     attachments(x)
     while link[0] != NULL:
         if flock(link[0].fd, LOCK_EX | LOCK_NB) != 0:
-            follow_holds(x.store.versions, link[0])     # an idle store never calls `pinned_by_attachments`
+            # the process is alive. Update its holds here, because an idle store never calls `pinned_by_attachments`
+            follow_holds(x.store.versions, link[0])
             link = &link[0].next
             continue
         for i in range(link[0].holds.size):
@@ -355,7 +364,7 @@ cdef void export_end(void* self) noexcept nogil:
 
 
 cdef void export_close(void* self) noexcept nogil:
-    """End the export. A8: processes may still be reading, so their holds stay and the store frees nothing more."""
+    """End the export. The store frees nothing more, because attached processes may still be reading (hazard A8)."""
     cdef Export* x = <Export*>self
     announce_end(x)
     if x.is_open:
@@ -384,7 +393,8 @@ cdef void export_let_go(void* self) noexcept nogil:
 cdef int reopen(int fd, int flags, int* other) noexcept nogil:
     """Open a new file description of the memory file `fd`, into `other`. Returns 0 or an errno.
 
-    Afterwards the file's size is sealed, and only root can open the file again (A9).
+    Afterwards the file's size is sealed, and only root can open the file again. So a reader can neither truncate the
+    file nor gain write access to it (hazard A9).
     """
     cdef char path[32]
     snprintf(path, sizeof(path), b"/proc/self/fd/%d", fd)
@@ -461,7 +471,7 @@ cdef int protect(Space* space) except -1:
         raise OSError(failure, os.strerror(failure))
     close(space.region.fd)
     space.region.fd = read_only
-    # A2: a forked child must not inherit the mapping
+    # a forked child must not inherit the mapping, through which it could change the store or the lease (hazard A2)
     if madvise(space.base, <size_t>space.region.slabs_count * SLAB_BYTES, MADV_DONTFORK) != 0:
         PyErr_SetFromErrno(OSError)
     return 0

@@ -9,7 +9,7 @@ from libc.string cimport memcpy
 cdef enum:
     DATA_FORWARD = 1            # the kind of data frame that carries a ForwardHead and a command
     DATA_ANSWER = 2             # carries an AnswerHead and the state machine's answer
-    # carries a ForwardHead: cancel the copy with this request id, if the command is a blocking one
+    # carries a ForwardHead, and asks the leader to cancel the blocking command that was sent with this request id
     DATA_GIVE_UP = 3
 
 cdef enum ForwardFlags:
@@ -18,14 +18,16 @@ cdef enum ForwardFlags:
     FORWARD_MAY_BLOCK = 2
 
 cdef enum:
-    ANSWER_EMPTY = 111          # OUTCOME_OK with an empty value, which a frame cannot tell from no value
+    # An `AnswerHead.code` for OUTCOME_OK with a value of zero bytes. Without this code, the frame would look like an
+    # answer that has no value.
+    ANSWER_EMPTY = 111
 
 cdef struct ForwardHead:
     uint32_t group
     uint32_t flags
     uint64_t incarnation
     uint64_t request_id
-    uint64_t term               # only this term's leader may accept the command
+    uint64_t term               # the receiver accepts the command only if it leads in this term
 
 cdef struct AnswerHead:
     uint64_t incarnation

@@ -17,12 +17,13 @@ from tenure._host.waiter cimport Caller, Completion
 from tenure._net.transport cimport Transport
 
 cdef enum:
-    # A *line* is a sequence of commands that keep their order, such as those of one connection. Lines that share a slot of
-    # `Forwarder.answered` get more refusals and unknown outcomes, but no wrong outcomes.
+    # The size of `Forwarder.answered`, which is indexed by line number modulo this size. A *line* is a sequence of
+    # commands that keep their order, such as those of one connection. Lines that share a slot get more refusals and
+    # unknown outcomes, but no wrong outcomes.
     LINE_SLOTS = 1024
 
 cdef struct Delivery:
-    # One command, from its caller to its outcome.
+    # The forwarder's record of one command, from submission until the caller is answered.
     Completion completion       # must be first: the log's callback casts this field's address to the Delivery
     Forwarder* forwarder
     Blob* command               # an owned reference, kept for resending
@@ -32,10 +33,11 @@ cdef struct Delivery:
     uint64_t term               # the term whose leader last got the command
     bint here                   # the command was last proposed to this member's own log
     uint32_t flags              # SubmitFlags
-    uint32_t lost               # in how many terms a send had an unknown outcome
-    uint64_t doubted_term       # the term of the last send with an unknown outcome; 0: not in doubt
-    int64_t doubted_ns          # since when the command may have been executed (suspend-aware clock); 0: not in doubt
-    uint64_t line               # commands of one line keep their order, even when resent
+    uint32_t lost               # the number of terms in which a send of this command had an unknown outcome
+    uint64_t doubted_term       # the term of the last send with an unknown outcome; 0: no such send
+    # since when the command may have been executed, on the clock of `aware_ns`; 0: no send has an unknown outcome
+    int64_t doubted_ns
+    uint64_t line               # commands with the same `line` (a connection, say) keep their order, even if resent
     # For a command that may block.
     Shorten shorten             # reduces the command's timeout before a resend; null: the command does not block
     int64_t timed_from_ns       # CLOCK_MONOTONIC: when the timeout in `command` began; 0: not sent yet
@@ -43,17 +45,18 @@ cdef struct Delivery:
     uint64_t index
     uint64_t index_term
     Blob* value
-    # For a NUMBERED command.
-    # the number by which the store recognizes a resend; 0: the command has not left this process
+    # The fields up to `newer` are for commands that the forwarder numbers for deduplication (flag NUMBERED).
+    # The store recognizes a resend by `dedup_number`; 0: the command has not left this process.
     uint64_t dedup_number
-    uint64_t seat               # the private session of a request that may block; 0: the shared session
+    # the number of this request's own deduplication session, if it may block; 0: it uses the shared session
+    uint64_t seat
     Delivery* older             # links in the list of the shared session's commands that have no outcome yet
     Delivery* newer
     Delivery* next              # link in the free list
 
 cdef struct Sent:
     # A command that was sent to a peer and awaits its answer. Its request id is `generation` << 32 | slot in `sent`.
-    Delivery* delivery          # null: free
+    Delivery* delivery          # null: this slot is free
     uint32_t generation
     uint64_t peer
     int64_t deadline_ns         # no answer is expected after this; INT64_MAX: no deadline
@@ -70,7 +73,7 @@ cdef struct Forwarder:
     Evaluator* evaluator        # null: the state machine has no evaluation step, and decides in `apply`
     uint64_t incarnation        # identifies this process, so that a late answer cannot match another process's request
     int64_t pass_ns             # CLOCK_MONOTONIC at the start of the loop's current pass
-    int64_t awake_ns            # the suspend-aware clock at the last tick
+    int64_t awake_ns            # the time of the last tick, on the clock that keeps running during a suspension
     bint closing                # the loop is shutting down
     uint64_t last_number
     Vec[Delivery*] waiting      # the commands that were not sent yet, in order of arrival
@@ -80,8 +83,11 @@ cdef struct Forwarder:
     uint64_t term               # the last term for which anything was sent
     uint64_t ended_term         # the leaders of this and earlier terms accept no more commands
     uint32_t under_way          # the number of commands sent to the leader of `term` that have no outcome yet
-    int64_t repeat_ns           # when the unanswered commands are resent after an interruption; INT64_MAX: none
-    Vec[AbandonedCopy] abandoned    # no command is sent until the leader of `term` was asked to cancel these
+    # After a change of leader or a broken connection: when to stop waiting for answers, and resend the unanswered
+    # commands. INT64_MAX: no such wait is in progress.
+    int64_t repeat_ns
+    # the sends that the leader of `term` must be asked to cancel, before any further command is sent
+    Vec[AbandonedCopy] abandoned
     Vec[Sent] sent
     Vec[uint32_t] free_slots
     uint32_t sent_count
@@ -90,12 +96,13 @@ cdef struct Forwarder:
     uint64_t last_dedup_number
     Delivery* oldest_numbered   # the ends of the list of the shared session's commands that have no outcome yet
     Delivery* newest_numbered
-    uint64_t seats              # the number of private sessions
+    uint64_t seats              # how many private deduplication sessions were created, for requests that may block
     Vec[uint64_t] free_seats
     Vec[Blob*] payloads         # `payloads` and `callers` are reusable buffers for `propose_here`
     Vec[Caller] callers
     Delivery* free
-    uint64_t answered[LINE_SLOTS]   # for each line, the highest `number` that has an answer
+    # for each `Delivery.line`, modulo LINE_SLOTS: the highest `Delivery.number` of a ONCE command that has succeeded
+    uint64_t answered[LINE_SLOTS]
 
 # Returns null if out of memory.
 cdef Forwarder* forwarder_new(

@@ -12,10 +12,10 @@ Nothing is executed twice. A command is sent for a term, and is accepted only by
 long as its caller does. A command on a broken connection has an unknown outcome, and is resent only if it is marked as
 repeatable.
 
-A repeatable request has a number for `_store/deduplication.pxd`. Either the caller has numbered it, or the forwarder does
-when the request first leaves this process. The request keeps that number wherever it is evaluated. A request that is only
-evaluated here needs none. After a send of unknown outcome, the request is marked as a repetition, because the leader may
-still have the earlier copy.
+A repeatable request has a number by which the store recognizes a resend (`_store/deduplication.pxd`). Either the caller
+has numbered it, or the forwarder does when the request first leaves this process. The request keeps that number
+wherever it is evaluated. A request that is only evaluated here needs none. After a send of unknown outcome, the request
+is marked as a repetition, because the leader may still have the earlier copy.
 
 The store keeps answers for a day. So a command is not resent once its outcome has been unknown for half a day, as after a
 long suspension of the process or a long time without a leader.
@@ -23,12 +23,12 @@ long suspension of the process or a long time without a leader.
 A refusal applies to one send only. So a command with an earlier send of unknown outcome is *in doubt*: its outcome stays
 unknown unless a leader evaluates it and reports the result.
 
-Nothing overtakes. Commands reach a leader in their order of arrival. A new leader, a broken connection and a lost answer are
-*interruptions*: nothing is sent until the commands under way have their outcomes, or a short time has passed. Then all
-repeatable ones are resent, in order and ahead of the others. If a former leader later rejects a command as not executed,
-that command is refused, because later ones of the same caller may have gone ahead; `take_back` has the exceptions. A peer's
-commands are never forwarded again, since they could travel in circles. See docs/internals/design/0022-repetition.md;
-`peer_requests.pyx` is the leader's side.
+Order is kept. Commands reach a leader in their order of arrival. A new leader, a broken connection and a lost answer
+are *interruptions*: nothing is sent until the commands under way have their outcomes, or a short time has passed. Then
+all repeatable ones are resent, in order and ahead of the others. If a former leader later rejects a command as not
+executed, that command is refused, because later ones of the same caller may have gone ahead; `take_back` has the
+exceptions. A peer's commands are never forwarded again, since they could travel in circles. See
+docs/internals/design/0022-repetition.md; `peer_requests.pyx` is the leader's side.
 
 A *delivery* is the record of one command. A *line* is a sequence of commands that keep their order, such as those of one
 connection. A *copy* is one send of a command. A *session* is a sequence of deduplication numbers. A *pass* is one iteration
@@ -69,7 +69,8 @@ cdef enum:
     # the longest wait for an answer, even if the caller has no timeout: an answer can be lost on an open connection
     ANSWER_LIMIT_NS = 60000000000
     CHECK_EVERY_NS = 50000000            # how often to check for callers that gave up a blocked request
-    # A ONCE command whose answer was lost in more terms than this is not resent: the command may be crashing the leaders.
+    # A command with the flag ONCE is not resent after losing its answer in more terms than this: the command may be
+    # crashing the leaders.
     MAX_LOST = 2
     MS = 1000000                        # nanoseconds
     # How long to wait for a disconnected peer's answers, which may already be in this host's sockets.
@@ -78,7 +79,8 @@ cdef enum:
     # a delivery flag: the command was handed to a leader, and then requeued for a resend
     CAME_BACK = 1 << 16
 
-cdef uint64_t SPREAD = <uint64_t>0x9E3779B97F4A7C15      # spaces out the session ids of one process
+# the step between the ids of this process's private deduplication sessions
+cdef uint64_t SPREAD = <uint64_t>0x9E3779B97F4A7C15
 
 cdef atomic[int64_t] suspended_ns       # tests add this to the clock, to simulate a suspension
 
@@ -143,8 +145,8 @@ cdef Delivery* delivery_new(Forwarder* f, Blob* command) noexcept nogil:
 cdef bint give_number(Forwarder* f, Delivery* d) noexcept nogil:
     """Give a deduplication number to a command that first leaves this process. Returns False if out of memory."""
     if d.flags & REPEATABLE:
-        # A request that may block gets a reusable private session. In the shared session, the store would have to keep the
-        # answers of all later requests until the blocked request ends.
+        # A request that may block gets a deduplication session of its own (a seat), which is reused afterwards. In the
+        # shared session, the store would have to keep the answers of all later requests until the blocked request ends.
         if f.free_seats.size == 0:
             if not f.free_seats.reserve(f.seats + 1):   # so that releasing a session never allocates
                 return False
@@ -218,7 +220,7 @@ cdef void delivery_end(
         blob_release(value)
         value = NULL
     elif code == OUTCOME_REFUSED and index == 0 and d.flags & CAME_BACK and not d.flags & FROM_PEER:
-        # the store found that later commands of the same line have overtaken this command
+        # the store refused the resend, because later commands of the same connection have overtaken it
         code = ERR_NOT_LEADER
     elif code == OUTCOME_DROPPED and not d.flags & FROM_PEER:
         code = OUTCOME_GIVEN_UP
@@ -239,7 +241,7 @@ cdef bint term_is_over(int32_t code) noexcept nogil:
 
 
 cdef void put_back(Delivery* d) noexcept nogil:
-    """Reset the caller's claim (`waiter.pyx`) for a command that will be sent again: to open, or to in doubt."""
+    """Before a resend, reset the caller's claim (`waiter.pyx`): IN_DOUBT if the command may have run, else OPEN."""
     if d.doubted_term or d.flags & FROM_PEER:
         caller_doubt(&d.caller)
     else:
@@ -249,7 +251,8 @@ cdef void put_back(Delivery* d) noexcept nogil:
 cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
     """Requeue a command for a resend. Returns False if the command must end instead.
 
-    That is the case if, for example, its caller is gone or later commands have gone ahead.
+    The command must end if, for example, its caller is gone or later commands have gone ahead. `is_over` says that the
+    leader that got the command has lost its leadership.
     """
     cdef Forwarder* f = d.forwarder
     cdef Blob* copy
@@ -262,14 +265,15 @@ cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
     if not f.returned.reserve(f.returned.size + 1):
         return False
     if d.here:
-        # the log writer may still be using the old blob
+        # resend a copy, because the log writer may still be using the blob that was proposed here
         copy = blob_new(d.command.bytes(), d.command.size)
         if copy == NULL:
             return False
         blob_release(d.command)
         d.command = copy
     d.flags |= CAME_BACK
-    put_back(d)                                           # a blocked request has already had its claim reopened
+    # harmless if the evaluator has already reopened the claim, as it does for a blocked request
+    put_back(d)
     if caller_gave_up(&d.caller):
         return False
     f.returned.push(d)
@@ -277,7 +281,7 @@ cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
 
 
 cdef bint may_repeat(Delivery* d) noexcept nogil:
-    """Whether to resend a command of unknown outcome. Also marks the command as in doubt."""
+    """Whether to resend a command of unknown outcome. Also records that the command may have been executed."""
     if d.flags & NUMBERED and d.dedup_number == 0:
         # the command was evaluated here without a number, so the store could not recognize a resend
         return False
@@ -294,7 +298,8 @@ cdef bint mark_repetition(Delivery* d) noexcept nogil:
     `write_number` marks the requests that the forwarder numbers.
     """
     cdef Blob* marked
-    if d.flags & NUMBERED or d.forwarder.evaluator == NULL:     # a user's state machine has no such mark in its commands
+    # without an evaluator, the command is for a user's state machine, whose format has no repetition mark
+    if d.flags & NUMBERED or d.forwarder.evaluator == NULL:
         return True
     if d.envelope != NULL and d.envelope.repetition != NULL:
         marked = d.envelope.repetition(d.command)
@@ -321,7 +326,8 @@ cdef void outcome(
     if code == OUTCOME_GIVEN_UP and d.term > d.doubted_term:
         # The command blocked at a later leader, which had no record of an execution. So no earlier send took effect.
         d.doubted_term = 0
-    if is_over or code == ERR_TRANSFER or code == ERR_REMOVED:      # a leader that is about to hand over refuses too
+    # ERR_TRANSFER and ERR_REMOVED come from a leader that is about to hand over, so the next leader may accept
+    if is_over or code == ERR_TRANSFER or code == ERR_REMOVED:
         if take_back(d, is_over):
             return
     elif (code == OUTCOME_GIVEN_UP or code == OUTCOME_DROPPED) and not d.here and d.flags & REPEATABLE:
@@ -365,7 +371,8 @@ cdef void forwarder_submit_in_line(
     d.line = line
     d.envelope = envelope
     if f.evaluator == NULL:
-        if flags & NUMBERED:                              # a user's machine would take the number for part of the command
+        # no deduplication: a user's state machine would read the header as part of the command
+        if flags & NUMBERED:
             d.flags &= ~(NUMBERED | REPEATABLE | ONCE)
     elif envelope != NULL:
         d.shorten = envelope.shorten
@@ -425,7 +432,7 @@ cdef void interrupt(Forwarder* f, int64_t wait_ns) noexcept nogil:
 
 
 cdef bint end_interruption(Forwarder* f) noexcept nogil:
-    """End an interruption, if any, and requeue the repeatable commands that have no answer.
+    """End the pause that `interrupt` began, if any, and requeue the repeatable commands that have no answer.
 
     Returns False while the commands in flight still have time to be answered.
     """
@@ -442,7 +449,7 @@ cdef bint end_interruption(Forwarder* f) noexcept nogil:
 
 
 cdef bint may_hand_on(Forwarder* f) noexcept nogil:
-    """Whether commands wait, a leader accepts them now, and no interruption delays them."""
+    """Whether commands are waiting, a leader accepts them now, and `interrupt` has not paused sending."""
     cdef uint64_t term = f.member.raft.term
     cdef bint has_leader = term > f.ended_term and (
         leads(f) if f.member.raft.role == LEADER else f.member.raft.lead != NO_MEMBER)
@@ -454,7 +461,8 @@ cdef bint may_hand_on(Forwarder* f) noexcept nogil:
     if is_new:
         f.term = term
         f.under_way = 0
-        f.abandoned.clear()                               # a former leader can commit nothing new
+        # no need to cancel these sends: a former leader can commit nothing new
+        f.abandoned.clear()
     return has_leader and anything_waits(f)
 
 
@@ -464,7 +472,7 @@ cdef int compare_arrivals(const void* left, const void* right) noexcept nogil:
 
 
 cdef bint line_up(Forwarder* f) noexcept nogil:
-    """Put returned commands ahead of the waiting ones, in their order of arrival. Returns False if out of memory."""
+    """Put the commands to resend ahead of the waiting ones, in order of arrival. Returns False if out of memory."""
     cdef size_t count = f.returned.size, behind = f.waiting.size - f.waiting_head, i
     if count == 0:
         return True
@@ -490,7 +498,7 @@ cdef bint is_too_old(const Delivery* d) noexcept nogil:
 
 
 cdef inline bint is_overtaken(const Forwarder* f, const Delivery* d) noexcept nogil:
-    """Whether a later command of the same line has an answer.
+    """Whether a later command of the same line (connection) already has an answer.
 
     The store cannot always detect such overtaking, because it remembers only commands that changed something.
     """
@@ -514,7 +522,7 @@ cdef bint keep_deadline(Forwarder* f, Delivery* d) noexcept nogil:
 
 
 cdef int32_t prepare(Forwarder* f, Delivery* d) noexcept nogil:
-    """Make a waiting command ready to be handed on. Returns OK, or the code that refuses it."""
+    """Prepare a waiting command for the leader. Returns OK, or the code to refuse the command with."""
     if caller_gave_up(&d.caller):
         return OUTCOME_DROPPED
     if not d.flags & CAME_BACK:
@@ -527,7 +535,7 @@ cdef int32_t prepare(Forwarder* f, Delivery* d) noexcept nogil:
 
 
 cdef Delivery* next_waiting(Forwarder* f) noexcept nogil:
-    """The first command that may be handed on, or null. Refuses the commands at the front that fail `prepare`."""
+    """The first command that may go to the leader, or null. Refuses the commands at the front that fail `prepare`."""
     cdef Delivery* d
     cdef int32_t code
     while f.waiting_head != f.waiting.size:
@@ -903,5 +911,5 @@ cdef void forwarder_end(Forwarder* f) noexcept nogil:
 
 def _suspend(int64_t ns) -> None:
     """For tests: simulate that every member of this process was suspended for `ns`, with its commands in flight."""
-    # relaxed: it orders nothing
+    # relaxed: the offset orders no other memory
     suspended_ns.store(ns, memory_order_relaxed)

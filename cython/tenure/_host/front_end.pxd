@@ -28,7 +28,7 @@ cdef enum:
 cdef struct HostContext:
     # What a front end is given when it opens. Every pointer stays valid as long as the front end lives.
     uint32_t number
-    uint32_t groups             # the number of the host's groups; the front end serves the first
+    uint32_t groups             # how many Raft groups the host has; the front end serves only the first
     int epoll_fd
     LoopWakeup* wakeup
     Member* member
@@ -47,16 +47,20 @@ cdef struct FrontCalls:
     # Sends replies, after entries were applied. Returns whether more work is ready at once.
     bint (*flush)(void* self) noexcept nogil
     void (*tick)(void* self, int64_t monotonic_ns) noexcept nogil
-    int64_t (*due_ns)(const void* self) noexcept nogil      # when a tick is wanted next; 0: at once, INT64_MAX: none
+    # returns when `tick` is next needed (CLOCK_MONOTONIC); 0: at once, INT64_MAX: no tick is needed
+    int64_t (*due_ns)(const void* self) noexcept nogil
     void (*reached)(void* self, uint64_t peer) noexcept nogil           # called when a connection to `peer` has opened
     # handles a frame from the same front end on `peer`; `kind` is 0 to 15
     void (*data)(void* self, uint64_t peer, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil
     void (*set_tls)(void* self, TlsContext* context) noexcept nogil
-    void (*stop)(void* self) noexcept nogil                 # accept no new clients; finish what is in progress
-    void (*end)(void* self) noexcept nogil                  # the loop's last call: answer all clients
+    # Called when a graceful stop begins: stops accepting new work, and returns without waiting. The loop keeps running,
+    # so requests in progress can still finish.
+    void (*stop)(void* self) noexcept nogil
+    # called last, just before the loop exits: sends the remaining replies to the clients
+    void (*end)(void* self) noexcept nogil
     void (*close)(void* self) noexcept nogil                # closes sockets and ends threads, after the loop. Idempotent
     void (*free)(void* self) noexcept nogil
-    # in a forked child: closes sockets that would keep the port bound
+    # called in a forked child: releases what the child inherited, such as sockets that would keep the port bound
     void (*let_go)(void* self) noexcept nogil
 
 

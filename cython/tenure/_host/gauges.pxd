@@ -31,8 +31,8 @@ cdef struct MemberGauges:
     uint64_t lapses_withdrawn
     uint64_t rate_alarms
     uint64_t grants_given       # on a leader: the grants (followers' permissions to read locally) that are in force
-    uint64_t awaited_holder     # the holder of a grant whose acknowledgement a commit waits for; 0 = none
-    uint64_t grant_pauses       # how often a member was refused grants for delaying commits
+    uint64_t awaited_holder     # the id of a follower with a grant whose acknowledgement a commit awaits; 0 = none
+    uint64_t grant_pauses       # how often a follower was refused grants because it had delayed commits
     uint64_t state_hash
     uint64_t state_hash_index
     uint64_t hashes_compared

@@ -2,10 +2,10 @@
 
 The process that runs a shared member, its *holder*, may be a server's worker that keeps the GIL throughout a long call.
 Meanwhile the holder's Python threads cannot answer the handshake of a new process. The new process then connects again,
-from a socket that is bound to an address. The greeter answers such a connection with a prepared handshake reply
-(`welcome`), and the descriptors that Python would send. Every other connection is passed on to Python.
+and marks this second attempt by binding its socket to an address. The greeter answers such a connection with a prepared
+handshake reply (`welcome`), and the descriptors that Python would send. Every other connection is passed on to Python.
 
-A3 is a hazard in docs/internals/design/0012-attached-processes.md.
+Hazard A3, a socket that a fork leaves in two processes, is in docs/internals/design/0012-attached-processes.md.
 """
 
 cimport cython
@@ -108,7 +108,8 @@ cdef void* greeter_body(void* argument) noexcept nogil:
     cdef const Greeting* g = <const Greeting*>argument
     cdef bint accepted
     while await_connection(g.listener):
-        # A3: a forked child's copy of the descriptor would keep the connection open after the holder exits
+        # No fork while the accepted socket is open here: the child's copy would keep the connection open after this
+        # process exits (hazard A3).
         delay_forks()
         accepted = accept_one(g)
         allow_forks()

@@ -33,7 +33,7 @@ from tenure._storage.wal cimport wal_close
 cdef enum:
     SUBMISSIONS = 65536
     EVENTS = 4096
-    APPLIES = 1024              # batches queued for a Python state machine; further entries wait in the log
+    APPLIES = 1024              # the most batches queued for a Python state machine; further entries wait in the log
 
 
 cdef Host* host_new(const HostConfig* config) noexcept nogil:
@@ -47,7 +47,8 @@ cdef Host* host_new(const HostConfig* config) noexcept nogil:
     if host.shared == NULL or host.epoll_fd < 0:
         host_free(host)
         return NULL
-    event.events = EPOLLIN | EPOLLET    # each write is an event, so the loop never has to read the descriptor
+    # edge-triggered: each write to the wakeup descriptor is an event, so the loop never has to read the descriptor
+    event.events = EPOLLIN | EPOLLET
     event.data.u64 = WAKEUP_TOKEN
     if (
         loop_wakeup_open(&host.shared.wakeup) != 0

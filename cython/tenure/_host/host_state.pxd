@@ -31,7 +31,8 @@ cdef struct HostConfig:
     int64_t stall_limit_ns
     int64_t shutdown_limit_ns   # how long a graceful stop may take
     int64_t busy_poll_ns        # for how long the loop polls for work before it sleeps; 0: not at all
-    # how long all members must have supported a new kind of store change before the leader logs such a change
+    # After an upgrade: how long all members must have run a version that knows a new kind of store change, before the
+    # leader logs such a change.
     int64_t trial_ns
 
 
@@ -67,7 +68,7 @@ cdef struct Host:
     uint32_t fronts_count
     Snapshotter* snapshotter
     Vec[Replica] replicas       # indexed by group number
-    size_t turn                 # the group that goes first in a pass
+    size_t turn                 # the group that the loop's next iteration processes first
     int64_t check_ns             # CLOCK_MONOTONIC: when a pass next visits every group, even the idle ones
     PeerLinks peer_links
     PeerInfos peer_infos

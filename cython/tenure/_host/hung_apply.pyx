@@ -2,11 +2,11 @@
 
 A leader applies each entry first, so one hung call there stops all writes, while its heartbeats continue.
 
-The loop watches the call, since Python may be stuck as well: the call may hold the GIL, or the lock of a log handler. A
-member whose call is overdue reports the hang to its peers. A hung leader hands over to a voter that has reported no hang.
-The member does so once for each log index, and then does not stand for election until the call returns. A command that is
-slow on every member keeps running wherever it began. The last member to begin that command stays the leader, unless
-another member finishes the command first.
+The host's loop watches the call, since a Python thread could be stuck as well: the call may hold the GIL, or the lock
+of a log handler. A member whose call is overdue reports the hang to its peers. A hung leader hands over to a voter that
+has reported no hang. The member does so once for each log index, and then does not stand for election until the call
+returns. A command that is slow on every member keeps running wherever it began. The last member to begin that command
+stays the leader, unless another member finishes the command first.
 
 If the next leader fails, the hung member may have the longest log, so that nobody else can be elected. After a long time
 without a leader, the hung member therefore starts over: it stands for election, and hands over again.
@@ -51,7 +51,7 @@ cdef uint64_t successor(const Raft* r) noexcept nogil:
 
 
 cdef void give_way(Member* m, uint64_t index, int64_t now_ns) noexcept nogil:
-    """Hand over leadership, once for the hung command at `index`. A transfer that fails is tried again."""
+    """Transfer leadership, unless that was already done for the hung command at `index`. Retries a failed transfer."""
     cdef uint64_t target
     if m.python.offered_index == index and m.raft.lead != NO_MEMBER and m.raft.lead != m.id:
         m.python.yielded_index = index

@@ -10,8 +10,9 @@ Each request gets one reply with the same tag. The client enforces its own timeo
 whether the request may still take effect. When a connection ends, all its requests are given up. Only the loop thread runs
 this code, except for `exchange`, which the client calls.
 
-A connection that would use a reserved descriptor (`_core/reserve.pxd`) is refused, by a reply with tag 1. One byte
-accompanies each socket through the channel listener. That byte is 1 if the process cannot work without the connection.
+A connection that would use a reserved descriptor (`_core/reserve.pxd`) is refused, by an error reply to its first
+request, which has tag 1. One byte accompanies each socket through the channel listener. That byte is 1 if the process
+cannot work without the connection.
 
 An *attached process* reads the member's store through shared memory (`exporter.pyx`). A *fence* is a request that is
 answered once that store shows every write acknowledged before the request. A *pass* is one iteration of the host's loop
@@ -100,7 +101,7 @@ cdef struct ReplyHead:
     uint64_t term
 
 cdef struct Request:
-    Completion completion       # first, so that the callback finds the request
+    Completion completion       # must be first: the callback casts this field's address to the Request
     Client* client              # null: the request was given up, and only waits for its callback
     uint64_t tag
     Request* older
@@ -124,7 +125,7 @@ cdef struct Local:
     Vec[Client*] clients        # indexed by file descriptor; null: no client
     Client* due
     bint stopping
-    bint gave_up                # some request was given up in this pass
+    bint gave_up                # a client has cancelled a request, and the forwarder has not been notified yet
 
 
 cdef bint watch(Local* local, int operation, int fd, uint32_t events) noexcept nogil:
@@ -225,7 +226,7 @@ cdef bint take_request(Client* c, const RequestHead* head, const char* body) noe
 # --------------------------------------------------------------------------------------------------------- connections
 
 cdef void refuse(int fd) noexcept nogil:
-    """Refuse a connection. The first request is answered unread, so the client knows that the request had no effect."""
+    """Refuse a connection. An error reply to its first request (tag 1) shows the client that nothing ran."""
     cdef const char* reason = b"the process that holds it has too many open files: raise its limit (ulimit -n)"
     cdef ReplyHead head = ReplyHead(<uint32_t>strlen(reason), OUTCOME_CLOSED, 1, 0, 0)
     cdef char frame[FIRST_BYTES]
@@ -329,7 +330,7 @@ cdef void on_event(void* self, uint64_t token, uint32_t events) noexcept nogil:
     c = local.clients.data[fd]
     if events != EPOLLOUT and not receive(c):
         c.broken = True
-        give_up_all(c)          # at once, so that this pass grants no lock to a client that has left
+        give_up_all(c)          # cancel now, not at the next flush, so that no lock goes to a client that has left
     make_due(c)
 
 

@@ -14,7 +14,8 @@ from tenure._storage.wal cimport Wal
 
 cdef enum:
     MAX_JOBS = 4096     # the most jobs in flight, for all groups together. Each queue has this capacity
-    SPARED_JOBS = 1024  # how many of MAX_JOBS are reserved for jobs that do not come from a Ready
+    # how many of MAX_JOBS are reserved for writes that Raft did not ask for, such as recording a new start of the log
+    SPARED_JOBS = 1024
 
 cdef struct WriteJob:
     uint32_t group
@@ -32,7 +33,8 @@ cdef extern from "tenure/_host/log_writer.hpp" namespace "tenure" nogil:
         atomic[uint64_t] batches
         atomic[uint64_t] jobs
         atomic[int64_t] busy_since_ns   # CLOCK_MONOTONIC when the running write began; 0 = idle
-        # If the log has many segments: 1 + the number of the group that still needs the oldest one. Otherwise 0.
+        # If the log has more than MAX_SEGMENTS files: 1 + the number of the group that needs the oldest file. Otherwise
+        # 0.
         atomic[int64_t] pinned_by
         # the StorageCode of an error that the writer found while idle, with no job to carry the code
         atomic[int32_t] idle_failure
@@ -48,7 +50,7 @@ cdef Writer* writer_start(Wal* wal, LoopWakeup* loop) noexcept nogil
 # keeps the job, and stops producing.
 cdef bint writer_push(Writer* writer, WriteJob* job) noexcept nogil
 
-# Whether there is capacity for a Ready's job and a few others.
+# Whether the loop may queue another write for Raft, and still leave SPARED_JOBS free for other jobs.
 cdef inline bint writer_has_capacity(const Writer* writer) noexcept nogil:
     return writer.in_flight < MAX_JOBS - SPARED_JOBS
 

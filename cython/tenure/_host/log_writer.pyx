@@ -49,7 +49,7 @@ cdef int write_batch(Wal* wal, WriteJob** jobs, size_t count) noexcept nogil:
 cdef void find_oldest_pin(Writer* writer) noexcept nogil:
     cdef uint32_t group = 0
     cdef bint pinned = wal_segments(<Wal*>writer.wal, &group) > MAX_SEGMENTS
-    # relaxed: the loop polls `pinned_by`, and a stale value costs at most a snapshot
+    # relaxed: the loop polls `pinned_by`, and a stale value causes at most one needless snapshot
     writer.pinned_by.store(1 + <int64_t>group if pinned else 0, memory_order_relaxed)
 
 

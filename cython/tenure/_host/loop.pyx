@@ -5,15 +5,16 @@ One iteration is a *pass*. The loop sleeps in epoll until a peer, a submission, 
 a peer's message it is taken after the receive, and for other inputs when the pass takes them.
 
 The loop sleeps through up to REST_TICKS ticks that would only advance counters, so an idle member wakes only for
-heartbeats. After the sleep it counts those ticks, before it handles any input. Ticks beyond the planned sleep were missed,
-and are not replayed (H06):
+heartbeats. After the sleep it counts those ticks, before it handles any input. Ticks beyond the planned sleep were
+missed, and are not replayed. That is safe because leases compare clock readings, and never count ticks (hazard H06):
 
     ticks counted = min(ticks that went by since the last pass, max(1, ticks planned before it))
 
     per pass: at most MAX_SUBMISSIONS submissions, APPLY_NS of apply; passes longer than a tick are counted
 
-A caller that was just answered often submits again before the pass ends. Then the next pass does not read the sockets, so
-the new request leaves before the late replies to the last one are read. Two passes in a row never skip the sockets.
+A caller that was just answered often submits again before the pass ends. Then the next pass does not read the sockets,
+so the new request is sent before the slower followers' replies to the previous request are read. The sockets are never
+skipped twice in a row.
 
 A pass visits only the groups that may have work, and a tick visits all, so an idle group costs only its ticks. A group
 that missed its turn because time ran out goes first in the next pass.
@@ -72,15 +73,16 @@ cdef enum:
     MAX_EPOLL = 64
     APPLY_NS = 1000000
     CHECK_NS = 1000000000
-    # The interval between calls of `share_reads`. Each of its frames wakes a peer, which costs more than handling the
-    # frame.
+    # How often `share_reads` reports to the peers which keys were read here. Reports are batched, because each one
+    # wakes a peer, which costs more than handling the report.
     SHARE_READS_NS = 50000000
-    REST_TICKS = 15             # the longest sleep: above the usual heartbeat interval, far below an election timeout
+    # the most ticks that the loop sleeps at once: more than the usual heartbeat interval, far below an election timeout
+    REST_TICKS = 15
 
 
 cdef struct Pace:
     int64_t next_tick_ns        # CLOCK_MONOTONIC
-    int64_t planned             # the most ticks that this pass may count; any further ticks were missed
+    int64_t planned             # how many ticks the loop planned to sleep; ticks beyond that count as missed
     bint more                   # something is left to do: do not sleep
     bint skipped                # the last pass did not read the sockets
 
@@ -237,7 +239,7 @@ cdef int64_t rest_ticks(const Host* host, int64_t next_tick_ns) noexcept nogil:
     cdef int64_t rest = REST_TICKS, due_ns = transport_due_ns(host.transport)
     cdef const Replica* r
     cdef size_t i
-    # relaxed: a stale `stopping` only slows the shutdown
+    # relaxed: a stale value of `stopping` only delays the shutdown
     if host.shared.stopping.load(memory_order_relaxed):
         return 1
     for i in range(host.replicas.size):
@@ -417,8 +419,8 @@ cdef void* loop_body(void* argument) noexcept nogil:
     cdef size_t i
     pace.next_tick_ns = clock_monotonic_ns() + host.config.tick_ns
     pace.skipped = False
-    pace.more = True    # the recovered log waits to be applied
-    note_builds(host)   # a sole voter leads before its first tick
+    pace.more = True    # do not sleep in the first pass: the recovered log must be applied
+    note_builds(host)   # do not wait for the first tick: a sole voter leads, and needs this, before then
     while True:
         one_pass(host, &pace)
         # acquire: pairs with the release in host_stop

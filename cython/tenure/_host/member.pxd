@@ -37,7 +37,7 @@ cdef void member_propose(Member* m, Blob** payloads, Caller* callers, size_t cou
 # Proposes the change of membership that is encoded in `payload` (conf_change.pxd). The caller gets OUTCOME_OK once the
 # change is applied here, or at once the error of `raft_propose_conf_change`. Takes ownership of the payload.
 cdef void member_change(Member* m, Blob* payload, bint is_v1, const Caller* caller, int64_t now_ns) noexcept nogil
-# The configuration applied here as bytes (see `encode_members`), followed by the roster; null without memory.
+# Returns the applied configuration and the members' addresses, encoded by `encode_members`; null if out of memory.
 cdef Blob* member_members(const Member* m) noexcept nogil
 cdef void member_members_changed(Member* m) noexcept nogil
 cdef void member_status_changed(Member* m) noexcept nogil

@@ -80,7 +80,8 @@ cdef void publish_freshness(Member* m, int64_t fresh_ns) noexcept nogil:
     if m.machine.evaluation != NULL:
         m.machine.evaluation.fresh(
             m.machine.self, fresh_ns, 1 - <double>m.raft.config.rate_numerator / m.raft.config.rate_denominator)
-    elif fresh_ns == 0 or <uint64_t>applied_load(m.applied) >= m.raft.log.applied:  # not while a snapshot is being restored
+    # publish no time while a snapshot is being restored, because readers still see an older state
+    elif fresh_ns == 0 or <uint64_t>applied_load(m.applied) >= m.raft.log.applied:
         # release: a reader that sees this time also sees the applied index that was published before it
         m.applied.fresh_ns.store(fresh_ns, memory_order_release)
 
@@ -200,7 +201,7 @@ cdef void member_change(Member* m, Blob* payload, bint is_v1, const Caller* call
         code = raft_propose_conf_change(m.raft, &change, now_ns, &index, &refused)
     blob_release(payload)
     if code != OK or refused != OK:
-        # a refused change leaves an empty entry, which has no caller
+        # Raft logs an empty entry in place of a refused change. The caller is answered now, and does not wait for it.
         caller_answer(caller, code if code != OK else refused, 0, m.raft.term, m.raft.lead, NULL)
         return
     note_proposals(m, caller, 1, index, now_ns)
@@ -320,7 +321,8 @@ cdef void member_tick(Member* m, int64_t now_ns, int64_t monotonic_ns, int64_t s
         drop_unconfirmed_reads(m, m.ticks - limit)
     raft_tick(m.raft, now_ns)
     if m.oldest_write_ns != 0 and monotonic_ns - m.oldest_write_ns > stall_limit_ns:
-        # The disk is practically dead, but heartbeats would continue, so another member must lead (H26).
+        # A log write has stalled. A leader's heartbeats would continue and prevent an election, so the leader steps
+        # down (hazard H26).
         if m.raft.role == LEADER:
             raft_step_down(m.raft, now_ns)
         if not m.stalled:
@@ -350,7 +352,7 @@ cdef int64_t member_due_ns(const Member* m, int64_t stall_limit_ns) noexcept nog
 # ------------------------------------------------------------------------------------------------------------- Ready
 
 cdef void release_outgoing(Member* m, int64_t now_ns) noexcept nogil:
-    """Acknowledge, in order, every Ready that no longer waits for the disk."""
+    """Report to Raft which of its batches (Readys) are durable, and send the messages that waited for them."""
     cdef size_t done = 0, i, k
     cdef uint64_t number = 0
     while done < m.outgoing.size and not m.outgoing.data[done].writing:
@@ -396,7 +398,8 @@ cdef bint write_out(Member* m, Ready* ready) noexcept nogil:
     job.number = ready.number
     job.has_hard = ready.hard_changed
     job.hard = ready.hard
-    # Cap the stored commit index: a restart must not treat as applied what no leader's machine has applied.
+    # After a restart, entries up to the stored commit index count as applied by some leader, and cannot be skipped
+    # (`skipped_commands.pyx`). So store no index beyond what a leader has announced or this member has applied.
     if m.python.present:
         job.hard.commit = min(job.hard.commit, max(m.python.passed, m.raft.log.applied))
         if not skip_entries_note(m, ready.entries.data, ready.entries.size):
@@ -432,8 +435,8 @@ cdef void take_reads(Member* m, Ready* ready) noexcept nogil:
     cdef PendingRead* read
     cdef bint refused = False
     cdef size_t i
-    # A leader that is handing over still confirms reads. Their callers must not derive leases from those confirmations, so
-    # the dependent leases are invalidated (H03).
+    # A leader that is handing over still confirms reads, but its successor may be elected at any moment (hazard H03).
+    # So invalidate the leases that callers derive from such confirmations (`dependents`).
     if ready.reads.size and m.raft.role == LEADER and m.raft.lease_cleared:
         for i in range(m.raft.dependents.size):
             lease_invalidate(m.raft.dependents.data[i])
@@ -455,7 +458,7 @@ cdef void take_reads(Member* m, Ready* ready) noexcept nogil:
 
 
 cdef void refuse_reads(Member* m) noexcept nogil:
-    """Answer the reads that can no longer be confirmed, in one pass: there may be very many."""
+    """Answer and remove all reads that have an error code. Scans the list only once, because it may be very long."""
     cdef PendingRead read
     cdef size_t i = 0, kept = 0
     while i < m.reads.size:     # answering a read may append a new one to the list
@@ -555,11 +558,12 @@ cdef bint take_ready(Member* m, int64_t now_ns) noexcept nogil:
         m.to_apply.push(ready.committed.data[i])
         m.unapplied_bytes += entry_bytes(&ready.committed.data[i])
     if enough:
-        ready.committed.size = 0  # `to_apply` owns the references
+        ready.committed.size = 0  # `to_apply` now owns the payloads, so `ready_release` must not free them
     outgoing.number = ready.number
     outgoing.after_append = ready.after_append
     memset(&ready.after_append, 0, sizeof(ready.after_append))
-    # A new commit index alone is not worth a write: safety never depends on the stored commit index (H24).
+    # A new commit index alone is not worth a write. Safety never depends on the stored commit index: a restarted member
+    # learns the index from the leader (hazard H24).
     outgoing.writing = ready.must_sync or ready.snapshot != NULL
     if not m.outgoing.push(outgoing):
         messages_release(&outgoing.after_append)
@@ -585,7 +589,8 @@ cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil:
     m.stopped = True
     lease_close(m.lease)
     lease_close(m.grant)
-    publish_freshness(m, 0)     # from now on, forwarded writes are answered without being applied here
+    # mark the state's age as unknown: from now on, forwarded writes are answered without being applied here
+    publish_freshness(m, 0)
     raft_fail(m.raft, code)
     lease_close_dependents(m.raft)
     gauge_set(&m.gauges.failed, code)

@@ -36,14 +36,14 @@ cdef enum Outcome:
     OUTCOME_CLOSED = 102        # refused: the host is closing
     OUTCOME_FAILED = 103        # refused: the member has failed
     OUTCOME_LOST = 104          # another leader overwrote the proposal's entry: it never takes effect
-    OUTCOME_DIVERGED = 105      # why a member failed: its state is not the leader's
+    OUTCOME_DIVERGED = 105      # why a member failed: its state differs from the leader's at the same index
     OUTCOME_GIVEN_UP = 106      # the request timed out before it started, and never will start
     OUTCOME_FULL = 107          # refused: the store has reached its memory limit
     OUTCOME_BEGUN_ANEW = 108    # why a member failed: it founded a new group although its old one still exists
     OUTCOME_NEWER = 109         # why a member failed: the log has a kind of change that this build does not know
     OUTCOME_REFUSED = 121       # the state machine refused the command; the value says why
-    OUTCOME_SKIPPED = 122       # the state machine raised for the command, and all members skip it
-    OUTCOME_RAISED = 123        # why a member failed: its machine raised and cannot roll back
+    OUTCOME_SKIPPED = 122       # the state machine raised an exception for the command, and all members skip it
+    OUTCOME_RAISED = 123        # why a member failed: its state machine raised an exception and cannot roll back
     OUTCOME_NO_ANSWER = 124     # the command took effect, but the machine's answer cannot be passed on
     OUTCOME_HUNG_TARGET = 125   # refused: the target of a leadership transfer has a hung state machine
 
@@ -68,7 +68,7 @@ cdef struct Event:
 cdef enum BatchKind:
     BATCH_ENTRIES = 0           # apply the batch's entries
     BATCH_DUMP = 1              # take a snapshot
-    BATCH_RESTORE = 2           # restore the snapshot at `index` and `term`; 0: the initial state
+    BATCH_RESTORE = 2           # restore the snapshot at the batch's `index` and `term`; index 0: the initial state
 
 cdef struct ApplyBatch:
     # One unit of work for the thread of a Python state machine; see python_machine.pyx.
@@ -97,17 +97,20 @@ cdef struct PythonMachine:
     bint restoring              # the machine's thread must next be asked to restore the snapshot at `restore_index`
     bint going_back
     uint32_t generation
-    uint64_t restore_index      # the index of the snapshot that this generation began with
+    uint64_t restore_index      # the index of the snapshot that the machine last started from, or is restoring
     uint64_t restore_term
     uint64_t handed             # the index of the last entry that the machine's thread was given
-    uint64_t behind             # no reads until this index is applied again; 0 = the machine is up to date
-    # See skipped_commands.pyx.
+    # after a rollback or restore, reads wait until the machine has reached this index; 0 = the machine is up to date
+    uint64_t behind
+    # For skipping a command that made the machine raise an exception; see skipped_commands.pyx.
     Vec[SkipEntry] marks
     uint64_t passed             # the highest commit index that any leader has announced
     uint64_t first_term         # the term of the first leader that this process has known; 0 = none yet
     uint64_t raised             # the index of a command that raised and is not yet known to be skipped; 0 = none
     uint64_t proposed_term      # the term in which this member proposed a skip entry
-    uint64_t asked_id           # the id of the ReadIndex for `raised`; `asked_index` is its answer, or 0
+    # The id of the ReadIndex that asks how far into the log a skip entry for `raised` could be. `asked_index` is the
+    # answer, or 0 until that arrives.
+    uint64_t asked_id
     uint64_t asked_index
     int64_t asked_ns            # CLOCK_MONOTONIC
     # See hung_apply.pyx. Times are CLOCK_MONOTONIC. The machine's thread writes `call_index` and `call_due_ns`, with
@@ -153,8 +156,10 @@ cdef struct SnapshotPeer:
     # The leader's record of a member that is sent a snapshot, kept until that member has caught up; see transfer.pyx.
     uint64_t id
     uint64_t index              # the log keeps the entries after this index for the peer
-    uint64_t bytes              # `MemberSnapshots.total_bytes` at `index`
-    uint64_t floor              # partial downloads of snapshots below this index are useless
+    # `MemberSnapshots.total_bytes` when the peer's snapshot began; the growth since then is checked against
+    # `hold_bytes`
+    uint64_t bytes
+    uint64_t floor              # the peer's requests for snapshots below this index are refused
     int64_t heard_ns            # when the peer was last heard from; CLOCK_MONOTONIC, like `offered_ns`
     int64_t offered_ns
     bint waiting                # the Raft core waits for the peer to install a snapshot
@@ -169,10 +174,10 @@ cdef struct Download:
     uint64_t received           # the number of bytes received so far
 
 cdef struct Transfer:
-    # As leader.
+    # The leader's side of snapshot transfers.
     Vec[SnapshotPeer] peers
     uint64_t hold_bytes         # the most bytes of entries that the log keeps for one of `peers`
-    # As the receiver. The leader's message is held until the file is complete, durable and loaded.
+    # The receiver's side. Raft gets the leader's MSG_SNAP only once the file is complete, durable and loaded.
     bint receiving
     bint storing                # the snapshot thread has a job for this download
     bint resuming               # the snapshot thread's job looks for a partial file that an earlier process received
@@ -185,14 +190,15 @@ cdef struct Transfer:
     int64_t retry_timeout_ns    # the time after which a chunk request is repeated
     void* load                  # the machine state that was read from the snapshot `loaded`; null = none
     Snapshot loaded
-    uint64_t installing         # the index of a snapshot that is adopted, but not yet durable in the log; 0 = none
+    # the index of a snapshot that the state machine has adopted, but the log has not durably recorded yet; 0 = none
+    uint64_t installing
 
 cdef struct MemberSnapshots:
-    # See scheduling.pyx.  marked <= previous.index < latest.index <= applied
+    # A member's own snapshots; see scheduling.pyx. Invariant: marked <= previous.index < latest.index <= applied index
     Snapshotter* snapshotter
     uint64_t every              # entries between two snapshots; 0 = none are taken
     uint64_t applied_bytes      # bytes of commands applied since the last snapshot began
-    uint64_t requested          # a snapshot that covers this index was requested
+    uint64_t requested          # a snapshot is due until `latest` covers this index
     uint64_t total_bytes        # bytes of entries applied since the member started, including their overhead
     uint64_t cut_bytes          # `total_bytes` when the running snapshot began
     uint64_t latest_bytes       # `total_bytes` when `latest` began
@@ -215,7 +221,7 @@ cdef struct StateHash:
     uint64_t hash               # the hash of the state after applying all entries up to `index`
 
 cdef struct MemberHashes:
-    # See divergence.pyx.
+    # Recent hashes of the state, which followers compare with the leader's; see divergence.pyx.
     StateHash kept[HASHES_KEPT] # a ring; hash number n is at n % HASHES_KEPT
     uint64_t count              # the number of hashes recorded so far
     int64_t due_ns              # CLOCK_MONOTONIC: as leader, when to send hashes next
@@ -232,8 +238,11 @@ cdef struct Member:
     Raft* raft
     LeaseWord* lease
     LeaseWord* grant
-    int64_t grants_wanted_ns    # how long after a quorum read the member asks for grants to read locally; 0 = never
-    bint has_examined_all       # the store is shown each received entry, for reads under a grant; see receipts.pyx
+    # for how long after a quorum read the member keeps asking the leader for permission to read locally; 0 = never
+    int64_t grants_wanted_ns
+    # whether the store is being shown every received entry, so that a follower's local reads know which keys may
+    # change; see receipts.pyx
+    bint has_examined_all
     AppliedWord* applied
     StateMachine machine        # if `machine.apply` is null, a Python thread applies the entries
     PythonMachine python
@@ -251,7 +260,7 @@ cdef struct Member:
     Vec[PendingProposal] proposals
     size_t proposals_head
     uint64_t applied_term       # the term of the last entry that was applied
-    uint64_t hashed             # 1 + the index of the state hash in the gauges; 0 = none
+    uint64_t hashed             # 1 + the applied index at which `gauges.state_hash` was computed; 0 = never
     Vec[PendingRead] reads      # in the order of their ids
     uint64_t ticks
     Roster* roster              # the members' addresses; the host owns the roster
@@ -264,7 +273,7 @@ cdef struct Member:
     uint64_t unapplied_bytes
     uint64_t max_unapplied_bytes
     uint64_t next_read_id
-    int64_t oldest_write_ns     # CLOCK_MONOTONIC when the oldest write in flight was queued; 0 = none
+    int64_t oldest_write_ns     # CLOCK_MONOTONIC: no log write in flight was queued before this; 0 = none in flight
     int32_t writes_in_flight
     int32_t last_role
     uint64_t last_lead

@@ -5,8 +5,8 @@ not keep a copy that no client waits for. A copy is cancelled when its sender se
 when a connection between sender and leader breaks, since a DATA_GIVE_UP or the answer could be lost.
 See docs/internals/design/0022-repetition.md.
 
-A request's claim (`waiter.pyx`) begins as IN_DOUBT, because the peer may have sent an earlier copy. The claim is OPEN only
-while the request is blocked.
+A request's *claim*, which says whether it may have run (`waiter.pyx`), begins as IN_DOUBT, because the peer may have
+sent an earlier copy. The claim is OPEN only while the request is blocked.
 """
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint32_t, uint64_t
@@ -95,7 +95,7 @@ cdef void request_done(
     cdef PeerRequest* r = <PeerRequest*>completion
     cdef PeerRequests* p = r.requests
     if code == OUTCOME_GIVEN_UP and r.is_cut_off and not r.flags & FORWARD_FLAGGED:
-        code = OUTCOME_UNKNOWN                  # builds before commit 39ca597c resend a command only after OUTCOME_UNKNOWN
+        code = OUTCOME_UNKNOWN                  # builds without FORWARD_FLAGGED resend only after OUTCOME_UNKNOWN
     # A closing member sends no OUTCOME_UNKNOWN. The peer infers that outcome when the connection closes, and so does not
     # resend the command to this member.
     if code != OUTCOME_UNKNOWN or p.forwarder.member.raft.failed != OUTCOME_CLOSED:

@@ -12,10 +12,12 @@ from tenure._host.member_state cimport ApplyBatch, Member
 from tenure._raft.types cimport Snapshot
 
 cdef enum:
-    PIECES_MAGIC = 0x7072757465746E01   # a dump's first 8 bytes; each chunk follows, after its size in 8 bytes
+    # The first 8 bytes of a serialized state. Chunks follow, each as an 8-byte size and then that many bytes.
+    PIECES_MAGIC = 0x7072757465746E01
 
-# The `StateMachine` that stands in for a Python machine. Its dumps are `Pieces`. Its loads only verify the file, which
-# the machine's thread reads again. `apply` and `hash` are null.
+# Returns the `StateMachine` that stands in for a Python machine. Its `dump_*` functions read `Pieces`. Its `load_*`
+# functions discard the bytes, so loading only verifies a snapshot file, which the machine's thread reads again. `apply`
+# and `hash` are null.
 cdef StateMachine python_face() noexcept nogil
 
 cdef struct Pieces:
@@ -26,7 +28,7 @@ cdef struct Pieces:
     size_t at                   # bytes already read of the chunk at `next`, including the 8 bytes of its size prefix
     bint begun
 
-# returns null if out of memory; `pieces_add` returns False in that case
+# If out of memory, `pieces_new` returns null and `pieces_add` returns False.
 cdef Pieces* pieces_new() noexcept nogil
 cdef bint pieces_add(Pieces* pieces, const char* bytes, size_t size) noexcept nogil
 cdef void pieces_free(Pieces* pieces) noexcept nogil    # accepts null
@@ -34,7 +36,7 @@ cdef void pieces_free(Pieces* pieces) noexcept nogil    # accepts null
 # Call after opening the member. The machine's state includes all entries up to `applied`, and a leader has announced
 # commits up to `passed`. Returns False if out of memory.
 cdef bint python_open(Member* m, uint64_t applied, uint64_t passed) noexcept nogil
-# Queues the entries that may be applied for the machine's thread. Returns OK, or the code that the member must fail with.
+# Hands committed entries to the machine's thread. Returns OK, or the code that the member must fail with.
 cdef int python_hand(Member* m) noexcept nogil
 # Makes the machine restore a snapshot received from another member.
 cdef void python_install(Member* m, const Snapshot* snapshot) noexcept nogil

@@ -33,7 +33,8 @@ from tenure._raft.types cimport (
 
 cdef enum:
     BATCH_MAX_ENTRIES = 1024
-    BATCH_MAX_BYTES = 1 << 20  # a batch may exceed this by one entry; limited because entries are copied for Python
+    # Limits a batch's size, because its entries are copied for Python. The last entry may exceed the limit.
+    BATCH_MAX_BYTES = 1 << 20
 
 
 # ------------------------------------------------------------------------------------------------------ dumps and loads
@@ -237,7 +238,7 @@ cdef void begin_generation(Member* m, uint64_t index, uint64_t term, bint back) 
     m.python.restore_index = m.python.handed = index
     m.python.restore_term = term
     m.snapshots.compact_to = 0      # no compaction until the next snapshot: the entries must be replayed
-    if m.python.dumping:            # the old generation's snapshot request will never be answered
+    if m.python.dumping:            # the restore voids the pending request for a snapshot
         m.python.dumping = m.snapshots.running = False
 
 
@@ -248,7 +249,7 @@ cdef void python_install(Member* m, const Snapshot* snapshot) noexcept nogil:
 
 
 cdef void python_go_back(Member* m, int64_t now_ns) noexcept nogil:
-    raft_suspend_lease(m.raft, now_ns)      # before the machine's thread can begin the rollback
+    raft_suspend_lease(m.raft, now_ns)      # stop lease reads before the machine's thread can begin the rollback
     m.python.behind = max(m.python.behind, m.raft.log.applied)
     begin_generation(m, m.snapshots.latest.index, m.snapshots.latest.term, True)
 

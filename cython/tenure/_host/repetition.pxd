@@ -15,7 +15,8 @@ cdef enum SubmitFlags:
     # A deduplicated request (_store/deduplication.pxd) that may block without limit. It is resent until its outcome is
     # known or its caller is gone.
     REPEATABLE = 2
-    # A deduplicated request that does not block. It is resent as long as no later request of its line has overtaken it.
+    # A deduplicated request that does not block. It is resent unless a later request of its connection has overtaken
+    # it.
     ONCE = 4
     # Together with REPEATABLE or ONCE: a request to the native store that has no deduplication number yet. The forwarder
     # numbers the request when sending it to another process. A request evaluated here needs no number.
@@ -23,7 +24,7 @@ cdef enum SubmitFlags:
     FROM_PEER = 16              # a peer forwarded the command, so it may go only into this member's own log
 
 cdef enum DeliverArgument:
-    # The argument of SUBMIT_DELIVER, which Python's calls use.
+    # The values of `Submission.argument` for SUBMIT_DELIVER, by which Python code passes a command to the forwarder.
     DELIVER_REPEATABLE = 1
     DELIVER_NUMBERED = 2        # submit with both REPEATABLE and NUMBERED
 
@@ -36,6 +37,6 @@ cdef struct Envelope:
     # `repetition` is for a request that its client has numbered. It returns a new reference to the command, with that
     # request marked as a repetition, or null if out of memory.
     Blob* (*repetition)(Blob* command) noexcept nogil
-    # Whether this answer only rejects the command, and so says nothing about other copies of the request.
+    # Whether `answer` only rejects this send of the command, and so does not show whether an earlier send was executed.
     bint (*is_refusal)(Blob* answer) noexcept nogil
     Shorten shorten             # reduces the timeout of a command that may block; null: the command does not block

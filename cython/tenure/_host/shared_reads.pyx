@@ -8,7 +8,7 @@ from tenure._net.transport cimport transport_send_data
 from tenure._raft.types cimport OK
 
 cdef enum:
-    SAMPLED_READS = 256         # the most records that one call sends to a member that does not lead
+    SAMPLED_READS = 256         # the most records that one call of `share_reads` sends to each follower
     LONGEST_REST_NS = 50000000  # the loop's longest sleep while reads are recorded: readers do not wake the loop
 
 

@@ -4,8 +4,8 @@ from libc.stdint cimport int64_t, uint64_t
 
 from tenure._host.member_state cimport Member
 
-# Call when the machine has raised an exception for the command at `index`. An index of 0 means one of several commands,
-# which the machine then applies one by one.
+# Call when the machine has raised an exception for the command at `index`. Index 0 means that a batch failed, and the
+# faulty command is not known; the machine then applies that batch's commands one by one.
 cdef void skipping_raised(Member* m, uint64_t index, int64_t now_ns) noexcept nogil
 # Advances a pending decision. Call in every iteration of the loop, before `python_hand`. Sets `more` if the Raft core has
 # new output. Returns OK, or the code that the member must fail with.

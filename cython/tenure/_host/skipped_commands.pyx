@@ -8,8 +8,8 @@ the skip entry:
 
     skip entry = an entry that names an earlier index;  committed => no member applies the command there
 
-    passed >= index          =>  some leader's machine has taken the command, or the skip entry was committed before
-    term(index) < first_term =>  some leader's machine may have: the command predates the first leader known here
+    passed >= index          =>  some leader's machine has applied the command, or the skip entry was committed before
+    term(index) < first_term =>  some leader's machine may have applied it: it predates the first leader known here
 
 `passed` is the highest commit index that a leader has announced, and `first_term` the term of the first leader that this
 process has known. `passed` is not durable: a commit index is written only along with other data. So commands from before

@@ -22,26 +22,31 @@ cdef enum SubmissionKind:
     SUBMIT_STEP_DOWN = 4
     SUBMIT_CAMPAIGN = 5
     SUBMIT_APPLIED = 6          # argument: the last index that a Python state machine has applied; see `results`
-    # payload: a change of membership; argument: 2 x the index of the configuration that the change was checked against,
-    # plus 1 if the change must not use joint consensus
+    # payload: a change of membership. argument: bit 0 is set if the change must not use joint consensus; the higher
+    # bits hold the index of the configuration that the change was checked against
     SUBMIT_CHANGE = 8
-    SUBMIT_MEMBERS = 9          # answered with `member_members`
-    SUBMIT_SNAPSHOT = 10        # answered with the index that the snapshot being taken, or the last one, covers
-    SUBMIT_FAIL = 7             # argument: code; a state machine in Python, or its thread, cannot continue
-    SUBMIT_ADD_DEPENDENT = 11   # lease: a word to invalidate together with this member's lease; answered once registered
+    SUBMIT_MEMBERS = 9          # answered with the configuration and the members' addresses (`member_members`)
+    SUBMIT_SNAPSHOT = 10        # asks for a snapshot; answered at once with the index that it will cover
+    # stops the member because its Python state machine, or that machine's thread, cannot continue; argument: the error
+    # code
+    SUBMIT_FAIL = 7
+    SUBMIT_ADD_DEPENDENT = 11   # registers `lease`, which Raft then invalidates together with this member's lease
     SUBMIT_DROP_DEPENDENT = 12
-    SUBMIT_MEMBERSHIP_STATUS = 15        # answered with `peer_info_report`
-    SUBMIT_ASSIGN = 16          # payload: an Assignment (`peers/peer_info.pxd`); argument: the peer to send it to
+    # answered with the latest report on this member's membership (`peer_info_report`)
+    SUBMIT_MEMBERSHIP_STATUS = 15
+    # assigns a member id to a peer. payload: an Assignment (`peers/peer_info.pxd`); argument: the peer to send it to
+    SUBMIT_ASSIGN = 16
     # payload: an address; argument: the expected member id. Asks the host at that address for its identity
     SUBMIT_MEET = 17
     # like SUBMIT_PROPOSE, but forwarded to the leader; answered once the command is applied here
     SUBMIT_DELIVER = 13
-    SUBMIT_PEERS = 21           # answered with `links_peers`
+    SUBMIT_PEERS = 21           # answered with the state of each peer's connection (`links_peers`)
     SUBMIT_CREDENTIALS = 20     # replaces the TLS contexts with `members_tls` and `clients_tls`
-    SUBMIT_RELEASE_GRANT = 22   # release this follower's grant, and ask for none until the next quorum read
-    SUBMIT_RAISED = 31          # argument: the index at which a Python machine raised; 0: at one of several commands
-    SUBMIT_DUMPED = 32          # argument: index; `dump` is the state at that index; null: the snapshot failed
-    SUBMIT_HASHED = 33          # argument: index; `hash` is the state's hash at that index
+    SUBMIT_RELEASE_GRANT = 22   # gives up this follower's permission to read locally, until the next quorum read
+    # argument: the index of the command for which a Python machine raised an exception; 0: some command of a batch
+    SUBMIT_RAISED = 31
+    SUBMIT_DUMPED = 32          # `dump`: a Python machine's state at index `argument`; null if the snapshot failed
+    SUBMIT_HASHED = 33          # `hash`: the hash of a Python machine's state at index `argument`
 
 cdef struct Submission:
     int32_t kind

@@ -172,7 +172,7 @@ cdef void deliver_command(Host* host, Submission* s) noexcept nogil:
 
 
 cdef bint still_wanted(Submission* s) noexcept nogil:
-    """Take the caller's claim. If the caller has already given up, answer it and return False."""
+    """Mark the operation as begun. If the caller has already given up, answer it and return False."""
     cdef Caller caller
     caller.waiter = s.waiter
     caller.completion = NULL

@@ -36,7 +36,8 @@ cdef void histogram_add(Histogram* histogram, int64_t duration_ns, uint64_t coun
 
 cdef Cause cause_of_expiry(const History* h, const Raft* r, int64_t now_ns) noexcept nogil:
     cdef size_t i
-    if now_ns - h.watched_ns > r.config.promise_ns // 2:    # a running leader checks at least once a heartbeat
+    # a running leader checks its lease at every heartbeat, so such a long gap means that the process was paused
+    if now_ns - h.watched_ns > r.config.promise_ns // 2:
         return PAUSED
     for i in range(r.progress.size):
         if r.progress.data[i].rate_refused:

@@ -1,5 +1,5 @@
-// The memory layout of waiters and inboxes; the logic is in waiter.pyx. An inbox refers to no waiter that was not pushed
-// into it, and a waiter holds a reference to its inbox, so neither is freed while the other needs it.
+// The memory layout of waiters and inboxes; the logic is in waiter.pyx. An inbox holds a reference to each waiter
+// queued in it, and a waiter holds a reference to its inbox, so neither is freed while the other needs it.
 #pragma once
 #include <atomic>
 #include <cstdint>
@@ -32,7 +32,7 @@ struct Waiter {
 
 inline Waiter* waiter_new() noexcept {
     auto* waiter = new (std::nothrow) Waiter{};
-    // relaxed: not shared yet
+    // relaxed: no other thread has the new object yet
     if (waiter != nullptr) waiter->references.store(2, std::memory_order_relaxed);
     return waiter;
 }
@@ -41,7 +41,7 @@ inline void waiter_free(Waiter* waiter) noexcept { delete waiter; }
 
 inline Inbox* inbox_new() noexcept {
     auto* inbox = new (std::nothrow) Inbox{};
-    // relaxed: not shared yet
+    // relaxed: no other thread has the new object yet
     if (inbox != nullptr) inbox->references.store(1, std::memory_order_relaxed);
     return inbox;
 }

@@ -51,7 +51,8 @@ cdef struct Completion:
     void (*done)(
         Completion* self, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil
     uint32_t claim              # a Claim; not atomic, because only the loop thread uses it
-    const Caller* behind        # the caller that this completion acts for, whose claim replaces `claim`; null: none
+    # if not null: the original caller for which this completion acts; that caller's claim is used instead of `claim`
+    const Caller* behind
 
 cdef struct Caller:
     # The receiver of an outcome: a waiter, a completion, or neither.
@@ -70,7 +71,8 @@ cdef int waiter_wait(Waiter* waiter, int64_t deadline_ns) noexcept nogil
 cdef bint waiter_give_up(Waiter* waiter) noexcept nogil
 # Call before beginning the caller's operation. Returns False if the caller has given up; the operation must not begin.
 cdef bint caller_take(const Caller* caller) noexcept nogil
-# Reopens the claim. Call only if the operation was certainly never executed. Returns False if the caller has given up.
+# Resets the claim to CLAIM_OPEN, so that the caller can cancel again. Call only if the operation was certainly never
+# executed. Returns False if the caller has given up.
 cdef bint caller_put_back(const Caller* caller) noexcept nogil
 # Marks the claim as in doubt. Call when resending an operation of unknown outcome. A caller that gives up afterwards gets
 # OUTCOME_UNKNOWN.

@@ -25,7 +25,7 @@ cdef extern from "tenure/_host/waiter.hpp" namespace "tenure" nogil:
 
 cdef void inbox_release(Inbox* inbox) noexcept nogil:
     cdef void* item
-    # acq_rel: every use before any release happens before the memory is freed
+    # acq_rel: each thread's last use happens before the thread with the last reference frees the memory
     if inbox == NULL or inbox.references.fetch_sub(1, memory_order_acq_rel) != 1:
         return
     while queue_pop_batch(&inbox.queue, &item, 1):
@@ -36,7 +36,7 @@ cdef void inbox_release(Inbox* inbox) noexcept nogil:
 
 
 cdef void waiter_release(Waiter* waiter) noexcept nogil:
-    # acq_rel: every use before any release happens before the memory is freed
+    # acq_rel: each thread's last use happens before the thread with the last reference frees the memory
     if waiter == NULL or waiter.references.fetch_sub(1, memory_order_acq_rel) != 1:
         return
     blob_release(waiter.value)
@@ -62,8 +62,8 @@ cdef void waiter_answer(
         futex_wake_all(&waiter.done)
         waiter_release(waiter)
         return
-    # The answering side's reference moves into the inbox with the waiter. The push fails only if the asyncio loop has left
-    # a whole inbox of completions unread.
+    # The inbox takes over this thread's reference to the waiter. The push fails only if the inbox is full, because the
+    # asyncio loop has not been reading it.
     if queue_push(&inbox.queue, waiter) == PUSHED:
         loop_wakeup_notify(&inbox.wakeup)
     else:
@@ -72,7 +72,7 @@ cdef void waiter_answer(
 
 
 cdef bint waiter_give_up(Waiter* waiter) noexcept nogil:
-    # relaxed: the claim alone decides; no other read depends on it
+    # relaxed: this one word decides the race with `caller_take`, and orders no other memory
     return waiter.claim.exchange(CLAIM_GIVEN_UP, memory_order_relaxed) == CLAIM_OPEN
 
 

@@ -47,7 +47,8 @@ from tenure._storage.wal cimport RecoveredGroup
 
 cdef enum:
     DUE_BYTES = 64 << 20        # a snapshot is due once commands of this total size were applied since the last one
-    TRAILING_ENTRIES = 10000    # how many entries before the latest snapshot stay in memory; `every` if that is less
+    # how many entries before the latest snapshot stay in memory; the option `snapshot_every` applies if it is lower
+    TRAILING_ENTRIES = 10000
     LAG_ENTRIES = 100000        # the most entries before the latest snapshot that stay in memory for an active member
     KEPT_BYTES = 64 << 20       # the most bytes of entries before the latest snapshot that stay in memory
     # One compaction step drops this many entries from memory, or a 32nd of the log if that is more. A long log takes larger
@@ -60,7 +61,7 @@ cdef enum:
 # --------------------------------------------------------------------------------------------------------- compaction
 
 cdef uint64_t back_from_latest(const Member* m, uint64_t most) noexcept nogil:
-    """Return the index `most` entries before the latest snapshot, or a later one if those entries exceed KEPT_BYTES."""
+    """Return the latest snapshot's index minus `most`, or a higher index if the entries between exceed KEPT_BYTES."""
     cdef uint64_t at = m.snapshots.latest.index, offset = m.raft.log.offset, bytes = 0
     while at > offset and m.snapshots.latest.index - at < most:
         bytes += entry_bytes(&m.raft.log.entries.data[at - offset - 1])
@@ -71,14 +72,14 @@ cdef uint64_t back_from_latest(const Member* m, uint64_t most) noexcept nogil:
 
 
 cdef uint64_t needed_by_active(const Member* m) noexcept nogil:
-    """Return the index after which active members still need the entries."""
+    """Return the index after which recently active followers still need the log's entries."""
     cdef uint64_t needed = m.raft.log.applied
     cdef const Progress* p
     cdef size_t i
     if m.raft.role == LEADER:
         for i in range(m.raft.progress.size):
             p = &m.raft.progress.data[i]
-            # later entries do not help a member whose next entry is already gone
+            # ignore a member whose next entry is already compacted: it needs a snapshot anyway
             if p.recent_active and p.state != SNAPSHOT and p.match >= m.raft.log.offset:
                 needed = min(needed, p.match)
     return needed
@@ -396,7 +397,7 @@ cdef int snapshots_load(
             if damaged[0] == 0:
                 memcpy(&newest, error, sizeof(StorageError))
             damaged[0] += 1
-            code = STORAGE_OK   # an older snapshot may still connect to the log
+            code = STORAGE_OK   # try an older snapshot, which the log may still reach back to
     names.release()
     if code == STORAGE_OK and chosen.index == 0 and found.has_snapshot:
         if newest.code != 0:

@@ -39,7 +39,8 @@ cdef enum SnapshotJobKind:
 cdef struct SnapshotJob:
     int32_t kind                # SnapshotJobKind
     uint32_t group
-    Snapshot snapshot           # its index and term name the file; JOB_STORE fills in the rest with the last chunk
+    # `index` and `term` name the file. The JOB_STORE of the last chunk fills in the other fields, from the file.
+    Snapshot snapshot
     StateMachine machine        # supplies the dump and load functions; `machine.self` is passed only to `load_begin`
     int32_t code                # StorageCode, MachineCode or SNAPSHOT_STOPPED, filled in by the thread
     void* dump                  # the job owns the dump until the thread has read it

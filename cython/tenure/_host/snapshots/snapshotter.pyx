@@ -239,7 +239,7 @@ cdef SnapshotSink* incoming(Archive* archive, const SnapshotJob* job) noexcept n
 
 cdef int sound_bytes(
         Snapshotter* snapshotter, SnapshotJob* job, const ReceivedName* received, uint64_t* offset) noexcept nogil:
-    """Find how much of a partly received file is usable: whole chunks, never the footer. Returns a StorageCode."""
+    """Set `offset` to the end of a partial file's last valid chunk, before any footer. Returns a StorageCode."""
     cdef StorageError error
     cdef SnapshotSource* source = snapshot_open_received(
         <const Directory*>snapshotter.directory, job.group, received, &error)
@@ -434,7 +434,7 @@ cdef Snapshotter* snapshotter_start(const Directory* directory, LoopWakeup* loop
 
 
 cdef bint snapshotter_push(Snapshotter* snapshotter, SnapshotJob* job) noexcept nogil:
-    cdef bint answered = is_answered(job)   # ask before the push, after which the thread may free the job
+    cdef bint answered = is_answered(job)   # read before the push, after which the thread may free the job
     if (answered and snapshotter.in_flight >= MAX_JOBS) or queue_push(&snapshotter.todo, job) != PUSHED:
         return False
     snapshotter.in_flight += answered

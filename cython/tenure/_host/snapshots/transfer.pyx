@@ -96,7 +96,8 @@ cdef bint watch_peer(Member* m, SnapshotPeer* peer, Progress* p, int64_t now_ns,
         peer.waiting = True
         peer.offered_ns = monotonic_ns
         if monotonic_ns - peer.heard_ns > KEEP_NS:
-            peer.index = p.pending_snapshot     # after so long a silence, keep only the entries after the new offer
+            # the peer has long been silent: keep only the entries after the snapshot that is offered now
+            peer.index = p.pending_snapshot
             peer.bytes = m.snapshots.latest_bytes
     elif monotonic_ns - max(peer.heard_ns, peer.offered_ns) > SILENT_NS:
         peer.waiting = False
@@ -296,7 +297,8 @@ cdef bint transfer_hold(Member* m, const Message* message, int64_t monotonic_ns)
         return False            # the Raft core finds by itself that there is nothing to install
     if m.machine.load_begin == NULL or t.installing != 0 or (
             t.receiving and message.term < t.held.term):
-        return True             # drop the offer: the machine cannot load, an install is running, or the offer is stale
+        # drop the message: the machine cannot load snapshots, one is being installed, or a later term's message is held
+        return True
     copy = <Snapshot*>malloc(sizeof(Snapshot))
     if copy == NULL:
         return True
@@ -380,9 +382,9 @@ cdef void store_chunk(
         return
     if snapshotter_push(m.snapshots.snapshotter, job):
         t.storing = True
-        # The next timeout is twice the time since the last request. If this chunk was requested twice, that time is too
-        # short, and the chunk's second copy also delays the next chunk. So the timeout shrinks by at most a quarter, which
-        # is less than a retry's doubling adds. Otherwise every chunk would be sent twice.
+        # The next timeout is twice the time since the last request. If this chunk was requested twice, that time
+        # underestimates the round trip, and the duplicate also delays the next chunk. So the timeout shrinks by at most
+        # a quarter, which does not undo a retry's doubling. Otherwise every chunk would be sent twice.
         t.retry_timeout_ns = max(2 * (monotonic_ns - t.asked_ns), t.retry_timeout_ns * 3 // 4)
         t.retry_timeout_ns = min(max(t.retry_timeout_ns, <int64_t>ASK_AGAIN_NS), <int64_t>MAX_RETRY_TIMEOUT_NS)
     else:
@@ -411,7 +413,7 @@ cdef int stored(Member* m, SnapshotJob* job, int64_t now_ns, int64_t monotonic_n
     if code != STORAGE_OK:
         snapshots_count_failure(m, monotonic_ns)
         memset(&t.download, 0, sizeof(Download))    # the snapshot thread has removed the file
-        free_held(t)            # drop the offer; the leader repeats it after SILENT_NS
+        free_held(t)            # drop the held MSG_SNAP; the leader sends another after SILENT_NS
         snapshot_job_free(job)
         return OK if snapshots_is_harmless(code) else code
     t.download.received += job.bytes
@@ -429,7 +431,7 @@ cdef int stored(Member* m, SnapshotJob* job, int64_t now_ns, int64_t monotonic_n
 
 
 cdef void offer(Member* m, SnapshotJob* job, int64_t now_ns) noexcept nogil:
-    """Pass the held message to the Raft core.
+    """Pass the leader's MSG_SNAP, which was held back during the download, to the Raft core.
 
     If the core accepts the snapshot, the loaded state moves from `job.load` to `Transfer.load`. The caller frees any state
     that is in `job.load` afterwards.
@@ -460,7 +462,7 @@ cdef void on_gone(Member* m, uint64_t from_, const SnapshotData* head, int64_t m
         return
     forget(m)
     if head.index == t.held.snapshot.index and head.term == t.held.snapshot.term:
-        free_held(t)            # drop the offer; the leader makes another after SILENT_NS
+        free_held(t)            # drop the held MSG_SNAP; the leader sends another after SILENT_NS
         return
     choose_download(m)
     ask(m, True, monotonic_ns)
