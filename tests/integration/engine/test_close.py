@@ -13,11 +13,13 @@ import weakref
 from pathlib import Path
 
 import pytest
+from tests.harness.allocator import HAS_MALLINFO
 from tests.harness.ports import free_addresses
 from tests.harness.processes import PACKAGES, Process
 from tests.harness.speed import took_less
 from tests.harness.threads import threads_of
 from tests.harness.timing import SHORT_PROMISES, STABLE, settings_of
+from tests.harness.tree import ROOT
 from tests.harness.waiting import HANG_S, collect_garbage, wait_until
 
 from tenure import errors
@@ -277,6 +279,33 @@ def test_ctrl_c_ends_the_wait_of_a_write(tmp_path):
     )
     assert finish(process, silent=False).split() == ["interrupted", "closed"]
     assert process.returncode == 0
+
+
+@pytest.mark.skipif(not HAS_MALLINFO, reason="needs glibc")
+def test_the_answers_of_interrupted_writes_are_freed(tmp_path):
+    process = start_process(
+        tmp_path,
+        f"""
+        sys.path.insert(0, {str(ROOT)!r})
+        from tests.harness.allocator import in_use
+
+        echo = Machine.apply
+        Machine.apply = lambda self, batch: [data * (1 << 20) for data in echo(self, batch)]
+        engine = open_engine()
+        before = in_use()
+        for _ in range(20):
+            gate.clear()
+            applying.clear()
+            interrupt_when(applying.is_set)
+            try:
+                engine.propose(b"x", timeout=3600)
+            except KeyboardInterrupt:
+                gate.set()
+            engine.propose(b"y", timeout=3600)
+        print((in_use() - before) >> 20)
+        """,
+    )
+    assert int(finish(process, silent=False)) < 10  # MiB, of the 20 that no caller took
 
 
 def test_exiting_closes_what_was_left_open(tmp_path):

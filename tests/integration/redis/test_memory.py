@@ -9,7 +9,6 @@ its own.
 
 from __future__ import annotations
 
-import ctypes
 import json
 import os
 import socket
@@ -20,6 +19,7 @@ from itertools import count, pairwise
 from pathlib import Path
 
 import pytest
+from tests.harness.allocator import HAS_MALLINFO, in_use
 from tests.harness.waiting import HANG_S, collect_garbage
 from tests.harness.wire import Wire, encode
 
@@ -32,19 +32,6 @@ WINDOWS = 30  # at most
 IN_A_ROW = 3
 ALLOWED_BYTES = 8_000  # in so many
 ROOT = Path(__file__).resolve().parents[3]
-FIELDS = ("arena", "ordblks", "smblks", "hblks", "hblkhd", "usmblks", "fsmblks", "uordblks", "fordblks", "keepcost")
-
-
-class Mallinfo(ctypes.Structure):
-    _fields_ = [(name, ctypes.c_size_t) for name in FIELDS]
-
-
-def in_use() -> int:
-    """Bytes that were allocated and not freed: in arenas, and mapped by themselves."""
-    libc = ctypes.CDLL(None)
-    libc.mallinfo2.restype = Mallinfo
-    now = libc.mallinfo2()
-    return now.uordblks + now.hblkhd
 
 
 def ask(wire: Wire, *commands: bytes) -> None:
@@ -118,7 +105,7 @@ def measure(kind: str, directory: Path) -> dict[str, object]:
 
 
 @pytest.mark.figures
-@pytest.mark.skipif(not hasattr(ctypes.CDLL(None), "mallinfo2"), reason="needs glibc")
+@pytest.mark.skipif(not HAS_MALLINFO, reason="needs glibc")
 @pytest.mark.parametrize("kind", LOADS)
 def test_what_is_in_use_does_not_grow(tmp_path: Path, kind: str) -> None:
     """Fails when 60 000 writes, 200 snapshots or 6000 connections always leave 8 kB behind in the three members."""

@@ -15,7 +15,6 @@ cdef class Claim:
     cdef Waiter* waiter         # this object owns one reference to the waiter; the pointer is set only once
 
 
-cdef int check_signals(Waiter* waiter) except -1
 # Returns the waiter's outcome as (code, index, term, leader, value), and releases the caller's reference to the waiter.
 cdef tuple take_outcome(Waiter* waiter)
 # Pops the queue's oldest item; null if the queue is empty. For one thread at a time.

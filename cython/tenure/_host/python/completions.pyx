@@ -5,7 +5,6 @@ A *submission* is a request to the host's loop. A *waiter* is the reference-coun
 
 cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
-from cpython.exc cimport PyErr_CheckSignals
 from libc.stdint cimport uint64_t
 
 from tenure._core.queue cimport Queue, queue_open, queue_pop_batch
@@ -14,15 +13,6 @@ from tenure._host.waiter cimport Waiter, inbox_new, inbox_release, waiter_give_u
 
 cdef enum:
     INBOX = 65536
-
-
-cdef int check_signals(Waiter* waiter) except -1:
-    """Handle Ctrl-C during a wait: the caller gives up, but an operation that has begun continues."""
-    if PyErr_CheckSignals() < 0:
-        waiter_give_up(waiter)
-        waiter_release(waiter)
-        return -1
-    return 0
 
 
 cdef void* popped(Queue* queue) noexcept:

@@ -11,6 +11,7 @@ submissions raise `ForkedProcess`.
 
 import struct
 
+from cpython.exc cimport PyErr_CheckSignals
 from libc.stdint cimport int64_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libcpp.atomic cimport atomic, memory_order_acquire, memory_order_relaxed
@@ -25,7 +26,7 @@ from tenure._host.gauges cimport gauge_get, gauges_copy
 from tenure._host.timings cimport history_report
 from tenure._host.member cimport OUTCOME_GIVEN_UP, MemberGauges
 from tenure._host.peers.roster cimport RosterView
-from tenure._host.python.completions cimport Claim, CompletionInbox, check_signals, take_outcome
+from tenure._host.python.completions cimport Claim, CompletionInbox, take_outcome
 from tenure._host.submissions cimport (
     SUBMIT_ADD_DEPENDENT, SUBMIT_DROP_DEPENDENT, SUBMIT_MEMBERS, SUBMIT_READ, Submission, host_submit, submission_free,
 )
@@ -179,7 +180,7 @@ cdef class GroupCore:
     cdef bint wait_for(self, Waiter* waiter, int64_t deadline_ns) except -1:
         """Wait without the GIL. Returns whether the outcome arrived before the deadline.
 
-        On Ctrl-C, abandons and releases the waiter, and raises.
+        If a signal handler raises, the caller's reference to the waiter is released. The operation continues.
         """
         cdef int64_t slice_ns, step_ns = WAIT_SLICE_NS
         cdef int done
@@ -191,7 +192,11 @@ cdef class GroupCore:
                 done = waiter_wait(waiter, slice_ns)
             if done == 1:
                 return True
-            check_signals(waiter)
+            try:
+                PyErr_CheckSignals()
+            except BaseException:
+                waiter_release(waiter)
+                raise
             if done == 0 and 0 <= deadline_ns <= clock_monotonic_ns():
                 return False
             if threading.get_ident() != threading.main_thread().ident:

@@ -1,0 +1,18 @@
+"""How much memory the C library has handed out to this process."""
+
+import ctypes
+
+HAS_MALLINFO = hasattr(ctypes.CDLL(None), "mallinfo2")
+FIELDS = ("arena", "ordblks", "smblks", "hblks", "hblkhd", "usmblks", "fsmblks", "uordblks", "fordblks", "keepcost")
+
+
+class Mallinfo(ctypes.Structure):
+    _fields_ = [(name, ctypes.c_size_t) for name in FIELDS]
+
+
+def in_use() -> int:
+    """Bytes that were allocated and not freed: in arenas, and mapped by themselves."""
+    libc = ctypes.CDLL(None)
+    libc.mallinfo2.restype = Mallinfo
+    now = libc.mallinfo2()
+    return now.uordblks + now.hblkhd
