@@ -13,7 +13,8 @@ answer to a repetition is final for every copy. A sender has three duties:
     it uses only the answer to its last copy;
     if the leader refuses to evaluate a repetition, the sender reports an unknown outcome, since a refusal is not stored.
 
-The mark is a *padded* number, which ends in a needless byte of zero. Builds that do not know the mark read the same number.
+The mark is a *padded* `below` (see the format): its varint ends in a redundant zero byte. Builds that do not know the
+mark read the same number.
 
 The requests of one connection have an order. A retry that is evaluated after a later request of its connection would see
 that request's effect: a pipeline's LRANGE would miss the list that its DEL has removed. So the numbers of such requests
@@ -26,7 +27,7 @@ is refused. Builds that do not check the digest see an ordinary number.
 
     request    language u8 = 3, session u64, then numbers (tree/codec.pxd): number, below (padded in a repetition);
                a request in another language
-    last word  language u8 = 3, session u64: the session has ended, and needs no answers (state/old_answers.pxd)
+    end notice language u8 = 3, session u64: the session has ended, and needs no answers (state/old_answers.pxd)
     state      in the group's own database: key "once" and the session;
                a hash: number u64 (highest byte first) -> answer (empty: it is not kept), `below` u64
 
@@ -48,13 +49,15 @@ cdef enum:
     HEAD_BYTES = 9              # the size of a header's fixed part: the language byte and the session
     MAX_HEAD_BYTES = 29         # the largest header: the language byte, the session, `number` and `below`
     SESSION_MS = 86400000       # a session's lifetime after its last stored answer
-    # How long a client may resend a request that may have been executed, by a clock that counts during a suspend.
+    # How long a client may resend a request that may have been executed. The client measures this time with a clock
+    # that keeps running while its machine is suspended.
     REPEATED_MS = 43200000
 
 cdef inline uint64_t number_in_line(uint64_t number, uint64_t line) noexcept nogil:
     """Combine a request's number with its *line*, the connection whose requests are ordered. A session has about 65,000
-    lines. Connections that share a line get more unknown outcomes, but no wrong ones. The result has bit 62 set, which a
-    plain request counter never reaches.
+    lines. Connections that share a line get more unknown outcomes, but no wrong ones. The result has the line in bits
+    0-15, and the number from bit 16 on. Bit 62 is set to mark this form; a plain request counter never reaches that
+    bit.
     """
     return <uint64_t>1 << 62 | number << LINE_BITS | (line & ((1 << LINE_BITS) - 1))
 
@@ -68,19 +71,19 @@ cdef inline bint ends_session(const char* request, uint32_t size) noexcept nogil
 
 
 cdef inline bint is_padded(const char* end) noexcept nogil:
-    """Whether the encoded number just before `end` is padded. The two bytes before `end` must be readable."""
+    """Whether the varint just before `end` ends in a redundant zero byte. Reads the two bytes before `end`."""
     return (end - 1)[0] == 0 and ((end - 2)[0] & 0x80) != 0
 
 
 cdef inline void pad(Vec[char]* out) noexcept nogil:
-    """Pad the number that was written last, by writing one more byte."""
+    """Extend the varint at the end of `out` by a redundant zero byte, which leaves its value unchanged."""
     if not out.failed:
         out.data[out.size - 1] |= <char>0x80
     out.put_byte(0)
 
 
 cdef inline void put_padded(Vec[char]* out, const char* request, uint32_t size, uint32_t end) noexcept nogil:
-    """Copy a request, and pad its number that ends at the offset `end`. The copy is one byte longer."""
+    """Copy a request, and pad the varint that ends at the offset `end`. The copy is one byte longer."""
     out.put(request, end)
     pad(out)
     out.put(request + end, size - end)

@@ -31,11 +31,12 @@ cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
 cdef enum:
     RENEWED_MS = 3600000        # a session's expiry is renewed only if the renewal adds at least this much
     DROPPED = 16                # the most old answers that one write drops; a write adds only one answer
-    MAX_UNCHANGED_BYTES = 4096  # if a request changed nothing, a longer answer is not worth logging
-    # The longest answer that is stored for a write whose number names a line (`number_in_line`). A pipeline may have
-    # thousands of answers stored at once.
+    MAX_UNCHANGED_BYTES = 4096  # the longest stored answer of a request that changed nothing; more is not worth logging
+    # The longest answer that is stored for a write of an ordered connection (`number_in_line`). The limit is needed
+    # because a pipeline may have thousands of answers stored at once.
     MAX_IN_LINE_BYTES = 1 << 20
-    # Half of the margin by which a log entry may exceed the largest value. A stored answer may use this half.
+    # A log entry may exceed the largest allowed value by a margin. A stored answer may use this many bytes of that
+    # margin, which is half of it.
     RESERVE_BYTES = 1 << 15
     SHORT_BYTES = 64            # an answer this short is always stored: it fits into the other half of that margin
 
@@ -254,8 +255,9 @@ cdef int evaluate_deduplicated(
     below = finished_below(s, session_key(o), &highest)
     if o.number < below or was_overtaken(s, session_key(o), o.number) or is_of_another(s, session_key(o), o.number):
         return EVALUATION_MALFORMED             # the member that resent the request then reports an unknown outcome
-    # Copies arrive in any order, and only the `below` stored with the highest number refuses late copies. So only the
-    # request with the highest number may raise `below`, and thereby drop answers.
+    # `below` says that all requests with lower numbers are finished. Copies arrive in any order, and a late copy is
+    # checked only against the `below` that is stored with the session's highest number. So only the request with the
+    # highest number may raise `below`, and thereby drop answers.
     o.below = max(o.below, below) if o.number > highest else below
     # Begin the atomic write here: an inner request that is rejected at once begins none, but its answer may be stored.
     store_atomic_write(s, wall_ms, &o.before)
@@ -286,7 +288,7 @@ cdef int resume_deduplicated(Store* s, Vec[char]* answer, bint give_up) noexcept
 
 
 def encode(uint64_t session, uint64_t number, uint64_t below, bytes request not None) -> bytes:
-    """Encode a deduplicated request: number `number` of a session that has all outcomes below `below`."""
+    """Prepend the deduplication header. The client knows the outcomes of all its requests numbered under `below`."""
     cdef char head[MAX_HEAD_BYTES]
     cdef uint32_t size = dedup_head(head, session, number, below, False)
     if size == 0:

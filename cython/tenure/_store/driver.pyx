@@ -3,8 +3,8 @@
     begin -> evaluate ... -> take_entry         returns the effects, and undoes them in this store
     apply                                       applies an entry of the log, evaluated by this process or another
 
-One thread drives. Any thread may read the machine meanwhile. The index of a state is the version before its entry plus one,
-so it is the same in all copies of a log.
+Only one thread may call the driver. Any thread may read the machine meanwhile. The index of a state is the version
+before its entry plus one, so it is the same in all copies of a log.
 
 To *evaluate* a request is to compute its answer and its *effects*, the changes that go into the log (state/effects.pxd). A
 *version* counts the store's atomic writes. The *group's time* is the clock that all copies share, and the *date* is that
@@ -189,7 +189,7 @@ cdef class Driver:
         return store_entry_bytes(self.store)
 
     def touched_since(self, size_t entry_bytes, tuple prefixes not None) -> list:
-        """Return the `prefixes` under which keys were changed since the property `entry_bytes` had the given value."""
+        """Return the `prefixes` under which the current entry changes keys after its first `entry_bytes` bytes."""
         cdef size_t first = BLOB_HEADER_BYTES + max(entry_bytes, <size_t>1)
         if self.store.entry.size <= first:
             return []
@@ -275,12 +275,13 @@ cdef class Driver:
     def confirm(self, int64_t lease_ns, int64_t wall_ns) -> None:
         """Tell readers that the state has all that was committed before this instant.
 
-        A `lease_ns` of 0 means that the state's age is unknown.
+        The instant is given by both the lease clock and the wall clock. A `lease_ns` of 0 means that the state's age is
+        unknown.
         """
         set_instant(&self.freshness.complete, lease_ns, wall_ns)
 
     def lease(self, uint32_t prefix, int64_t lease_ns, int64_t wall_ns) -> None:
-        """Tell readers that no key with the prefix numbered `prefix` is written before this instant."""
+        """Promise readers that no key under a prefix changes until the given time. `prefix` is the prefix's index."""
         if prefix >= MAX_PREFIXES:
             raise ValueError(f"there is no prefix {prefix}")
         set_instant(&self.freshness.leased[prefix], lease_ns, wall_ns)

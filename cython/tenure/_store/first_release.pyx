@@ -22,7 +22,9 @@ from tenure._store.host_driver import HostDriver
 cdef enum:
     COUNTER_BITS = 16           # the low bits of a timestamp, below its milliseconds
     CHUNK_BYTES = 1 << 16
-    SETTLED = 2                 # the highest `basis` of `read`: the reader's own command made the group confirm expiries
+    # The highest value of `read`'s argument `basis`. It means that the reader has just run a command through the group,
+    # which confirmed what has expired.
+    SETTLED = 2
 
 
 cdef class EarlierMachine(NativeMachine):
@@ -90,13 +92,13 @@ cdef class EarlierMachine(NativeMachine):
 
     @property
     def last_commit_ts(self) -> int:
-        """A timestamp that grows with each change: the group's time in ms, shifted by 16 bits, and the number of changes."""
+        """A timestamp that grows with each change: (the group's time in ms << 16) + the store's version."""
         cdef uint64_t version = self.version        # read first, so that the time is at least as new as the version
         return (<uint64_t>self.time_ms << COUNTER_BITS) + version
 
     @property
     def ceiling_ts(self) -> int:
-        """Always 0: the group has no timestamp ceiling for reads."""
+        """Always 0. Kept for callers of the first release; reads no longer have an upper bound on timestamps."""
         return 0
 
     @property
@@ -125,7 +127,7 @@ cdef class EarlierMachine(NativeMachine):
         self.machine.evaluation.lead(self.machine.self, term, self.index)
 
     def pend(self, int64_t hint_ms) -> int:
-        """The date, in milliseconds, of a command that is proposed now with this hint."""
+        """Return the Unix time in ms for a command proposed now: `date_ms()`, but at least `hint_ms`."""
         self.check_ours()
         return max(hint_ms, self.date_ms())
 

@@ -1,8 +1,8 @@
 """How far a copy of a store may be behind the log that it follows. The copy's `Driver` writes, and any thread reads.
 
 A platform may freeze a process and stop its lease clock meanwhile. So each instant is kept by the wall clock as well, and
-the clock that has moved further counts. Each atomic field is valid by itself, so a reader may combine fields from different
-updates.
+readers go by the clock that shows more elapsed time. Each atomic field is valid by itself, so a reader may combine
+fields from different updates.
 
 The *lease clock* is the monotonic clock that also counts during a suspend (_core/clock.hpp). A reader *pins* the newest
 state to keep that state from being freed (tree/versions.pxd).
@@ -25,7 +25,8 @@ cdef struct Instant:
 cdef struct Freshness:
     # This struct is in the store's memory, so that other processes that map the store see it.
     Instant complete                    # the published state has all that was committed before this instant
-    Instant leased[MAX_PREFIXES]        # by a prefix's number: no key with that prefix is written before this instant
+    # For each key prefix, the end of its lease: until then, no key with that prefix is written.
+    Instant leased[MAX_PREFIXES]
 
 
 cdef inline int64_t coarse_wall_ns() noexcept nogil:
@@ -35,7 +36,7 @@ cdef inline int64_t coarse_wall_ns() noexcept nogil:
 
 
 cdef inline double at_most_real_s(int64_t measured_ns) noexcept nogil:
-    """Return the most real seconds that a clock may have measured as `measured_ns`. A clock may be slow by an eighth."""
+    """Convert a measured duration to an upper bound in real seconds, for a clock that runs up to 1/8 slow."""
     return measured_ns * (1e-9 * 8 / 7)
 
 

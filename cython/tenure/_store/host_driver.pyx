@@ -62,7 +62,7 @@ cdef class HostDriver:
         self.machine.evaluation.lead(self.machine.self, self.term, self.index)
 
     def agree(self, uint32_t kinds, *, bint all_heard=True, int64_t trial_ms=0, int64_t now_ms=0) -> None:
-        """Tell the machine that the members which have reported their build know the kinds of effects up to `kinds`.
+        """Tell the machine that `kinds` is the highest kind of effect that every member heard from can apply.
 
         Commits any change of the group's *level*, the highest kind of effect that a leader may write (state/level.pxd).
         """
@@ -134,7 +134,7 @@ cdef class HostDriver:
             answer.release()
 
     def woken(self, int64_t now_ms) -> int:
-        """The ticket of a waiting request that may succeed now, or has waited long enough; 0 if there is none."""
+        """The ticket of a waiting request that may succeed now, or has timed out; 0 if there is none."""
         return self.machine.evaluation.woken(self.machine.self, now_ms)
 
     def forget(self, uint64_t ticket) -> None:

@@ -16,10 +16,10 @@ cancels the same holder's blocked requests.
 
 A *note* tells operators who the holder is. Leaders up to release 3757888 reject a request with a note as malformed.
 
-A process that lets a lock expire is not running, and each of its waiting requests would keep that lock for another TTL. So
-the expiry *dismisses* the requests that have the same note as the expired lock: they are removed from the queue. A request
-is dismissed only if its note ends with a newline, by which a client says that it will ask again under a new holder. Clients
-up to release 01a181e4 would mistake a dismissal for a timeout.
+A process that lets a lock expire has probably stalled. Each of its waiting requests would take the lock in turn, and
+block it for another TTL. So the expiry *dismisses* the requests that have the same note as the expired lock: they are
+removed from the queue. A request is dismissed only if its note ends with a newline, by which a client says that it will
+ask again under a new holder. Clients up to release 01a181e4 would mistake a dismissal for a timeout.
 
 A client's lock requests have no deduplication number, because the holder identifies them. A client that repeats LOCK_TAKE
 *pads* its last number: it encodes that number with a needless zero byte (deduplication.pxd). The answer is then stored, and
@@ -41,7 +41,7 @@ from tenure._store.tree.codec cimport Reader, number_bytes, put_number, reader_o
 
 cdef enum:
     LOCK_NAME = 4               # the first byte of a request, which names its format: LANGUAGE_LOCK (machine.pxd)
-    LONGEST_MS = 0x10000000000000       # a time to wait of this or more means no timeout
+    LONGEST_MS = 0x10000000000000       # a request that asks to wait at least this long never times out
 
 cdef enum LockRequest:
     LOCK_TAKE = 1               # acquire the lock; earlier requests for the lock are served first

@@ -9,8 +9,8 @@ LOCK_REVOKE has a token in place of the holder. If the lock has that token, the 
 complement, and the note gets the last line "revoked". The expiry stays. No version of tenure then renews the lock, since
 the holder does not match. That holder's LOCK_TAKE is dismissed, and its LOCK_GIVE_BACK still frees the lock. The answer is
 the token, or 0 if the lock has another token. The answer is a padded 0 while the group may include releases of tenure that
-do not know these rules. The group's *level*, the highest kind of effect that a leader may write, shows that
-(state/level.pxd).
+do not know these rules. That is so while the group's *level*, the highest kind of effect that a leader may write, is
+below EFFECT_LOSE_MORE (state/level.pxd).
 
 LOCK_FREE has the same form and answer, and deletes the lock if it has that token. Every release can apply a deletion, so
 the level does not matter. Leaders up to release 39ca597c reject the request as malformed.
@@ -62,7 +62,7 @@ cdef inline Key answer_key(uint64_t holder, char* into) noexcept nogil:
 
 
 cdef inline bint asks_again(Key note) noexcept nogil:
-    """Whether the note ends with a newline, by which a client says that it asks again after a dismissal."""
+    """Whether the client retries if its request is dropped from the queue. Such clients end the note with a newline."""
     return note.size != 0 and note.bytes[note.size - 1] == c"\n"
 
 
@@ -117,7 +117,7 @@ cdef bint take(Store* s, Key key, uint64_t holder, int64_t end_ms, Key note, uin
 
 
 cdef bint find_answer(const Store* s, uint64_t holder, uint64_t* token, bint* is_dismissed) noexcept nogil:
-    """Whether a repetition of this holder's LOCK_TAKE was answered, and with which token."""
+    """Look up the stored answer to this holder's resent LOCK_TAKE. Returns False if there is none."""
     cdef char name[ANSWER_KEY_BYTES]
     cdef const Item* item = key_find(s.versions.base, &s.versions.head, OWN_DATABASE, answer_key(holder, name))
     if item != NULL:
@@ -236,7 +236,8 @@ cdef int evaluate_lock(
     memset(&held, 0, sizeof(held))
     if item != NULL:
         memcpy(&held, value_bytes(s.versions.base, item).bytes, sizeof(held))
-    if kind == LOCK_GIVE_BACK:                  # the holder's LOCK_TAKE may still wait, sent on another connection
+    # Cancel any LOCK_TAKE of this holder that still waits; it may have come on another connection.
+    if kind == LOCK_GIVE_BACK:
         blocked_withdraw(&s.head.blocked, OWN_DATABASE, answer_key(holder, holder_name), key)
     if kind == LOCK_TAKE and (was_revoked or was_withdrawn(s, ticket)):
         is_dismissed = asks_again(note)

@@ -87,7 +87,8 @@ cdef void hear_nothing(void* self, uint32_t kind, Key channel, Key text) noexcep
 cdef Journal* journal_of(const Store* s) noexcept nogil:
     """Find the store's journal.
 
-    The journal is registered as a listener for the store's messages only so that it can be found here. It ignores them.
+    The journal is registered as a listener for the store's messages only so that it can be found here. The journal
+    ignores the messages.
     """
     cdef size_t i
     for i in range(s.listeners.size):
@@ -130,7 +131,9 @@ cdef size_t machine_apply_together(void* self, const Committed* entries, size_t 
     versions[0] = s.versions.committed
     count = store_apply_together(s, entries, count, deadline_ns, versions + 1)
     cdef Journal* journal = journal_for_adding(s)
-    for i in range(count):      # only after publishing: a watcher must be able to read a change that it hears of
+    # Add to the journal only now that the state is published: a watcher must be able to read a change that it is
+    # notified of.
+    for i in range(count):
         journal_add(journal, versions[i], versions[i + 1], entries[i].bytes, entries[i].size)
     if count:
         journal_announce(journal, versions[count])
@@ -461,7 +464,7 @@ cdef class KeyValueMachine(EarlierMachine):
     Reads see the newest committed state, work on any thread, and are linearizable after a fence. A key stays visible
     until its removal is applied, about a tenth of a second after it expires, and never comes back. With `settled=False`,
     reads return `UNDECIDED` during that interval, when only the clock says that the key has expired. A request that reads
-    the key then makes the group decide.
+    the key then makes the group decide whether it has expired.
 
     With `now_ms`, a date in milliseconds, expiry is checked against that date instead of the group's time. `seed` is
     ignored; the first release used it for its hash tables.
@@ -617,7 +620,7 @@ cdef class KeyValueMachine(EarlierMachine):
 
     @property
     def state_hash(self) -> int:
-        """Equal on all members that have applied the same entries."""
+        """A digest of the committed state. Equal on all members that have applied the same entries."""
         return self.view.state_hash
 
     @property
@@ -632,9 +635,9 @@ cdef class KeyValueMachine(EarlierMachine):
 
     @property
     def time_ms(self) -> int:
-        """The group's time as of the committed state. Keys whose expiry is not later have expired."""
+        """The group's time as of the committed state. Keys with an expiry up to this time have expired."""
         return view_root(<View>self.view).time_ms
 
     def date_ms(self) -> int:
-        """The date: milliseconds since 1970 as the group sees them now. No wall clock that is wrong for a moment moves it."""
+        """The date: milliseconds since 1970 as the group sees them now. A brief error of a wall clock has no effect."""
         return self.view.date_ms()

@@ -3,7 +3,7 @@
     request    language u8 = 2, then numbers and strings (tree/codec.pxd):
                database, version of the state that was read,
                how many keys were read, each: key, whether it was there (0, 1)
-               how many ranges, each: first key, end (0 = none, 1 = the key that follows), number of live keys
+               how many ranges, each: first key, 0 (no upper bound) or 1 and the end key, number of live keys
                how many writes, each: key, action (0 = delete, 1 = set to the value that follows),
                                       and after a value its TTL in milliseconds (0 = none)
     answer     TransactionAnswer u8, then a number. ANSWER_DONE: the version that the transaction made, or 0.

@@ -11,7 +11,7 @@ class KeyValueMachine(EarlierMachine):
     Reads see the newest committed state, work on any thread, and are linearizable after a fence. A key stays visible
     until its removal is applied, about a tenth of a second after it expires, and never comes back. With
     `settled=False`, reads return `UNDECIDED` during that interval, when only the clock says that the key has expired. A
-    request that reads the key then makes the group decide.
+    request that reads the key then makes the group decide whether it has expired.
 
     With `now_ms`, a date in milliseconds, expiry is checked against that date instead of the group's time. `seed` is
     ignored; the first release used it for its hash tables.
@@ -69,7 +69,7 @@ class KeyValueMachine(EarlierMachine):
         """Return the number of keys in `database`, including expired ones that are not removed yet."""
     @property
     def state_hash(self) -> int:
-        """Equal on all members that have applied the same entries."""
+        """A digest of the committed state. Equal on all members that have applied the same entries."""
     @property
     def version(self) -> int:
         """The number of atomic writes in the committed state.
@@ -81,9 +81,9 @@ class KeyValueMachine(EarlierMachine):
         """The index of the last entry of the log that changed the committed state."""
     @property
     def time_ms(self) -> int:
-        """The group's time as of the committed state. Keys whose expiry is not later have expired."""
+        """The group's time as of the committed state. Keys with an expiry up to this time have expired."""
     def date_ms(self) -> int:
         """The date: milliseconds since 1970 as the group sees them now.
 
-        No wall clock that is wrong for a moment moves it.
+        A brief error of a wall clock has no effect.
         """

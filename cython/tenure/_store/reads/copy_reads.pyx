@@ -47,11 +47,11 @@ cdef class CopyUse:
         return self.use.max_age_s.load(), self.use.read.load()
 
     def take(self) -> tuple:
-        """Return what `look` returns, and clear the marks."""
+        """Return what `look` returns, and reset the recorded `max_age` and prefixes."""
         return self.use.max_age_s.exchange(INFINITY), self.use.read.exchange(0)
 
     def accept(self, double max_age_s) -> None:
-        """Leave the mark of a read with this `max_age`."""
+        """Record that a read asked for this `max_age`, so that the process polls the log often enough."""
         if max_age_s < self.use.max_age_s.load():
             self.use.max_age_s.store(max_age_s)
 
@@ -85,7 +85,8 @@ cdef class CopyCell:
 
     def __cinit__(self, tuple prefixes not None):
         self.use = CopyUse(prefixes)
-        # The check for reading any key (the fence) always fails, since a copy has leases only on prefixes.
+        # The fence gets a lease that is never valid. A fence would allow reads of all keys, but a copy has leases only
+        # on key prefixes.
         self.source = ReadSource(Fence(Lease(), AppliedIndex()))
 
     @property

@@ -1,7 +1,7 @@
 """`JsonReads`: `store.json.get` as one compiled call. Any thread.
 
-Flags and counters are read by every request, and a parser costs more than the read. So the constants and short numbers are
-recognised here. This shortcut accepts only valid JSON, and returns what `json.loads` would.
+Flags and counters are read by every request, and a parser costs more than the read. So `true`, `false` and short
+numbers are recognised here. This shortcut accepts only valid JSON, and returns what `json.loads` would.
 """
 
 from libc.stdint cimport int64_t

@@ -76,7 +76,7 @@ cdef object FOR_EVER = math.inf
 
 
 cdef inline bint is_usual(object timeout) noexcept:
-    """Whether the general path would accept this timeout. Only the type matters, because a lease read never waits."""
+    """Whether the timeout is None, a float or an int. Its value does not matter, because a lease read never waits."""
     return timeout is None or type(timeout) is float or type(timeout) is int
 
 
@@ -181,7 +181,7 @@ cdef class ReaderCell:
         spares_drop(&self.spares)
 
     def note_hit(self) -> None:
-        """Count a hit: a read of the general path that a lease or a grant allowed from local memory."""
+        """Count a hit: a read that the Python code answered from local memory, under a lease or a grant."""
         count_hit(&self.counts)
 
     def note_miss(self) -> None:
@@ -239,9 +239,10 @@ cdef class LeaseReads:
     def _move_to(self, ClosableFence fence not None, KeyValueMachine machine not None):
         """Switch reads to the member that replaces a failed one. The failed member's fence is closed for good."""
         former = [self.fence, self.view]
-        # Without a GIL, a reader may have loaded a field but not yet counted its reference. That reader must meet neither a
-        # freed object, nor the new fence with the old view. So the old objects go into a cycle, which only the garbage
-        # collector frees. A collection first stops all threads, and no thread stops between the load and the count.
+        # Without a GIL, a reader may have loaded `self.fence` or `self.view`, but not yet incremented the reference
+        # count. That reader must meet neither a freed object, nor the new fence with the old view. So the old objects
+        # go into a reference cycle, which only the garbage collector frees. A collection first stops all threads, and
+        # no thread stops between the load and the increment.
         former.append(former)
         self.fence.close()
         self.view = machine.view
@@ -251,7 +252,7 @@ cdef class LeaseReads:
 
     @cython.final
     cdef inline void count(self, found) noexcept:
-        """Count a hit if `found` is an answer. The general path counts all other reads."""
+        """Count a read from local memory, unless `found` is UNDECIDED. The Python fallback counts all other reads."""
         if found is not UNDECIDED:
             count_hit(&self.fence.fence.counts if self.cell is None else &self.cell.counts)
 
@@ -284,7 +285,7 @@ cdef class LeaseReads:
     cdef inline Cover cover_for(self, View view) noexcept:
         """Return which reads the lease or a grant allows now (`Cover`, in _core/fence.hpp).
 
-        The caller loads `view` first.
+        The caller must have obtained `view` before this check. A view that was replaced by `_move_to` allows no reads.
         """
         cdef PyObject* fence = <PyObject*>self.fence
         if fence != <PyObject*>None:
@@ -472,7 +473,7 @@ cdef class LeaseReads:
         return FOR_EVER if left_ms < 0 else left_ms / 1000
 
     def _left_ms_now(self, key, timeout, uint32_t database=0):
-        """Return a key's remaining TTL in milliseconds: -1 without a TTL, None without the key, or UNDECIDED."""
+        """Return a key's remaining TTL in milliseconds: -1 if it has none, None if the key is missing, or UNDECIDED."""
         return self.left_ms_now(key, timeout, database)
 
     @cython.final

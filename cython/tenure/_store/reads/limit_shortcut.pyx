@@ -17,7 +17,9 @@ from tenure._core.clock cimport clock_now_ns
 
 from datetime import timedelta
 
-cdef object LARGEST = 2 ** 48       # any smaller limit, times the units of a credit (at most 2 ** 14), fits into 64 bits
+# Rate limits from this size on take the Python path. Below it, `limit * grant.units` fits into 64 bits, since `units`
+# is at most 2 ** 14.
+cdef object LARGEST = 2 ** 48
 cdef object LOWEST = -LARGEST
 cdef object duration = timedelta
 cdef object new_tuple = tuple.__new__
@@ -25,7 +27,7 @@ cdef object new_tuple = tuple.__new__
 
 @cython.final
 cdef class Tally:
-    """A sum that only grows, by atomic steps."""
+    """An atomic counter that only grows."""
 
     cdef atomic[int64_t] sum
 
@@ -75,7 +77,7 @@ cdef class LimitShortcut:
         self.otherwise = otherwise
 
     def decide_now(self, key, limit, per, cost, sliding, exact):
-        """Decide a request as `Limiter.decide_now` does. Unusual cases go to `otherwise`."""
+        """Decide a request as `Limiter.decide_now` does. Unusual cases go to the Python fallback, `otherwise`."""
         window = None
         if type(per) is duration:
             per = per.total_seconds()

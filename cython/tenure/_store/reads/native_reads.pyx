@@ -53,7 +53,8 @@ cdef inline int64_t copy_value(
         const char* base, const Shared* shared, const ReaderSlot* pin, Key key, char* buffer, size_t capacity) noexcept nogil:
     """Copy a key's value into `buffer` if it fits. Returns the value's size, TENURE_MISSING or TENURE_ASK.
 
-    The result counts only if `pin` is still intact afterwards (A6 in docs/internals/design/0012-attached-processes.md).
+    Afterwards the caller must check that `pin` was not revoked, or the result may come from freed memory (A6 in
+    docs/internals/design/0012-attached-processes.md).
     """
     # seq_cst: ordered after the store to the slot, so either the writer sees the pin, or this load sees the newest root
     cdef const Root* root = <const Root*>space_at(base, shared.published.load(memory_order_seq_cst))

@@ -104,9 +104,10 @@ cdef class SettingsReads:
             value = PyObject_GetAttr(<object>instance, name)
             return value if is_scalar(value) else self.for_reader(<object>instance, name, value)
         finally:
-            # The slot's marker is the stack address of `loan`. A property may switch to another greenlet, whose loan can
-            # have the same address. So the marker may be a later reader's, and `loan_end` could not tell. An instance that
-            # was replaced meanwhile must therefore not go back into the slot.
+            # `loan_end` puts the reference back into the thread's slot if that slot still holds the stack address of
+            # `loan`. But a property may switch to another greenlet, whose `loan` can have the same address, so
+            # `loan_end` could mistake that reader's loan for this one. If the instance was replaced meanwhile, drop the
+            # reference instead, so that the old instance cannot get back into the slot.
             if instance == <PyObject*>(<SettingsCell>cell).instance:
                 loan_end(&loan)
             else:

@@ -31,7 +31,7 @@ struct Loan {
 struct SpareReferences {
     struct {
         uint64_t padding[7];            // keeps `word` off the cache line of the preceding data
-        std::atomic<uintptr_t> word;    // 0, a reference, or a mark, which is odd
+        std::atomic<uintptr_t> word;    // 0: empty; even: a spare PyObject*; odd: `mark_of` the read in progress
     } slots[HIT_STRIPES];
     uint64_t padding[7];
 };
@@ -96,8 +96,8 @@ struct Readership {
     std::atomic<unsigned> thread;
 };
 
-// Defers the object's reference count once a second thread reads it. Until then the object is freed with its last
-// reference, as under a GIL.
+// Calls `defer_reference_count` once a second thread reads the object, so that the threads do not contend for its
+// reference count. Until then the object is freed with its last reference, as under a GIL.
 inline void note_reader(Readership* readers, PyObject* object) noexcept {
 #ifdef Py_GIL_DISABLED
     // relaxed, both the load and the store: `thread` orders nothing, and the next read repeats a store that a race has lost

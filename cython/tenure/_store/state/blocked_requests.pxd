@@ -48,7 +48,7 @@ cdef struct BlockedRequests:
     int64_t earliest_ms         # no waiter times out before this
     uint32_t even_gone          # the number of waiters with `even_gone`
     Waiter* named               # the waiter that is being retried; the table frees it
-    bint over                   # `named` has timed out
+    bint over                   # the waiter in `named` is being retried because it has timed out
 
 # Adds a waiter, and keeps `note` for its retry. False without memory.
 cdef bint blocked_add(

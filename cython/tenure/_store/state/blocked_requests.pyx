@@ -20,7 +20,9 @@ cdef extern from "<algorithm>" namespace "std" nogil:
     void inplace_merge(WaitedKey* begin, WaitedKey* middle, WaitedKey* end, Order before) noexcept
 
 cdef enum:
-    FEW_KEYS = 32  # Up to this many keys of a waiter are inserted and removed one by one, which shifts the table each time.
+    # If a waiter has at most this many keys, they are inserted and removed one by one, which shifts the sorted array
+    # each time. More keys are merged or removed in one pass.
+    FEW_KEYS = 32
     # This many of the latest signals are searched for a duplicate. A missed duplicate only costs a retry.
     RECENT_SIGNALS = 32
 

@@ -12,7 +12,8 @@ from tenure._store.tree.node cimport Key
 
 cdef enum:
     ALL_DATABASES = 0xFF        # as the database of an EFFECT_FLUSH: all client databases
-    MAX_VALUE = 1 << 29        # bytes, as in Redis: the largest value that any build may have stored
+    # The size in bytes of the largest value that any build may have stored; Redis has the same limit.
+    MAX_VALUE = 1 << 29
 
 cdef enum Effect:
     # These numbers are stored in logs, so their meanings must never change. Each comment lists the effect's fields.

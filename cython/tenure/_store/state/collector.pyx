@@ -19,9 +19,11 @@ from tenure._store.tree.tree cimport tree_select
 cdef enum:
     STEP_ITEMS = 200
     STEP_BYTES = 256 << 10
-    ROOM_STEPS = 4              # the steps that `collect_for_room` may take after a small write: about a millisecond
+    # The most removal steps in one call of `collect_for_room` after a small write. They take about a millisecond.
+    ROOM_STEPS = 4
     MAX_ROOM_STEPS = 48
-    # One more step is allowed for this many written bytes, since a large write may need the memory of many small keys.
+    # `collect_for_room` may take one more step per this many bytes of the preceding write, since a large write may need
+    # the memory of many small keys.
     BYTES_PER_STEP = 4096
     EFFECT_BYTES = 48           # the logged size of a removal or an event, without its key and field
     # the bytes by which a log entry may exceed the largest value, which leaves space for a key and a field

@@ -29,8 +29,8 @@ cdef struct Compaction:
     bint relocates
     Relocation relocation
     uint64_t changes            # the value of `changes_made` (tree/versions.pxd) after the last step of relocation
-    uint64_t oldest_hold        # the version of the oldest hold at the last step of relocation
-    uint64_t moved_before_hold  # the bytes that relocation had moved when `oldest_hold` became the oldest hold
+    uint64_t oldest_hold        # the oldest version that a slow reader kept, as of the last step of relocation
+    uint64_t moved_before_hold  # the value of `relocation.moved_bytes` when `oldest_hold` was last set
     uint64_t relocated_version  # the head's version when relocation ended; 0 again once the next sweep begins
 
 

@@ -13,12 +13,13 @@ from tenure._store.tree.space cimport Space, space_block_bytes, space_next_parti
 from tenure._store.tree.versions cimport NO_VERSION, changes_made
 
 cdef enum:
-    SWEEP_BUDGET = 32768        # the cost that one step of sweeping may have; each block of a swept slab costs 1
+    SWEEP_BUDGET = 32768        # limits the work in one step of a sweep; examining one block of a slab costs 1
     SLAB_COST = 16
     PAGE_COST = 64              # the cost of returning one page to the system
     MIN_VISITS = 256            # the base number of items that one step of relocation may visit; fewer if memory is short
     MAX_VISITS = 65536
-    # Extra visits for each block that writes have changed, since a walk must end before writes replace much of the store.
+    # A step of relocation may visit this many more items for each block that writes have changed since the last step.
+    # So relocation finishes before writes replace much of the store.
     VISITS_PER_CHANGE = 16
     BYTES_PER_VISIT = 64        # copying this many bytes costs as much as one visit
 

@@ -371,7 +371,7 @@ cdef bint load_adopt(Load* load, Versions* v) noexcept nogil:
         v.failed = True                 # the state is half replaced: the member stops
         return False
     versions_commit(v, load.index)
-    versions_free(load.head.versions)      # little is left to free: the loaded trees belong to `v`
+    versions_free(load.head.versions)      # this does not free the loaded trees, which now belong to `v`
     load.head.versions = NULL
     space_merge(v.space, load.space)
     load.space = NULL

@@ -4,7 +4,7 @@ Each function here changes the store's *head*, its newest state, and on a leader
 reads the record and calls the same function, so the two cannot diverge. An impossible effect, such as dropping a missing
 key, changes nothing and is not recorded. In the names here, a key's *end* is its expiry.
 
-    entry      format u8 = 1, and ENTRY_TELLS if there are messages in it; effects until the end
+    entry      format u8 = 1, with the bit ENTRY_TELLS set if the entry has Pub/Sub messages; then the effects
     effect     kind u8, then the fields of that kind (changes.pxd); the first is an EFFECT_ATOMIC_WRITE
 
 An *atomic write* is a set of changes that take effect together. It increments the version, and everything that it changes
@@ -30,7 +30,7 @@ cdef enum:
     ENTRY_TELLS = 0x40
     NEVER = 0                   # the expiry of a key without a TTL
     WHOLE_WRITE = 1              # in Head.too_large: the entry as a whole is too large
-    MAX_BESIDES = 1 << 20      # bytes that an entry may have beyond one value of the largest size
+    MAX_BESIDES = 1 << 20      # a log entry may exceed `Head.max_value_size` by this many bytes
 
 cdef enum EffectCode:
     EFFECTS_DONE = 0
@@ -101,7 +101,7 @@ cdef bint swap_databases(Head* h, uint32_t one, uint32_t other) noexcept nogil
 cdef bint log_time(Head* h) noexcept nogil
 # Sets the offset of the date from the group's time. Allowed only once every member knows EFFECT_DATE.
 cdef bint move_date(Head* h, int64_t offset_ms) noexcept nogil
-# Encodes a signed offset as an unsigned number, so that small ones stay short.
+# Zigzag encoding: maps a signed offset to an unsigned number, so that offsets near 0 give short varints.
 cdef inline uint64_t offset_number(int64_t offset_ms) noexcept nogil:
     return <uint64_t>offset_ms << 1 ^ <uint64_t>(offset_ms >> 63)
 

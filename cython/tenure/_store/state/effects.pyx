@@ -46,8 +46,8 @@ cdef enum:
     CUTS_PER_COPY = 8
     # Extra key changes that every effect reserves memory for: replacing or removing a hash also removes its field TTLs.
     FIELD_ENDS_STEPS = 2
-    # The key changes to reserve memory for if an effect calls further effects to update field TTLs. Reserving this much up
-    # front leaves memory for those further effects.
+    # An effect that also updates field TTLs reserves memory for this many key changes. The updates are nested effects
+    # with reservations of their own, and this large first reservation leaves memory for them.
     WITH_FIELD_ENDS = 64
 
 cdef Key NOTHING
@@ -227,7 +227,7 @@ cdef Item* valued_new(Versions* v, const char* front, Key key, uint32_t type, Ke
 
 
 cdef void put_item(Head* h, uint32_t database, Item* item, bint inside) noexcept nogil:
-    """Insert an item into its database and the expiry tree. `inside`: also retire the old item's elements."""
+    """Insert an item into its database's trees, and retire the old item. `inside`: retire the old elements too."""
     cdef Versions* v = h.versions
     cdef Database* d = &v.head.databases[database]
     cdef uint64_t before = tree_bytes(v)
@@ -387,7 +387,7 @@ cdef void put_collection(
     if old != NULL and is_fresh(v, old.birth) and old.form == form and old.value_size == size:
         d.digest -= digest_of_key(v.base, old)
         count_item(v, database, old, -1)
-        memcpy(item_value(mine), value, size)       # no other version has this item
+        memcpy(item_value(mine), value, size)       # overwriting is safe: no other version shares this item
         mine.birth = v.head.version
         d.digest += digest_of_key(v.base, mine)
         count_item(v, database, mine, 1)
@@ -449,7 +449,7 @@ cdef void write_collection(Head* h, uint32_t database, Key key, uint32_t type) n
     cdef uint32_t short_kind = EFFECT_LOSE_MORE if type == TYPE_NONE else EFFECT_MORE
     if h.kinds >= short_kind and is_element_before(h, database, key, type):
         put_number(h.written, short_kind)
-        # if `changed` has records, its last one is for this key, and covers this change too
+        # If `h.changed` (the pending keyspace events) is not empty, its last record is already for this key.
         if h.changed.size == 0:
             note_change(h, kind, database, key)
         return

@@ -46,7 +46,7 @@ cdef uint64_t elements_digest(const Item* item) noexcept nogil
 cdef bint element_find(const char* base, const Item* item, Key key, Element* element) noexcept nogil
 # The collection's tree that is ordered by keys without the sort prefix; 0 if it is packed.
 cdef uint32_t elements_tree(const Item* item) noexcept nogil
-# How many elements are below `key`, which includes the sort prefix.
+# How many elements sort before `key`. `key` includes the sort prefix.
 cdef uint64_t elements_below(const char* base, const Item* item, Key key) noexcept nogil
 
 # These iterate over the elements in order. `walk_seek` goes to the first element not below `key`, which includes the sort

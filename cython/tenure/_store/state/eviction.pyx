@@ -24,13 +24,16 @@ from tenure._store.tree.space cimport fetch
 from tenure._store.tree.tree cimport Cursor, cursor_item, cursor_next, cursor_select, tree_count, tree_rank
 
 cdef enum:
-    RUN = 8                     # neighbouring keys in one run
+    RUN = 8                     # keys are sampled in runs of this many neighbours
     SAMPLES = 256               # keys that one round samples
-    VICTIMS = 48                # the most keys that one round evicts: about one in five, as with Redis's default
+    # The most keys that one round evicts: about one per five samples, as in Redis by default.
+    VICTIMS = 48
     MAX_RUNS = 512              # the most runs that one round tries, in case most keys may not be evicted
-    ROUNDS = 24                 # the rounds that `make_room` may do after a small write: about a millisecond
+    # The most rounds in one call of `make_room` after a small write. They take about a millisecond.
+    ROUNDS = 24
     MAX_ROUNDS = 192
-    # One more round is allowed for this many written bytes, since a large write may displace many small keys.
+    # `make_room` may do one more round per this many bytes of the preceding write, since a large write may displace
+    # many small keys.
     BYTES_PER_ROUND = 2048
     # `make_room` stops once it has logged this many bytes, since keys may be long. The last removal may exceed the bound.
     MAX_LOGGED_BYTES = 64 << 10
@@ -44,7 +47,8 @@ cdef struct Sample:
     uint32_t hash
 
 cdef struct Candidates:
-    # The keys of one database that may be evicted: all ranks of a tree, except for a gap with the reserved "tenure:" keys.
+    # The keys of one database that may be evicted: all keys of `tree`, except for the reserved "tenure:" keys. In a
+    # tree that is ordered by key, those are the `gap` keys from the position `gap_at` on.
     uint32_t tree
     uint64_t count
     uint64_t gap_at
@@ -194,7 +198,8 @@ cdef uint64_t coprime_step(uint64_t runs, uint64_t random) noexcept nogil:
 cdef inline uint64_t badness_by_use(const Store* s, const Sample* one) noexcept nogil:
     """Score a key for eviction; the highest score is evicted first.
 
-    A low frequency counts most, under an LFU policy; then the idle time; then the age of the last write.
+    Bits 56-63 hold 255 minus the LFU counter (a constant under LRU). Bits 24-55 hold the idle time, in units of 10 ms.
+    Bits 0-23 hold the number of versions since the key was last written.
     """
     cdef uint32_t frequency
     cdef uint64_t idle = min(<uint64_t>uses_idle_ms(&s.uses, one.hash, &frequency) // 10, <uint64_t>UINT32_MAX)
@@ -285,7 +290,7 @@ cdef bint make_room(Store* s, int64_t now_ms) noexcept nogil:
 # -------------------------------------------------------------------------------------------------------------- reads
 
 cdef void take_read(void* records, uint32_t hash, uint32_t count) noexcept nogil:
-    (<Vec[uint64_t]*>records).push(<uint64_t>hash << 32 | count)       # without memory, the read does not count
+    (<Vec[uint64_t]*>records).push(<uint64_t>hash << 32 | count)       # if the push fails, eviction ignores this read
 
 
 cdef void take_reads(Store* s, int64_t now_ms) noexcept nogil:

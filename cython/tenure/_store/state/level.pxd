@@ -2,9 +2,9 @@
 
 Builds differ in the kinds of effects that they know, and a member stops at an effect of an unknown kind. So:
 
-    a new group begins at the level of its founders;
+    a new group begins at the highest level that its first members all know;
     the level rises when all members have known a higher one for the *trial*, during which any member can be downgraded;
-    a member of a lower level lowers the group's level, and ends a trial. A silent member changes nothing.
+    a member of a lower level lowers the group's level, and ends a trial. A member not heard from changes nothing.
 
 The level and the trial are part of the state, so restarts and new leaders continue them. Their record is added to the next
 atomic write, so merely opening a store changes neither the store's version nor its digest. Only an idle leader writes the

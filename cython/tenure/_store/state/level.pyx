@@ -44,7 +44,7 @@ cdef Level recorded(const Store* s) noexcept nogil:
 
 
 cdef void write(Store* s) noexcept nogil:
-    """Write the level's record. If that fails, the next `level_follow` finds the record outdated again."""
+    """Write the level's record. After a failure, the next `level_follow` schedules another attempt."""
     cdef char bytes[3 * NUMBER_BYTES]
     cdef Vec[char] out
     cdef Key value

@@ -111,7 +111,8 @@ cdef bint memory_settings_in(
 cdef uint32_t allowed_databases(const MemorySettings* settings) noexcept nogil:
     """Return a bit for each database that the settings allow to be evicted.
 
-    Protections are applied last, so that they cannot empty the chosen list and thereby extend a policy to all databases.
+    Under an eviction policy, a `chosen` of 0 means all databases. So the protected databases are removed last: removing
+    them first could make `chosen` 0.
     """
     cdef uint32_t chosen = <uint32_t>settings.values[<int>SETTING_DATABASES]
     if chosen == 0 and settings.values[<int>SETTING_POLICY] != NO_EVICTION:
@@ -154,7 +155,7 @@ cdef bint change_memory_setting(Head* h, const MemorySettings* started, MemorySe
 
 
 cdef bint drop_earlier_mark(Head* h, const MemorySettings* started, uint32_t bit) noexcept nogil:
-    """Remove a mark that release 01a181e4 stored, so that a leader of that release does not evict from the database.
+    """Clear a database's "evictable" mark in the record of release 01a181e4, so that its leaders stop evicting there.
 
     The last such mark stays: without any mark, the eviction policy would apply to all databases.
     """

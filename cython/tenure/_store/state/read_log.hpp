@@ -11,7 +11,7 @@ constexpr uint32_t READ_REGIONS = 256;
 struct ReadLog {
     alignas(64) std::atomic<uint32_t> databases;             // a bit for each database whose reads are recorded
     alignas(64) std::atomic<uint8_t> written[READ_REGIONS];  // whether a region of `slots` may have records
-    // a key's hash in the upper half, its count of reads in the lower; 0: the slot is free
+    // Bits 32-63 of a slot hold a key's hash, and bits 0-31 how often the key was read. A slot of 0 is free.
     alignas(64) std::atomic<uint64_t> slots[READ_SLOTS];
 };
 

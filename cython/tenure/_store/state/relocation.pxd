@@ -21,7 +21,8 @@ from tenure._store.tree.versions cimport Versions
 cdef struct Bookmark:
     # Where a walk continues. The position is a key, since ranks and addresses change between two steps.
     Vec[char] key
-    bint in_second_tree         # the walk is in the tree by expiry or by score, whose items belong to the tree by key
+    # The walk is in the secondary index, which is ordered by expiry or by score and shares the key tree's items.
+    bint in_second_tree
 
 cdef struct Relocation:
     uint32_t keyspace

@@ -19,8 +19,8 @@ from tenure._store.tree.versions cimport blob_of_item, is_fresh, retire_item, re
 cdef enum:
     COPY_COST = 4               # the budget that copying a block costs, in addition to its bytes
     BYTES_PER_COST = 64
-    # tree paths that one move can change: two to an element (by key and by score), and two to its collection (by key and by
-    # expiry)
+    # The most root-to-leaf paths that moving one item can change. An element is in up to two trees (by key and by
+    # score), and so is its collection (by key and by expiry).
     PATHS = 4
 
 
@@ -84,7 +84,7 @@ cdef void relink(Relocation* r, Versions* v, uint32_t* root, Cursor* c, int32_t 
 
 
 cdef void move_path(Relocation* r, Versions* v, uint32_t* root, Cursor* c) noexcept nogil:
-    """Moves the nodes and separators on the way to the cursor's leaf."""
+    """Copy the nodes and separator keys on the path to the cursor's leaf out of any draining slabs."""
     cdef Item* separator
     cdef int32_t depth
     for depth in range(c.depth):

@@ -48,7 +48,7 @@ cdef struct Deduplication:
     uint64_t number
     uint64_t below
     Savepoint before
-    uint8_t paused_language     # if the request inside the deduplication header is paused: that request's language
+    uint8_t paused_language     # the format (`LanguageName`) of the wrapped request, while that request is paused
     uint8_t repeated            # the client has marked the request as resent
 
 cdef struct Sweep:
@@ -91,8 +91,8 @@ cdef struct Store:
     size_t request_begins_at    # where the current request begins in `entry`
     bint can_withdraw           # `store_withdraw` can undo the current request, by rolling back to `before_request`
     uint32_t collects_first     # the keyspace at which the next removal of expired keys begins
-    uint8_t paused_language     # the language of the paused request (machine.pyx); 0 = no request is paused
-    void* paused                # the paused request's state, which the module of its language owns
+    uint8_t paused_language     # the format (`LanguageName`, machine.pxd) of the paused request; 0 = none is paused
+    void* paused                # the paused request's state, owned by the module that evaluates the request
     Deduplication dedup
     Sweep sweep
     Level level                 # which kinds of effects the group may write, as this leader sees it (level.pxd)
@@ -100,7 +100,8 @@ cdef struct Store:
     int64_t level_differs_ms    # since when `level_differs` has been set
     Vec[Listener] listeners
     uint32_t holders            # the store's reference count; the host and each reader have a reference
-    int64_t differs_ms          # since when (group's time) the wall clocks have disagreed with the date; 0 = they agree
+    # The group's time at which the voters' wall clocks began to differ from the group's Unix time; 0 = they agree.
+    int64_t differs_ms
     # The next five counters are statistics of what this member evaluated as a leader.
     uint64_t keys_found
     uint64_t keys_absent
@@ -170,12 +171,12 @@ cdef void store_replaced(Store* store) noexcept nogil
 
 # ---- a leader
 
-# Begins evaluation. All inherited entries must be applied.
+# Begins to evaluate requests as the leader. All entries of earlier terms must have been applied.
 cdef void store_lead(Store* store, uint64_t term, uint64_t applied) noexcept nogil
 # Ends evaluation when leadership is lost or handed over, and rolls the head back to the committed state.
 cdef void store_follow(Store* store) noexcept nogil
-# Lets the date follow the voters' wall clocks, which show `wall_ms` at the group's time `now_ms`. Once those clocks have
-# differed from the date for long enough, a separate atomic write moves the date.
+# Keeps the date (the group's Unix time) close to the voters' wall clocks, which show `wall_ms` at the group's time
+# `now_ms`. Once those clocks have differed from the date for a minute, a separate atomic write corrects the date.
 cdef void store_follow_date(Store* store, int64_t now_ms, int64_t wall_ms) noexcept nogil
 # Begins an atomic write at the group's time. Its changes are logged together, and `store_undo` reverts all of them.
 cdef void store_atomic_write(Store* store, int64_t now_ms, Savepoint* into) noexcept nogil
@@ -194,7 +195,8 @@ cdef bint store_expire_field(Store* store, uint32_t database, Key key, Key field
 # Removes the first `count` expired fields of a hash and emits their event. If these are all its fields, the key is dropped
 # with one effect.
 cdef bint store_expire_fields(Store* store, uint32_t database, Key key, uint64_t count) noexcept nogil
-# Logs the time if a key of the database has expired since the logged time, so that the head alone says which keys are live.
+# Logs the current group's time, if a key of the database has expired since the time that was last logged. The head's
+# `time_ms` then tells which keys are live, without a clock. Returns False without memory.
 cdef bint store_confirm_expiries(Store* store, uint32_t database) noexcept nogil
 # Undoes the last request if that request made the entry too large, and the entry also has earlier requests. Returns whether
 # the request was undone.

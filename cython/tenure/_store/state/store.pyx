@@ -69,7 +69,8 @@ cdef enum:
     # `kept_states_limit` is KEPT_STATES times the memory limit, plus KEPT_BYTES.
     KEPT_STATES = 3
     KEPT_BYTES = 128 << 20
-    # a backlog of up to this many expired keys is short: about as many are removed along with one request
+    # While expired keys await removal, but at most this many, `will_have_room` lets writes exceed the memory limit.
+    # About this many keys are removed along with one request.
     SHORT_BACKLOG = 800
     EXPIRED_SAMPLES = 16
     NODE_BYTES_PER_KEY = 32     # an estimate of the node memory for one key, in the key tree and the expiry tree together
@@ -161,7 +162,7 @@ cdef bint will_have_room(const Store* s) noexcept nogil:
         if keyspace < DATABASES:
             expired += count
             bytes += estimate_expired_bytes(s, keyspace, count)
-        elif count:             # hashes with expired fields, whose memory is unknown
+        elif count:             # expired hash fields will free an unknown amount: assume that it is enough
             return True
     if 0 < expired <= SHORT_BACKLOG:
         return True
@@ -313,7 +314,7 @@ cdef size_t store_apply_together(
     cdef size_t done = 0, i
     cdef bint whole = True
     if s.term != 0:
-        return 0                # a leader built the states of these entries when it evaluated them
+        return 0                # a leader does not batch: it built these entries' states when it evaluated them
     while whole and done < count and (done == 0 or clock_monotonic_coarse_ns() <= deadline_ns):
         if done + 2 < count:    # prefetch: the entries of a backlog are not in the processor's caches
             fetch(entries[done + 2].bytes)
@@ -441,7 +442,7 @@ cdef bint store_expire_field(Store* s, uint32_t database, Key key, Key field) no
     cdef size_t noted = s.head.changed.size
     cdef bint done = put_expiry_event(s, NOTIFY_HASH, b"hexpired", database, key, field.size) and drop_element(
         &s.head, database, key, field)
-    s.head.changed.size = min(noted, s.head.changed.size)       # drop the expiry's records: its events are emitted above
+    s.head.changed.size = min(noted, s.head.changed.size)       # do not emit this expiry's keyspace events twice
     s.expired_fields += done
     return done
 
@@ -465,7 +466,7 @@ cdef bint store_expire_fields(Store* s, uint32_t database, Key key, uint64_t cou
         first_field_end(base, field_ends_find(base, &s.versions.head, database, key), &field)
         done = copy_into(&field_copy, &field) and drop_element(&s.head, database, key, field)
         left -= 1
-    s.head.changed.size = min(noted, s.head.changed.size)       # drop the expiry's records: its events are emitted above
+    s.head.changed.size = min(noted, s.head.changed.size)       # do not emit this expiry's keyspace events twice
     s.expired_fields += count if done else 0
     key_copy.release()
     field_copy.release()
@@ -473,7 +474,7 @@ cdef bint store_expire_fields(Store* s, uint32_t database, Key key, uint64_t cou
 
 
 cdef void dismiss_waiters(Store* s, Key key) noexcept nogil:
-    """If this expiring key is a lock, cancel the waits for it by the process that let it expire; see locks.pxd."""
+    """If the expiring key is a lock, drop the requests of its holder's process from the lock's queue; see locks.pxd."""
     cdef uint32_t note_offset = 24
     if key.size < 4 or memcmp(key.bytes, b"lock", 4) != 0:
         return
@@ -488,7 +489,7 @@ cdef bint store_expire(Store* s, uint32_t database, Key key) noexcept nogil:
     if database == OWN_DATABASE and s.head.blocked.waiters.size:
         dismiss_waiters(s, key)
     cdef bint fits = put_expiry_event(s, NOTIFY_EXPIRED, b"expired", database, key, 0) and drop_key(&s.head, database, key)
-    s.head.changed.size = min(noted, s.head.changed.size)       # drop the expiry's records: its events are emitted above
+    s.head.changed.size = min(noted, s.head.changed.size)       # do not emit this expiry's keyspace events twice
     s.expired_keys += fits and database != OWN_DATABASE
     return fits
 
@@ -501,7 +502,7 @@ cdef Blob* store_entry(Store* s, bint* failed) noexcept nogil:
     cdef Blob* entry = NULL
     cdef uint64_t size = store_entry_bytes(s)
     if s.entry.failed or size > <uint64_t>UINT32_MAX - BLOB_HEADER_BYTES:
-        pass                    # a truncated entry would stop every member
+        pass                    # return no entry: a truncated one would stop every member
     elif size >= LARGE_ENTRY_BYTES:
         entry = blob_adopt(s.entry.data, <uint32_t>size)
         memset(&s.entry, 0, sizeof(s.entry))
@@ -520,5 +521,6 @@ cdef bint store_logged(Store* s, uint64_t index) noexcept nogil:
 cdef void store_refused(Store* s) noexcept nogil:
     s.entry.clear()
     versions_forget(s.versions, s.last_index)
-    s.head.event_flags = event_flags_in(s.versions.base, &s.versions.head)      # the refused entry may have changed them
+    # The refused entry may have changed `notify-keyspace-events`.
+    s.head.event_flags = event_flags_in(s.versions.base, &s.versions.head)
     store_follow_settings(s)

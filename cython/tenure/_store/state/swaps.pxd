@@ -2,7 +2,8 @@
 
     state      of the group's own database: key: a zero byte, "swapped" and the database as one byte; its value is empty
 
-The version of that record is the version of the swap. Being an ordinary key, it survives snapshots and older builds.
+The version of that record is the version of the swap. The record is an ordinary key, so snapshots include it and older
+builds keep it.
 """
 
 from libc.stdint cimport uint32_t, uint64_t

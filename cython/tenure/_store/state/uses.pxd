@@ -20,8 +20,8 @@ cdef enum:
 
 cdef struct Use:
     uint32_t hash               # 0: the slot is free
-    # The time of the last use, in hundredths of a second. With `by_frequency`: in seconds, above a low byte with the
-    # frequency.
+    # Under LRU, all 32 bits hold the time of the last use, in units of 10 ms. Under LFU (`Uses.by_frequency`), bits
+    # 8-31 hold that time in seconds, and bits 0-7 the logarithmic frequency counter.
     uint32_t stamp
 
 cdef struct UseShard:
@@ -34,11 +34,11 @@ cdef struct Uses:
     bint by_frequency
     const Versions* versions    # the store's states; the head's number of keys bounds the table's size
     int64_t now_ms              # the group's time
-    int64_t begun_ms            # when the table was begun; 0: the next `uses_set_clock` sets it
+    int64_t begun_ms            # when tracking began; 0 until the next `uses_set_clock`
     uint64_t random
     uint32_t written            # the hash of the key that was written last
     uint64_t written_version    # the version of that write; further changes of the key in the same version do not count
-    uint32_t looked_up          # a hash that a writing command has found and not changed so far; 0: none
+    uint32_t looked_up          # the hash of the key that a write command has looked up but not yet changed; 0: none
     UseShard shards[USE_SHARDS]
 
 
@@ -64,12 +64,12 @@ cdef inline void uses_look_up(Uses* u, ReadLog* reads, uint32_t hash) noexcept n
     u.looked_up = hash
 
 
-# Sets which databases are tracked, and whether by frequency. The table is cleared if tracking starts or stops, or if the
-# stamps change their meaning.
+# Sets which databases are tracked, and whether for LFU (`by_frequency`) or LRU. The table is cleared if tracking starts
+# or stops, or if `by_frequency` changes.
 cdef void uses_track(Uses* u, uint32_t databases, bint by_frequency) noexcept nogil
 cdef void uses_release(Uses* u) noexcept nogil
 
-# counts records from read logs; any bit pattern is safe
+# Counts the reads in `records` (read_log.pxd) as uses. Records need no validation: any 64-bit value is safe.
 cdef void uses_read(Uses* u, const uint64_t* records, size_t count) noexcept nogil
 cdef void uses_written(Uses* u, uint32_t hash, bint is_new) noexcept nogil
 cdef void uses_forget(Uses* u, uint32_t hash) noexcept nogil

@@ -1,4 +1,4 @@
-"""The table of uses. Frequencies follow Redis's defaults: a logarithmic counter that loses one a minute."""
+"""The keys' LRU and LFU data. As by default in Redis, a frequency is a logarithmic counter that drops by 1 a minute."""
 
 from libc.stdlib cimport calloc, free
 from libc.string cimport memset
@@ -9,11 +9,11 @@ from tenure._store.tree.space cimport fetch
 from tenure._store.tree.tree cimport tree_count
 
 cdef enum:
-    WINDOW = 16                 # the slots that a hash may take, from its home slot on
+    WINDOW = 16                 # the probe length: a hash is stored in one of this many consecutive slots
     LINE_SLOTS = 8              # slots in a cache line
     FETCHED_AHEAD = 8           # how many records ahead `uses_read` prefetches
     FIRST_CAPACITY = 64
-    HOME_BITS = 26              # the low bits of a hash choose its home slot, and the bits above them its shard
+    HOME_BITS = 26              # bits 0-25 of a hash choose the first slot to probe, and bits 26-31 the shard
     FIRST_FREQUENCY = 5         # a new key's frequency, so that it outlives keys that have not been used for minutes
     LOG_FACTOR = 10
     MAX_CORRECTION_MS = 86400000
@@ -88,7 +88,7 @@ cdef void insert(const Uses* u, UseShard* shard, Use use) noexcept nogil:
 
 
 cdef bint may_grow(const Uses* u, const UseShard* shard) noexcept nogil:
-    """Whether a shard may grow. It may not if most of its hashes must belong to keys that are gone."""
+    """Whether a shard may grow. Growth stops at about three slots per key, so hashes of deleted keys cannot pile up."""
     cdef uint64_t keys = 0
     cdef uint32_t database
     for database in range(<uint32_t>OWN_DATABASE):

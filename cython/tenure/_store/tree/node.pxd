@@ -8,7 +8,7 @@ The sort prefix of a database's key is its expiry, and that of a sorted set's me
 
 A *node* is an array of up to 32 entries after the common prefix of its keys:
 
-    node    birth u64, skip u32, level u8, capacity u8, count u8, shape u8, prefix (to 8 bytes),
+    node    birth u64, skip u32, level u8, capacity u8, count u8, shape u8, prefix (padded to a multiple of 8 bytes),
             heads: of leaves u32, else u64; children u32 (inner nodes); items u32 (inner nodes: separators); counts u32 (inner)
 
 A key's *head* is its first bytes after the node's prefix, as a number that sorts like those bytes. A search compares
@@ -94,7 +94,8 @@ cdef enum KeyClass:
     KEY_CLASSES = 4
 
 cdef struct Weights:
-    # by KeyClass: the memory of a database's items, including their blobs and collections, in units of 16 bytes
+    # The memory of a database's items, including their blobs and collections, in units of 16 bytes. The index is a
+    # combination of KeyClass bits.
     uint32_t units[4]
 
 cdef struct Root:

@@ -501,7 +501,7 @@ cdef void leave_region(Space* s) noexcept nogil:
 
 
 cdef bint drop_share(Region* r, uint32_t count) noexcept nogil:
-    """Subtract `count` from the region's number of spaces. Returns whether there was only one space before."""
+    """Subtract `count` from the number of spaces that share the region. Returns whether that number was 1 before."""
     r.lock.lock()
     cdef bint is_last = r.spaces == 1
     r.spaces -= count

@@ -2,7 +2,7 @@
 
     separators: every key of child i - 1 < separator i <= every key of child i          (the first child has none)
     heads[i] == the bytes of key i after the node's prefix, as a number                (padded with zeros)
-    counts[i] == how many keys are below child i
+    counts[i] == how many keys are in the subtree of child i
 
 A node stores the common *prefix* of its keys once. A key's *head* is its first bytes after that prefix, which a search
 compares before it reads whole keys. To *retire* a node is to have it freed once no reader can reach it (`versions.pxd`).
@@ -22,8 +22,8 @@ cdef enum:
     LINE = 64                   # a cache line
     # how many cache lines of the next node a search prefetches; they hold mostly the node's heads
     LEAF_LINES = 4
-    # What a bulk removal reserves with `versions_ready`, in changed keys: one for the current node, and one for its
-    # ancestors.
+    # At each node, a bulk removal reserves as much memory as changing this many keys needs (`versions_ready`): one
+    # share for the node itself, and one for its ancestors.
     REMOVAL_STEPS = 2
 
 cdef struct Turn:
@@ -84,7 +84,7 @@ cdef inline Key key_at(const char* base, const Node* n, int32_t i) noexcept nogi
 
 
 cdef inline int32_t lower_leaf(const uint32_t* heads, int32_t count, uint32_t head) noexcept nogil:
-    """Count the heads below `head`. The comparison uses no branch, because a branch would often be mispredicted."""
+    """Count the values in the sorted array `heads` that are below `head`. Branchless, to avoid mispredictions."""
     cdef const uint32_t* at = heads
     cdef size_t left = <size_t>count, half
     if count <= 0:
@@ -453,7 +453,10 @@ cdef uint32_t shared_bytes(const char* base, const Node* n) noexcept nogil:
 
 
 cdef Node* tighten(Versions* v, Node* n) noexcept nogil:
-    """Lengthen the node's prefix if all heads share the top quarter of their bits. Returns the node or its replacement."""
+    """Lengthen the node's common prefix if its keys also share the next byte (in an inner node, the next two bytes).
+
+    Returns the node or its replacement.
+    """
     cdef int32_t begin = first_key(n)
     cdef uint32_t skip
     if n.count - begin < 2:

@@ -18,8 +18,8 @@ namespace tenure {
 constexpr int READERS = 128;
 constexpr uint32_t TOUCHED_SLOTS = 1024;
 constexpr uint64_t NO_VERSION = ~uint64_t{0};
-// In the slot of another process that maps the store: the writer has cancelled the pin. The slot is still taken, but
-// protects nothing.
+// The writer stores this value in the slot of a reader in another process, to cancel that reader's pin. The slot is
+// still taken, but protects nothing.
 constexpr uint64_t REVOKED = NO_VERSION - 1;
 
 struct alignas(64) ReaderSlot {
@@ -76,7 +76,7 @@ inline void gate_changed(Gate* gate) noexcept { gate->changes.fetch_add(1, std::
 // Where a thread starts searching for a free slot: the same index each time, so that threads rarely compete for a slot.
 inline uint32_t reader_hint() noexcept {
     static std::atomic<uint32_t> threads{0};
-    // relaxed: any number will do
+    // relaxed: the counter only spreads threads over the slots, and any starting slot is correct
     thread_local const uint32_t mine = threads.fetch_add(1, std::memory_order_relaxed) % READERS;
     return mine;
 }

@@ -143,8 +143,8 @@ cdef inline uint64_t changes_made(const Versions* v) noexcept nogil:
 cdef void retire_node(Versions* v, Node* node) noexcept nogil
 cdef void retire_item(Versions* v, Item* item, bint inside) noexcept nogil
 cdef void retire_tree(Versions* v, uint32_t root) noexcept nogil
-# Registers a new item of the head that keeps the birth of the item which it replaces. A rollback frees by birth, and would
-# otherwise miss the copy.
+# Registers a relocated copy of an item. The copy keeps the original's `birth` version. A rollback frees only blocks
+# with a newer `birth`, so it would leak an unregistered copy.
 cdef void versions_note_copy(Versions* v, Item* copy) noexcept nogil
 # `versions_save` takes a savepoint of the head, and `versions_return` rolls the head back to it.
 cdef void versions_save(Versions* v, Savepoint* into) noexcept nogil

@@ -40,7 +40,8 @@ cdef extern from "tenure/_store/tree/versions.hpp" namespace "tenure" nogil:
 
 
 cdef enum Kind:
-    # The kind of a retired block. A retired block is recorded as one number: its kind, above the 32 bits of its offset.
+    # The kind of a retired block. A retired block is recorded as a uint64: bits 0-31 hold its offset, and bits 32-63
+    # its kind.
     NODE = 0
     ITEM = 1
     ITEM_INSIDE = 2             # an item together with the trees of its collection
@@ -219,7 +220,7 @@ cdef void scan_readers(Versions* v) noexcept nogil:
 
     The slots must be read before the holds, because a reader begins its hold before it unpins.
     """
-    # + 1: if nothing is pinned, every replaced root may be freed
+    # The bound is `committed + 1`, so that all formerly published roots can be freed if nothing is pinned.
     v.passed = min(v.committed + 1, slots_oldest(&v.shared.slots))
     if v.pinned_elsewhere != NULL:
         v.passed = min(v.passed, v.pinned_elsewhere(v.exporter))
@@ -227,7 +228,7 @@ cdef void scan_readers(Versions* v) noexcept nogil:
 
 
 cdef inline bint first_mark_has_passed(const Versions* v) noexcept nogil:
-    """Whether the blocks up to the oldest mark are safe from all pins.
+    """Whether no pinned reader can reach the oldest batch of retired blocks, which ends at the first of `marks`.
 
     A new reader pins the committed version, so the marks of later versions must wait.
     """
@@ -326,7 +327,8 @@ cdef void retire_node(Versions* v, Node* node) noexcept nogil:
 
 cdef void retire_item(Versions* v, Item* item, bint inside) noexcept nogil:
     if inside and item.form == FORM_TREES:
-        retire(v, retired_of(v, item, ITEM_INSIDE))     # even a fresh item's trees may have older blocks
+        # Never freed at once: even a new item's trees may share blocks with older states.
+        retire(v, retired_of(v, item, ITEM_INSIDE))
     elif is_fresh(v, item.birth):
         free_item(v, item)
     else:
@@ -370,8 +372,9 @@ cdef void go_back(Versions* v, const Root* to, uint64_t retired_to) noexcept nog
     cdef int32_t d
     cdef uint64_t i
     for i in range(retired_to, v.retired.end):
-        # A copied item gets the head's version as its birth, so that it is freed below. The copy was never fresh, so it has
-        # not been freed yet. The copy was never published, so no reader sees its birth change.
+        # A relocated item has kept its old `birth`. Give the copy the head's version, so that it is freed below. With
+        # its old `birth`, `retire_item` cannot have freed the copy yet. The copy was never published, so no reader sees
+        # the change.
         if v.retired[i] >> 32 == COPY:
             (<Item*>space_at(v.base, <uint32_t>v.retired[i])).birth = v.head.version
     for d in range(KEYSPACES):

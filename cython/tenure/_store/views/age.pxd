@@ -13,7 +13,7 @@ from tenure._store.tree.versions cimport Shared
 
 
 cdef inline double at_most_s(const Shared* shared, int64_t measured_ns) noexcept nogil:
-    """Return the most real seconds that a slow clock may have measured as `measured_ns`."""
+    """Convert a measured duration to an upper bound in real seconds, assuming the slowest allowed clock rate."""
     # relaxed: the rate was stored before `fresh_ns`, which the caller has loaded with acquire
     return measured_ns * 1e-9 / shared.slowest_rate.load(memory_order_relaxed)
 

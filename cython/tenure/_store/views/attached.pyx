@@ -37,7 +37,8 @@ from tenure.errors import Overloaded
 cdef enum:
     SLICE_NS = 100000000        # the longest single sleep: a member that dies wakes no waiter, so waiters poll (A12)
 
-# A10: the handshake compares the versions of tenure. This checksum tells apart builds of one version for different ABIs.
+# A reader must have the member's memory layout (A10 in design 0012). The handshake compares the versions of tenure, and
+# this checksum tells apart builds of one version for different ABIs.
 LAYOUT = zlib.crc32(f"{sizeof(SlotPage)} {sizeof(Words)} {sizeof(Shared)} {sizeof(Journal)} {sizeof(Root)}".encode())
 
 
@@ -148,7 +149,8 @@ cdef class Reader(View):
             self.cell_users.data[held.cell] -= 1
             if self.cell_users.data[held.cell] == 0:
                 self.free_cells.push(held.cell)                 # cannot fail: `free_cell` reserved the capacity
-                if self.free_cells.size == self.cell_users.size:    # all cells are free: let the member scan none
+                # All cells are free. Reset their count, so that the member has none to scan.
+                if self.free_cells.size == self.cell_users.size:
                     self.free_cells.clear()
                     self.cell_users.clear()
                 write_cell(self, held.cell, 0)

@@ -29,7 +29,8 @@ struct Journal {
     // The bytes from this struct to the ring. A pointer would be wrong in another process that maps the journal.
     uintptr_t distance;
     uint64_t mask;
-    std::atomic<uint64_t> landmarks[JOURNAL_LANDMARKS];  // for each part of the ring, where a record in it begins
+    // Starting points for searches: the position of one record in each section of the ring.
+    std::atomic<uint64_t> landmarks[JOURNAL_LANDMARKS];
 
     std::atomic<uint64_t>* words() const noexcept {
         return reinterpret_cast<std::atomic<uint64_t>*>(reinterpret_cast<uintptr_t>(this) + distance);

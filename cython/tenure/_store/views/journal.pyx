@@ -30,9 +30,9 @@ cdef enum:
     HEAD_WORDS = 3
     EFFECTS = 1                             # the first byte of a recorded entry; a summary begins with SUMMARY instead
     LARGEST_WORDS = JOURNAL_WORDS // 2      # the size of the largest record
-    # A process with watchers is woken each time that this many words were added, even if no key matches its filter. So the
-    # process moves on before the ring overwrites its position, and never has to skip more words than this to reach a
-    # change.
+    # A process with watchers is woken each time the journal has grown by this many 8-byte words, even if no watched key
+    # has changed. So its watchers advance before the ring overwrites their positions, and never have to skip more words
+    # than this to reach a change.
     PART_WORDS = JOURNAL_WORDS // 16
 
 
@@ -82,7 +82,7 @@ cdef bint must_be_read(const Journal* j, uint64_t at, const PrefixFilter* f) noe
         if entry[0] == EFFECTS:
             if effects_match(entry + 1, entry + size, f):
                 return True
-        elif size > 2:          # a summary that has keys
+        elif size > 2:          # a summary that lists changed keys; an empty one has only its 2-byte header
             return True
         at += words_of(size)
     return False
@@ -185,7 +185,8 @@ cdef void add_record(
         journal_set_word(j, at + i, word)
     if size % 8:
         word = 0
-        for i in range(size % 8):       # by hand, little-endian: loading `word` after a partial memcpy would stall the CPU
+        # Build the last word byte by byte (little-endian): loading `word` after a partial memcpy would stall the CPU.
+        for i in range(size % 8):
             word |= <uint64_t><unsigned char>entry[size // 8 * 8 + i] << (8 * i)
         journal_set_word(j, at + size // 8, word)
     journal_set_word(j, at, journal_word(j, at) >> 8 << 8 | kind)

@@ -24,11 +24,12 @@ constexpr size_t READABLE_BYTES = size_t{72} << 30;
 
 // The member's lease, applied index and liveness, in the store's memory. The member's loop writes, attached processes read.
 struct Words {
-    // Copies of the member's lease and grant. A2: no fork handler knows these copies, so a forked child cannot clear them.
+    // Copies of the member's lease and grant. They are not registered with the fork handler that clears leases, so a
+    // forked child cannot clear its parent's lease in this shared memory (A2 in design 0012).
     LeaseWord lease;
     LeaseWord grant;
     alignas(64) std::atomic<int64_t> applied;
-    alignas(64) std::atomic<uint32_t> round;    // a futex that is incremented after `applied`
+    alignas(64) std::atomic<uint32_t> round;    // a futex for waiting readers; incremented after `applied` advances
     alignas(64) std::atomic<uint32_t> alive;    // A1: a robust futex, which the kernel marks when the loop's thread dies
     // The kernel walks this robust list when the loop's thread dies. The list is in shared memory, because the OOM
     // reaper may free the process's private memory before that walk.

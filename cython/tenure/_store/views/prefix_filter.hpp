@@ -16,7 +16,8 @@
 namespace tenure {
 
 constexpr uint32_t FILTER_PREFIX_BYTES = 63;    // a longer prefix is truncated to this length
-// The counters for each prefix. With 5,000 watched prefixes of one length, one key in a hundred matches by chance.
+// How many counters each prefix increments. With 5,000 watched prefixes of one length, one key in a hundred is a false
+// positive.
 constexpr int FILTER_HASHES = 3;
 constexpr uint64_t FILTER_SEED = 0xcbf29ce484222325;
 
@@ -28,7 +29,7 @@ struct PrefixFilter {
     std::atomic<uint8_t> counters[1 << 16];     // a counter that has reached its maximum stays there
 };
 
-// FNV-1a, which yields the hash of each prefix of a key on the way.
+// One step of FNV-1a. Hashing a key byte by byte also yields the hash of each of its prefixes.
 inline uint64_t filter_hash(uint64_t hash, char byte) noexcept { return (hash ^ static_cast<uint8_t>(byte)) * 0x100000001b3; }
 
 inline uint16_t filter_index(uint64_t hash, int which) noexcept {

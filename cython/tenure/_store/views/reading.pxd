@@ -73,7 +73,7 @@ cdef object view_get(View view, uint32_t database, Key key, bint settled)
 cdef object view_get_many(View view, uint32_t database, tuple keys, bint settled)
 # The value of a string that has not changed since `version`, even if it has expired; else None.
 cdef object view_get_unchanged(View view, uint32_t database, Key key, uint64_t version)
-# The remaining TTL of a key of any type; -1 without a TTL, None without the key, or UNDECIDED.
+# Returns the remaining TTL of a key of any type: -1 if it has none, None if the key is missing, or UNDECIDED.
 cdef object view_ttl_ms(View view, uint32_t database, Key key, bint settled)
 # Returns a copy of the newest state's root. The state is not pinned, so its trees may be freed: use only the root's
 # numbers.

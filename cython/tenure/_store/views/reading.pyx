@@ -42,7 +42,7 @@ cdef extern from "tenure/_core/generation.hpp" namespace "tenure" nogil:
     uint64_t generation_now() noexcept
 
 cdef enum:
-    LARGE_BYTES = 1 << 18       # a copy of this size takes long enough to release the GIL for it
+    LARGE_BYTES = 1 << 18       # the GIL is released while a value of at least this size is copied
     PINNED_ATTEMPTS = 2         # a read whose pin was revoked this often takes a hold, which is never revoked
 
 cdef struct Pin:

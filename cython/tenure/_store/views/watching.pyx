@@ -192,7 +192,7 @@ cdef class Interest:
             self.count(prefix, -1)
 
     def close(self) -> None:
-        """Discard all prefixes, and end the waits. Without this call, the prefixes stay in the view's filter."""
+        """Discard all prefixes, and wake the threads in `wait`. Without this call, the prefixes stay in the filter."""
         while self.prefixes:
             self.count(self.prefixes.pop(), -1)
         if is_ours(self.view):
@@ -276,7 +276,7 @@ cdef class Watcher:
     def take(self, uint32_t most=1000) -> list:
         """Return the next changes as [(version, number, key, value), ...]; the value of a deleted key is None.
 
-        A record is taken whole, so there may be more than `most` changes.
+        A journal record is never split between calls, so the result may have more than `most` changes.
 
         Raises Forgotten if the journal has lost a change after `position` that may concern this watcher.
         """
