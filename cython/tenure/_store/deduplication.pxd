@@ -27,7 +27,7 @@ is refused. Builds that do not check the digest see an ordinary number.
 
     request    language u8 = 3, session u64, then numbers (tree/codec.pxd): number, below (padded in a repetition);
                a request in another language
-    end notice language u8 = 3, session u64: the session has ended, and needs no answers (state/old_answers.pxd)
+    last word  language u8 = 3, session u64: the session has ended, and needs no answers (state/old_answers.pxd)
     state      in the group's own database: key "once" and the session;
                a hash: number u64 (highest byte first) -> answer (empty: it is not kept), `below` u64
 
