@@ -39,7 +39,6 @@ cdef struct Batch:
     uint64_t term
     # the answers wait until this index is applied: the batch's own entry, or else the last entry before the batch
     uint64_t seen
-    bint asked                  # unused
     Vec[Evaluated] evaluated
 
 cdef struct Evaluator:
