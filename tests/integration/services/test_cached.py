@@ -513,6 +513,20 @@ def test_the_waiters_at_a_full_store_pause_only_once_after_the_first_refusal(tmp
     assert len(late_pauses) == len(set(late_pauses))
 
 
+def test_waiters_share_their_polls_again_when_another_process_claims_after_a_refusal(monkeypatch):
+    async def refuse():
+        raise StoreFull
+
+    monkeypatch.setattr(polls, "now_s", lambda: 0.0)  # no poll falls due
+    poll = polls.Poll()
+    poll.seen = "unclaimed"
+    with pytest.raises(StoreFull):
+        asyncio.run(poll.try_claim("unclaimed", refuse))
+    assert poll.should_read("unclaimed", 1.0)
+    poll.seen = "claimed"
+    assert not poll.should_read("claimed", 1.0)
+
+
 @pytest.mark.parametrize("size", [600_000, 2 << 20, 40 << 20])
 def test_a_result_that_is_too_large_is_returned_over_a_connection(tmp_path, size):
     config = dataclasses.replace(STABLE, max_unit_bytes=1 << 20)

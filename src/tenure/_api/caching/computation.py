@@ -174,7 +174,7 @@ class Computation:
                 return self._result_of(value)
             poll.seen = seen = (claim, failure)
             if claim is None:
-                if await poll.try_claim(lambda: self._take_claim(calls)):
+                if await poll.try_claim(seen, lambda: self._take_claim(calls)):
                     return MISSING
             elif previous and (found := self._result_of(previous[0])) is not MISSING:
                 return found

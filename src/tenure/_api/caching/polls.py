@@ -4,7 +4,8 @@ Without it, each waiter would read the entry after every pause. With it, one wai
 when that one has seen a change. A poll passes on hints and never results, so it takes no lock: a race costs a request
 or a pause. No waiter depends on another one, which may be cancelled or belong to a blocked event loop.
 
-A refused claim, as in a full store, changes nothing that a read could see. So after one, each waiter asks for itself.
+A refused claim, as in a full store, changes nothing that a read could see. So each waiter that has seen the same state
+then asks for itself.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ class Poll:
     def __init__(self) -> None:
         self.seen: object = None
         self._read_at = self._claiming_until = 0.0
-        self._has_claim_failed = False
+        self._refused_in: object = None  # the entry's state when the last attempt to claim it raised
 
     @contextlib.contextmanager
     def waiting(self) -> Iterator[Poll]:
@@ -49,24 +50,24 @@ class Poll:
 
     def should_read(self, seen: object, pause_s: float) -> bool:
         """Whether a waiter that has seen the state `seen`, and has then paused, must read the entry itself."""
-        if seen == self.seen and now_s() < self._read_at + pause_s and not self._has_claim_failed:
+        if seen == self.seen and seen != self._refused_in and now_s() < self._read_at + pause_s:
             return False
         self._read_at = now_s()
         return True
 
-    async def try_claim(self, take: Callable[[], Awaitable[bool]]) -> bool:
+    async def try_claim(self, seen: object, take: Callable[[], Awaitable[bool]]) -> bool:
         """Return `await take()`, or False at once while another waiter is trying to take the claim."""
-        if now_s() < self._claiming_until and not self._has_claim_failed:
+        if seen != self._refused_in and now_s() < self._claiming_until:
             return False
         self._claiming_until = now_s() + CLAIMING_S
         try:
             is_taken = await take()
         except Exception:
-            self._has_claim_failed = True
+            self._refused_in = seen
             raise
         finally:
             self._claiming_until = 0.0
-        self._has_claim_failed = False
+        self._refused_in = None
         return is_taken
 
 
