@@ -184,23 +184,23 @@ cdef class GroupCore:
         """
         cdef int64_t slice_ns, step_ns = WAIT_SLICE_NS
         cdef int done
-        while True:
-            slice_ns = clock_monotonic_ns() + step_ns
-            if 0 <= deadline_ns < slice_ns:
-                slice_ns = deadline_ns
-            with nogil:
-                done = waiter_wait(waiter, slice_ns)
-            if done == 1:
-                return True
-            try:
+        try:
+            while True:
+                slice_ns = clock_monotonic_ns() + step_ns
+                if 0 <= deadline_ns < slice_ns:
+                    slice_ns = deadline_ns
+                with nogil:
+                    done = waiter_wait(waiter, slice_ns)
+                if done == 1:
+                    return True
                 PyErr_CheckSignals()
-            except BaseException:
-                waiter_release(waiter)
-                raise
-            if done == 0 and 0 <= deadline_ns <= clock_monotonic_ns():
-                return False
-            if threading.get_ident() != threading.main_thread().ident:
-                step_ns = LONG_SLICE_NS
+                if done == 0 and 0 <= deadline_ns <= clock_monotonic_ns():
+                    return False
+                if threading.get_ident() != threading.main_thread().ident:
+                    step_ns = LONG_SLICE_NS
+        except BaseException:
+            waiter_release(waiter)
+            raise
 
     def add_dependent(self, Lease lease not None) -> int:
         """Register `lease` to be withdrawn in the same step as the member's own lease. Returns an outcome code.
