@@ -393,8 +393,8 @@ cdef void export_let_go(void* self) noexcept nogil:
 cdef int reopen(int fd, int flags, int* other) noexcept nogil:
     """Open a new file description of the memory file `fd`, into `other`. Returns 0 or an errno.
 
-    Afterwards the file's size is sealed, and only root can open the file again. So a reader can neither truncate the
-    file nor gain write access to it (hazard A9).
+    Afterwards the file's size is sealed, and only root can open the file again. So a reader can neither resize the
+    file nor reopen it with more access than `flags` gives (hazard A9).
     """
     cdef char path[32]
     snprintf(path, sizeof(path), b"/proc/self/fd/%d", fd)

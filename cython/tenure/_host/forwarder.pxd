@@ -34,7 +34,8 @@ cdef struct Delivery:
     bint here                   # the command was last proposed to this member's own log
     uint32_t flags              # SubmitFlags
     uint32_t lost               # the number of terms in which a send of this command had an unknown outcome
-    uint64_t doubted_term       # the term of the last send with an unknown outcome; 0: no such send
+    # the term of the last send with an unknown outcome; 0: none, or a later leader showed that none took effect
+    uint64_t doubted_term
     # since when the command may have been executed, on the clock of `aware_ns`; 0: no send has an unknown outcome
     int64_t doubted_ns
     uint64_t line               # commands with the same `line` (a connection, say) keep their order, even if resent

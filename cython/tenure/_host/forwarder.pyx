@@ -643,7 +643,7 @@ cdef bint send(Forwarder* f, Delivery* d, uint64_t leader) noexcept nogil:
 
 
 cdef void send_there(Forwarder* f, uint64_t leader) noexcept nogil:
-    """Send waiting commands, leaving half of the queue to the leader free for Raft's own messages."""
+    """Send waiting commands to the leader. They may fill half of its send queue; the rest is for Raft's messages."""
     cdef PeerStatistics link
     cdef uint64_t available
     cdef Delivery* d

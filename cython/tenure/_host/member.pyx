@@ -352,7 +352,7 @@ cdef int64_t member_due_ns(const Member* m, int64_t stall_limit_ns) noexcept nog
 # ------------------------------------------------------------------------------------------------------------- Ready
 
 cdef void release_outgoing(Member* m, int64_t now_ns) noexcept nogil:
-    """Report to Raft which of its batches (Readys) are durable, and send the messages that waited for them."""
+    """Report the durable batches (Readys) to Raft, in order, and send the messages that waited for them."""
     cdef size_t done = 0, i, k
     cdef uint64_t number = 0
     while done < m.outgoing.size and not m.outgoing.data[done].writing:

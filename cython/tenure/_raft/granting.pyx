@@ -67,7 +67,10 @@ cdef inline bint is_changing(const Raft* r) noexcept nogil:
 
 
 cdef inline bint all_must_end(const Raft* r) noexcept nogil:
-    """Whether all grants must end (rule 16), as this leader gives up its lease, hands over, or changes membership."""
+    """Whether all grants must end (rule 16), as this leader gives up its lease, hands over, or changes membership.
+
+    The promises behind the grants will then be released, or the voters will change.
+    """
     return r.lease_cleared or r.transferee != NO_MEMBER or is_changing(r)
 
 

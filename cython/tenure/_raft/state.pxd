@@ -87,7 +87,8 @@ cdef struct Progress:
     int64_t rate_received_ns
     bint rate_refused
     # These fields describe the member, not this leadership, so they outlast the term.
-    uint64_t word_term      # term and index of the member's last acknowledged entry (lease rule 11); 0 = none
+    # The term and index of the last entry that the member acknowledged to this process (lease rule 11); 0 = none.
+    uint64_t word_term
     uint64_t word_index
     uint8_t refusal         # why the member rejected a request in its last reply (`Refusal` in types.pxd)
     bint is_hung            # the member reported that its state machine hangs, so other voters are better successors
@@ -127,7 +128,7 @@ cdef struct Holding:
     int64_t offered_ns      # the longest grant that the current leader offers (`Message.grant_ns`)
     bint is_asking          # this member has asked for a grant, so the leader's commits may be waiting for it
     uint64_t reported
-    int64_t asked_ns        # the latest clock reading that this member has sent in a report
+    int64_t asked_ns        # this member's clock when it last asked the leader for a grant (MSG_GRANT_REPORT)
     int64_t cleared_ns      # the value of `asked_ns` when the grant was last cleared
 
 cdef struct PendingRead:

@@ -52,8 +52,8 @@ cdef class EarlierMachine(NativeMachine):
     def read(self, bytes key not None, int basis, *, wall_ms: int | None = None):
         """Read a key as `get` does, after a fence.
 
-        `basis` names that fence: 0 is a lease, 1 a quorum, 2 the reader's own command. With 2, the result is never
-        UNDECIDED.
+        `basis` says how the caller made the read linearizable: 0 by a lease, 1 by a quorum read, 2 by running a command
+        through the group. That command confirmed what has expired, so with 2 the result is never UNDECIDED.
         """
         return self.get(key, is_settled(basis, wall_ms), now_ms=wall_ms)
 

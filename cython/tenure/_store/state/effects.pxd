@@ -30,7 +30,8 @@ cdef enum:
     ENTRY_TELLS = 0x40
     NEVER = 0                   # the expiry of a key without a TTL
     WHOLE_WRITE = 1              # in Head.too_large: the entry as a whole is too large
-    MAX_BESIDES = 1 << 20      # a log entry may exceed `Head.max_value_size` by this many bytes
+    # Recording stops once the open entry exceeds `Head.max_value_size` by this many bytes. The log's own limit is lower.
+    MAX_BESIDES = 1 << 20
 
 cdef enum EffectCode:
     EFFECTS_DONE = 0

@@ -88,7 +88,7 @@ cdef void insert(const Uses* u, UseShard* shard, Use use) noexcept nogil:
 
 
 cdef bint may_grow(const Uses* u, const UseShard* shard) noexcept nogil:
-    """Whether a shard may grow. Growth stops at about three slots per key, so hashes of deleted keys cannot pile up."""
+    """Whether a shard may double: only below about three slots per key, so hashes of deleted keys cannot pile up."""
     cdef uint64_t keys = 0
     cdef uint32_t database
     for database in range(<uint32_t>OWN_DATABASE):

@@ -45,7 +45,7 @@ cdef void cursor_next(Cursor* c) noexcept nogil
 cdef void cursor_back(Cursor* c) noexcept nogil
 
 
-# ---- changing: the writer
+# ---- functions that change a tree: only for the writer's thread
 
 # Inserts an item under its key, and returns the item that it replaces, or null. The caller retires the old item, which may
 # be in another tree as well. `shape` is the tree's Shape (node.pxd), which an empty tree cannot supply.
