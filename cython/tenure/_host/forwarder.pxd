@@ -17,9 +17,9 @@ from tenure._host.waiter cimport Caller, Completion
 from tenure._net.transport cimport Transport
 
 cdef enum:
-    # The size of `Forwarder.answered`, which is indexed by line number modulo this size. A *line* is a sequence of
-    # commands that keep their order, such as those of one connection. Lines that share a slot get more refusals and
-    # unknown outcomes, but no wrong outcomes.
+    # The size of `Forwarder.answered`, which is indexed by `Delivery.line` modulo this size. A *line* is a sequence of
+    # commands that keep their order, such as those of one connection. If two lines share a slot, a resend in one line
+    # may seem overtaken by the other line. That causes more refusals and unknown outcomes, but no wrong outcomes.
     LINE_SLOTS = 1024
 
 cdef struct Delivery:
@@ -27,36 +27,40 @@ cdef struct Delivery:
     Completion completion       # must be first: the log's callback casts this field's address to the Delivery
     Forwarder* forwarder
     Blob* command               # an owned reference, kept for resending
-    const Envelope* envelope    # how to repeat a front end's command; null: the command is a plain request
+    # the front end's callbacks for resending the command; null: the command is a plain request, which needs none
+    const Envelope* envelope
     Caller caller
     uint64_t number             # the command's position in the order of arrival at this forwarder
     uint64_t term               # the term whose leader last got the command
     bint here                   # the command was last proposed to this member's own log
-    uint32_t flags              # SubmitFlags
+    uint32_t flags              # SubmitFlags (repetition.pxd), and CAME_BACK (forwarder.pyx)
     uint32_t lost               # the number of terms in which a send of this command had an unknown outcome
-    # the term of the last send with an unknown outcome; 0: none, or a later leader showed that none took effect
+    # The term of the last send with an unknown outcome. 0: there was no such send, or a later leader's answer showed
+    # that no send took effect.
     uint64_t doubted_term
     # since when the command may have been executed, on the clock of `aware_ns`; 0: no send has an unknown outcome
     int64_t doubted_ns
     uint64_t line               # commands with the same `line` (a connection, say) keep their order, even if resent
-    # For a command that may block.
+    # The next two fields are for a command that may block, such as one that waits for a lock.
     Shorten shorten             # reduces the command's timeout before a resend; null: the command does not block
     int64_t timed_from_ns       # CLOCK_MONOTONIC: when the timeout in `command` began; 0: not sent yet
-    # For a command that took effect but is not applied here yet.
+    # The next three fields hold the result of a command that took effect, until this member has applied the command.
     uint64_t index
     uint64_t index_term
     Blob* value
     # The fields up to `newer` are for commands that the forwarder numbers for deduplication (flag NUMBERED).
     # The store recognizes a resend by `dedup_number`; 0: the command has not left this process.
     uint64_t dedup_number
-    # the number of this request's own deduplication session, if it may block; 0: it uses the shared session
+    # For a request that may block: which private deduplication session it uses, from 1 to `Forwarder.seats`. 0: the
+    # request uses the session that all non-blocking requests share.
     uint64_t seat
-    Delivery* older             # links in the list of the shared session's commands that have no outcome yet
+    Delivery* older             # links in the list that starts at `Forwarder.oldest_numbered`
     Delivery* newer
     Delivery* next              # link in the free list
 
 cdef struct Sent:
-    # A command that was sent to a peer and awaits its answer. Its request id is `generation` << 32 | slot in `sent`.
+    # A command that was sent to a peer and awaits its answer. The request id on the wire has `generation` in its high
+    # 32 bits, and this struct's position in `Forwarder.sent` in its low 32 bits.
     Delivery* delivery          # null: this slot is free
     uint32_t generation
     uint64_t peer
@@ -71,11 +75,13 @@ cdef struct AbandonedCopy:
 cdef struct Forwarder:
     Member* member
     Transport* transport
-    Evaluator* evaluator        # null: the state machine has no evaluation step, and decides in `apply`
+    # Evaluates requests on the leader before they are logged (evaluator.pyx). Null: the state machine has no such step,
+    # and decides each command's result in `apply`.
+    Evaluator* evaluator
     uint64_t incarnation        # identifies this process, so that a late answer cannot match another process's request
     int64_t pass_ns             # CLOCK_MONOTONIC at the start of the loop's current pass
     int64_t awake_ns            # the time of the last tick, on the clock that keeps running during a suspension
-    bint closing                # the loop is shutting down
+    bint closing                # `forwarder_end` was called, so new commands are refused
     uint64_t last_number
     Vec[Delivery*] waiting      # the commands that were not sent yet, in order of arrival
     size_t waiting_head
@@ -95,14 +101,17 @@ cdef struct Forwarder:
     uint32_t patient_count      # how many sent commands may block, and so have no deadline
     Vec[Delivery*] to_apply     # commands that took effect, but are not applied here yet
     uint64_t last_dedup_number
-    Delivery* oldest_numbered   # the ends of the list of the shared session's commands that have no outcome yet
+    # The two ends of a list, in the order of `dedup_number`: the commands that use the shared deduplication session and
+    # have no outcome yet.
+    Delivery* oldest_numbered
     Delivery* newest_numbered
     uint64_t seats              # how many private deduplication sessions were created, for requests that may block
     Vec[uint64_t] free_seats
     Vec[Blob*] payloads         # `payloads` and `callers` are reusable buffers for `propose_here`
     Vec[Caller] callers
     Delivery* free
-    # for each `Delivery.line`, modulo LINE_SLOTS: the highest `Delivery.number` of a ONCE command that has succeeded
+    # For each `Delivery.line`, modulo LINE_SLOTS: the highest `Delivery.number` among the successful commands with the
+    # flag ONCE. A ONCE command with a lower number was overtaken, and is not resent.
     uint64_t answered[LINE_SLOTS]
 
 # Returns null if out of memory.
@@ -114,10 +123,11 @@ cdef void forwarder_free(Forwarder* f) noexcept nogil
 # Submits a command, and takes ownership of the blob. The caller is answered exactly once, at once or later. `waiter.pxd`
 # describes how a caller gives up.
 cdef void forwarder_submit(Forwarder* f, Blob* command, const Caller* caller, uint32_t flags) noexcept nogil
-# Like `forwarder_submit`, for commands that must keep their order, such as those of one connection.
+# Like `forwarder_submit`, but commands with the same `line`, such as those of one connection, keep their order.
+# `envelope` has the front end's callbacks for resending the command, and may be null.
 cdef void forwarder_submit_in_line(
     Forwarder* f, Blob* command, const Caller* caller, uint32_t flags, uint64_t line, const Envelope* envelope) noexcept nogil
-# Call once a pass. Sends waiting commands if a leader accepts them.
+# Call once in each iteration of the host's loop. Sends the waiting commands, if there is a leader that accepts them.
 cdef void forwarder_step(Forwarder* f, int64_t monotonic_ns) noexcept nogil
 # Call after applying entries. Answers the callers that waited until their commands were applied here. Returns whether
 # waiting commands could be proposed at once.
@@ -125,7 +135,8 @@ cdef bint forwarder_applied(Forwarder* f) noexcept nogil
 cdef void forwarder_tick(Forwarder* f, int64_t monotonic_ns) noexcept nogil
 # When `forwarder_tick` is next needed (CLOCK_MONOTONIC); 0: at once, INT64_MAX: no tick is needed.
 cdef int64_t forwarder_due_ns(const Forwarder* f) noexcept nogil
-# Whether any command of this host's own callers is in progress.
+# Whether any command is yet to be sent, answered by a peer, or applied here (`to_apply`). False once the member has
+# failed.
 cdef bint forwarder_busy(const Forwarder* f) noexcept nogil
 # Call after the member has stopped. Answers all remaining callers; later commands are refused at once.
 cdef void forwarder_end(Forwarder* f) noexcept nogil

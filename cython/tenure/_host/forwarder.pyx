@@ -69,17 +69,17 @@ cdef enum:
     # the longest wait for an answer, even if the caller has no timeout: an answer can be lost on an open connection
     ANSWER_LIMIT_NS = 60000000000
     CHECK_EVERY_NS = 50000000            # how often to check for callers that gave up a blocked request
-    # A command with the flag ONCE is not resent after losing its answer in more terms than this: the command may be
-    # crashing the leaders.
+    # A command with the flag ONCE (repetition.pxd) is no longer resent once its answer was lost in more than this many
+    # terms, because the command itself may be crashing the leaders.
     MAX_LOST = 2
-    MS = 1000000                        # nanoseconds
+    MS = 1000000                        # one millisecond, in nanoseconds
     # How long to wait for a disconnected peer's answers, which may already be in this host's sockets.
     LAST_ANSWERS_NS = 50000000
-    SUSPENDED_NS = 60000000000          # a tick this late means that the process was suspended
+    SUSPENDED_NS = 60000000000          # a longer gap between two ticks means that the process was suspended
     # a delivery flag: the command was handed to a leader, and then requeued for a resend
     CAME_BACK = 1 << 16
 
-# the step between the ids of this process's private deduplication sessions
+# Spreads the ids of this process's private deduplication sessions: session n has the id `incarnation` + n * SPREAD.
 cdef uint64_t SPREAD = <uint64_t>0x9E3779B97F4A7C15
 
 cdef atomic[int64_t] suspended_ns       # tests add this to the clock, to simulate a suspension
@@ -143,7 +143,7 @@ cdef Delivery* delivery_new(Forwarder* f, Blob* command) noexcept nogil:
 
 
 cdef bint give_number(Forwarder* f, Delivery* d) noexcept nogil:
-    """Give a deduplication number to a command that first leaves this process. Returns False if out of memory."""
+    """Give a command its deduplication number, before its first send to a peer. Returns False if out of memory."""
     if d.flags & REPEATABLE:
         # A request that may block gets a deduplication session of its own (a seat), which is reused afterwards. In the
         # shared session, the store would have to keep the answers of all later requests until the blocked request ends.
@@ -167,7 +167,11 @@ cdef bint give_number(Forwarder* f, Delivery* d) noexcept nogil:
 
 
 cdef void forget_number(Forwarder* f, Delivery* d) noexcept nogil:
-    """Remove a finished command from the shared session's list, or free its private session for reuse."""
+    """Release a finished command's deduplication state.
+
+    The command leaves the list at `oldest_numbered`. If it has a private session (`seat`) instead, that session becomes
+    free for reuse.
+    """
     if d.dedup_number == 0:
         return
     if d.seat:
@@ -193,7 +197,10 @@ cdef uint32_t write_number(const Forwarder* f, const Delivery* d, char* into) no
 
 
 cdef Blob* request_of(const Forwarder* f, Delivery* d) noexcept nogil:
-    """Return the command to propose here, with its deduplication header if it has a number. Null if out of memory."""
+    """Return the command for this member's own log, with a deduplication header if the command has a `dedup_number`.
+
+    Returns null if out of memory.
+    """
     cdef char head[MAX_HEAD_BYTES]
     if d.dedup_number == 0:
         return blob_retain(d.command)
@@ -241,7 +248,10 @@ cdef bint term_is_over(int32_t code) noexcept nogil:
 
 
 cdef void put_back(Delivery* d) noexcept nogil:
-    """Before a resend, reset the caller's claim (`waiter.pyx`): IN_DOUBT if the command may have run, else OPEN."""
+    """Before a resend, record whether the command may have run. That decides the outcome if the caller gives up.
+
+    The record is the caller's claim (`waiter.pyx`): IN_DOUBT if the command may have run, else OPEN.
+    """
     if d.doubted_term or d.flags & FROM_PEER:
         caller_doubt(&d.caller)
     else:
@@ -256,7 +266,8 @@ cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
     """
     cdef Forwarder* f = d.forwarder
     cdef Blob* copy
-    # A thread that blocks on this command has submitted no later one, so no order can be violated.
+    # Whether the caller is a thread that blocks on this command. Such a thread has submitted no later command, so a
+    # resend cannot reorder the thread's commands.
     cdef bint stands_alone = d.caller.waiter != NULL and d.caller.waiter.inbox == NULL
     if (d.flags & FROM_PEER and is_over) or f.closing or f.member.raft.failed != OK:
         return False
@@ -272,7 +283,8 @@ cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
         blob_release(d.command)
         d.command = copy
     d.flags |= CAME_BACK
-    # harmless if the evaluator has already reopened the claim, as it does for a blocked request
+    # For a blocked request, the evaluator has already reset the caller's claim (`waiter.pyx`) to OPEN. Resetting the
+    # claim again is harmless.
     put_back(d)
     if caller_gave_up(&d.caller):
         return False
@@ -283,7 +295,8 @@ cdef bint take_back(Delivery* d, bint is_over) noexcept nogil:
 cdef bint may_repeat(Delivery* d) noexcept nogil:
     """Whether to resend a command of unknown outcome. Also records that the command may have been executed."""
     if d.flags & NUMBERED and d.dedup_number == 0:
-        # the command was evaluated here without a number, so the store could not recognize a resend
+        # The command was evaluated on this member without a deduplication number, so the store could not recognize a
+        # resend.
         return False
     d.lost += d.doubted_term != d.term
     d.doubted_term = d.term
@@ -293,7 +306,7 @@ cdef bint may_repeat(Delivery* d) noexcept nogil:
 
 
 cdef bint mark_repetition(Delivery* d) noexcept nogil:
-    """If the request's caller has numbered it, mark the request as a repetition. Returns False if out of memory.
+    """Mark a request as a resend, if its deduplication number came from its caller. Returns False if out of memory.
 
     `write_number` marks the requests that the forwarder numbers.
     """
@@ -324,14 +337,17 @@ cdef void outcome(
     if is_over:
         f.ended_term = max(f.ended_term, d.term)
     if code == OUTCOME_GIVEN_UP and d.term > d.doubted_term:
-        # The command blocked at a later leader, which had no record of an execution. So no earlier send took effect.
+        # A leader of a later term had this command blocked until it was cancelled, so that leader had no record of an
+        # execution. Therefore no earlier send took effect.
         d.doubted_term = 0
-    # ERR_TRANSFER and ERR_REMOVED come from a leader that is about to hand over, so the next leader may accept
+    # ERR_TRANSFER and ERR_REMOVED come from a leader that is about to give up leadership, so the next leader may accept
+    # the command.
     if is_over or code == ERR_TRANSFER or code == ERR_REMOVED:
         if take_back(d, is_over):
             return
     elif (code == OUTCOME_GIVEN_UP or code == OUTCOME_DROPPED) and not d.here and d.flags & REPEATABLE:
-        # If the caller still waits, the leader cancelled this copy only because a connection broke. So resend.
+        # The leader has cancelled this send. If the caller still waits, the only cause is a broken connection, so
+        # resend the command.
         if take_back(d, False):
             return
     elif code == OUTCOME_UNKNOWN and may_repeat(d) and mark_repetition(d) and take_back(d, False):
@@ -371,7 +387,8 @@ cdef void forwarder_submit_in_line(
     d.line = line
     d.envelope = envelope
     if f.evaluator == NULL:
-        # no deduplication: a user's state machine would read the header as part of the command
+        # Without an evaluator, the state machine is a user's. Do not number the command for deduplication: that machine
+        # would read the number's header as part of the command.
         if flags & NUMBERED:
             d.flags &= ~(NUMBERED | REPEATABLE | ONCE)
     elif envelope != NULL:
@@ -427,7 +444,10 @@ cdef inline bint is_repeatable(const Delivery* d) noexcept nogil:
 
 
 cdef void interrupt(Forwarder* f, int64_t wait_ns) noexcept nogil:
-    """Send nothing until the commands under way have their outcomes. After `wait_ns`, unanswered ones are resent."""
+    """Pause sending until the commands in flight have their outcomes, but for at most `wait_ns`.
+
+    `end_interruption` then requeues the repeatable commands that still have no answer.
+    """
     f.repeat_ns = min(f.repeat_ns, f.pass_ns + wait_ns)
 
 
@@ -461,7 +481,7 @@ cdef bint may_hand_on(Forwarder* f) noexcept nogil:
     if is_new:
         f.term = term
         f.under_way = 0
-        # no need to cancel these sends: a former leader can commit nothing new
+        # the abandoned sends need no cancellation: they went to a former leader, which can commit nothing new
         f.abandoned.clear()
     return has_leader and anything_waits(f)
 
@@ -493,7 +513,7 @@ cdef inline int64_t aware_ns() noexcept nogil:
 
 
 cdef bint is_too_old(const Delivery* d) noexcept nogil:
-    """Whether the command may have run so long ago that its stored answer is gone."""
+    """Whether the command may have run so long ago that the store might no longer recognize a resend."""
     return d.doubted_term != 0 and aware_ns() - d.doubted_ns > <int64_t>REPEATED_MS * 1000000
 
 
@@ -506,7 +526,10 @@ cdef inline bint is_overtaken(const Forwarder* f, const Delivery* d) noexcept no
 
 
 cdef bint keep_deadline(Forwarder* f, Delivery* d) noexcept nogil:
-    """Shorten the timeout of a waiting command by the time since its first send. Returns False if out of memory."""
+    """Before resending a blocking command, reduce its timeout by the time since its first send.
+
+    Returns False if out of memory.
+    """
     cdef int64_t waited_ms = (f.pass_ns - d.timed_from_ns) // MS
     cdef Blob* shorter
     if d.shorten == NULL or waited_ms <= 0:
@@ -625,7 +648,8 @@ cdef bint send(Forwarder* f, Delivery* d, uint64_t leader) noexcept nogil:
         if d.dedup_number == 0 and not give_number(f, d):
             return False
         head_size += write_number(f, d, head.once)
-        if head_size == sizeof(ForwardHead):        # without its number, the command could be executed twice
+        # If no deduplication header was written, do not send: the command could be executed twice.
+        if head_size == sizeof(ForwardHead):
             return False
     if not transport_send_data(
             f.transport, leader, DATA_FORWARD, <const char*>&head, head_size, d.command.bytes(), d.command.size):
@@ -643,7 +667,10 @@ cdef bint send(Forwarder* f, Delivery* d, uint64_t leader) noexcept nogil:
 
 
 cdef void send_there(Forwarder* f, uint64_t leader) noexcept nogil:
-    """Send waiting commands to the leader. They may fill half of its send queue; the rest is for Raft's messages."""
+    """Send waiting commands to the leader.
+
+    The commands may fill only half of this host's send queue for that peer. The other half is kept for Raft's messages.
+    """
     cdef PeerStatistics link
     cdef uint64_t available
     cdef Delivery* d
@@ -794,7 +821,10 @@ cdef void forwarder_commands_lost(Forwarder* f, uint64_t peer) noexcept nogil:
 
 
 cdef void forwarder_answers_lost(Forwarder* f, uint64_t peer) noexcept nogil:
-    """Requeue the repeatable commands at once: an answer on the new connection would overtake the lost answers."""
+    """Requeue the unanswered repeatable commands at once, if any was sent to `peer`.
+
+    Waiting would let answers on the peer's new connection overtake the answers that were lost with the old one.
+    """
     note_loss(f, peer, 0)
     end_interruption(f)
 
@@ -903,7 +933,8 @@ cdef void forwarder_end(Forwarder* f) noexcept nogil:
     for slot in range(<uint32_t>f.sent.size):
         if f.sent.data[slot].delivery != NULL:
             answered(f, slot, OUTCOME_UNKNOWN, 0, 0, 0, NULL)
-    for i in range(f.to_apply.size):                      # these commands took effect, although this member stops
+    # these commands took effect, so report success although this member will not apply them
+    for i in range(f.to_apply.size):
         d = f.to_apply.data[i]
         delivery_end(d, OUTCOME_OK, d.index, d.index_term, 0, d.value)
     f.to_apply.clear()

@@ -28,7 +28,7 @@ cdef enum:
 cdef struct HostContext:
     # What a front end is given when it opens. Every pointer stays valid as long as the front end lives.
     uint32_t number
-    uint32_t groups             # how many Raft groups the host has; the front end serves only the first
+    uint32_t groups             # how many Raft groups the host has; the front end serves only group 0
     int epoll_fd
     LoopWakeup* wakeup
     Member* member
@@ -38,7 +38,7 @@ cdef struct HostContext:
 
 cdef struct FrontCalls:
     void* self                  # the front end's state, passed to each callback; null: no front end
-    # starts the front end's threads, before the loop. Returns 0 or an errno
+    # Starts the front end's threads. Called before the host's loop starts. Returns 0 or an errno.
     int (*start)(void* self) noexcept nogil
     void (*on_event)(void* self, uint64_t token, uint32_t events) noexcept nogil
     # whether the front end's threads have queued work, so that the loop must not sleep
@@ -50,7 +50,8 @@ cdef struct FrontCalls:
     # returns when `tick` is next needed (CLOCK_MONOTONIC); 0: at once, INT64_MAX: no tick is needed
     int64_t (*due_ns)(const void* self) noexcept nogil
     void (*reached)(void* self, uint64_t peer) noexcept nogil           # called when a connection to `peer` has opened
-    # handles a frame from the same front end on `peer`; `kind` is 0 to 15
+    # Handles a data frame from this front end's counterpart on `peer`. `kind` is the front end's own frame kind, 0 to
+    # 15; see `front_data_kind`.
     void (*data)(void* self, uint64_t peer, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil
     void (*set_tls)(void* self, TlsContext* context) noexcept nogil
     # Called when a graceful stop begins: stops accepting new work, and returns without waiting. The loop keeps running,
@@ -58,14 +59,15 @@ cdef struct FrontCalls:
     void (*stop)(void* self) noexcept nogil
     # called last, just before the loop exits: sends the remaining replies to the clients
     void (*end)(void* self) noexcept nogil
-    void (*close)(void* self) noexcept nogil                # closes sockets and ends threads, after the loop. Idempotent
+    # Closes the front end's sockets and ends its threads, after the loop has exited or failed to start. Idempotent.
+    void (*close)(void* self) noexcept nogil
     void (*free)(void* self) noexcept nogil
     # called in a forked child: releases what the child inherited, such as sockets that would keep the port bound
     void (*let_go)(void* self) noexcept nogil
 
 
 cdef inline uint32_t front_data_kind(const HostContext* context, uint32_t kind) noexcept nogil:
-    """Convert a front end's frame kind to the one on the wire."""
+    """Convert a front end's own frame kind (0 to 15) to the data frame kind that is sent to peers."""
     return FIRST_FRONT_DATA + 16 * context.number + kind
 
 

@@ -31,7 +31,8 @@ cdef struct MemberGauges:
     uint64_t lapses_withdrawn
     uint64_t rate_alarms
     uint64_t grants_given       # on a leader: the grants (followers' permissions to read locally) that are in force
-    uint64_t awaited_holder     # the id of a follower with a grant whose acknowledgement a commit awaits; 0 = none
+    # The id of a follower that delays a commit: it holds a grant, so the leader needs its acknowledgement. 0 = none.
+    uint64_t awaited_holder
     uint64_t grant_pauses       # how often a follower was refused grants because it had delayed commits
     uint64_t state_hash
     uint64_t state_hash_index
@@ -68,11 +69,11 @@ cdef inline uint64_t gauge_get(const uint64_t* gauge) noexcept nogil:
 cdef inline void gauge_set(uint64_t* gauge, uint64_t value) noexcept nogil:
     gauge_store(gauge, value, GAUGE_RELEASE)
 
-# There is one writer, so this needs no locked instruction.
+# Only one thread writes a gauge, so a load and a store suffice: no atomic read-modify-write is needed.
 cdef inline void gauge_add(uint64_t* gauge, uint64_t amount) noexcept nogil:
     gauge_set(gauge, gauge_get(gauge) + amount)
 
-# Copies a struct that consists of gauges, in the order of its fields.
+# Copies a struct whose fields are all gauges (uint64_t). Each field is loaded atomically, in the order of declaration.
 cdef inline void gauges_copy(void* target, const void* source, size_t size) noexcept nogil:
     cdef size_t i
     for i in range(size // sizeof(uint64_t)):

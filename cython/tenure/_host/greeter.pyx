@@ -67,7 +67,8 @@ cdef struct Greeting:
     int listener
     int to_python
     int channel_listener
-    void* export                # null: the store cannot be shared
+    # the `Exporter`'s state, for sharing the store's memory; null: the store cannot be shared
+    void* export
     const char* welcome
     size_t welcome_bytes
 
@@ -119,9 +120,12 @@ cdef void* greeter_body(void* argument) noexcept nogil:
 
 
 @cython.final
-@cython.no_gc_clear             # the thread uses the objects in `kept`
+@cython.no_gc_clear             # the garbage collector must not clear `kept`: the greeter's thread uses those objects
 cdef class Greeter:
-    """Serves a non-blocking listening socket. The caller keeps all descriptors open until `close`."""
+    """A thread that accepts other processes' connections on a non-blocking listening socket.
+
+    All descriptors given to the constructor must stay open until `close`.
+    """
     cdef Greeting* greeting
     cdef pthread_t thread
     cdef int pid

@@ -100,8 +100,8 @@ cdef void host_stop(Host* host, bint at_once) noexcept nogil:
     cdef Submission* left
     cdef uint32_t running = 0
     queue_close(&host.shared.submissions)
-    # release: pairs with the acquire in `loop_body`, which then sees the closed queue. A graceful stop uses
-    # compare-exchange, so that it cannot overwrite an earlier stop with `at_once`.
+    # release: pairs with the acquire in `loop_body`, which then sees the closed queue. A graceful stop (1) uses
+    # compare-exchange, so that it cannot overwrite an earlier request to stop at once (2).
     if at_once:
         host.shared.stopping.store(2, memory_order_release)
     else:

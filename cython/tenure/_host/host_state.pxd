@@ -31,8 +31,8 @@ cdef struct HostConfig:
     int64_t stall_limit_ns
     int64_t shutdown_limit_ns   # how long a graceful stop may take
     int64_t busy_poll_ns        # for how long the loop polls for work before it sleeps; 0: not at all
-    # After an upgrade: how long all members must have run a version that knows a new kind of store change, before the
-    # leader logs such a change.
+    # After an upgrade, the leader logs a new kind of store change only once all members have run, for this long, a
+    # version of tenure that knows that kind.
     int64_t trial_ns
 
 
@@ -48,7 +48,7 @@ cdef extern from "tenure/_host/host_state.hpp" namespace "tenure" nogil:
         atomic[uint32_t] stopping       # the requested stop: 0 = none, 1 = graceful, 2 = at once
         atomic[uint32_t] closed         # no more submissions are accepted
         atomic[uint64_t] passes
-        atomic[uint64_t] late_passes    # passes that took longer than a tick
+        atomic[uint64_t] late_passes    # how many iterations of the loop took longer than `tick_ns`
         atomic[uint64_t] missed_ticks
         atomic[int64_t] longest_pass_ns
 
@@ -69,7 +69,7 @@ cdef struct Host:
     Snapshotter* snapshotter
     Vec[Replica] replicas       # indexed by group number
     size_t turn                 # the group that the loop's next iteration processes first
-    int64_t check_ns             # CLOCK_MONOTONIC: when a pass next visits every group, even the idle ones
+    int64_t check_ns             # CLOCK_MONOTONIC: when the loop next processes every group, even the idle ones
     PeerLinks peer_links
     PeerInfos peer_infos
     Identity identity
@@ -81,7 +81,7 @@ cdef inline Member* own_member(const Host* host) noexcept nogil:
 
 
 cdef inline Replica* replica_of(Host* host, uint32_t group) noexcept nogil:
-    """Return a group's replica and make the next pass visit the group. Null if the host has no such group."""
+    """Return a group's replica, and mark it so that the loop processes it. Null if the host has no such group."""
     if group >= host.replicas.size:
         return NULL
     host.replicas.data[group].awake = True

@@ -23,8 +23,10 @@ from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport LEADER, NO_MEMBER, OK
 
 cdef enum:
-    REPORT_EVERY_NS = 1000000000    # reports are repeated, because a report can be lost and a new peer can join
-    PATIENCE = 4                    # election timeouts without a leader before a hung member stands for election again
+    # How often a member repeats its DATA_HUNG report to its peers: a report can be lost, and a new peer can join.
+    REPORT_EVERY_NS = 1000000000
+    # a hung member stands for election again after this many election timeouts without a leader
+    PATIENCE = 4
 
 
 cdef uint64_t overdue_index(const Member* m, int64_t monotonic_ns) noexcept nogil:
@@ -37,7 +39,10 @@ cdef uint64_t overdue_index(const Member* m, int64_t monotonic_ns) noexcept nogi
 
 
 cdef uint64_t successor(const Raft* r) noexcept nogil:
-    """The voter with the longest log among those that answer and do not hang; 0 if there is none."""
+    """Choose the next leader: of the other voters that respond and report no hang, the one with the longest log.
+
+    Returns that voter's id, or 0 if there is none.
+    """
     cdef const Progress* best = NULL
     cdef const Progress* p
     cdef size_t i

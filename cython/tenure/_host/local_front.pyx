@@ -81,8 +81,8 @@ cdef enum:
     KIND_FENCE = 2
     KIND_GIVE_UP = 3
     READ_BYTES = 1 << 14
-    FIRST_BYTES = 1 << 10       # the size of the first read of a reply; most replies are shorter
-    KEPT_BYTES = 1 << 17        # an empty buffer with a larger capacity is freed
+    FIRST_BYTES = 1 << 10       # how many bytes of a reply `exchange` reads at most; most replies are shorter
+    KEPT_BYTES = 1 << 17        # a client's buffer is freed when it becomes empty, if its capacity exceeds this
 
 CALL = KIND_CALL
 FENCE = KIND_FENCE
@@ -102,7 +102,7 @@ cdef struct ReplyHead:
 
 cdef struct Request:
     Completion completion       # must be first: the callback casts this field's address to the Request
-    Client* client              # null: the request was given up, and only waits for its callback
+    Client* client              # null: the client has cancelled or left; the callback `done` will free the request
     uint64_t tag
     Request* older
     Request* newer
@@ -116,7 +116,7 @@ cdef struct Client:
     Request* newest
     bint awaits_writable        # the socket is registered for EPOLLOUT
     bint broken                 # the next flush closes the connection
-    bint due                    # the client is in the list for the next flush
+    bint due                    # the client is in the list `Local.due`, which the next `flush` processes
     Client* next_due
 
 cdef struct Local:
@@ -330,7 +330,8 @@ cdef void on_event(void* self, uint64_t token, uint32_t events) noexcept nogil:
     c = local.clients.data[fd]
     if events != EPOLLOUT and not receive(c):
         c.broken = True
-        give_up_all(c)          # cancel now, not at the next flush, so that no lock goes to a client that has left
+        # Cancel the client's requests now, not at the next flush, so that a client that has left acquires no lock.
+        give_up_all(c)
     make_due(c)
 
 
@@ -404,7 +405,9 @@ cdef class LocalFrontEnd(FrontEnd):
 
 
 def exchange(int fd, bytes frame not None, int wait_ms) -> tuple:
-    """Send a request and wait for its reply. Releases the GIL only once, because busy threads delay each reacquisition.
+    """Send a request and wait for its reply.
+
+    The GIL is released once for both steps, because reacquiring it is slow while other threads are busy.
 
     Returns how many bytes were sent, and the reply as (code, index, term, answer). After a signal, an error, a timeout or a
     long reply, the second item is instead the bytes received so far, and the caller continues the exchange.

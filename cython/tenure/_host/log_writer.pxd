@@ -13,7 +13,8 @@ from tenure._raft.types cimport Entry, HardState, Snapshot
 from tenure._storage.wal cimport Wal
 
 cdef enum:
-    MAX_JOBS = 4096     # the most jobs in flight, for all groups together. Each queue has this capacity
+    # The most write jobs in flight, for all groups together. Also the capacity of the queues to and from the writer.
+    MAX_JOBS = 4096
     # how many of MAX_JOBS are reserved for writes that Raft did not ask for, such as recording a new start of the log
     SPARED_JOBS = 1024
 
@@ -25,7 +26,7 @@ cdef struct WriteJob:
     Vec[Entry] entries
     Snapshot* snapshot          # a snapshot to record in the log; the snapshot's file is already written. null = none
     int32_t code                # StorageCode, filled in by the writer
-    int64_t queued_ns           # CLOCK_MONOTONIC
+    int64_t queued_ns           # CLOCK_MONOTONIC: when the loop queued the job
 
 
 cdef extern from "tenure/_host/log_writer.hpp" namespace "tenure" nogil:
@@ -33,8 +34,8 @@ cdef extern from "tenure/_host/log_writer.hpp" namespace "tenure" nogil:
         atomic[uint64_t] batches
         atomic[uint64_t] jobs
         atomic[int64_t] busy_since_ns   # CLOCK_MONOTONIC when the running write began; 0 = idle
-        # If the log has more than MAX_SEGMENTS files: 1 + the number of the group that needs the oldest file. Otherwise
-        # 0.
+        # Which group prevents the removal of the log's oldest segment file, as that group's number + 1. It is 0 unless
+        # the log has more than MAX_SEGMENTS files.
         atomic[int64_t] pinned_by
         # the StorageCode of an error that the writer found while idle, with no job to carry the code
         atomic[int32_t] idle_failure

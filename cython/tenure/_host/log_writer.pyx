@@ -19,7 +19,8 @@ from tenure._storage.file_seam cimport file_await_descriptors
 from tenure._storage.wal cimport Wal, wal_add, wal_add_snapshot, wal_check_name, wal_flush, wal_segments
 
 cdef enum:
-    # With more segment files than this, which is rare, the group that needs the oldest one is asked for a snapshot.
+    # If the log has more segment files than this, which is rare, the group that still needs the oldest file is asked to
+    # take a snapshot, so that the file can be removed.
     MAX_SEGMENTS = 8
     IDLE_CHECK_NS = 1000000000
 

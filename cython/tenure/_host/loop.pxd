@@ -1,7 +1,8 @@
 """The loop of one host: the only thread that touches its members and sockets."""
 
 cdef enum:
-    WAKEUP_TOKEN = 0            # the wakeup descriptor's epoll token; the transport's tokens have a tag in the high byte
+    # The epoll token of the descriptor that wakes the loop. The transport's tokens differ by a tag in the high byte.
+    WAKEUP_TOKEN = 0
 
 
 # The body of the thread; `argument` is the Host.

@@ -81,10 +81,10 @@ cdef enum:
 
 
 cdef struct Pace:
-    int64_t next_tick_ns        # CLOCK_MONOTONIC
+    int64_t next_tick_ns        # CLOCK_MONOTONIC: when the next tick is due
     int64_t planned             # how many ticks the loop planned to sleep; ticks beyond that count as missed
     bint more                   # something is left to do: do not sleep
-    bint skipped                # the last pass did not read the sockets
+    bint skipped                # the loop's last iteration skipped epoll, so the next must read the sockets
 
 
 cdef void take_written(Host* host) noexcept nogil:
@@ -119,7 +119,8 @@ cdef void take_snapshots(Host* host) noexcept nogil:
 cdef bint process_one(Host* host, Replica* r, int64_t now_ns, int64_t monotonic_ns, int64_t until_ns) noexcept nogil:
     cdef Member* m = r.member
     cdef bint more
-    if own_member(host).stopped and not m.stopped:      # the first group, which defines the membership, has stopped
+    # Group 0 defines the membership of all groups. So when its member stops, this host's other members stop too.
+    if own_member(host).stopped and not m.stopped:
         member_fail(m, own_member(host).raft.failed, OUTCOME_UNKNOWN)
     more = member_process(m, now_ns, until_ns)
     more = snapshots_step(m, monotonic_ns) or more
@@ -194,7 +195,10 @@ cdef void tick_one(Host* host, Replica* r, int64_t count, int64_t now_ns, int64_
 
 
 cdef void note_builds(Host* host) noexcept nogil:
-    """Report to the evaluators which kinds of store changes the members' versions of tenure can apply."""
+    """Tell each group's evaluator which kinds of store changes the members can apply.
+
+    The members may run different versions (builds) of tenure, and an older version may know fewer kinds.
+    """
     cdef Builds builds
     cdef size_t i
     peer_info_builds(&host.peer_infos, own_member(host), &builds)
@@ -218,7 +222,8 @@ cdef void tick(Host* host, int64_t count, int64_t monotonic_ns) noexcept nogil:
     note_builds(host)
     for i in range(host.replicas.size):
         tick_one(host, &host.replicas.data[i], count, now_ns, monotonic_ns)
-    if monotonic_ns >= host.check_ns:        # visit idle groups too, since nothing else triggers their delayed retries
+    # Every CHECK_NS, process the idle groups too: nothing else would trigger a retry that such a group has postponed.
+    if monotonic_ns >= host.check_ns:
         host.check_ns = monotonic_ns + CHECK_NS
         for i in range(host.replicas.size):
             host.replicas.data[i].awake = True
@@ -259,7 +264,10 @@ cdef int64_t rest_ticks(const Host* host, int64_t next_tick_ns) noexcept nogil:
 
 
 cdef int sleep_ms(Host* host, int64_t until_ns) noexcept nogil:
-    """How many milliseconds epoll may sleep. Call after `loop_wakeup_arm`, so that later work ends the sleep."""
+    """How many milliseconds epoll may sleep.
+
+    Call after `loop_wakeup_arm`, so that work that is queued after this check wakes epoll.
+    """
     cdef int64_t left
     cdef size_t i
     if queue_size(&host.shared.submissions) or queue_size(&host.writer.done) or queue_size(&host.snapshotter.done):
@@ -283,22 +291,26 @@ cdef void count_ticks(Host* host, Pace* pace, int64_t monotonic_ns) noexcept nog
 
 
 cdef bint awaits_others(const Host* host) noexcept nogil:
-    """Whether work may arrive within microseconds: a quorum's or disk's reply for a leader, or an append for a
-    follower.
+    """Whether work may arrive within microseconds, so that busy polling is worthwhile.
+
+    A leader with pending reads or proposals expects a reply from a quorum or its disk. A follower may get an append.
     """
     cdef const Member* m = own_member(host)
     return m.raft.role != LEADER or m.reads.size != 0 or m.proposals_head != m.proposals.size
 
 
 cdef int poll_busily(Host* host, Pace* pace, epoll_event* events) noexcept nogil:
-    """Poll for a while without sleeping. Returns the number of events; `pace.more` says whether there is any work."""
+    """Poll for work without sleeping, for at most `busy_poll_ns`.
+
+    Returns the number of epoll events. Sets `pace.more` if there is any work, from epoll or from a queue.
+    """
     cdef int64_t until_ns = clock_monotonic_ns() + host.config.busy_poll_ns
     cdef int count = 0
     while not pace.more and clock_monotonic_ns() < until_ns:
         if queue_size(&host.shared.submissions) == 0 and queue_size(&host.writer.done) == 0:
             count = max(epoll_wait(host.epoll_fd, events, MAX_EPOLL, 0), 0)
             if count == 0:
-                sched_yield()       # the thread that brings the work may need this core
+                sched_yield()       # the thread that will produce the awaited work may need this CPU core
                 continue
         pace.more = True
     return count
@@ -330,7 +342,8 @@ cdef void one_pass(Host* host, Pace* pace) noexcept nogil:
     elif pace.more:
         count = epoll_wait(host.epoll_fd, events, MAX_EPOLL, 0)
     else:
-        loop_wakeup_arm(&host.shared.wakeup)    # before reading `stopping`, so that a later `host_stop` wakes epoll
+        # Arm the wakeup before `rest_ticks` reads `stopping`, so that a `host_stop` after that read wakes epoll.
+        loop_wakeup_arm(&host.shared.wakeup)
         pace.planned = rest_ticks(host, pace.next_tick_ns)
         count = epoll_wait(
             host.epoll_fd, events, MAX_EPOLL, sleep_ms(host, pace.next_tick_ns + (pace.planned - 1) * host.config.tick_ns))
@@ -420,7 +433,9 @@ cdef void* loop_body(void* argument) noexcept nogil:
     pace.next_tick_ns = clock_monotonic_ns() + host.config.tick_ns
     pace.skipped = False
     pace.more = True    # do not sleep in the first pass: the recovered log must be applied
-    note_builds(host)   # do not wait for the first tick: a sole voter leads, and needs this, before then
+    # Each tick calls `note_builds` too. But a sole voter leads before the first tick, and its evaluator must know by
+    # then which kinds of changes it may log.
+    note_builds(host)
     while True:
         one_pass(host, &pace)
         # acquire: pairs with the release in host_stop

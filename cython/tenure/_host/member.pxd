@@ -60,12 +60,12 @@ cdef void member_written(Member* m, WriteJob* job, int64_t now_ns) noexcept nogi
 cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil
 cdef void member_release(Member* m) noexcept nogil
 
-# ---- for the apply loop
+# ---- functions that apply.pyx calls
 
 # Sends and writes what Raft's next Ready asks for, and queues its committed entries. Returns False if the member has
 # failed.
 cdef bint take_ready(Member* m, int64_t now_ns) noexcept nogil
-# Answers the confirmed reads whose index is applied.
+# Answers the quorum reads that Raft has confirmed, and whose read index this member has applied.
 cdef void answer_reads(Member* m) noexcept nogil
 cdef void publish_freshness(Member* m, int64_t fresh_ns) noexcept nogil
 cdef void publish_gauges(Member* m) noexcept nogil

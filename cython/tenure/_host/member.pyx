@@ -60,7 +60,10 @@ cdef enum:
 # ------------------------------------------------------------------------------------------------------------ events
 
 cdef void emit(Member* m, int kind, int32_t code) noexcept nogil:
-    """Queue an event, best effort. A slow consumer misses some events, but the gauges still show the current state."""
+    """Queue an event for Python code, or drop the event if the queue is full or memory runs out.
+
+    So a slow consumer misses some events, but the gauges (`gauges.pxd`) still show the current state.
+    """
     cdef Event* event = <Event*>calloc(1, sizeof(Event))
     if event == NULL:
         return
@@ -80,7 +83,8 @@ cdef void publish_freshness(Member* m, int64_t fresh_ns) noexcept nogil:
     if m.machine.evaluation != NULL:
         m.machine.evaluation.fresh(
             m.machine.self, fresh_ns, 1 - <double>m.raft.config.rate_numerator / m.raft.config.rate_denominator)
-    # publish no time while a snapshot is being restored, because readers still see an older state
+    # `fresh_ns` tells readers that the state has everything committed before that time (0: unknown). So publish no such
+    # time while a snapshot is being restored, because readers still see an older state.
     elif fresh_ns == 0 or <uint64_t>applied_load(m.applied) >= m.raft.log.applied:
         # release: a reader that sees this time also sees the applied index that was published before it
         m.applied.fresh_ns.store(fresh_ns, memory_order_release)
@@ -102,7 +106,7 @@ cdef void publish_grants(Member* m) noexcept nogil:
 cdef void publish_gauges(Member* m) noexcept nogil:
     gauge_set(&m.gauges.term, m.raft.term)
     gauge_set(&m.gauges.leader, m.raft.lead)
-    # After the term: a thread that sees the end of a transfer also sees the new leader's term.
+    # Store `transferee` after `term`: a thread that sees a leadership transfer end then also sees the new term.
     gauge_set(&m.gauges.transferee, m.raft.transferee)
     gauge_set(&m.gauges.role, m.raft.role)
     gauge_set(&m.gauges.commit_index, m.raft.log.committed)
@@ -120,7 +124,9 @@ cdef void publish_gauges(Member* m) noexcept nogil:
 # ------------------------------------------------------------------------------------------------------------ inputs
 
 cdef void note_proposals(Member* m, const Caller* callers, size_t count, uint64_t first, int64_t now_ns) noexcept nogil:
-    """Record the callers of the entries from `first` on. `proposals` must have the capacity, and stays sorted by index.
+    """Record in `m.proposals` the callers that wait for the `count` entries from index `first` on.
+
+    The capacity must be reserved already. The list stays sorted by index.
 
     A re-elected leader may still have proposals from its earlier term at these or higher indexes. The old entries are gone
     from this log, but may survive in other members' logs. So an old proposal stays undecided until an entry of a later
@@ -201,7 +207,8 @@ cdef void member_change(Member* m, Blob* payload, bint is_v1, const Caller* call
         code = raft_propose_conf_change(m.raft, &change, now_ns, &index, &refused)
     blob_release(payload)
     if code != OK or refused != OK:
-        # Raft logs an empty entry in place of a refused change. The caller is answered now, and does not wait for it.
+        # Raft logs an empty entry in place of a refused change. The caller is answered now, without waiting for that
+        # entry.
         caller_answer(caller, code if code != OK else refused, 0, m.raft.term, m.raft.lead, NULL)
         return
     note_proposals(m, caller, 1, index, now_ns)
@@ -398,8 +405,9 @@ cdef bint write_out(Member* m, Ready* ready) noexcept nogil:
     job.number = ready.number
     job.has_hard = ready.hard_changed
     job.hard = ready.hard
-    # After a restart, entries up to the stored commit index count as applied by some leader, and cannot be skipped
-    # (`skipped_commands.pyx`). So store no index beyond what a leader has announced or this member has applied.
+    # A command that makes a Python state machine raise can be skipped only if no leader has applied it
+    # (`skipped_commands.pyx`). After a restart, all entries up to the stored commit index count as applied by some
+    # leader. So store no commit index beyond what a leader has announced or this member has applied.
     if m.python.present:
         job.hard.commit = min(job.hard.commit, max(m.python.passed, m.raft.log.applied))
         if not skip_entries_note(m, ready.entries.data, ready.entries.size):
@@ -444,7 +452,7 @@ cdef void take_reads(Member* m, Ready* ready) noexcept nogil:
         if ready.reads.data[i].read_id == m.python.asked_id and ready.reads.data[i].code == OK:
             m.python.asked_index = ready.reads.data[i].index
         read = read_of(m, ready.reads.data[i].read_id)
-        if read == NULL or read.confirmed:      # a repeated request may be answered twice
+        if read == NULL or read.confirmed:      # a ReadIndex that was resent may be answered twice
             continue
         if ready.reads.data[i].code == OK:
             read.confirmed = True
@@ -491,7 +499,7 @@ cdef void answer_reads(Member* m) noexcept nogil:
 
 
 cdef bint install(Member* m, const Snapshot* snapshot) noexcept nogil:
-    """Replace the machine's state with the snapshot, which includes any committed entries not yet applied."""
+    """Replace the machine's state with the snapshot. Drops the entries in `to_apply`, which the snapshot covers."""
     cdef size_t i
     if not transfer_adopt(m, snapshot):
         return False
@@ -589,7 +597,8 @@ cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil:
     m.stopped = True
     lease_close(m.lease)
     lease_close(m.grant)
-    # mark the state's age as unknown: from now on, forwarded writes are answered without being applied here
+    # Tell readers that the local state may be arbitrarily stale (0 = age unknown): from now on, writes that were
+    # forwarded to the leader are answered without being applied here.
     publish_freshness(m, 0)
     raft_fail(m.raft, code)
     lease_close_dependents(m.raft)

@@ -30,7 +30,7 @@ from tenure._raft.types cimport Entry, Message, Snapshot
 from tenure._storage.snapshot_file cimport SnapshotBytes
 
 cdef enum Outcome:
-    # How a submission ends; values below 100 are a Code of `_raft.types`.
+    # The result of a request, or the reason why a member failed. Values below 100 are a `Code` of `_raft.types`.
     OUTCOME_OK = 0
     OUTCOME_UNKNOWN = 101       # the command may or may not take effect
     OUTCOME_CLOSED = 102        # refused: the host is closing
@@ -41,10 +41,12 @@ cdef enum Outcome:
     OUTCOME_FULL = 107          # refused: the store has reached its memory limit
     OUTCOME_BEGUN_ANEW = 108    # why a member failed: it founded a new group although its old one still exists
     OUTCOME_NEWER = 109         # why a member failed: the log has a kind of change that this build does not know
-    OUTCOME_REFUSED = 121       # the state machine refused the command; the value says why
+    OUTCOME_REFUSED = 121       # the state machine refused the command; the answer's `value` says why
     OUTCOME_SKIPPED = 122       # the state machine raised an exception for the command, and all members skip it
     OUTCOME_RAISED = 123        # why a member failed: its state machine raised an exception and cannot roll back
-    OUTCOME_NO_ANSWER = 124     # the command took effect, but the machine's answer cannot be passed on
+    # The command took effect, but a Python state machine's answer cannot be passed on: the answer is not `bytes` or is
+    # too large, or memory ran out.
+    OUTCOME_NO_ANSWER = 124
     OUTCOME_HUNG_TARGET = 125   # refused: the target of a leadership transfer has a hung state machine
 
 cdef enum EventKind:
@@ -53,7 +55,7 @@ cdef enum EventKind:
     EVENT_FAILED = 3
     EVENT_MEMBERS = 5           # the configuration or a member's address changed
     EVENT_STALLED = 4           # a log write took longer than `stall_limit_ns`; leadership was given up
-    EVENT_MEMBERSHIP_STATUS = 6          # the report of `peers/peer_info.pyx` on this member's membership changed
+    EVENT_MEMBERSHIP_STATUS = 6          # this member's membership report changed; see `peers/peer_info.pyx`
     EVENT_SLOW_DISK = 7         # this disk was slower than the others': leadership is being handed over
     EVENT_HUNG_APPLY = 8        # the gauge `hung_index` changed
 
@@ -77,21 +79,22 @@ cdef struct ApplyBatch:
     Vec[Entry] entries
     uint64_t index
     uint64_t term
-    bint back                   # the restore is a rollback, so readers may still be reading a later state
+    # For BATCH_RESTORE: the restore is a rollback, so readers may still be reading a state later than the snapshot.
+    bint back
 
 cdef struct Applied:
-    # The result of one entry.
+    # What a Python state machine returned for one entry.
     Blob* value
     int32_t code                # OUTCOME_OK, OUTCOME_REFUSED or OUTCOME_NO_ANSWER
 
 cdef struct SkipEntry:
     uint64_t index              # the index of the skipped command
-    uint64_t entry              # the index of the skip entry
+    uint64_t entry              # the index of the log entry that tells all members to skip that command
     bint heeded
 
 cdef struct PythonMachine:
     # The loop's record of a state machine that is written in Python; see python_machine.pyx.
-    bint present                # the member has such a machine, so `machine.apply` is null
+    bint present                # the member's state machine is in Python, so `Member.machine.apply` is null
     bint dumps                  # the machine supports snapshots
     bint dumping                # the machine's thread was asked for a snapshot
     bint restoring              # the machine's thread must next be asked to restore the snapshot at `restore_index`
@@ -102,19 +105,20 @@ cdef struct PythonMachine:
     uint64_t handed             # the index of the last entry that the machine's thread was given
     # after a rollback or restore, reads wait until the machine has reached this index; 0 = the machine is up to date
     uint64_t behind
-    # For skipping a command that made the machine raise an exception; see skipped_commands.pyx.
+    # The fields up to `asked_ns` serve to skip a command that made the machine raise an exception; see
+    # skipped_commands.pyx.
     Vec[SkipEntry] marks
     uint64_t passed             # the highest commit index that any leader has announced
     uint64_t first_term         # the term of the first leader that this process has known; 0 = none yet
     uint64_t raised             # the index of a command that raised and is not yet known to be skipped; 0 = none
-    uint64_t proposed_term      # the term in which this member proposed a skip entry
-    # The id of the ReadIndex that asks how far into the log a skip entry for `raised` could be. `asked_index` is the
-    # answer, or 0 until that arrives.
+    uint64_t proposed_term      # the term in which this member proposed to skip `raised`; 0 = it has not
+    # Before it concludes that no log entry skips the command `raised`, the member asks by a ReadIndex how far into the
+    # log such an entry could be. `asked_id` is that read's id. `asked_index` is the answer, or 0 until that arrives.
     uint64_t asked_id
     uint64_t asked_index
-    int64_t asked_ns            # CLOCK_MONOTONIC
-    # See hung_apply.pyx. Times are CLOCK_MONOTONIC. The machine's thread writes `call_index` and `call_due_ns`, with
-    # `gauge_set`.
+    int64_t asked_ns            # CLOCK_MONOTONIC: when the ReadIndex `asked_id` was requested
+    # The remaining fields serve to handle a call of `apply` that hangs; see hung_apply.pyx. Times are CLOCK_MONOTONIC.
+    # The machine's thread writes `call_index` and `call_due_ns`, with `gauge_set`.
     uint64_t call_index         # the index of the first command of the latest call of `apply`
     uint64_t call_due_ns        # when the running call counts as hung; 0 = none is running
     uint64_t offered_index      # the index of the last hung command for which this member began a leadership transfer
@@ -156,8 +160,8 @@ cdef struct SnapshotPeer:
     # The leader's record of a member that is sent a snapshot, kept until that member has caught up; see transfer.pyx.
     uint64_t id
     uint64_t index              # the log keeps the entries after this index for the peer
-    # `MemberSnapshots.total_bytes` when the peer's snapshot began; the growth since then is checked against
-    # `hold_bytes`
+    # The value of `MemberSnapshots.total_bytes` at the start of the snapshot that is being sent to the peer. The
+    # growth since then measures the entries kept for the peer, and is checked against `Transfer.hold_bytes`.
     uint64_t bytes
     uint64_t floor              # the peer's requests for snapshots below this index are refused
     int64_t heard_ns            # when the peer was last heard from; CLOCK_MONOTONIC, like `offered_ns`
@@ -166,24 +170,24 @@ cdef struct SnapshotPeer:
     bint serving                # the snapshot thread is reading a chunk for the peer
 
 cdef struct Download:
-    # The snapshot file that is being received, which may be older than the snapshot that the leader last named.
-    # An `index` of 0 means that there is no download.
+    # The snapshot file that this member is receiving. The leader may have offered a newer snapshot in the meantime. An
+    # `index` of 0 means that there is no download.
     uint64_t index
     uint64_t term
     SnapshotBytes bytes_of      # the file's size and checksum; a size of 0 = not known yet
     uint64_t received           # the number of bytes received so far
 
 cdef struct Transfer:
-    # The leader's side of snapshot transfers.
+    # The state of snapshot transfers. The first two fields are the leader's side.
     Vec[SnapshotPeer] peers
-    uint64_t hold_bytes         # the most bytes of entries that the log keeps for one of `peers`
+    uint64_t hold_bytes         # the most bytes of entries that the log keeps so that one of `peers` can catch up
     # The receiver's side. Raft gets the leader's MSG_SNAP only once the file is complete, durable and loaded.
     bint receiving
     bint storing                # the snapshot thread has a job for this download
-    bint resuming               # the snapshot thread's job looks for a partial file that an earlier process received
+    bint resuming               # the snapshot thread is looking for a partial download from before a restart
     Message held                # the leader's MSG_SNAP; this struct owns the message's `snapshot`
     Download download
-    # the snapshot index of a partial file that an earlier process left; 0 = none, or already checked
+    # the snapshot index of a partial download from before a restart; 0 = none, or already checked
     uint64_t left_index
     int64_t told_ns             # CLOCK_MONOTONIC: when the leader was last sent a chunk request or a keep-alive
     int64_t asked_ns            # CLOCK_MONOTONIC: when the leader was last asked for a chunk
@@ -196,19 +200,20 @@ cdef struct Transfer:
 cdef struct MemberSnapshots:
     # A member's own snapshots; see scheduling.pyx. Invariant: marked <= previous.index < latest.index <= applied index
     Snapshotter* snapshotter
-    uint64_t every              # entries between two snapshots; 0 = none are taken
+    uint64_t every              # a snapshot is due after this many applied entries; 0 = no snapshots are taken
     uint64_t applied_bytes      # bytes of commands applied since the last snapshot began
-    uint64_t requested          # a snapshot is due until `latest` covers this index
+    # a snapshot up to at least this index was requested, and is due until `latest` reaches the index
+    uint64_t requested
     uint64_t total_bytes        # bytes of entries applied since the member started, including their overhead
-    uint64_t cut_bytes          # `total_bytes` when the running snapshot began
-    uint64_t latest_bytes       # `total_bytes` when `latest` began
+    uint64_t cut_bytes          # `total_bytes` when this member began the snapshot that is in progress
+    uint64_t latest_bytes       # `total_bytes` when this member began to take, or installed, the snapshot `latest`
     Snapshot latest             # the newest snapshot whose file is complete and durable; index 0 = none
     Snapshot previous           # the snapshot before `latest`
     uint64_t marked             # the log on disk starts after this index
     uint64_t compact_to         # entries up to this index may be dropped from memory; 0 = nothing to do
     int64_t retry_ns            # CLOCK_MONOTONIC: after a failure, no snapshot begins before this
     bint running                # this member is taking a snapshot
-    bint held_back              # entries are kept for a lagging member that seems to be up
+    bint held_back              # log compaction keeps extra entries for a lagging member that seems to be up
     int64_t check_ns             # CLOCK_MONOTONIC: when `held_back` is checked again
     bint renew                  # the file of `latest` is damaged, so a new snapshot is due
     uint64_t pinned             # this group's entries up to this index prevent the removal of old log segments; 0 = none
@@ -227,7 +232,8 @@ cdef struct MemberHashes:
     int64_t due_ns              # CLOCK_MONOTONIC: as leader, when to send hashes next
 
 cdef struct MemberTime:
-    # The offset by which the group's time is ahead of this machine's lease clock; see timekeeper.pyx.
+    # The offset by which the group's time (the members' shared clock for TTLs) is ahead of this machine's lease clock
+    # (`clock_now_ns`); see timekeeper.pyx.
     int64_t told_ahead_ns       # the offset that the state machine last got
     int64_t noted_ahead_ns      # the offset that is stored in the data directory
     int64_t noted_ns            # when `noted_ahead_ns` was stored; 0 = none is stored
@@ -240,8 +246,8 @@ cdef struct Member:
     LeaseWord* grant
     # for how long after a quorum read the member keeps asking the leader for permission to read locally; 0 = never
     int64_t grants_wanted_ns
-    # whether the store is being shown every received entry, so that a follower's local reads know which keys may
-    # change; see receipts.pyx
+    # Whether every entry that this follower receives is currently passed to the store's `examine`. From that, local
+    # reads know which keys may be about to change; see receipts.pyx.
     bint has_examined_all
     AppliedWord* applied
     StateMachine machine        # if `machine.apply` is null, a Python thread applies the entries
@@ -265,7 +271,9 @@ cdef struct Member:
     uint64_t ticks
     Roster* roster              # the members' addresses; the host owns the roster
     uint64_t connected_index    # the index of the configuration for which the transport's peers were last updated
-    int64_t differs_ns          # CLOCK_MONOTONIC: since when the configuration differs from group 0's; 0 = equal
+    # CLOCK_MONOTONIC: since when this group's membership has differed from group 0's; 0 = they are equal. Restarts with
+    # each change that peers/group_sync.pyx proposes.
+    int64_t differs_ns
     Vec[Outgoing] outgoing
     Vec[Entry] to_apply
     size_t apply_head           # the position in `to_apply` of the next entry to apply

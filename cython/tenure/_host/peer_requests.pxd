@@ -27,7 +27,8 @@ cdef struct PeerRequests:
     PeerRequest* oldest         # the ends of the list of requests that have no outcome yet
     PeerRequest* newest
     PeerRequest* free
-    Vec[LostAnswer] lost        # answers that a full send queue dropped; their peers must still be notified
+    # Answers that a full send queue dropped. Each is sent later as OUTCOME_UNKNOWN, if its peer is still connected.
+    Vec[LostAnswer] lost
 
 # Returns null if out of memory.
 cdef PeerRequests* peer_requests_new(Forwarder* forwarder) noexcept nogil

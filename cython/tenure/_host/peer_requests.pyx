@@ -95,7 +95,7 @@ cdef void request_done(
     cdef PeerRequest* r = <PeerRequest*>completion
     cdef PeerRequests* p = r.requests
     if code == OUTCOME_GIVEN_UP and r.is_cut_off and not r.flags & FORWARD_FLAGGED:
-        code = OUTCOME_UNKNOWN                  # builds without FORWARD_FLAGGED resend only after OUTCOME_UNKNOWN
+        code = OUTCOME_UNKNOWN                  # an older peer (no FORWARD_FLAGGED) resends only after this code
     # A closing member sends no OUTCOME_UNKNOWN. The peer infers that outcome when the connection closes, and so does not
     # resend the command to this member.
     if code != OUTCOME_UNKNOWN or p.forwarder.member.raft.failed != OUTCOME_CLOSED:
@@ -154,7 +154,8 @@ cdef void on_forward(PeerRequests* p, uint64_t peer, const ForwardHead* head, co
         answer(&arrived, ERR_NOT_LEADER, 0, m.raft.term, m.raft.lead, NULL)
         return
     if head.flags & FORWARD_MAY_BLOCK and not is_connected(p, peer):
-        return                                  # no answer could be sent; the peer resends once the connection opens
+        # Drop the command, since no answer could be sent. The peer resends it once the connection to the peer opens.
+        return
     command = blob_new(bytes, size)
     r = request_new(p, &arrived) if command != NULL else NULL
     if r == NULL:

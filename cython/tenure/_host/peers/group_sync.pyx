@@ -108,4 +108,4 @@ cdef void group_sync_tick(Member* m, const Member* own, int64_t now_ns, int64_t 
     if not newcomer(c, to.voters, to.voters_count, &change) and not newcomer(c, to.learners, to.learners_count, &change):
         all_differences(m, to, &change)
     if change.count != 0 and raft_propose_conf_change(m.raft, &change, now_ns, &index, &refused) == OK:
-        m.differs_ns = monotonic_ns     # restart the delay, so that this change is applied before the next
+        m.differs_ns = monotonic_ns     # wait SETTLE_NS again, so that this change is applied before the next

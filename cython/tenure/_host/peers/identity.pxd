@@ -26,7 +26,9 @@ cdef struct Identity:
     uint64_t start_counter      # the start counter that this host sends in handshakes
     uint64_t wanted_id          # the member id to write to the identity file next; 0: keep the id
     uint64_t wanted_starts      # the start counter to write to the identity file next; 0: keep the counter
-    uint64_t called             # the id under which a peer dialled this blank host, for `identity_step` to adopt; 0: none
+    # The member id under which a peer has dialled this host, which has neither voted nor stored anything yet.
+    # `identity_step` adopts that id. 0: none.
+    uint64_t called
     bint writing                # the snapshot thread is writing the identity file
     int64_t retry_ns            # CLOCK_MONOTONIC: when a failed write of the identity file may be retried
 
@@ -36,8 +38,8 @@ cdef void identity_refused(
     Identity* i, uint64_t host, uint64_t to, const Refused* refused, bint here, int64_t now_ns) noexcept nogil
 # Handles a DATA_IDENTITY frame, in which a peer reports the id that the group has given this host.
 cdef void identity_assigned(Identity* i, const char* bytes, uint32_t size) noexcept nogil
-# Adopts the id in `called`, and starts writing a wanted id or start counter to the identity file. Call once in each
-# iteration of the loop, outside of every callback.
+# Adopts the id in `called`, if any, and starts writing `wanted_id` or `wanted_starts` to the identity file. Call once
+# in each iteration of the loop, and never from within a callback.
 cdef void identity_step(Identity* i, int64_t now_ns, int64_t monotonic_ns) noexcept nogil
 # Handles the snapshot thread's result of writing the identity file. Frees the job.
 cdef void identity_done(Identity* i, SnapshotJob* job, int64_t now_ns, int64_t monotonic_ns) noexcept nogil

@@ -43,7 +43,8 @@ from tenure._storage.error cimport STORAGE_OK
 
 cdef enum:
     RETRY_NS = 1000000000
-    UNREACHED_NS = 5000000000       # a peer not reached for this long is unreachable; a normal connect takes less time
+    # `cannot_ask` counts a peer as unreachable after this long; a normal connect is faster
+    UNREACHED_NS = 5000000000
 
 
 cdef bint cannot_ask(const Identity* i, const PeerInfo* caller) noexcept nogil:
@@ -100,7 +101,10 @@ cdef void identity_assigned(Identity* i, const char* bytes, uint32_t size) noexc
 
 
 cdef void rename(Identity* i, uint64_t id, int64_t now_ns) noexcept nogil:
-    """Give all of this host's members the new id. They are blank, so there is no state to carry over."""
+    """Give all of this host's members the new id.
+
+    They have neither voted nor stored anything, so there is no state to carry over.
+    """
     cdef Member* m
     cdef size_t k
     if raft_rename(i.member.raft, id, now_ns) != OK:
@@ -121,7 +125,7 @@ cdef void go_on_as(Identity* i, uint64_t id, uint64_t start_counter, int64_t now
     i.start_counter = start_counter
     own = i.peer_links.roster.own           # announce the unchanged address with the new id and start counter
     roster_claim(&i.peer_links.roster, id, start_counter, own.address, strlen(own.address))
-    peer_info_forget(i.peer_infos)   # the recorded greetings and refusals concern the old id or start counter
+    peer_info_forget(i.peer_infos)   # the recorded greetings and handshake refusals concern the old id or start counter
     transport_set_identity(i.transport, i.member.id, start_counter)
 
 
@@ -129,7 +133,8 @@ cdef void identity_step(Identity* i, int64_t now_ns, int64_t monotonic_ns) noexc
     cdef SnapshotJob* job
     if i.called != 0:
         go_on_as(i, i.called, i.start_counter, now_ns)
-        i.wanted_starts = max(i.wanted_starts, i.start_counter)     # the write of the start counter stores the id too
+        # Schedule a write of the identity file, which stores the adopted id along with the start counter.
+        i.wanted_starts = max(i.wanted_starts, i.start_counter)
         i.called = 0
     if (i.wanted_id == 0 and i.wanted_starts == 0) or i.writing or monotonic_ns < i.retry_ns:
         return
@@ -156,8 +161,10 @@ cdef void identity_step(Identity* i, int64_t now_ns, int64_t monotonic_ns) noexc
 cdef void identity_done(Identity* i, SnapshotJob* job, int64_t now_ns, int64_t monotonic_ns) noexcept nogil:
     i.writing = False
     if job.code != STORAGE_OK:
-        i.retry_ns = monotonic_ns + RETRY_NS    # a peer will repeat its refusal or its assignment of an id
-        # Schedule another write: if this host has already adopted the id, no peer will trigger one.
+        # The new id or start counter in the failed job can be dropped: a peer will repeat the id assignment or the
+        # handshake refusal that led to this write.
+        i.retry_ns = monotonic_ns + RETRY_NS
+        # Schedule another write anyway: if this host already uses an id that the file lacks, no peer will trigger one.
         i.wanted_starts = max(i.wanted_starts, i.start_counter)
     elif job.member_id != i.member.id or job.start_counter != i.start_counter:
         go_on_as(i, job.member_id, job.start_counter, now_ns)

@@ -33,7 +33,7 @@ cdef struct PeerLinks:
 # a configuration has changed.
 cdef bint links_follow(
     PeerLinks* n, const Vec[Replica]* replicas, Transport* t, int64_t monotonic_ns) noexcept nogil
-# Call periodically. Repeats the greeting to the peers.
+# Call periodically. Every TELL_EVERY_NS, resends the `Greeting` (peer_info.pxd) and the roster to all peers.
 cdef void links_tick(
     PeerLinks* n, const PeerInfos* a, const Member* m, Transport* t, int64_t monotonic_ns) noexcept nogil
 # Sends the greeting and the roster to a newly connected peer. They precede all other frames, as the peer may not know
@@ -43,11 +43,12 @@ cdef void links_greet(
 # Call when this host has taken a new member id.
 cdef void links_rename(PeerLinks* n, Transport* t, uint64_t id) noexcept nogil
 cdef int64_t links_due_ns(const PeerLinks* n) noexcept nogil
-# Dials the host at `address`, under `id`, for a few seconds, to learn that host's identity.
+# Connects for a few seconds to the host at `address`, addressing it as member `id`, to learn that host's identity.
 cdef void links_meet(
     PeerLinks* n, Transport* t, uint64_t id, const char* address, size_t size, int64_t monotonic_ns) noexcept nogil
-# Handles a roster from `host`, which is a peer or an unknown host. The roster is merged only with `of_own_group`: the
-# sender is in this member's group, or this member has no group yet.
+# Handles an encoded roster from `host`, which is a peer or an unknown host. The roster is merged into this host's only
+# if `of_own_group` is true, which means that the sender is in this member's group, or that this member has no group
+# yet.
 cdef void links_data(PeerLinks* n, uint64_t host, const char* bytes, uint32_t size, bint of_own_group) noexcept nogil
 # Adds a peer's address from the settings. Returns False if the address is invalid or memory runs out.
 cdef bint links_give(PeerLinks* n, uint64_t id, const char* address, size_t size) noexcept nogil

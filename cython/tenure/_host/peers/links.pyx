@@ -54,7 +54,9 @@ cdef struct PeerReport:
     uint16_t host_bytes         # the length of the host name, which follows this struct
     uint8_t connected
     uint8_t last_error          # why the last attempt to connect failed: a `DialError` of _net/route.pxd
-    uint8_t belongs             # a local configuration lists the peer; always 1 if none lists this host itself
+    # Whether the peer is a member of any group, according to this host's Raft configurations. Always 1 if this host
+    # itself is in none of those configurations.
+    uint8_t belongs
     uint8_t unused
 
 
@@ -179,7 +181,7 @@ cdef void links_meet(
     guest.until_ns = monotonic_ns + LEAVE_NS
     memset(&one, 0, sizeof(one))
     roster_set(&one, id, 0, 0, address, size)
-    # Call `connect` also for a host that is dialled already: the address from the settings may be outdated.
+    # Call `connect` even if the transport already has this peer: the peer's address from the settings may be outdated.
     if one.entries.size == 1 and (is_dialled(n, id) or n.leaving.push(guest)):
         connect(n, t, &one.entries.data[0])
     roster_release(&one)
@@ -293,9 +295,9 @@ cdef void hear(PeerLinks* n, const RosterEntry* word) noexcept nogil:
 
 
 cdef void links_data(PeerLinks* n, uint64_t host, const char* bytes, uint32_t size, bint of_own_group) noexcept nogil:
-    # A malformed roster changes nothing. That the sender knows the cluster's id is no reason to trust its roster: the
-    # roster of a sender outside this member's group is not merged, so the hosts listed there are not dialled. But if the
-    # local roster lists the sender, the address that the sender announces for itself is worth trying.
+    # A malformed roster changes nothing. A sender outside this member's group is not trusted, although it knows the
+    # cluster's id: its roster is not merged, so the hosts listed there are not dialled. But if the local roster lists
+    # that sender, the address that the sender announces for itself is still tried.
     cdef Roster told
     cdef const RosterEntry* word
     memset(&told, 0, sizeof(told))

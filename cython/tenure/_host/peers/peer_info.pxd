@@ -27,14 +27,15 @@ cdef enum Counted:
 cdef enum Situation:
     # This member's membership status, according to its peers.
     BELONGS = 0
-    FOUNDS = 1                  # the group is not founded yet, and a founder is missing
+    FOUNDS = 1                  # the group is not founded yet, and one of its initial voters is missing
     LOST_DISK = 2               # peers count this member as a voter, but it has no stored state: it waits for a new id
     OUTSIDE = 3                 # the group was founded without this member, and has not added this member
     REMOVED = 4
     BEHIND_WORD = 5             # this member's log lacks entries that it acknowledged: the directory is an old copy
 
 cdef struct Greeting:
-    # The header of every frame that carries a roster. The struct's bytes are sent as they are in memory.
+    # What a host tells a peer about itself and the peer's role. Precedes the roster in every DATA_ROSTER frame. The
+    # struct's bytes are sent as they are in memory.
     uint32_t group
     uint8_t counted             # a `Counted`: the receiver's role in the sender's configuration
     uint8_t leads               # the sender is the leader
@@ -56,9 +57,10 @@ cdef struct PeerInfo:
     bint greeted                # the peer has sent a greeting; `greeting` is the latest
     Greeting greeting
     int64_t greeted_ns          # CLOCK_MONOTONIC: when `greeting` arrived; peers repeat theirs every two seconds
-    Refused here                # this host's last refusal of the peer; code REFUSAL_NONE: none
-    Refused there               # the peer's last refusal of this host
-    int64_t here_ns             # CLOCK_MONOTONIC: when `here` last occurred; a lasting refusal recurs every second
+    Refused here                # this host's last refusal of the peer's handshake; its code is REFUSAL_NONE if none
+    Refused there               # the peer's last refusal of this host's handshake
+    # CLOCK_MONOTONIC: when this host last refused the peer. While the cause lasts, that happens every second.
+    int64_t here_ns
     int64_t there_ns
     int64_t here_since_ns       # when this host began to refuse the peer with the code in `here`
     int64_t there_since_ns
@@ -67,8 +69,8 @@ cdef struct PeerInfos:
     Vec[PeerInfo] all           # one record for each other host, sorted by id
     uint64_t instance           # a random number that identifies this process
     int64_t began_ns            # CLOCK_MONOTONIC: when this host began to listen
-    int64_t check_ns            # when the report is next rebuilt and compared with the last one
-    Vec[char] report            # the last report; see `make_report`
+    int64_t check_ns            # CLOCK_MONOTONIC: when `report` is next rebuilt and checked for changes
+    Vec[char] report            # the last membership report that `make_report` encoded for Python
     # The next three fields are this host's `Greeting.nonce`, `blank` and `leads` as of the last `greeting_is_due`.
     uint64_t told_nonce
     bint told_blank
@@ -76,7 +78,8 @@ cdef struct PeerInfos:
 
 # Builds the greeting that `m` sends to a peer.
 cdef void greeting_make(const PeerInfos* a, const Member* m, uint64_t peer, Greeting* greeting) noexcept nogil
-# Whether the greeting's `nonce`, `blank` or `leads` has changed since the last call. If so, greet all peers at once.
+# Whether this host's `Greeting.nonce`, `blank` or `leads` has changed since the last call. If so, the caller should
+# send all peers a new greeting at once.
 cdef bint greeting_is_due(PeerInfos* a, const Member* m) noexcept nogil
 # Records the greeting of a peer, or of an unknown host that is being refused. Returns False for a malformed greeting.
 cdef bint peer_info_greeted(
@@ -86,19 +89,22 @@ cdef void peer_info_reached(PeerInfos* a, uint64_t id) noexcept nogil
 # Forgets all peer info, because this host has a new id.
 cdef void peer_info_forget(PeerInfos* a) noexcept nogil
 cdef const PeerInfo* peer_info_of(const PeerInfos* a, uint64_t id) noexcept nogil
-# Whether the greeting of host `id` shows that this member founded its one-member group by mistake, after a lost disk (lease
-# rule 9). The evidence is that a group with a different nonce counts this member as a voter or learner.
+# Whether the greeting of host `id` shows that this member founded its one-member group by mistake, after a lost disk
+# (rule 9 in docs/internals/lease-safety.md). The evidence is that another group, one with a different `Greeting.nonce`,
+# counts this member as a voter or learner.
 cdef bint peer_info_refutes(const PeerInfos* a, const Member* m, uint64_t id) noexcept nogil
-# Whether the roster of host `id` concerns this member's group. Also true if this member has no group yet.
+# Whether host `id` is in this member's group, according to that host's greeting. Also true if this member has no group
+# yet.
 cdef bint peer_info_shares_group(const PeerInfos* a, const Member* m, uint64_t id) noexcept nogil
 # Whether a recent greeting from any other host counts this host as a voter or a learner.
 cdef bint peer_info_is_counted(const PeerInfos* a) noexcept nogil
 cdef Situation peer_info_situation(const PeerInfos* a, const Member* m) noexcept nogil
-# Sets `builds.lowest` (the highest kind of change that this member and all members that have greeted understand) and
-# `builds.heard` (which of the configuration's members have greeted).
+# Summarizes, from the greetings, what the members' versions of tenure can apply. `builds.lowest` becomes the minimum
+# `Greeting.kinds` of this member and of all members that have greeted. `builds.heard` says whether all members, all
+# voters or only some voters have greeted.
 cdef void peer_info_builds(const PeerInfos* a, const Member* m, Builds* builds) noexcept nogil
 # Call periodically. Rebuilds the membership report when it is due, and returns whether the report has changed.
 cdef bint peer_info_tick(PeerInfos* a, Member* m, int64_t monotonic_ns) noexcept nogil
-# Returns a copy of the last report, or null if memory runs out. `make_report` describes the format.
+# Returns a copy of the last membership report, or null if memory runs out. `make_report` describes the format.
 cdef Blob* peer_info_report(const PeerInfos* a) noexcept nogil
 cdef void peer_info_release(PeerInfos* a) noexcept nogil

@@ -31,10 +31,12 @@ cdef enum:
     REFUSED_FOR_NS = 4000000000
     FRESH_NS = 5000000000
     PASSING_NS = 5000000000
-    START_NS = 1000000000       # report no missing founders until this long after the start: they may be starting too
+    # For this long after this host starts, no initial voter of a new group is reported as missing: the others may still
+    # be starting.
+    START_NS = 1000000000
 
 
-# ---- greetings and refusals
+# ---- the `PeerInfo` records, and refused handshakes
 
 cdef size_t position_of(const PeerInfos* a, uint64_t id) noexcept nogil:
     cdef size_t at = 0
@@ -102,7 +104,7 @@ cdef void forget_old(PeerInfos* a, const Member* m, int64_t monotonic_ns) noexce
             a.all.remove(i)
 
 
-# ---- greetings
+# ---- receiving and building a `Greeting`
 
 cdef bint names(const uint64_t* ids, int32_t count, uint64_t id) noexcept nogil:
     cdef int32_t i
@@ -134,8 +136,8 @@ cdef bint peer_info_greeted(
     memcpy(&one.greeting, bytes, sizeof(Greeting))
     one.greeted = True
     one.greeted_ns = clock_monotonic_ns()
-    # A blank peer passes the handshake if this host's settings name the peer. But until the group has added that peer, it
-    # is no member, and so is recorded as refused.
+    # A blank peer (one that has neither voted nor stored anything) passes the handshake if this host's settings name
+    # the peer. But until the group has added that peer, it is no member, and so is recorded as refused.
     if stranger or (one.greeting.blank and not raft_is_blank(m.raft) and count_as(m, id) == AS_UNKNOWN):
         memset(&refused, 0, sizeof(refused))
         refused.code = REFUSAL_MEMBER
@@ -170,7 +172,7 @@ cdef bint greeting_is_due(PeerInfos* a, const Member* m) noexcept nogil:
     return True
 
 
-# ---- conclusions from the greetings and refusals
+# ---- what the peers' greetings and refused handshakes imply for this member
 
 cdef bint hear(const PeerInfos* a, const Member* m, const uint64_t* ids, int32_t count, Builds* builds) noexcept nogil:
     """Lower `builds.lowest` to the least `Greeting.kinds` of the members `ids`. Returns whether all have greeted.
@@ -275,7 +277,7 @@ cdef Refusal lasting(Refusal code, int64_t since_ns, bint here) noexcept nogil:
 
 
 cdef void put_one(Vec[char]* out, const Member* m, const PeerInfo* one) noexcept nogil:
-    """Append the record of the peer `one` to the report.
+    """Append the record of the peer `one` to `out`, the membership report that `make_report` is encoding.
 
     Three u64: the peer's id; the peer's `Greeting.instance`; the start counter in the peer's refusal of this host.
     Eight u8:
@@ -307,7 +309,7 @@ cdef void put_one(Vec[char]* out, const Member* m, const PeerInfo* one) noexcept
 
 
 cdef uint16_t missing_founders(const Member* m, uint64_t* ids) noexcept nogil:
-    """Write the ids of the founders that this member waits for to `ids`. Returns their count.
+    """Fill `ids` with the founders (a new group's initial voters) that this member waits for. Returns their count.
 
     Only the first founder (the one with the lowest id) polls the others. On any other founder, the Raft core reports the
     first founder as missing, even while the first founder is running. So if this member is not the first founder, it lists
@@ -338,7 +340,7 @@ cdef bint make_report(const PeerInfos* a, const Member* m, Vec[char]* out) noexc
     if situation == FOUNDS and clock_monotonic_ns() - a.began_ns > START_NS:
         count = missing_founders(m, missing)
     if situation == FOUNDS and count == 0:
-        situation = BELONGS         # no founder is known to be missing, so the group may be about to start
+        situation = BELONGS         # no initial voter is known to be missing, so the new group may be about to start
     out.clear()
     if not out.reserve(5 + 8 * <size_t>count + 36 * a.all.size):
         return False

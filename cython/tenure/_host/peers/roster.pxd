@@ -37,12 +37,14 @@ cdef RosterCode roster_set(
     Roster* roster, uint64_t id, uint64_t index, uint64_t start, const char* address, size_t size) noexcept nogil
 # Sets this host's own address, which overrides the address that other hosts' rosters have for this host.
 cdef RosterCode roster_claim(Roster* roster, uint64_t id, uint64_t start, const char* address, size_t size) noexcept nogil
-# Applies a committed membership change: added members bring an address, and removed ones are remembered.
+# Applies a committed membership change. Records the address of each added member. A removed member keeps its entry,
+# with an empty address.
 cdef RosterCode roster_learn(Roster* roster, const Entry* entry) noexcept nogil
 # Splits an entry's validated address into host and port. `host` needs a capacity of ROSTER_ADDRESS_BYTES.
 cdef void roster_split(const RosterEntry* entry, char* host, uint16_t* port) noexcept nogil
 cdef bint roster_encode(const Roster* roster, Vec[char]* out) noexcept nogil
-# Merges the newer entries of another host's encoded roster. A malformed roster changes nothing.
+# Merges another host's encoded roster, taking the entries that are newer than this roster's. A malformed roster changes
+# nothing.
 cdef RosterCode roster_merge(Roster* roster, const char* bytes, uint32_t size) noexcept nogil
 cdef void roster_release(Roster* roster) noexcept nogil
 

@@ -27,7 +27,7 @@ from tenure._raft.types cimport CHANGE_REMOVE, OK, ConfChange, MemberChange
 cdef enum:
     VERSION = 2
     HEAD_BYTES = 3
-    ENTRY_BYTES = 26            # an encoded entry, without its address
+    ENTRY_BYTES = 26            # the size of an encoded entry, not counting its address
 
 
 cdef size_t position_of(const Roster* roster, uint64_t id) noexcept nogil:
@@ -281,7 +281,7 @@ cdef class RosterView:
             out.release()
 
     def entries(self) -> list[tuple[int, int, int, str]]:
-        """Return (member id, index, start, address) for each entry, sorted by member id."""
+        """Return (member id, log index, start counter, address) for each entry, sorted by member id."""
         return [
             (self.roster.entries.data[i].id, self.roster.entries.data[i].index, self.roster.entries.data[i].start,
              (<bytes>self.roster.entries.data[i].address).decode("ascii", "replace"))
